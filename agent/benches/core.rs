@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::Breaker;
-use breaker_agent::core::breaker::ramp::CallLimits;
 use breaker_agent::core::calls::counts::Sample;
+use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Outcome};
 use breaker_agent::core::policy::{Policy, Ruling};
+use breaker_agent::core::recovery::ramp::CallLimits;
 use breaker_agent::core::registry::Registry;
-use breaker_agent::core::service::ServiceName;
 use breaker_agent::core::services::permits::Holder;
 use breaker_agent::core::services::users::Caller;
 use breaker_agent::core::services::{Answer, Ask, ClusterSettings, OpenEnds, Rulings, SERVICES_MAX, Settings, Turn};

@@ -14,7 +14,7 @@ use std::io::{Result, Write, stdout};
 use std::time::Duration;
 
 use breaker_agent::core::calls::spans::{OwnSpans, Span, Spans, span};
-use breaker_agent::core::cluster::evidence::{Bar, Voice, judge};
+use breaker_agent::core::cluster::evidence::{Criteria, Witness, judge};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::core::judgement::Judgement;
 use breaker_agent::core::policy::Rate;
@@ -52,7 +52,7 @@ struct Load {
 struct World {
     load: Load,
     view: View,
-    bar: Bar,
+    bar: Criteria,
     rng: StdRng,
     now: MonoTime,
     hosts: Vec<Host>,
@@ -105,7 +105,7 @@ fn main() -> Result<()> {
 fn errors(cli: &Cli, load: Load, percent: u32, view: View, guards: Guards) -> Result<()> {
     let (mut calls, mut failed, mut openings) = (0_u64, 0_u64, 0_u64);
     for seed in 1..=cli.seeds {
-        let mut world = World::new(seed, load, view, Bar { guards, ..BAR });
+        let mut world = World::new(seed, load, view, Criteria { guards, ..BAR });
         let end = world.warm_up() + Duration::from_secs(cli.seconds);
         let mut quiet_from = MonoTime::START;
         while world.now < end {
@@ -127,7 +127,7 @@ fn errors(cli: &Cli, load: Load, percent: u32, view: View, guards: Guards) -> Re
 
 /// One row: all is well, and then every call fails.
 fn onsets(seeds: u64, load: Load, shortest_span: usize, view: View) -> Result<()> {
-    let bar = Bar { shortest_span, ..BAR };
+    let bar = Criteria { shortest_span, ..BAR };
     let mut found: Vec<Onset> = (1..=seeds).filter_map(|seed| onset(World::new(seed, load, view, bar))).collect();
     found.sort_unstable_by_key(|onset| onset.failed);
     let calls = f64::from(load.calls_per_1000s) / 1_000.0;
@@ -163,7 +163,7 @@ fn onset(mut world: World) -> Option<Onset> {
 }
 
 impl World {
-    fn new(seed: u64, load: Load, view: View, bar: Bar) -> Self {
+    fn new(seed: u64, load: Load, view: View, bar: Criteria) -> Self {
         Self {
             load,
             view,
@@ -225,20 +225,20 @@ impl World {
             }
         }
         let hosts = self.hosts.iter().enumerate();
-        let voices: Vec<Voice<'_>> = hosts.map(|(index, host)| self.voice(host, index == 0)).collect();
+        let voices: Vec<Witness<'_>> = hosts.map(|(index, host)| self.voice(host, index == 0)).collect();
         judge(&self.bar, None, &voices)
     }
 
-    fn voice<'a>(&self, host: &'a Host, myself: bool) -> Voice<'a> {
+    fn voice<'a>(&self, host: &'a Host, myself: bool) -> Witness<'a> {
         let waited = host.told_at.map_or(Duration::MAX, |at| self.now.since(at));
         let delay = if self.view == View::Pooled && !myself { DELAY } else { Duration::ZERO };
         let age = waited.saturating_add(delay);
-        Voice { spans: host.told, age, zone: None, rate: host.rate, standing: false, in_opening: false, myself }
+        Witness { spans: host.told, age, zone: None, rate: host.rate, standing: false, in_opening: false, myself }
     }
 }
 
 /// The defaults.
-const BAR: Bar = Bar { threshold: Rate::percent(50), minimum: 20, shortest_span: 2, guards: Guards::ON };
+const BAR: Criteria = Criteria { threshold: Rate::percent(50), minimum: 20, shortest_span: 2, guards: Guards::ON };
 
 /// From a call to the counters that hold it.
 const DELAY: Duration = Duration::from_millis(10);

@@ -14,9 +14,9 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::io::{Result, Write, stdout};
 use std::time::Duration;
 
-use breaker_agent::core::breaker::ramp::{CallLimits, DWELL, Heard, Met, Ramp, Seen, Start};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::core::policy::Rate;
+use breaker_agent::core::recovery::ramp::{CallEnd, CallLimits, DWELL, Delays, PeerRamp, Ramp, RampStart};
 use breaker_agent::core::time::MonoTime;
 use clap::Parser;
 use rand::rngs::StdRng;
@@ -78,7 +78,7 @@ struct Call {
 
 struct Host {
     ramp: Ramp,
-    heard: Vec<Option<(f64, Rate, Seen, Duration)>>,
+    heard: Vec<Option<(f64, Rate, Delays, Duration)>>,
 }
 
 struct World {
@@ -148,8 +148,8 @@ impl World {
         let probes: Vec<f64> = (0..3).map(|_| world.takes() + world.latency()).collect();
         let usual = Duration::from_secs_f64(probes.into_iter().fold(f64::MAX, f64::min) * 1.3);
         for host in 0..case.hosts {
-            let start = Start {
-                share: Start::first_share(Duration::from_secs_f64(case.away), demand, None),
+            let start = RampStart {
+                share: RampStart::first_share(Duration::from_secs_f64(case.away), demand, None),
                 steps: None,
                 usual,
                 before: Duration::ZERO,
@@ -178,9 +178,9 @@ impl World {
                 Event::Arrives(host) => self.arrives(host),
                 Event::Served => self.serve_next(),
                 Event::Answers(call) => {
-                    self.ends(call, if self.calls[call].fails { Met::Failure } else { Met::Success });
+                    self.ends(call, if self.calls[call].fails { CallEnd::Failure } else { CallEnd::Success });
                 }
-                Event::GivesUp(call) => self.ends(call, Met::Failure),
+                Event::GivesUp(call) => self.ends(call, CallEnd::Failure),
                 Event::Looks(host) => self.looks(host),
                 Event::Tells(host) => self.tells(host),
             }
@@ -231,13 +231,13 @@ impl World {
         }
     }
 
-    fn ends(&mut self, call: usize, met: Met) {
+    fn ends(&mut self, call: usize, met: CallEnd) {
         let Call { host, at, over, .. } = self.calls[call];
         if over {
             return;
         }
         self.calls[call].over = true;
-        if met == Met::Success || self.calls[call].fails && self.case.errors > 0.0 {
+        if met == CallEnd::Success || self.calls[call].fails && self.case.errors > 0.0 {
             self.bins[(at * 10.0) as usize].good += 1.0;
         }
         self.hosts[host].ramp.ended(time(self.now), call as u64, met);
@@ -246,10 +246,10 @@ impl World {
     fn looks(&mut self, host: usize) {
         let now = self.now;
         let Host { ramp, heard } = &mut self.hosts[host];
-        let heard: Vec<Heard> = heard
+        let heard: Vec<PeerRamp> = heard
             .iter()
             .flatten()
-            .map(|&(at, _, seen, usual)| Heard { seen, usual, age: Duration::from_secs_f64(now - at) })
+            .map(|&(at, _, seen, usual)| PeerRamp { seen, usual, age: Duration::from_secs_f64(now - at) })
             .collect();
         // Whatever follows: nothing is ever so bad here that a ramp would end.
         ramp.look(time(now), &heard);

@@ -10,8 +10,8 @@ mod time;
 mod trial;
 
 use crate::config::Config;
+use crate::core::name::ServiceName;
 use crate::core::policy::Policy;
-use crate::core::service::ServiceName;
 
 pub use access::{Access, AccessError, ServiceCalls};
 pub use trial::Verdict;

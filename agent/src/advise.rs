@@ -8,7 +8,7 @@ use std::path::Path;
 
 use breaker_agent::advice::{Access, POLICIES, ServiceCalls, Verdict};
 use breaker_agent::config::Config;
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::name::ServiceName;
 use breaker_client::text::{brief, visible, visible_json};
 use serde_json::json;
 

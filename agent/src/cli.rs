@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use breaker_agent::config::{Given, GivenBy, Overrides};
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::name::ServiceName;
 use breaker_client::text::visible;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};

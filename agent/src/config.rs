@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::core::checks::CHECKS_MAX;
+use crate::core::name::ServiceName;
 use crate::core::policy::{Policy, Ruling};
-use crate::core::service::ServiceName;
 use crate::core::services::Rulings;
 
 use self::encoding::decoded;

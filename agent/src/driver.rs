@@ -14,10 +14,11 @@
 pub mod answers;
 mod checks;
 mod cluster;
-mod counts;
+mod counters;
 mod decisions;
 mod details;
 mod drills;
+mod effects;
 mod events;
 mod evidence;
 mod failures;
@@ -25,7 +26,6 @@ mod keys;
 mod latency;
 mod ledger;
 mod listed;
-mod manners;
 mod member_list;
 mod mesh;
 mod orders;
@@ -36,7 +36,6 @@ mod reload;
 mod requests;
 mod restart;
 mod status;
-mod tell;
 mod under_way;
 mod usual;
 mod waiting;
@@ -54,8 +53,8 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::core::cluster::orders::Orders;
 use crate::core::guards::Guards;
+use crate::core::name::ServiceName;
 use crate::core::registry::{PERMITS_MAX, Registry};
-use crate::core::service::ServiceName;
 use crate::core::services::users::Caller;
 use crate::core::services::{OpenEnds, SERVICES_MAX, Settings, Turn};
 use crate::core::time::MonoTime;
@@ -63,8 +62,8 @@ use crate::core::warnings::Warnings;
 use crate::mail::{ConnectionId, Mail, PastKind, PeerQuestion, PingOrder, Published, RaisedAlert, SavedPage};
 use crate::observe::Observer;
 use crate::page::Page;
-use checks::Checking;
-use counts::Counts;
+use checks::HealthChecks;
+use counters::Counts;
 pub use details::NoticeSource;
 use drills::Drills;
 use events::Events;
@@ -75,7 +74,7 @@ use member_list::MemberList;
 use past::{Gathering, Pasts};
 use proxies::Proxies;
 use publish::PUBLISH_EVERY;
-use reload::Waiting;
+use reload::ReplyTo;
 use under_way::UnderWay;
 use waiting::WaitingCalls;
 
@@ -150,7 +149,7 @@ pub struct Driver {
     waiting: WaitingCalls,
     peers: MemberList,
     proxies: Proxies,
-    checking: Checking,
+    checking: HealthChecks,
     outlets: Outlets,
     published_at: MonoTime,
     publish_at: MonoTime,
@@ -171,9 +170,9 @@ pub struct Driver {
     /// Who waits for other hosts, by the number of the question.
     gatherings: BTreeMap<u64, Gathering>,
     /// Who waits for the configuration to be read again.
-    reloading: Vec<Waiting>,
+    reloading: Vec<ReplyTo>,
     /// Who is told what comes of the present reading.
-    told_next: Vec<Waiting>,
+    told_next: Vec<ReplyTo>,
 }
 
 /// Who asks something.
@@ -248,7 +247,7 @@ impl Driver {
             under_way: UnderWay::default(),
             waiting: WaitingCalls::default(),
             proxies: Proxies::default(),
-            checking: Checking::new(&identity.node, cluster::seed(&config)),
+            checking: HealthChecks::new(&identity.node, cluster::seed(&config)),
             published_at: MonoTime::START,
             publish_at: MonoTime::START + PUBLISH_EVERY,
             counts: Counts::default(),
@@ -302,12 +301,12 @@ impl Driver {
                 self.counts.requests += 1;
                 let asker = Asker { connection: None, uid, service: service.as_ref().map(ServiceName::top) };
                 match request {
-                    Request::Reload => self.reload(asker, Waiting::Question(answer)),
+                    Request::Reload => self.reload(asker, ReplyTo::Question(answer)),
                     Request::Past { service, cluster } => {
-                        self.past(now, PastKind::Figures, (service.as_deref(), cluster), Waiting::Question(answer));
+                        self.past(now, PastKind::Figures, (service.as_deref(), cluster), ReplyTo::Question(answer));
                     }
                     Request::Incidents { service, cluster } => {
-                        self.past(now, PastKind::Incidents, (service.as_deref(), cluster), Waiting::Question(answer));
+                        self.past(now, PastKind::Incidents, (service.as_deref(), cluster), ReplyTo::Question(answer));
                     }
                     request => {
                         let told = self.answer(now, asker, RequestFrame { id: 0, request });

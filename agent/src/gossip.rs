@@ -68,7 +68,7 @@ use self::pulse::{Mark, Pulse};
 use self::restarts::Restarts;
 use self::seeds::Seeds;
 use self::wires::{Fittings, StatePlane, Wires};
-use crate::core::cluster::digest::HostId;
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::datagram::Datagrams;
 use crate::mail::{Mail, MemberView, Published};

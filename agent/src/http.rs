@@ -27,8 +27,8 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
-use crate::listener::UnixSocket;
 use crate::mail::Mail;
+use crate::socket::listener::UnixSocket;
 
 pub use rights::Token;
 

@@ -5,7 +5,6 @@
 //! `server` and `session` bytes of clients, `gossip` and `seal` datagrams of peers. `daemon` wires them, in the same way
 //! for the real daemon and for the simulator.
 
-pub mod accounts;
 pub mod advice;
 pub mod checks;
 pub mod clock;
@@ -14,26 +13,16 @@ pub mod config;
 pub mod core;
 pub mod daemon;
 pub mod datagram;
-pub mod door;
 pub mod driver;
 pub mod gossip;
+pub mod history;
 pub mod http;
-pub mod incarnation;
-pub mod incidents;
-pub mod keyring;
-pub mod listener;
 pub mod mail;
-pub mod measures;
 pub mod observe;
 pub mod page;
-pub mod past;
-pub mod proxied;
 pub mod proxies;
-pub mod replace;
+pub mod proxy_logs;
 pub mod replay;
-pub mod saved;
 pub mod seal;
-pub mod server;
-pub mod server_counters;
-pub mod session;
-pub mod socket_path;
+pub mod socket;
+pub mod storage;

@@ -17,16 +17,16 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::config::{Config, HealthCheck};
 use crate::core::checks::{Mark, Pings};
-use crate::core::cluster::digest::{Alert, FailureDigest, HostId, HostWord, Testimony};
 use crate::core::cluster::orders::{Order, Subject};
-use crate::core::cluster::peers::Way;
-use crate::core::drill::Word as DrillWord;
-use crate::core::service::ServiceName;
+use crate::core::cluster::peers::Channel;
+use crate::core::digest::{Alert, FailureDigest, HostStatus, Testimony};
+use crate::core::drill::DrillStatus;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
-use crate::keyring::{KeysWord, Ring};
-use crate::measures::MeasuresPage;
-use crate::saved::Saved;
+use crate::history::measures::MeasuresPage;
+use crate::seal::keyring::{KeysWord, Ring};
+use crate::storage::saved::Saved;
 
 pub use self::proxies::{Guidance, PermittedCall, ProxiedCalls, ProxyKind, ProxyRefusal};
 
@@ -202,7 +202,7 @@ pub enum GossipNews {
         /// What it says.
         testimony: Box<Testimony>,
         /// By which plane.
-        way: Way,
+        way: Channel,
     },
     /// What a peer says of itself.
     Said {
@@ -210,7 +210,7 @@ pub enum GossipNews {
         /// The incarnation it spoke in.
         incarnation: u64,
         /// What it said.
-        word: HostWord,
+        word: HostStatus,
     },
     /// An operator's word for the whole cluster.
     Ordered(Box<Order>),
@@ -239,7 +239,7 @@ pub enum GossipNews {
     Drill {
         host: HostId,
         /// What it tells.
-        word: Option<Box<DrillWord>>,
+        word: Option<Box<DrillStatus>>,
     },
     /// What a peer pings.
     Checks {
@@ -287,7 +287,7 @@ pub struct Published {
     /// Its digests of services that are not plainly healthy.
     pub digests: BTreeMap<ServiceName, FailureDigest>,
     /// What it says of itself.
-    pub host: HostWord,
+    pub host: HostStatus,
     /// Operators' words for the whole cluster that it passes on.
     pub orders: BTreeMap<Subject, Order>,
     /// Its settings that should be the same on all hosts, in words.
@@ -301,7 +301,7 @@ pub struct Published {
     /// How its proxies fare.
     pub proxies: BTreeMap<ProxyKind, ProxyState>,
     /// What it tells of a drill.
-    pub drill: Option<DrillWord>,
+    pub drill: Option<DrillStatus>,
     /// Its keys; `None` if it gossips without.
     pub keys: Option<PublishedKeys>,
 }

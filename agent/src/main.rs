@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_agent::config::{self, Config, ConfigErrors, FILE_BYTES_MAX, Overrides};
-use breaker_agent::keyring::Keyring;
+use breaker_agent::seal::keyring::Keyring;
 use breaker_client::text::{visible, visible_json};
 use rand::rngs::{StdRng, SysRng};
 use rand::{SeedableRng, TryRng};

@@ -6,8 +6,8 @@
 //! **Invariant:** an observer is told and asked nothing; it cannot change what the agent does.
 
 use crate::core::breaker::notice::{HostNotice, Notice};
-use crate::core::cluster::digest::Testimony;
-use crate::core::service::ServiceName;
+use crate::core::digest::Testimony;
+use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
 /// What can be seen.

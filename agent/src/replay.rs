@@ -22,10 +22,10 @@ use serde_json::{Number, Value};
 
 use crate::config::Config;
 use crate::core::breaker::state::{Action, Hold, StateKind};
+use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Kind, Outcome};
 use crate::core::policy::Rate;
 use crate::core::registry::{PERMITS_MAX, Registry};
-use crate::core::service::ServiceName;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::services::{Answer, Ask, ClusterSettings, Effects, OpenEnds, SERVICES_MAX, Settings, Turn};

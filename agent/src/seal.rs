@@ -23,6 +23,7 @@ mod contacts;
 mod counters;
 mod envelope;
 mod header;
+pub mod keyring;
 mod parts;
 mod refusals;
 mod replay;
@@ -47,7 +48,7 @@ use self::parts::{Partials, Rejoined};
 use self::refusals::Refusals;
 use self::replay::Window;
 use crate::core::time::MonoTime;
-use crate::keyring::Keyring;
+use keyring::Keyring;
 
 /// What a message is about: it decides who reads it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 
 use breaker_agent::advice::{POLICIES, ServiceCalls, best};
 use breaker_agent::config::Config;
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::name::ServiceName;
 
 use crate::outcome::{Outcome, Remembered};
 use crate::plan::{FabricKind, Mode};

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use breaker_agent::config::{Config, Given, GivenBy, Overrides};
 use breaker_agent::gossip::GivenPeer;
-use breaker_agent::keyring::Keyring;
+use breaker_agent::seal::keyring::Keyring;
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -6,7 +6,7 @@
 use std::future::pending;
 use std::io;
 
-use breaker_agent::listener::Listener;
+use breaker_agent::socket::listener::Listener;
 use tokio::io::{DuplexStream, duplex};
 use tokio::sync::mpsc;
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::Notice;
 
 use breaker_agent::core::breaker::state::StateKind;
-use breaker_agent::core::cluster::digest::Testimony;
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::digest::Testimony;
+use breaker_agent::core::name::ServiceName;
 use breaker_agent::observe::Observed;
 
 use crate::fabric::host_name;

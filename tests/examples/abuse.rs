@@ -9,7 +9,7 @@ use std::error::Error;
 use std::io::Write;
 use std::time::Duration;
 
-use breaker_agent::keyring::Keyring;
+use breaker_agent::seal::keyring::Keyring;
 use breaker_tests::abuse::{Figures, Size, malformed_datagrams, malformed_frames, random_bytes};
 use breaker_tests::stage::{Agent, Cluster, Folder, keyring, member, policy, wait_for};
 use clap::Parser;

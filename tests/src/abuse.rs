@@ -22,7 +22,7 @@ pub use datagrams::{Lock, forgeries};
 pub use insider::{Insider, deadly_acknowledgement};
 pub use picture::Picture;
 
-use breaker_agent::keyring::Keyring;
+use breaker_agent::seal::keyring::Keyring;
 use breaker_client::wire::StatusPage;
 use rand::SeedableRng;
 use rand::rngs::StdRng;

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
     use crate::advice::Verdict;
     use crate::config::Config;
-    use crate::core::service::ServiceName;
+    use crate::core::name::ServiceName;
 
     #[test]
     fn policies_do_to_remembered_calls_what_they_would_have_done() {

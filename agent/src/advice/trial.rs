@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::access::ServiceCalls;
 use crate::config::Config;
 use crate::core::breaker::state::StateKind;
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::core::services::permits::PermitId;
 use crate::core::time::MonoTime;
 use crate::replay::{Replay, ReplayError};

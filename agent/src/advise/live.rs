@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use breaker_agent::advice::{POLICIES, ServiceCalls};
 use breaker_agent::config::{Config, amended};
-use breaker_agent::core::service::ServiceName;
-use breaker_agent::replace::replace_alike;
+use breaker_agent::core::name::ServiceName;
+use breaker_agent::storage::replace::replace_alike;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
 use breaker_client::wire::{DrillReport, DrillState, IncidentsPage, PastPage};

@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::config::HealthCheck;
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 
 /// Serves one connection with these bytes, and stays silent then.
 async fn server(answer: Vec<u8>) -> String {

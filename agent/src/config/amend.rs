@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 
 /// The text with these settings, in braces, below the service's `circuit_breaker`; `None` if it is written in a way that this does not
 /// know.

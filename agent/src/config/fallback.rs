@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 
 use super::error::Findings;
 use super::section::{Found, Section, one_of};

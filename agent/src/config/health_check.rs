@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::core::checks::{NEEDED_MAX, Plan};
-use crate::core::service::ServiceName;
+use crate::core::checks::{CheckPlan, NEEDED_MAX};
+use crate::core::name::ServiceName;
 
 use super::error::Findings;
 use super::section::{Found, Section};
@@ -80,8 +80,8 @@ impl HealthCheck {
     }
 
     /// How often it is made, and what it takes to fail.
-    pub fn plan(&self) -> Plan {
-        Plan { interval: self.interval, unhealthy_after: self.unhealthy_after }
+    pub fn plan(&self) -> CheckPlan {
+        CheckPlan { interval: self.interval, unhealthy_after: self.unhealthy_after }
     }
 
     /// What is wrong with the one of a service, now that its instance stands in it.

@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
+use crate::core::name::invisible_in;
 use crate::core::outcome::Kind;
 use crate::core::policy::{AfterMaxWait, Jitter};
-use crate::core::service::invisible_in;
 
 use super::error::Findings;
 use super::section::{Found, one_of};

@@ -11,8 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::core::name::{SEGMENTS_MAX, ServiceName};
 use crate::core::policy::Policy;
-use crate::core::service::{SEGMENTS_MAX, ServiceName};
 
 use super::contradiction::Check;
 use super::effective::Effective;

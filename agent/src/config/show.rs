@@ -12,7 +12,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 
 use super::Config;
 use super::layer::{Layer, Origin, Row};

@@ -13,8 +13,8 @@ mod shown;
 use std::sync::Arc;
 
 use super::Config;
+use crate::core::name::ServiceName;
 use crate::core::policy::Policy;
-use crate::core::service::ServiceName;
 
 fn load(text: &str) -> Config {
     Config::load(text, "breakerd.yaml").unwrap_or_else(|errors| panic!("{errors}"))

@@ -14,10 +14,8 @@ mod change;
 pub mod conditions;
 mod in_ramp;
 pub mod notice;
-pub mod ramp;
 mod read;
-pub mod reason;
-pub mod restart;
+pub mod snapshot;
 pub mod state;
 pub mod sustained;
 pub mod usual;
@@ -27,21 +25,21 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
+use super::calls::contribution::Contribution;
 use super::guards::Guards;
 use super::policy::{Policy, Rate, Verdict};
+use super::reason::Reason;
+use super::recovery::ramp::CallLimits;
 use super::time::MonoTime;
-use crate::core::calls::counts::{Judged, Sample, Tally};
+use crate::core::calls::counts::{Classified, Sample, Tally};
 use crate::core::calls::demand::Demand;
-use crate::core::calls::run::Run;
-use crate::core::calls::share::Share;
+use crate::core::calls::run::Streak;
 use crate::core::calls::window::Window;
 use backoff::Backoff;
-use conditions::Of;
+use conditions::Subset;
 use notice::Notice;
-use ramp::CallLimits;
-use reason::Reason;
 use state::{Hold, State, StateKind};
-use sustained::Holding;
+use sustained::Sustained;
 use usual::Usual;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +51,8 @@ pub struct Breaker {
     /// Why it is in this state; `None` until the first transition.
     reason: Option<Reason>,
     window: Window,
-    run: Run,
-    pub holding: Holding,
+    run: Streak,
+    pub holding: Sustained,
     /// What is usual, where the policy judges by that.
     pub usual: Option<Box<Usual>>,
     /// Who deploys it, and until when.
@@ -63,7 +61,7 @@ pub struct Breaker {
     /// Since when not all calls go, by its own doing or by the cluster's.
     away_since: Option<MonoTime>,
     /// What is known of its coming back, while it is probed.
-    pub back: Back,
+    pub back: Comeback,
     /// How long the faster ones of its calls took before it was opened; nothing if that is not known.
     pub took_before: Duration,
     /// Calls wanted while they may be refused.
@@ -97,7 +95,7 @@ pub enum Grant {
 
 /// What is known of a service that comes back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Back {
+pub struct Comeback {
     /// What the fastest good probe took.
     pub usual: Duration,
     /// Calls per 1,000 s that all want who come back together.
@@ -106,7 +104,7 @@ pub struct Back {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Granted {
+pub enum Admission {
     Allowed,
     /// The state refused, but the policy is enforced for part of the calls only.
     WouldRefuse,
@@ -146,13 +144,13 @@ impl Breaker {
             since: now,
             reason: None,
             window: Window::new(policy.window, policy.conditions.kinds.len()),
-            run: Run::default(),
-            holding: Holding::default(),
+            run: Streak::default(),
+            holding: Sustained::default(),
             usual: policy.detection.map(|_| Box::default()),
             deploy: None,
             backoff: Backoff::default(),
             away_since: None,
-            back: Back::default(),
+            back: Comeback::default(),
             took_before: Duration::ZERO,
             demand: Demand::default(),
             ramped: 0,
@@ -237,8 +235,8 @@ impl Breaker {
     }
 
     /// Takes in how a permitted call went.
-    pub fn settle(&mut self, now: MonoTime, grant: Grant, call: Judged, rng: &mut dyn Rng) -> Settled {
-        if matches!(call, Judged::Vanished(_)) && grant != Grant::State(self.generation) {
+    pub fn settle(&mut self, now: MonoTime, grant: Grant, call: Classified, rng: &mut dyn Rng) -> Settled {
+        if matches!(call, Classified::Vanished(_)) && grant != Grant::State(self.generation) {
             return Settled::quietly(Fate::Nowhere);
         }
         let generation = match grant {
@@ -262,7 +260,7 @@ impl Breaker {
     }
 
     /// Takes in how a call went that was made without asking.
-    pub fn settle_unasked(&mut self, now: MonoTime, call: Judged, rng: &mut dyn Rng) -> Settled {
+    pub fn settle_unasked(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         match self.state {
             State::Closed | State::MetricsOnly { .. } => self.settle_in_window(now, call, rng),
             State::Open { .. } | State::HalfOpen { .. } | State::Together { .. } => Settled::uncounted(call),
@@ -291,7 +289,7 @@ impl Breaker {
     }
 
     /// Takes away the outcomes that came through a child.
-    pub fn forget(&mut self, now: MonoTime, child: u32, share: &Share) {
+    pub fn forget(&mut self, now: MonoTime, child: u32, share: &Contribution) {
         if share.run.window_serial == self.run.window_serial {
             self.window.forget(now, child, share.window.as_ref());
         }
@@ -300,11 +298,11 @@ impl Breaker {
         }
     }
 
-    fn settle_in_window(&mut self, now: MonoTime, call: Judged, rng: &mut dyn Rng) -> Settled {
+    fn settle_in_window(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         let sample = match call {
-            Judged::Counts(sample) => sample,
-            Judged::Answered => return Settled::quietly(Fate::Answered),
-            Judged::Nowhere | Judged::Vanished(_) => return Settled::quietly(Fate::Nowhere),
+            Classified::Counts(sample) => sample,
+            Classified::Answered => return Settled::quietly(Fate::Answered),
+            Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Fate::Nowhere),
         };
         let begun = || now.before(sample.duration().unwrap_or_default());
         let told = matches!(self.state, State::MetricsOnly { is_told: true, .. });
@@ -353,19 +351,19 @@ impl Breaker {
         self.trip(now, reason?, rng)
     }
 
-    fn settle_probe(&mut self, now: MonoTime, call: Judged, rng: &mut dyn Rng) -> Settled {
+    fn settle_probe(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         let State::HalfOpen { probes, fastest, answered, blame, .. } = &mut self.state else {
             return Settled::quietly(Fate::Nowhere);
         };
         let (sample, if_failed) = match call {
-            Judged::Counts(sample) => (sample, Reason::ProbeFailed),
-            Judged::Vanished(lineage) => (Sample::lease_over(lineage), Reason::ProbeLeaseOver),
-            Judged::Answered => {
+            Classified::Counts(sample) => (sample, Reason::ProbeFailed),
+            Classified::Vanished(lineage) => (Sample::lease_over(lineage), Reason::ProbeLeaseOver),
+            Classified::Answered => {
                 *answered += 1;
                 let notice = if self.is_there(now) { self.come_through(now, rng) } else { None };
                 return Settled { fate: Fate::Answered, notice };
             }
-            Judged::Nowhere => return Settled::quietly(Fate::Nowhere),
+            Classified::Nowhere => return Settled::quietly(Fate::Nowhere),
         };
         if sample.is_failure() && blame.excuses(sample.lineage) {
             return Settled::quietly(Fate::Nowhere);
@@ -378,7 +376,7 @@ impl Breaker {
         let (over, against) = match self.policy.half_open.verdict {
             Verdict::Successes(k) => (counts.total >= k, sample.is_failure().then_some(if_failed)),
             Verdict::Permits(n) if counts.total >= n => {
-                (true, conditions::first_of(&self.policy, Of::Probes, probes, 0))
+                (true, conditions::first_of(&self.policy, Subset::Probes, probes, 0))
             }
             Verdict::Permits(_) => (false, None),
         };
@@ -414,10 +412,10 @@ const ANSWERS_DECIDE_AFTER: Duration = Duration::from_secs(10);
 
 impl Settled {
     /// What is not taken in is dropped, unless it would have counted nowhere anyhow.
-    fn uncounted(call: Judged) -> Self {
+    fn uncounted(call: Classified) -> Self {
         Self::quietly(match call {
-            Judged::Counts(_) => Fate::Dropped,
-            Judged::Answered | Judged::Nowhere | Judged::Vanished(_) => Fate::Nowhere,
+            Classified::Counts(_) => Fate::Dropped,
+            Classified::Answered | Classified::Nowhere | Classified::Vanished(_) => Fate::Nowhere,
         })
     }
 

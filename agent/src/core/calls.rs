@@ -1,10 +1,11 @@
 //! Calls that were made, and how they are counted.
 
 pub mod answer_times;
+pub mod contribution;
 pub mod counts;
 pub mod demand;
+pub mod durations;
 pub mod run;
-pub mod share;
 pub mod spans;
 pub mod totals;
 pub mod trailing;

@@ -16,10 +16,9 @@ use std::time::Duration;
 use rand_core::Rng;
 
 use super::fnv::Fnv;
-use super::service::ServiceName;
+use super::name::{HostId, ServiceName};
+use super::reason::Reason;
 use super::time::MonoTime;
-use crate::core::breaker::reason::Reason;
-use crate::core::cluster::digest::HostId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checks {
@@ -39,7 +38,7 @@ pub struct Checks {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct CheckPlan {
     /// How often a host pings it, whose turn it is.
     pub interval: Duration,
     /// So many pings must fail in a row.
@@ -63,7 +62,7 @@ pub struct Mark(pub u32);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Checked {
-    plan: Plan,
+    plan: CheckPlan,
     next: MonoTime,
     /// Whether it was others' turn to ping it when this host last looked.
     was_others: bool,
@@ -83,7 +82,7 @@ impl Checks {
     }
 
     /// Checks these services from now on, the new ones after `settled`, when peers are known.
-    pub fn plan(&mut self, plans: BTreeMap<ServiceName, Plan>, settled: MonoTime, rng: &mut dyn Rng) {
+    pub fn plan(&mut self, plans: BTreeMap<ServiceName, CheckPlan>, settled: MonoTime, rng: &mut dyn Rng) {
         self.checked.retain(|service, _| plans.contains_key(service));
         for (service, plan) in plans {
             let next = settled + part_of(plan.interval / LOOKS, rng);
@@ -136,7 +135,7 @@ impl Checks {
         let Some(checked) = self.checked.get_mut(service) else { return };
         checked.is_out = false;
         checked.number = checked.number.wrapping_add(1);
-        let Plan { interval, unhealthy_after: needed } = checked.plan;
+        let CheckPlan { interval, unhealthy_after: needed } = checked.plan;
         let before = checked.told.map_or(0, |told| told.failed);
         // More than are needed say nothing more, and would be written each time.
         let failed = if is_good { 0 } else { (before + 1).min(needed) };

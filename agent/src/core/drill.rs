@@ -12,19 +12,19 @@ use rand_core::Rng;
 
 use super::breaker::notice::Notice;
 use super::breaker::state::StateKind;
-use super::cluster::digest::{Alert, FailureDigest, HostId};
+use super::digest::{Alert, FailureDigest};
 use super::fnv::Fnv;
+use super::name::{HostId, NAME_MAX, ServiceName};
 use super::outcome::{Call, Outcome};
 use super::policy::Rate;
 use super::registry::{PERMITS_MAX, Registry};
-use super::service::{NAME_MAX, ServiceName};
 use super::services::permits::PermitId;
 use super::services::users::Caller;
 use super::services::{Answer, Ask, ClusterSettings, Effects, OpenEnds, Rejected, Service, Settings, Turn};
 use super::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct DrillPlan {
     /// Its number, drawn.
     pub number: u32,
     pub service: ServiceName,
@@ -39,13 +39,13 @@ pub struct Plan {
 
 #[derive(Clone, Debug)]
 pub struct Drill {
-    pub plan: Plan,
+    pub plan: DrillPlan,
     pub is_drilled: bool,
     pub began: MonoTime,
-    pub stage: Stage,
+    pub stage: DrillStage,
     /// When it came to that.
     pub since: MonoTime,
-    pub seen: Seen,
+    pub seen: DrillCounts,
     /// What judges its calls.
     pub engine: Registry,
     refusing: BTreeSet<ServiceName>,
@@ -58,7 +58,7 @@ pub struct Drill {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct DrillCounts {
     /// Calls that went, or failed by the drill.
     pub calls: u64,
     pub failed: u64,
@@ -71,7 +71,7 @@ pub struct Seen {
 
 /// What becomes of a call that may go ahead for real.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Met {
+pub enum Injected {
     /// It goes, so much later.
     Goes(Duration),
     /// It fails, so much later.
@@ -89,18 +89,18 @@ struct Twin {
 
 /// What a host tells others of a drill.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Word {
+pub struct DrillStatus {
     pub number: u32,
     /// What is to be done, and the user who said so, if any did. Only the host tells it where the drill was started.
-    pub plan: Option<(Plan, Option<u32>)>,
+    pub plan: Option<(DrillPlan, Option<u32>)>,
     pub is_drilled: bool,
-    pub stage: Stage,
-    pub seen: Seen,
+    pub stage: DrillStage,
+    pub seen: DrillCounts,
 }
 
 /// How far a drill has come on a host, as others are told.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum DrillStage {
     Failing,
     Recovering,
     Over,
@@ -108,7 +108,7 @@ pub enum Stage {
     Broken(String),
 }
 
-impl Plan {
+impl DrillPlan {
     /// Whether calls to a service are calls to the drilled one.
     pub fn covers(&self, service: &str) -> bool {
         let rest = service.strip_prefix(self.service.as_str());
@@ -134,16 +134,16 @@ impl Plan {
 }
 
 impl Drill {
-    pub fn begin(now: MonoTime, plan: Plan, index_seed: u64, cluster: ClusterSettings) -> Self {
+    pub fn begin(now: MonoTime, plan: DrillPlan, index_seed: u64, cluster: ClusterSettings) -> Self {
         let is_drilled = plan.chose(&cluster.me);
         let (services_max, permits_max, open_ends) = (SERVICES_MAX, PERMITS_MAX, OpenEnds::InTime);
         Self {
             is_drilled,
             plan,
             began: now,
-            stage: Stage::Failing,
+            stage: DrillStage::Failing,
             since: now,
-            seen: Seen::default(),
+            seen: DrillCounts::default(),
             engine: Registry::new(Settings { services_max, permits_max, open_ends, index_seed, cluster }),
             refusing: BTreeSet::new(),
             full_since: None,
@@ -154,7 +154,7 @@ impl Drill {
 
     /// Whether it still does anything to calls.
     pub fn is_on(&self) -> bool {
-        matches!(self.stage, Stage::Failing | Stage::Recovering)
+        matches!(self.stage, DrillStage::Failing | DrillStage::Recovering)
     }
 
     /// Whether calls to a service have to ask here.
@@ -163,21 +163,21 @@ impl Drill {
     }
 
     /// What becomes of a call that may go ahead for real, with this permit; its caller may be one that can be told to wait.
-    pub fn meet(&mut self, turn: &mut Turn<'_>, ask: Ask<'_>, can_wait: bool, permit_of: PermitId) -> Met {
+    pub fn meet(&mut self, turn: &mut Turn<'_>, ask: Ask<'_>, can_wait: bool, permit_of: PermitId) -> Injected {
         self.advance(turn);
         if !self.asks(ask.service) {
-            return Met::Goes(Duration::ZERO);
+            return Injected::Goes(Duration::ZERO);
         }
         let permit = match self.engine.acquire(turn, ask) {
             Ok(Answer::Rejected(rejected)) => {
                 self.seen.refused += 1;
-                return Met::Refused(rejected);
+                return Injected::Refused(rejected);
             }
             Ok(Answer::Granted(granted)) => Some(granted.permit),
             Ok(Answer::Untracked) | Err(_) => None,
         };
         self.seen.calls += 1;
-        let is_failing = self.stage == Stage::Failing;
+        let is_failing = self.stage == DrillStage::Failing;
         let delay = if is_failing { self.plan.delay } else { Duration::ZERO };
         let (outcome, after) = match ask.timeout.filter(|limit| delay >= *limit) {
             Some(limit) => (Outcome::Timeout, limit),
@@ -185,14 +185,14 @@ impl Drill {
             None => {
                 let delay = if can_wait { delay } else { Duration::ZERO };
                 self.twins.insert(permit_of, Twin { permit, delay });
-                return Met::Goes(delay);
+                return Injected::Goes(delay);
             }
         };
         self.seen.failed += 1;
         if let Some(permit) = permit {
             self.coming.insert((turn.now + after, permit), Call { duration: Some(after), ..Call::of(outcome) });
         }
-        Met::Fails(after)
+        Injected::Fails(after)
     }
 
     /// A call that had a real permit has ended, after so long. What it was without the drill: it may have waited for that alone.
@@ -243,9 +243,9 @@ impl Drill {
 
     pub fn deadline(&self) -> Option<MonoTime> {
         let stage = match self.stage {
-            Stage::Failing => self.began + self.plan.lasting,
-            Stage::Recovering => self.since + RECOVERING_MAX,
-            Stage::Over | Stage::Broken(_) => return None,
+            DrillStage::Failing => self.began + self.plan.lasting,
+            DrillStage::Recovering => self.since + RECOVERING_MAX,
+            DrillStage::Over | DrillStage::Broken(_) => return None,
         };
         let first = self.coming.first_key_value().map(|((at, _), _)| *at);
         [Some(stage), first, self.engine.deadline()].into_iter().flatten().min()
@@ -253,18 +253,18 @@ impl Drill {
 
     /// Ends it early, here and where it still goes on.
     pub fn break_off(&mut self, now: MonoTime, why: String) {
-        (self.stage, self.since) = (Stage::Broken(why), now);
+        (self.stage, self.since) = (DrillStage::Broken(why), now);
     }
 
     /// What others are to be told of it, if anything is: counts only once they are complete.
-    pub fn word(&self, started_by: Option<Option<u32>>) -> Option<Word> {
+    pub fn word(&self, started_by: Option<Option<u32>>) -> Option<DrillStatus> {
         let is_told = started_by.is_some() || self.is_drilled || self.seen.opened.is_some();
-        (is_told || matches!(self.stage, Stage::Broken(_))).then(|| Word {
+        (is_told || matches!(self.stage, DrillStage::Broken(_))).then(|| DrillStatus {
             number: self.plan.number,
             plan: started_by.map(|uid| (self.plan.clone(), uid)),
             is_drilled: self.is_drilled,
             stage: self.stage.clone(),
-            seen: if self.is_on() { Seen { calls: 0, failed: 0, refused: 0, ..self.seen } } else { self.seen },
+            seen: if self.is_on() { DrillCounts { calls: 0, failed: 0, refused: 0, ..self.seen } } else { self.seen },
         })
     }
 
@@ -307,14 +307,14 @@ impl Drill {
                 self.seen.opened.get_or_insert(change.at.since(self.began));
             }
         }
-        if self.stage == Stage::Failing && now >= self.began + self.plan.lasting {
-            (self.stage, self.since) = (Stage::Recovering, self.began + self.plan.lasting);
+        if self.stage == DrillStage::Failing && now >= self.began + self.plan.lasting {
+            (self.stage, self.since) = (DrillStage::Recovering, self.began + self.plan.lasting);
         }
         let is_back = self.refusing.is_empty();
-        if self.stage == Stage::Recovering && (is_back || now >= self.since + RECOVERING_MAX) {
+        if self.stage == DrillStage::Recovering && (is_back || now >= self.since + RECOVERING_MAX) {
             let back = self.full_since.unwrap_or(now).since(self.since);
             self.seen.back = self.seen.opened.filter(|_| is_back).map(|_| back);
-            (self.stage, self.since) = (Stage::Over, now);
+            (self.stage, self.since) = (DrillStage::Over, now);
         }
     }
 }
@@ -325,7 +325,7 @@ fn is_drawn(rng: &mut dyn Rng, part: Rate) -> bool {
 }
 
 /// How peers are told of it.
-fn told(plan: &Plan, digest: FailureDigest) -> Option<FailureDigest> {
+fn told(plan: &DrillPlan, digest: FailureDigest) -> Option<FailureDigest> {
     Some(FailureDigest { service: plan.alias(&digest.service)?, ..digest })
 }
 
@@ -382,8 +382,8 @@ const FAILING: Rate = Rate::percent(5);
 mod tests {
     use super::*;
 
-    fn plan(service: &str) -> Plan {
-        Plan {
+    fn plan(service: &str) -> DrillPlan {
+        DrillPlan {
             number: 0xab,
             service: ServiceName::parse(service).unwrap(),
             fail: Rate::ALL,
@@ -402,7 +402,7 @@ mod tests {
             assert!(is_alias(&alias) && !is_alias(&service), "{alias}");
             assert!(ServiceName::parse(alias.as_str()).is_err(), "somebody could type {alias}");
             assert_eq!(plan.meant_by(&alias), Some(service));
-            assert_eq!(Plan { number: 0xac, ..plan.clone() }.meant_by(&alias), None, "it is of another drill");
+            assert_eq!(DrillPlan { number: 0xac, ..plan.clone() }.meant_by(&alias), None, "it is of another drill");
         }
     }
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::durations::Durations;
+use super::calls::durations::Durations;
 use super::time::MonoTime;
 
 /// How long nearly all calls may take.

@@ -8,7 +8,7 @@ mod kind;
 
 use std::time::Duration;
 
-pub use kind::{KIND_MAX, Kind, KindError, Trouble};
+pub use kind::{Cause, KIND_MAX, Kind, KindError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -48,11 +48,11 @@ impl Call {
     }
 
     /// What a failed call met: no answer in time for every [`Outcome::Timeout`], else what the application said.
-    pub fn trouble(&self) -> Option<Trouble> {
+    pub fn trouble(&self) -> Option<Cause> {
         let said = self.kind.as_ref().map(Kind::trouble);
         match self.outcome {
             Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => None,
-            Outcome::Timeout => Some(said.filter(|said| said.is_timeout()).unwrap_or(Trouble::TIMEOUT)),
+            Outcome::Timeout => Some(said.filter(|said| said.is_timeout()).unwrap_or(Cause::TIMEOUT)),
             Outcome::Failure | Outcome::Throttled => said,
         }
     }

@@ -319,8 +319,8 @@ pub const KINDS_MAX: usize = 16;
 /// Most steps of a ramp: one percent each.
 pub const STEPS_MAX: usize = 100;
 
-/// Most levels below a service ([`super::service::SEGMENTS_MAX`] less one).
-pub const SEGMENTS_BELOW_MAX: usize = super::service::SEGMENTS_MAX - 1;
+/// Most levels below a service ([`super::name::SEGMENTS_MAX`] less one).
+pub const SEGMENTS_BELOW_MAX: usize = super::name::SEGMENTS_MAX - 1;
 
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -3,10 +3,10 @@
 //! Nothing is hidden in time: [`Registry::advance`] does what is due, each thing at its own moment and in order, and
 //! [`Registry::deadline`] says when it wants to be called next. Too early or twice is harmless.
 
-use super::breaker::Granted as How;
-use super::cluster::digest::FailureDigest;
+use super::breaker::Admission;
+use super::digest::FailureDigest;
+use super::name::ServiceName;
 use super::outcome::Call;
-use super::service::ServiceName;
 use super::services::permits::{Holder, PermitId, Permits};
 use super::services::users::Caller;
 use super::services::{Answer, Ask, Effects, Rejected, ReportFate, Rulings, Services, Settings, Turn, Unserved};
@@ -88,7 +88,7 @@ impl Registry {
         by: (MonoTime, Caller),
         service: &str,
         rulings: &dyn Rulings,
-    ) -> Result<Result<How, Rejected>, Unserved> {
+    ) -> Result<Result<Admission, Rejected>, Unserved> {
         self.services.query(by, service, self.permits.has_room(self.permits_max), rulings)
     }
 

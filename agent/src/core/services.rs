@@ -13,6 +13,7 @@ mod changes;
 mod health_checks;
 pub mod index;
 pub mod level;
+pub mod opening;
 mod operating;
 mod outlook;
 mod path;
@@ -23,6 +24,7 @@ mod service;
 mod settings;
 mod settling;
 pub mod store;
+pub mod testimony;
 mod together;
 pub mod users;
 
@@ -33,13 +35,13 @@ use std::time::Duration;
 use rand_core::Rng;
 
 use super::breaker::Refusal;
+use super::digest::Alert;
+use super::name::{NameError, ServiceName};
 use super::outcome::{Call, Outcome};
 use super::policy::Ruling;
-use super::service::{NameError, ServiceName};
 use super::time::MonoTime;
 use crate::core::breaker::notice::{HostNotice, Notice};
 use crate::core::calls::answer_times::AnswerTimes;
-use crate::core::cluster::digest::Alert;
 use permits::{Holder, PermitId};
 use store::Store;
 use users::Caller;
@@ -48,7 +50,7 @@ pub use outlook::{Located, Outlook};
 pub use service::Service;
 pub use settings::{Authority, ClusterSettings, OpenEnds, Settings};
 use together::Cluster;
-pub use together::{ClusterPlace, ClusterView};
+pub use together::{ClusterView, OpeningView};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Services {
@@ -105,7 +107,7 @@ pub enum Answer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Granted {
     pub permit: PermitId,
-    pub how: super::breaker::Granted,
+    pub how: super::breaker::Admission,
     pub lease: Duration,
     /// How long the policy lets the call take.
     pub timeout: Option<Duration>,

@@ -16,8 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::latency::Exceeded;
+use super::name::HostId;
 use super::time::MonoTime;
-use crate::core::cluster::digest::HostId;
 use link::Link;
 use score::Score;
 
@@ -27,7 +27,7 @@ pub type Waits = BTreeMap<Box<str>, Box<str>>;
 /// Who calls whom, and how that goes.
 #[derive(Clone, Debug, Default)]
 pub struct Warnings {
-    services: BTreeMap<Box<str>, Service>,
+    services: BTreeMap<Box<str>, Watched>,
     /// Which services each caller calls.
     called: BTreeMap<Box<str>, BTreeSet<Box<str>>>,
     warned: BTreeSet<Box<str>>,
@@ -41,7 +41,7 @@ pub struct Warnings {
 
 /// Calls that have ended, all alike.
 #[derive(Clone, Copy, Debug)]
-pub struct Ended<'a> {
+pub struct Observation<'a> {
     /// The service that made them; empty for one that does not say who it is.
     pub caller: &'a str,
     pub service: &'a str,
@@ -53,7 +53,7 @@ pub struct Ended<'a> {
 
 /// A warning begins or ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
+pub struct WarningChange {
     /// The service whose calls are unusual.
     pub service: Box<str>,
     /// Whether that is over: calls are as usual again, or there are none.
@@ -62,7 +62,7 @@ pub struct Change {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Service {
+struct Watched {
     /// How each of its callers finds it. In boxes, because a map has room for eleven, and most services have one or two.
     callers: BTreeMap<Box<str>, Box<Link>>,
     score: Score,
@@ -84,7 +84,7 @@ pub struct Warning {
 
 impl Warnings {
     /// Takes in calls that ended at `now`, and says what follows.
-    pub fn ended(&mut self, now: MonoTime, calls: &Ended<'_>) -> Option<Change> {
+    pub fn ended(&mut self, now: MonoTime, calls: &Observation<'_>) -> Option<WarningChange> {
         let name = calls.service;
         let is_known = self.services.get(name).is_some_and(|of| of.callers.contains_key(calls.caller));
         if !is_known && !self.meet(now, calls) {
@@ -115,7 +115,7 @@ impl Warnings {
     }
 
     /// Whether calls to a service take longer than its policy says, and what follows.
-    pub fn limit(&mut self, now: MonoTime, name: &str, exceeded: Option<Exceeded>) -> Option<Change> {
+    pub fn limit(&mut self, now: MonoTime, name: &str, exceeded: Option<Exceeded>) -> Option<WarningChange> {
         let service = self.services.get_mut(name)?;
         let is_unusual = service.score.strongest() >= WARN_AT;
         match (&mut service.warning, exceeded) {
@@ -183,31 +183,31 @@ impl Warnings {
         self.heard.retain(|host, _| hosts.contains_key(host));
     }
 
-    fn begin(&mut self, now: MonoTime, name: &str, failing: bool, exceeded: Option<Exceeded>) -> Change {
+    fn begin(&mut self, now: MonoTime, name: &str, failing: bool, exceeded: Option<Exceeded>) -> WarningChange {
         let warning = Warning { since: now, failing, first_cause: self.first_cause(name, now).into(), exceeded };
         if let Some(service) = self.services.get_mut(name) {
             service.warning = Some(warning.clone());
         }
         self.warned.insert(name.into());
-        Change { service: name.into(), over: false, warning }
+        WarningChange { service: name.into(), over: false, warning }
     }
 
     /// Ends the warnings of services that nobody calls any more.
-    pub fn silenced(&mut self, now: MonoTime) -> Vec<Change> {
+    pub fn silenced(&mut self, now: MonoTime) -> Vec<WarningChange> {
         let called = |name: &str| self.services.get(name).map_or(MonoTime::START, |service| service.last_called);
         let silent: Vec<_> = self.warned.iter().filter(|name| now.since(called(name)) > SILENCE).cloned().collect();
         silent.iter().filter_map(|name| self.end(name)).collect()
     }
 
-    fn end(&mut self, name: &str) -> Option<Change> {
+    fn end(&mut self, name: &str) -> Option<WarningChange> {
         self.warned.remove(name);
         let service = self.services.get_mut(name)?;
         service.score = Score::default();
-        Some(Change { service: name.into(), over: true, warning: service.warning.take()? })
+        Some(WarningChange { service: name.into(), over: true, warning: service.warning.take()? })
     }
 
     /// Somebody calls a service for the first time. Whether there is room.
-    fn meet(&mut self, now: MonoTime, calls: &Ended<'_>) -> bool {
+    fn meet(&mut self, now: MonoTime, calls: &Observation<'_>) -> bool {
         // Not for each of many names that are called once: it takes a look at all.
         if self.links >= LINKS_MAX && now.since(self.tidied_at) > SILENCE {
             self.tidied_at = now;

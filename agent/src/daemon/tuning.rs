@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::upkeep::ask;
 use crate::advice::{self, ServiceCalls, Verdict};
 use crate::config::Config;
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::mail::Mail;
 
 /// Looks from time to time whether there was an incident to learn from.

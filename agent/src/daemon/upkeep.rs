@@ -10,9 +10,9 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
-use crate::keyring::Ring;
 use crate::mail::{Mail, Published, SavedPage};
-use crate::saved::Saved;
+use crate::seal::keyring::Ring;
+use crate::storage::saved::Saved;
 
 /// Somebody who ends an agent that gives no sign of life.
 pub struct Watchdog {

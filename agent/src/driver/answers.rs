@@ -13,11 +13,11 @@ use super::evidence;
 use super::words::{micros, millis, millis_up, reason, state};
 use crate::config::Fallback;
 use crate::core::breaker::state::{Hold, State, StateKind};
-use crate::core::breaker::{Breaker, Granted as How, Refusal};
+use crate::core::breaker::{Admission, Breaker, Refusal};
+use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Kind, Origin, Outcome};
 use crate::core::policy::Rate;
-use crate::core::service::ServiceName;
-use crate::core::services::{ClusterPlace, Granted, Rejected, ReportFate, Service, Unserved};
+use crate::core::services::{Granted, OpeningView, Rejected, ReportFate, Service, Unserved};
 use crate::core::time::MonoTime;
 
 /// The answer to an acquire that the agent does not keep track of.
@@ -53,7 +53,7 @@ pub fn failure(code: FailureCode, text: String) -> Failure {
 }
 
 /// A refusal, in full, with the place of the service that refuses in an opening.
-pub fn rejection(rejected: &Rejected, place: Option<&ClusterPlace>) -> Rejection {
+pub fn rejection(rejected: &Rejected, place: Option<&OpeningView>) -> Rejection {
     let Refusal { state: kind, reason: why, retry_after } = &rejected.refusal;
     Rejection {
         service: rejected.service.to_string(),
@@ -89,10 +89,10 @@ pub fn fallback(written: Option<&Fallback>, version: u16) -> FallbackRule {
 }
 
 /// How a call was let through.
-pub fn standing(how: How) -> Standing {
+pub fn standing(how: Admission) -> Standing {
     match how {
-        How::Allowed => Standing::Allowed,
-        How::WouldRefuse => Standing::WouldRefuse,
+        Admission::Allowed => Standing::Allowed,
+        Admission::WouldRefuse => Standing::WouldRefuse,
     }
 }
 

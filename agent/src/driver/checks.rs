@@ -11,14 +11,13 @@ use super::Driver;
 use crate::config::{Config, HealthCheck};
 use crate::core::breaker::state::StateKind;
 use crate::core::checks::{Checks, Pings};
-use crate::core::cluster::digest::HostId;
-use crate::core::service::ServiceName;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::mail::PingOrder;
 
 /// The health checks of this host.
 #[derive(Debug)]
-pub(super) struct Checking {
+pub(super) struct HealthChecks {
     pub(super) checks: Checks,
     written: BTreeMap<ServiceName, HealthCheck>,
     /// What was wrong with the last ping of this host, where it failed.
@@ -27,7 +26,7 @@ pub(super) struct Checking {
     went_well: BTreeMap<ServiceName, u64>,
 }
 
-impl Checking {
+impl HealthChecks {
     pub(super) fn new(me: &str, cluster: u64) -> Self {
         let checks = Checks::new(HostId::new(me), cluster);
         Self { checks, written: BTreeMap::new(), wrong: BTreeMap::new(), went_well: BTreeMap::new() }

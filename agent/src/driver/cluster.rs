@@ -7,10 +7,11 @@ use breaker_client::wire::GossipHealth;
 
 use super::{Driver, Identity};
 use crate::config::Config;
-use crate::core::cluster::digest::{HostId, HostView};
-use crate::core::cluster::peers::{Reach, Way};
+use crate::core::cluster::peers::{Channel, PeerTimeouts};
+use crate::core::digest::HostView;
 use crate::core::fnv::Fnv;
 use crate::core::guards::Guards;
+use crate::core::name::HostId;
 use crate::core::services::ClusterSettings;
 use crate::core::time::MonoTime;
 use crate::mail::{GossipNews, MemberView, Standing};
@@ -25,7 +26,7 @@ pub(super) fn settings(config: &Config, identity: &Identity, gossip: GossipHealt
         authority: config.cluster.authority.value,
         shortest_span: config.cluster.sustained.value.index(),
         recovery_timeout: config.cluster.recovery_timeout.value,
-        reach: Reach::of_gossip_every(config.gossip.interval.value),
+        reach: PeerTimeouts::of_gossip_every(config.gossip.interval.value),
         // Without gossip nobody takes alerts.
         guards: Guards { alerts: guards.alerts && gossip != GossipHealth::Off, ..guards },
     }
@@ -36,7 +37,7 @@ impl Driver {
     pub(super) fn hear(&mut self, now: MonoTime, news: GossipNews) {
         if let GossipNews::Heard { testimony, way } = &news {
             self.counts.testimonies_heard += 1;
-            if *way == Way::Alert {
+            if *way == Channel::Alert {
                 self.counts.alerts_heard += 1;
                 self.counts.alert_delay += testimony.age;
             }

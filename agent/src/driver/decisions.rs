@@ -8,7 +8,7 @@ use breaker_client::wire::{
 };
 
 use super::{Driver, answers, evidence, words};
-use crate::core::service::top_of;
+use crate::core::name::top_of;
 use crate::core::services::Outlook;
 use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;

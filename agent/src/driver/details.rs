@@ -8,7 +8,7 @@ use breaker_client::wire::{DetailsPage, FRAME_MAX, Failure, Known, Reason, Respo
 use super::status::PAGE_RESERVE;
 use super::words::{encoded_len, page};
 use super::{Driver, answers};
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
 /// Reads what another part of the agent finds amiss.

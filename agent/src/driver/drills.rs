@@ -14,15 +14,15 @@ use super::words::{millis, page};
 use super::{Asker, Driver, answers, cluster};
 use crate::config::Drills as Allowed;
 use crate::core::cluster::carriers::is_carrier;
-use crate::core::cluster::digest::{FailureDigest, HostId, Testimony};
+use crate::core::digest::{FailureDigest, Testimony};
 use crate::core::drill::{
-    DELAY_MAX, DRILLED_NAME_MAX, Drill, LASTING_MAX, Met, Plan, RECOVERING_MAX, Seen, Stage, Word, is_alias, mark,
-    trouble,
+    DELAY_MAX, DRILLED_NAME_MAX, Drill, DrillCounts, DrillPlan, DrillStage, DrillStatus, Injected, LASTING_MAX,
+    RECOVERING_MAX, is_alias, mark, trouble,
 };
 use crate::core::guards::Guards;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
-use crate::core::service::ServiceName;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::services::{Ask, Turn};
@@ -46,7 +46,7 @@ struct Ongoing {
     started: (HostId, Option<u32>),
     /// Who was heard when it began.
     present: BTreeSet<HostId>,
-    told: BTreeMap<HostId, Word>,
+    told: BTreeMap<HostId, DrillStatus>,
 }
 
 impl Driver {
@@ -153,7 +153,7 @@ impl Driver {
             return Err(why);
         }
         let hosts = self.draw_hosts(now, &service, hosts);
-        let plan = Plan { number: self.rng.next_u32(), service, fail, delay, lasting, hosts };
+        let plan = DrillPlan { number: self.rng.next_u32(), service, fail, delay, lasting, hosts };
         self.begin_drill(now, plan, (HostId::new(&self.identity.node), uid));
         Ok(())
     }
@@ -172,7 +172,7 @@ impl Driver {
         drawn
     }
 
-    fn begin_drill(&mut self, now: MonoTime, plan: Plan, started: (HostId, Option<u32>)) {
+    fn begin_drill(&mut self, now: MonoTime, plan: DrillPlan, started: (HostId, Option<u32>)) {
         self.forget_drill(now);
         let settings = cluster::settings(&self.config, &self.identity, self.peers.health(), Guards::ON);
         tracing::warn!(service = %plan.service, by = %started.0, hosts = plan.hosts.len(), "a drill begins");
@@ -213,9 +213,9 @@ impl Driver {
 
     fn break_off(&mut self, now: MonoTime, why: String) {
         let ends = |ongoing: &&mut Ongoing| match ongoing.drill.stage {
-            Stage::Failing | Stage::Recovering => true,
-            Stage::Over => ongoing.waits_for_others(),
-            Stage::Broken(_) => false,
+            DrillStage::Failing | DrillStage::Recovering => true,
+            DrillStage::Over => ongoing.waits_for_others(),
+            DrillStage::Broken(_) => false,
         };
         let Some(Ongoing { drill, .. }) = self.drills.ongoing.as_mut().filter(ends) else { return };
         tracing::warn!(service = %drill.plan.service, why, "the drill is ended early");
@@ -285,9 +285,9 @@ impl Driver {
         let turn = &mut Turn { now, caller: asker.caller(), rng, rulings: &**config };
         let met = drill.meet(turn, ask, can_wait, permit);
         let (wait, rejection) = match met {
-            Met::Goes(wait) => (wait, None),
-            Met::Fails(wait) => (wait, Some(failed(service))),
-            Met::Refused(rejected) => {
+            Injected::Goes(wait) => (wait, None),
+            Injected::Fails(wait) => (wait, Some(failed(service))),
+            Injected::Refused(rejected) => {
                 let place = drill.engine.services().cluster_place(now, rejected.service.as_str());
                 let rejection = answers::rejection(&rejected, place.as_ref());
                 let text = format!("a drill is going on, and so {}", rejection.reason.text);
@@ -359,13 +359,13 @@ impl Driver {
         (!is_of_drill).then_some(news)
     }
 
-    fn hear_drill(&mut self, now: MonoTime, host: HostId, word: Word) {
+    fn hear_drill(&mut self, now: MonoTime, host: HostId, word: DrillStatus) {
         let number = |ongoing: &Ongoing| ongoing.drill.plan.number;
         let is_known = self.drills.ongoing.as_ref().is_some_and(|ongoing| number(ongoing) == word.number)
             || self.drills.past.iter().any(|(_, report)| report.number == word.number);
         let is_busy = self.drills.ongoing.as_ref().is_some_and(|ongoing| ongoing.drill.is_on());
         if let Some((plan, uid)) = word.plan.clone()
-            && word.stage == Stage::Failing
+            && word.stage == DrillStage::Failing
             && !is_known
             && !is_busy
             && self.config.drills.value != Allowed::Off
@@ -377,8 +377,8 @@ impl Driver {
             return;
         };
         let broken = match &word.stage {
-            Stage::Broken(why) => Some(why.clone()),
-            Stage::Failing | Stage::Recovering | Stage::Over => None,
+            DrillStage::Broken(why) => Some(why.clone()),
+            DrillStage::Failing | DrillStage::Recovering | DrillStage::Over => None,
         };
         ongoing.told.insert(host, word);
         if let Some(why) = broken {
@@ -387,7 +387,7 @@ impl Driver {
     }
 
     /// What others are told of a drill.
-    pub(super) fn drill_word(&self) -> Option<Word> {
+    pub(super) fn drill_word(&self) -> Option<DrillStatus> {
         let Ongoing { drill, started, .. } = self.drills.ongoing.as_ref()?;
         drill.word((started.0.as_str() == self.identity.node).then_some(started.1))
     }
@@ -421,14 +421,14 @@ impl Drills {
 impl Ongoing {
     /// Whether calls are not all let in again on other hosts.
     fn waits_for_others(&self) -> bool {
-        self.told.values().any(|word| matches!(word.stage, Stage::Failing | Stage::Recovering))
+        self.told.values().any(|word| matches!(word.stage, DrillStage::Failing | DrillStage::Recovering))
     }
 
     fn report(&self, now: MonoTime, me: &HostId) -> DrillReport {
         let Self { drill, started, told, .. } = self;
-        let Plan { number, service, fail, delay, lasting, hosts } = &drill.plan;
+        let DrillPlan { number, service, fail, delay, lasting, hosts } = &drill.plan;
         let part = hosts.len() as u64 * 1_000_000 / (self.present.len() as u64 + 1);
-        let mut known: BTreeMap<&HostId, (bool, Seen)> =
+        let mut known: BTreeMap<&HostId, (bool, DrillCounts)> =
             told.iter().map(|(host, word)| (host, (word.is_drilled, word.seen))).collect();
         if drill.is_drilled || drill.seen.opened.is_some() {
             known.insert(me, (drill.is_drilled, drill.seen));
@@ -447,16 +447,16 @@ impl Ongoing {
             },
             ago_ms: millis(now.since(drill.began)),
             state: match &drill.stage {
-                Stage::Failing => DrillState::Failing,
-                Stage::Over if self.waits_for_others() => DrillState::Recovering,
-                Stage::Recovering => DrillState::Recovering,
-                Stage::Over => DrillState::Over,
-                Stage::Broken(why) => DrillState::Broken { why: why.clone() },
+                DrillStage::Failing => DrillState::Failing,
+                DrillStage::Over if self.waits_for_others() => DrillState::Recovering,
+                DrillStage::Recovering => DrillState::Recovering,
+                DrillStage::Over => DrillState::Over,
+                DrillStage::Broken(why) => DrillState::Broken { why: why.clone() },
             },
             drilled: hosts.len() as u64,
             hosts: known
                 .into_iter()
-                .map(|(host, (is_drilled, Seen { calls, failed, refused, opened, back }))| DrillHost {
+                .map(|(host, (is_drilled, DrillCounts { calls, failed, refused, opened, back }))| DrillHost {
                     node: host.to_string(),
                     is_drilled,
                     calls,

@@ -25,7 +25,7 @@ pub(super) struct Events {
 
 /// Which events are wanted.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted<'a> {
+pub(super) struct EventFilter<'a> {
     pub(super) service: Option<&'a str>,
     pub(super) after: Option<EventId>,
     pub(super) within_ms: Option<u64>,
@@ -42,7 +42,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn events(&self, now: MonoTime, wanted: Wanted<'_>) -> Result<Response, Failure> {
+    pub(super) fn events(&self, now: MonoTime, wanted: EventFilter<'_>) -> Result<Response, Failure> {
         let service = wanted.service.map(answers::name).transpose()?;
         let limit = answers::page_limit(wanted.limit)?;
         let (life, known) = (self.events.life, &self.events);

@@ -14,9 +14,9 @@ use super::words::{encoded_len, millis, millis_up, reason as told, state};
 use crate::core::breaker::notice::{ClusterNotice, WayIn};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
-use crate::core::cluster::digest::{Flags, Phase, Stay, Testimony};
+use crate::core::digest::{Flags, Phase, Stay, Testimony};
 use crate::core::judgement::{Judgement, Scope};
-use crate::core::services::{Authority, ClusterPlace, ClusterView};
+use crate::core::services::{Authority, ClusterView, OpeningView};
 
 /// How the cluster sees a service.
 pub(super) fn cluster(view: &ClusterView) -> ClusterStatus {
@@ -32,7 +32,7 @@ pub(super) fn cluster(view: &ClusterView) -> ClusterStatus {
 }
 
 /// On whose word calls are refused to a service in this state, which has such a place in an opening if it is in one.
-pub(super) fn whose(state: StateKind, place: Option<&ClusterPlace>) -> Evidence {
+pub(super) fn whose(state: StateKind, place: Option<&OpeningView>) -> Evidence {
     match place {
         _ if state == StateKind::ForcedOpen => Evidence::Operator,
         Some(place) => by_others(place.on_hearsay),

@@ -16,22 +16,22 @@ use breaker_client::wire::{FirstFailure, KindCount};
 use super::{Driver, words};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
-use crate::core::cluster::digest::Testimony;
-use crate::core::outcome::{Call, Kind, Outcome, Trouble};
+use crate::core::digest::Testimony;
+use crate::core::name::{SEGMENTS_MAX, ServiceName};
+use crate::core::outcome::{Call, Cause, Kind, Outcome};
 use crate::core::policy::Policy;
-use crate::core::service::{SEGMENTS_MAX, ServiceName};
 use crate::core::services::{SERVICES_MAX, Service};
 use crate::core::time::MonoTime;
 
 /// Failed calls of this host, by service.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
-    services: BTreeMap<ServiceName, OfService>,
+    services: BTreeMap<ServiceName, ServiceFailures>,
 }
 
 #[derive(Debug, Default)]
-struct OfService {
-    kinds: Vec<OfKind>,
+struct ServiceFailures {
+    kinds: Vec<KindFailures>,
     /// Failed calls of any.
     failed: u64,
     /// Which of the kinds that its policy names have come, by their place there.
@@ -41,11 +41,11 @@ struct OfService {
 }
 
 #[derive(Debug)]
-struct OfKind {
+struct KindFailures {
     /// As the application reported it first.
     kind: String,
     /// What it means, however it is spelled.
-    met: Option<Trouble>,
+    met: Option<Cause>,
     calls: u64,
     last: MonoTime,
     /// Whether the policy counts them as failures.
@@ -100,9 +100,10 @@ impl Driver {
 
     /// The failures of this host's calls to a service, most frequent first.
     pub(super) fn failures_of(&self, now: MonoTime, name: &ServiceName) -> Vec<KindCount> {
-        let mut kinds: Vec<&OfKind> = self.failures.services.get(name).into_iter().flat_map(|of| &of.kinds).collect();
+        let mut kinds: Vec<&KindFailures> =
+            self.failures.services.get(name).into_iter().flat_map(|of| &of.kinds).collect();
         kinds.sort_by_key(|kind| std::cmp::Reverse(kind.calls));
-        let told = |kind: &OfKind| KindCount {
+        let told = |kind: &KindFailures| KindCount {
             kind: kind.kind.clone(),
             calls: kind.calls,
             last_ms: words::millis(now.since(kind.last)),
@@ -160,7 +161,7 @@ impl Failures {
     }
 }
 
-impl OfService {
+impl ServiceFailures {
     fn note(
         &mut self,
         now: MonoTime,
@@ -177,7 +178,7 @@ impl OfService {
         let seen = named(policy).enumerate().filter(|(_, kind)| met.is_some_and(|met| kind.covers(met)));
         self.seen.extend(seen.map(|(place, _)| place));
         let counts = matches!(policy.classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
-        let is_same = |known: &&mut OfKind| known.met == met && (met.is_some() || known.kind == word);
+        let is_same = |known: &&mut KindFailures| known.met == met && (met.is_some() || known.kind == word);
         if let Some(known) = self.kinds.iter_mut().find(is_same) {
             (known.calls, known.last, known.counts) = (known.calls + u64::from(calls), now, counts);
             return;
@@ -186,7 +187,7 @@ impl OfService {
             let rarest = (0..KINDS_MAX).min_by_key(|place| (self.kinds[*place].calls, self.kinds[*place].last));
             self.kinds.remove(rarest.unwrap_or_default());
         }
-        self.kinds.push(OfKind { kind: word.to_owned(), met, calls: calls.into(), last: now, counts });
+        self.kinds.push(KindFailures { kind: word.to_owned(), met, calls: calls.into(), last: now, counts });
     }
 }
 

@@ -8,10 +8,10 @@ use breaker_client::wire::{Failure, FailureCode, KeyChange, KeyStatus, KeysPage,
 
 use super::{Asker, Driver, answers};
 use crate::core::cluster::carriers::is_carrier;
-use crate::core::cluster::digest::HostId;
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::keyring::{KeyId, Keyring, KeysWord, Ring};
 use crate::mail::PublishedKeys;
+use crate::seal::keyring::{KeyId, Keyring, KeysWord, Ring};
 
 /// The keys here, and what peers say of theirs.
 #[derive(Debug)]

@@ -5,15 +5,15 @@ use breaker_client::wire::{
     WarningStatus,
 };
 
-use super::listed::Which;
+use super::listed::Selection;
 use super::words::{micros, millis};
 use super::{Asker, Driver, answers};
-use crate::core::durations::Durations;
+use crate::core::calls::durations::Durations;
 use crate::core::latency::{Exceeded, LatencyLimit, Quantile};
+use crate::core::name::{ServiceName, top_of};
 use crate::core::outcome::{Call, Outcome};
-use crate::core::service::{ServiceName, top_of};
 use crate::core::time::MonoTime;
-use crate::core::warnings::{Change, Ended, Warning};
+use crate::core::warnings::{Observation, Warning, WarningChange};
 
 impl Driver {
     /// Learns from calls, all alike, what is usual, and tells where they are not.
@@ -27,7 +27,7 @@ impl Driver {
         let connection = asker.connection.and_then(|connection| connections.get(&connection));
         let introduced = connection.and_then(|connection| connection.service.as_deref());
         let caller = asker.service.or(introduced).unwrap_or_default();
-        let ended = Ended { caller, service: top_of(service), took: call.duration, failed, calls };
+        let ended = Observation { caller, service: top_of(service), took: call.duration, failed, calls };
         let mut changes = Vec::from_iter(warnings.ended(now, &ended));
         if let Some(took) = call.duration
             && let Some(view) = self.registry.services().view(top_of(service))
@@ -63,9 +63,9 @@ impl Driver {
         view.map_or(call.outcome, |view| view.breaker.policy().classify(call))
     }
 
-    fn tell_of_warnings(&mut self, now: MonoTime, changes: &[Change]) {
+    fn tell_of_warnings(&mut self, now: MonoTime, changes: &[WarningChange]) {
         let mut events = Vec::new();
-        for Change { service, over, warning: Warning { failing, first_cause, exceeded, .. } } in changes {
+        for WarningChange { service, over, warning: Warning { failing, first_cause, exceeded, .. } } in changes {
             let exceeded = exceeded.filter(|_| !over).map(told);
             if *over {
                 tracing::info!(%service, "as usual again");
@@ -98,7 +98,7 @@ impl Driver {
         Ok(Response::Done)
     }
 
-    pub(super) fn latency(&self, now: MonoTime, which: Which<'_>) -> Result<Response, Failure> {
+    pub(super) fn latency(&self, now: MonoTime, which: Selection<'_>) -> Result<Response, Failure> {
         let (services, next) = self.known_of(which, |name| self.latency_of(now, name), |latency| &latency.service)?;
         Ok(Response::Latency(LatencyPage { services, next }))
     }

@@ -10,13 +10,13 @@ use super::failures::{Failures, levels};
 use super::words::millis;
 use super::{Driver, answers, evidence};
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::StateKind;
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
+use crate::core::reason::Reason;
 use crate::core::services::{SERVICES_MAX, Service};
 use crate::core::time::{Moment, MonoTime};
-use crate::incidents::INCIDENTS_MAX;
-use crate::measures::{Measures, MeasuresPage, STATES, Troubles};
+use crate::history::incidents::INCIDENTS_MAX;
+use crate::history::measures::{Measures, MeasuresPage, STATES, Troubles};
 
 /// The accounts of all services that have one.
 #[derive(Debug, Default)]
@@ -34,7 +34,7 @@ struct Account {
     /// How many of this host's calls had failed, and how many had ended, before that began in this life.
     before: Option<(u64, u64)>,
     /// When it was opened, the last time at the end.
-    incidents: VecDeque<Opened>,
+    incidents: VecDeque<IncidentRecord>,
     /// What it has refused, of calls to itself and to all below it.
     refused: Cost,
     unsure: Unsure,
@@ -54,7 +54,7 @@ struct Unsure {
 
 /// A time in which calls were refused.
 #[derive(Debug)]
-struct Opened {
+struct IncidentRecord {
     at: Moment,
     /// Where its first call failed, and how long before.
     noticed: Option<(String, Duration)>,
@@ -194,13 +194,13 @@ impl Ledger {
         for (name, account) in accounts {
             opened.extend(account.incidents.iter().map(|opened| (name, account, opened)));
         }
-        let newest = |(_, _, opened): &(&ServiceName, &Account, &Opened)| std::cmp::Reverse(opened.at);
+        let newest = |(_, _, opened): &(&ServiceName, &Account, &IncidentRecord)| std::cmp::Reverse(opened.at);
         if opened.len() > INCIDENTS_MAX {
             opened.select_nth_unstable_by_key(INCIDENTS_MAX, newest);
             opened.truncate(INCIDENTS_MAX);
         }
         opened.sort_by_key(newest);
-        let report = |(service, account, opened): (&ServiceName, &Account, &Opened)| IncidentReport {
+        let report = |(service, account, opened): (&ServiceName, &Account, &IncidentRecord)| IncidentReport {
             incident: Incident {
                 service: service.to_string(),
                 ago_ms: millis(opened.at.age(now)),
@@ -239,7 +239,7 @@ impl Ledger {
             }
             // One that is not over goes on from what it has cost until now.
             let cost = if lasted.is_none() { std::mem::replace(&mut account.refused, cost) } else { cost };
-            account.open(Opened { at, noticed, lasted, recovered: incident.recovered, first_cause, cost });
+            account.open(IncidentRecord { at, noticed, lasted, recovered: incident.recovered, first_cause, cost });
         }
     }
 
@@ -299,7 +299,7 @@ impl Account {
         }
     }
 
-    fn open(&mut self, opened: Opened) {
+    fn open(&mut self, opened: IncidentRecord) {
         if self.incidents.len() == INCIDENTS_KEPT {
             self.incidents.pop_front();
         }
@@ -324,7 +324,7 @@ impl Account {
                     let noticed = first.map(|first| (first.node, Duration::from_millis(first.ago_ms)));
                     self.refused.failed = 0;
                     let cost = self.refused;
-                    self.open(Opened { at, noticed, lasted: None, recovered: false, first_cause, cost });
+                    self.open(IncidentRecord { at, noticed, lasted: None, recovered: false, first_cause, cost });
                 }
                 match &change.reason {
                     Reason::Rate { part, total, .. } => self.failed_ppm = share(*part, *total),

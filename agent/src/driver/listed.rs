@@ -6,10 +6,10 @@ use serde::Serialize;
 use super::status::PAGE_RESERVE;
 use super::words::page;
 use super::{Driver, answers};
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 
 /// Of which services something is wanted: of one, or of at most so many after another.
-pub(super) struct Which<'a> {
+pub(super) struct Selection<'a> {
     pub(super) service: Option<&'a str>,
     pub(super) after: Option<&'a str>,
     pub(super) limit: u32,
@@ -19,7 +19,7 @@ impl Driver {
     /// What there is to say of services, as much as fits in a frame, and where the next page begins.
     pub(super) fn known_of<T: Serialize>(
         &self,
-        Which { service, after, limit }: Which<'_>,
+        Selection { service, after, limit }: Selection<'_>,
         known: impl Fn(&ServiceName) -> Option<T>,
         name: impl Fn(&T) -> &String,
     ) -> Result<(Vec<T>, Option<String>), Failure> {

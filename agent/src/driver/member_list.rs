@@ -7,7 +7,8 @@ use breaker_client::wire::{GossipHealth, Member, Presence};
 
 use super::cluster;
 use super::words::millis;
-use crate::core::cluster::digest::{HostId, HostView};
+use crate::core::digest::HostView;
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::mail::{MemberView, Standing};
 

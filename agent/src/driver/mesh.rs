@@ -3,7 +3,7 @@
 use breaker_client::wire::{CheckedService, Failure, HostProxy, Mesh, Response};
 
 use super::{Driver, answers};
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
 impl Driver {

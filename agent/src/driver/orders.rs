@@ -8,8 +8,8 @@ use super::words::millis;
 use super::{Asker, Driver, answers};
 use crate::commands;
 use crate::core::breaker::state::{Action, Hold};
-use crate::core::cluster::digest::HostId;
 use crate::core::cluster::orders::{Command, ORDERS_MAX, Order, TooMany};
+use crate::core::name::HostId;
 use crate::core::services::{Authority, Unserved};
 use crate::core::time::MonoTime;
 

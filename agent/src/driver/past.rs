@@ -8,15 +8,15 @@ use breaker_client::wire::{
     Failure, FallbackUse, Figures, Incident, IncidentsPage, PastPage, Response, STRETCHES, Stretch,
 };
 
-use super::reload::Waiting;
+use super::reload::ReplyTo;
 use super::{Driver, answers, words};
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::core::services::{SERVICES_MAX, Service};
 use crate::core::time::MonoTime;
-use crate::incidents;
+use crate::history::incidents;
+use crate::history::measures::Troubles;
+use crate::history::past::{self, Past, SavedPast};
 use crate::mail::{PastAnswer, PastKind, PeerQuestion};
-use crate::measures::Troubles;
-use crate::past::{self, Past, SavedPast};
 
 /// The past of each service that has one.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub(super) struct Pasts {
 /// Somebody who waits for what other hosts say.
 #[derive(Debug)]
 pub(super) struct Gathering {
-    waiting: Waiting,
+    waiting: ReplyTo,
     since: MonoTime,
     own: PastAnswer,
 }
@@ -111,7 +111,7 @@ impl Driver {
         now: MonoTime,
         what: PastKind,
         (service, cluster): (Option<&str>, bool),
-        waiting: Waiting,
+        waiting: ReplyTo,
     ) {
         let service = match service.map(answers::name).transpose() {
             Ok(service) => service,

@@ -10,47 +10,48 @@
 //! service, as many calls as applications have reported of it meanwhile. Their reports may come a moment after the proxy's.
 //! Therefore a proxy's calls wait until it tells again, for as long as applications report.
 
+mod compliance;
+
 use std::collections::BTreeMap;
 
 use breaker_client::wire::{BatchEntry, Hold, Outcome, Permit, Pick, ProxyState, Response};
 
-use super::manners::{KNOWN_AFTER, Manners};
 use super::{Asker, Driver, answers};
 use crate::core::breaker::state::StateKind;
-use crate::core::calls::totals::Ended;
-use crate::core::cluster::digest::HostId;
-use crate::core::service::ServiceName;
+use crate::core::calls::totals::OutcomeCounts;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::services::permits::PermitId;
 use crate::core::services::{SERVICES_MAX, Service};
 use crate::core::time::MonoTime;
 use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyKind, ProxyRefusal};
+use compliance::{Compliance, KNOWN_AFTER};
 
 /// The calls that passed proxies, by service without its instances.
 #[derive(Debug, Default)]
 pub(super) struct Proxies {
-    services: BTreeMap<ServiceName, Passed>,
-    manners: BTreeMap<ProxyKind, Manners>,
+    services: BTreeMap<ServiceName, ServiceBalance>,
+    compliance: BTreeMap<ProxyKind, Compliance>,
     /// How those of peers fare.
     theirs: BTreeMap<HostId, BTreeMap<ProxyKind, ProxyState>>,
 }
 
 /// Calls to one service.
 #[derive(Debug, Default)]
-struct Passed {
+struct ServiceBalance {
     /// All that were taken in.
-    taken: Counted,
+    taken: CallCounts,
     /// All that applications have reported.
-    reported: Counted,
-    proxies: BTreeMap<ProxyKind, Told>,
+    reported: CallCounts,
+    proxies: BTreeMap<ProxyKind, ProxyBalance>,
 }
 
 /// What one proxy told of one service, beside what applications did.
 #[derive(Debug)]
-struct Told {
+struct ProxyBalance {
     /// How many calls applications had reported when the proxy last told.
-    reported: Counted,
+    reported: CallCounts,
     /// Those of them that it has not told of yet.
-    ahead: Counted,
+    ahead: CallCounts,
     /// When applications last reported any.
     reported_at: Option<MonoTime>,
     /// What waits until the proxy tells again.
@@ -59,7 +60,7 @@ struct Told {
 
 /// When a proxy's calls get their permits, where they need them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Permits {
+enum PermitTiming {
     /// Before they are made.
     Asked,
     /// When they are told.
@@ -68,7 +69,7 @@ enum Permits {
 
 /// Calls that went well, and others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counted {
+pub(super) struct CallCounts {
     pub(super) good: u64,
     bad: u64,
 }
@@ -76,7 +77,7 @@ pub(super) struct Counted {
 impl Driver {
     /// What a proxy should do with calls to a service. `None` for one that nobody has called, spoken of, or written down.
     pub(super) fn guide(&mut self, now: MonoTime, proxy: ProxyKind, service: &str) -> Option<Guidance> {
-        self.proxies.manners.entry(proxy).or_default().asked(now);
+        self.proxies.compliance.entry(proxy).or_default().asked(now);
         let name = ServiceName::parse(service).ok()?;
         let is_known = self.registry.services().view(service).is_some()
             || self.registry.services().peers().speak_of(&name)
@@ -102,7 +103,7 @@ impl Driver {
         let mut told: BTreeMap<ServiceName, Vec<ProxiedCalls>> = self.proxies.waiting(proxy);
         for calls in calls {
             let is_refused = self.has_long_refused(now, &calls.service);
-            self.proxies.manners.entry(proxy).or_default().called(now, is_refused);
+            self.proxies.compliance.entry(proxy).or_default().called(now, is_refused);
             // What is no service's name is not judged.
             if let Ok(name) = ServiceName::parse(&calls.service) {
                 told.entry(top(name)).or_default().push(calls);
@@ -114,8 +115,11 @@ impl Driver {
             let ready = passed.tell(now, proxy, ended, calls);
             // Where each call has to be asked for, one without a permit is from before.
             let asks = matches!(proxy, ProxyKind::Envoy | ProxyKind::Nginx);
-            let permits =
-                if asks && self.needs_permits(now, service.as_str()) { Permits::Asked } else { Permits::Later };
+            let permits = if asks && self.needs_permits(now, service.as_str()) {
+                PermitTiming::Asked
+            } else {
+                PermitTiming::Later
+            };
             let is_lost = self.is_lost(now, &service);
             for mut calls in ready {
                 if is_lost && self.registry.services().view(&calls.service).is_some_and(|view| refuses(now, view)) {
@@ -154,18 +158,18 @@ impl Driver {
     }
 
     /// What has ended since then at a service was told by a proxy.
-    fn note_taken(&mut self, service: &ServiceName, before: Counted) {
+    fn note_taken(&mut self, service: &ServiceName, before: CallCounts) {
         let taken = self.ended(service).less(before);
         if let Some(passed) = self.proxies.services.get_mut(service) {
             passed.taken = passed.taken.plus(taken);
         }
     }
 
-    fn take_calls(&mut self, now: MonoTime, told: &ProxiedCalls, permits: Permits) {
+    fn take_calls(&mut self, now: MonoTime, told: &ProxiedCalls, permits: PermitTiming) {
         let ProxiedCalls { service, call, calls } = told;
         let (asker, mut left) = (self.as_proxy(), *calls);
         let Ok(ended) = answers::call(call) else { return };
-        while left > 0 && permits == Permits::Later && self.needs_permits(now, service) {
+        while left > 0 && permits == PermitTiming::Later && self.needs_permits(now, service) {
             let asked = self.acquire(now, asker, service, (None, Hold::Detached, Pick::Client));
             let Ok(Response::Granted(Permit { id: Some(permit), .. })) = asked else { break };
             self.report(now, asker, permit, &ended).ok();
@@ -205,9 +209,9 @@ impl Driver {
     }
 
     /// The calls to a service and its instances that were reported, by whomever.
-    pub(super) fn ended(&self, service: &ServiceName) -> Counted {
+    pub(super) fn ended(&self, service: &ServiceName) -> CallCounts {
         let all = self.registry.services().views_from(service.as_str());
-        all.map(|view| Counted::of(view.totals.ended)).fold(Counted::default(), Counted::plus)
+        all.map(|view| CallCounts::of(view.totals.ended)).fold(CallCounts::default(), CallCounts::plus)
     }
 
     /// A proxy speaks for the agent's own user: nobody knows whose calls pass it.
@@ -219,7 +223,10 @@ impl Driver {
 impl Proxies {
     /// How the proxies of this host fare.
     pub(super) fn states(&self, now: MonoTime) -> BTreeMap<ProxyKind, ProxyState> {
-        self.manners.iter().filter_map(|(proxy, manners)| Some((*proxy, manners.state(now, *proxy)?))).collect()
+        self.compliance
+            .iter()
+            .filter_map(|(proxy, compliance)| Some((*proxy, compliance.state(now, *proxy)?)))
+            .collect()
     }
 
     /// How those of a peer fare.
@@ -239,18 +246,18 @@ impl Proxies {
 
     /// The services of which calls wait until this proxy tells again.
     fn waiting(&self, proxy: ProxyKind) -> BTreeMap<ServiceName, Vec<ProxiedCalls>> {
-        let waits = |passed: &Passed| passed.proxies.get(&proxy).is_some_and(|told| !told.waiting.is_empty());
+        let waits = |passed: &ServiceBalance| passed.proxies.get(&proxy).is_some_and(|told| !told.waiting.is_empty());
         let services = self.services.iter().filter(|(_, passed)| waits(passed));
         services.map(|(service, _)| (service.clone(), Vec::new())).collect()
     }
 }
 
-impl Passed {
+impl ServiceBalance {
     /// The calls that applications have reported, where so many have ended in all. An instance that is no longer tracked took
     /// its calls along; they were the proxy's.
-    fn reported(&mut self, ended: Counted) -> Counted {
+    fn reported(&mut self, ended: CallCounts) -> CallCounts {
         let known = |taken: u64, reported: u64, ended: u64| taken.min(ended.saturating_sub(reported));
-        self.taken = Counted {
+        self.taken = CallCounts {
             good: known(self.taken.good, self.reported.good, ended.good),
             bad: known(self.taken.bad, self.reported.bad, ended.bad),
         };
@@ -259,16 +266,22 @@ impl Passed {
     }
 
     /// A proxy tells of more calls, where so many were reported by now. Returns what is to be counted at once.
-    fn tell(&mut self, now: MonoTime, proxy: ProxyKind, ended: Counted, calls: Vec<ProxiedCalls>) -> Vec<ProxiedCalls> {
+    fn tell(
+        &mut self,
+        now: MonoTime,
+        proxy: ProxyKind,
+        ended: CallCounts,
+        calls: Vec<ProxiedCalls>,
+    ) -> Vec<ProxiedCalls> {
         let reported = self.reported(ended);
-        let told = self.proxies.entry(proxy).or_insert_with(|| Told {
+        let told = self.proxies.entry(proxy).or_insert_with(|| ProxyBalance {
             reported,
-            ahead: Counted::default(),
+            ahead: CallCounts::default(),
             reported_at: None,
             waiting: Vec::new(),
         });
         let news = reported.less(std::mem::replace(&mut told.reported, reported));
-        if news != Counted::default() {
+        if news != CallCounts::default() {
             told.reported_at = Some(now);
         }
         let mut ready = std::mem::take(&mut told.waiting);
@@ -285,13 +298,13 @@ impl Passed {
             calls.calls -= u32::try_from(both).unwrap_or(calls.calls);
         }
         // Older ones that the proxy has not told of did not pass it.
-        told.ahead = Counted { good: known.good.min(news.good), bad: known.bad.min(news.bad) };
+        told.ahead = CallCounts { good: known.good.min(news.good), bad: known.bad.min(news.bad) };
         ready
     }
 }
 
-impl Counted {
-    fn of(ended: Ended) -> Self {
+impl CallCounts {
+    fn of(ended: OutcomeCounts) -> Self {
         let good = ended.succeeded + ended.ignored;
         Self { good, bad: ended.all() - good }
     }

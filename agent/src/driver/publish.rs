@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use super::Driver;
 use crate::core::calls::spans::span;
-use crate::core::cluster::digest::{FailureDigest, HostId, Stay};
 use crate::core::cluster::orders::{Order, Subject};
-use crate::core::service::ServiceName;
+use crate::core::digest::{FailureDigest, Stay};
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::mail::Published;
 

@@ -11,13 +11,13 @@ use tokio::sync::oneshot;
 use super::{Asker, Driver, answers, cluster};
 use crate::config::Config;
 use crate::core::guards::Guards;
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
 /// Somebody who waits for an answer.
 #[derive(Debug)]
-pub(super) enum Waiting {
+pub(super) enum ReplyTo {
     /// By a frame of a connection.
     Frame { connection: ConnectionId, id: u32 },
     /// By a single question.
@@ -26,7 +26,7 @@ pub(super) enum Waiting {
 
 impl Driver {
     /// Has the configuration read again; the answer comes when it holds.
-    pub(super) fn reload(&mut self, asker: Asker<'_>, waiting: Waiting) {
+    pub(super) fn reload(&mut self, asker: Asker<'_>, waiting: ReplyTo) {
         if let Err(failure) = self.operator(asker) {
             return self.tell_waiting(waiting, Response::Failed(failure));
         }
@@ -113,11 +113,11 @@ impl Driver {
         begun_anew
     }
 
-    pub(super) fn tell_waiting(&mut self, waiting: Waiting, response: Response) {
+    pub(super) fn tell_waiting(&mut self, waiting: ReplyTo, response: Response) {
         match waiting {
-            Waiting::Frame { connection, id } => self.send(connection, vec![ResponseFrame { id, response }]),
+            ReplyTo::Frame { connection, id } => self.send(connection, vec![ResponseFrame { id, response }]),
             // Who has gone meanwhile needs no answer.
-            Waiting::Question(answer) => drop(answer.send(response)),
+            ReplyTo::Question(answer) => drop(answer.send(response)),
         }
     }
 }

@@ -7,9 +7,9 @@ use breaker_client::wire::{
     Rejection, Request, RequestFrame, Response, ResponseFrame, SUCCESSES_MAX, VERSIONS, Verdict,
 };
 
-use super::events::Wanted;
-use super::listed::Which;
-use super::reload::Waiting;
+use super::events::EventFilter;
+use super::listed::Selection;
+use super::reload::ReplyTo;
 use super::words::encoded_len;
 use super::{Asker, Driver, Watcher, answers};
 use crate::core::outcome::{Call, Outcome};
@@ -59,13 +59,13 @@ impl Driver {
             }
             Request::Reload => {
                 if let Some(connection) = asker.connection {
-                    self.reload(asker, Waiting::Frame { connection, id });
+                    self.reload(asker, ReplyTo::Frame { connection, id });
                 }
                 return None;
             }
             Request::Past { service, cluster } => {
                 if let Some(connection) = asker.connection {
-                    self.past(now, PastKind::Figures, (service.as_deref(), cluster), Waiting::Frame { connection, id });
+                    self.past(now, PastKind::Figures, (service.as_deref(), cluster), ReplyTo::Frame { connection, id });
                 }
                 return None;
             }
@@ -75,7 +75,7 @@ impl Driver {
                         now,
                         PastKind::Incidents,
                         (service.as_deref(), cluster),
-                        Waiting::Frame { connection, id },
+                        ReplyTo::Frame { connection, id },
                     );
                 }
                 return None;
@@ -91,13 +91,13 @@ impl Driver {
             Request::Mesh { service } => self.mesh(now, service.as_deref()),
             Request::Introduce { service } => self.introduce(asker, &service),
             Request::Latency { service, after, limit } => {
-                self.latency(now, Which { service: service.as_deref(), after: after.as_deref(), limit })
+                self.latency(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
             }
             Request::Usual { service, after, limit } => {
-                self.usual(now, Which { service: service.as_deref(), after: after.as_deref(), limit })
+                self.usual(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
             }
             Request::Events { service, after, within_ms, limit } => {
-                self.events(now, Wanted { service: service.as_deref(), after, within_ms, limit })
+                self.events(now, EventFilter { service: service.as_deref(), after, within_ms, limit })
             }
         };
         Some(ResponseFrame { id, response: response.unwrap_or_else(Response::Failed) })

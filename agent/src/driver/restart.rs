@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use super::{Driver, SavedPage};
-use crate::core::breaker::restart::Kept;
-use crate::core::service::ServiceName;
+use crate::core::breaker::snapshot::Snapshot;
+use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
-use crate::past::Past;
-use crate::saved::{Saved, SavedOrder, SavedService};
+use crate::history::past::Past;
+use crate::storage::saved::{Saved, SavedOrder, SavedService};
 
 impl Driver {
     /// The next services to be remembered; with the first ones, all that is not of a service.
     pub(super) fn saved(&self, now: MonoTime, after: Option<&ServiceName>) -> SavedPage {
         let (kept, next) = self.registry.services().kept(now, after, SAVED_AT_ONCE);
-        let service = |kept: &Kept| {
+        let service = |kept: &Snapshot| {
             let mut service = SavedService::of(kept, self.ledger.troubles_of(&kept.service));
             service.past = self.pasts.saved(&kept.service);
             service.with_incidents(self.ledger.incidents(now, Some(&kept.service), &self.failures))

@@ -6,8 +6,8 @@ use breaker_client::wire::{
 
 use super::words::{encoded_len, millis};
 use super::{Driver, answers, evidence};
-use crate::core::cluster::digest::{HostId, Testimony};
-use crate::core::service::ServiceName;
+use crate::core::digest::Testimony;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::mail::ConnectionId;
 
 /// How many there are, by who told it.

@@ -2,13 +2,13 @@
 
 use breaker_client::wire::{Failure, Response, ServiceUsual, UsualPage};
 
-use super::listed::Which;
+use super::listed::Selection;
 use super::{Driver, latency, orders};
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
 impl Driver {
-    pub(super) fn usual(&self, now: MonoTime, which: Which<'_>) -> Result<Response, Failure> {
+    pub(super) fn usual(&self, now: MonoTime, which: Selection<'_>) -> Result<Response, Failure> {
         let (services, next) = self.known_of(which, |name| self.usual_of(now, name), |usual| &usual.service)?;
         Ok(Response::Usual(UsualPage { services, next }))
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use breaker_client::wire::{BATCH_MAX, Failure, FailureCode, REPEAT_MAX, Response, UNDER_WAY_MAX, Waiting};
 
 use super::{Asker, Driver, answers};
+use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
-use crate::core::service::ServiceName;
 use crate::core::time::{Moment, MonoTime};
 use crate::mail::ConnectionId;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use breaker_client::wire::{FRAME_MAX, Reason, State as WireState, to_bytes};
 
-use crate::core::breaker::reason::Reason as Why;
 use crate::core::breaker::state::StateKind;
+use crate::core::reason::Reason as Why;
 
 /// Whole milliseconds, rounded down: an age.
 pub fn millis(duration: Duration) -> u64 {

@@ -49,11 +49,11 @@ use self::memory::{Memory, News};
 use self::queue::{Queue, Turn, Waiting};
 use self::wire::{AlertEntry, Message, To};
 use super::counters::{GossipCounters, count, measure_digest};
-use crate::core::cluster::digest::{Alert, FailureDigest, HostId, Testimony, Urgency};
-use crate::core::service::ServiceName;
+use crate::core::digest::{Alert, FailureDigest, Testimony, Urgency};
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
-use crate::incarnation::INCARNATION_MAX;
 use crate::mail::Published;
+use crate::storage::incarnation::INCARNATION_MAX;
 
 /// The alert plane of one life of gossip.
 #[derive(Debug)]
@@ -145,7 +145,7 @@ impl Alerts {
         let testimony = Testimony { host, incarnation, age: waited, digest };
         let news = self.memory.take(&testimony, now);
         let is_told = match urgency {
-            Urgency::Place => news.of_opening.is_some() || testimony.digest.stay.is_none(),
+            Urgency::Opening => news.of_opening.is_some() || testimony.digest.stay.is_none(),
             Urgency::Failing | Urgency::Lone => !was_refused,
             Urgency::Poll => true,
         };
@@ -154,7 +154,7 @@ impl Alerts {
         }
         let is_short = self.datagrams.tokens(now, DATAGRAMS) < KEPT_FOR_PLACES + FAN_OUT as u32;
         let kind = match urgency {
-            Urgency::Place => news.of_opening.map_or(Kind::Place, Kind::of),
+            Urgency::Opening => news.of_opening.map_or(Kind::Place, Kind::of),
             Urgency::Failing if is_short => Kind::Aside,
             Urgency::Failing => Kind::Failing,
             Urgency::Lone if self.lone.take(budget::lone(self.view.hosts()), now) => Kind::Lone,

@@ -21,7 +21,7 @@ use super::QuestionSource;
 use super::alerts::{ClusterTag, Neighbour};
 use super::digest_wire::{decode, encode};
 use super::socket::Inbound;
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::mail::{Mail, PastAnswer, PastKind, PeerQuestion};
 use crate::seal::{Plane, SealedTransport};
 

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::digest_wire::{Malformed, encode, is_word};
-use crate::core::cluster::digest::{HostWord, RATES_MAX};
-use crate::core::service::ServiceName;
+use crate::core::digest::{HostStatus, RATES_MAX};
+use crate::core::name::ServiceName;
 
 /// A host's word, rounded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ struct WireRate {
 
 impl Coarse {
     /// Rounds a word. A rate of zero is none.
-    pub(super) fn of(word: &HostWord) -> Self {
+    pub(super) fn of(word: &HostStatus) -> Self {
         let rates = word.rates.iter().filter_map(|(service, rate)| Some((service.clone(), Octaves::of(*rate)?)));
         Self { zone: word.zone.clone(), sick: word.sick, deaf: word.deaf, rates: rates.collect() }
     }
@@ -92,12 +92,12 @@ impl Coarse {
 
 impl WireHost {
     /// What it says.
-    pub(super) fn into_word(self) -> Result<HostWord, Malformed> {
+    pub(super) fn into_word(self) -> Result<HostStatus, Malformed> {
         let Self { zone, flags, rates } = self;
         if rates.len() > RATES_MAX || !zone.as_deref().is_none_or(is_word) {
             return Err(Malformed);
         }
-        let mut word = HostWord { zone: zone.map(Into::into), rates: Vec::new(), ..HostWord::default() };
+        let mut word = HostStatus { zone: zone.map(Into::into), rates: Vec::new(), ..HostStatus::default() };
         (word.sick, word.deaf) = (flags & 1 != 0, flags & 2 != 0);
         let mut before = String::new();
         for WireRate { shared, rest, rate } in rates {

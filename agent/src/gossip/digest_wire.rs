@@ -13,11 +13,13 @@ use breaker_client::wire::{from_bytes, to_bytes};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::core::breaker::ramp::{DELAY_CLASSES, Seen};
+use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, Spans};
-use crate::core::cluster::digest::{FailureDigest, Flags, Phase, Probes, RampWord, StateKind, Stay};
+use crate::core::digest::{FailureDigest, Flags, Phase, RampStatus, Stay};
+use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
-use crate::core::service::ServiceName;
+use crate::core::recovery::probes::Probes;
+use crate::core::recovery::ramp::{DELAY_CLASSES, Delays};
 
 /// What somebody wrote is not what it promises to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +100,7 @@ impl WireDigest {
             stay: stay.as_ref().map(WireStay::of),
             judged: None,
             demand: *demand,
-            ramp: ramp.as_deref().map(|RampWord { share, seen: Seen { delayed, failed }, usual }| WireRamp {
+            ramp: ramp.as_deref().map(|RampStatus { share, seen: Delays { delayed, failed }, usual }| WireRamp {
                 share_ppm: share.ppm(),
                 delayed: *delayed,
                 failed: *failed,
@@ -130,10 +132,10 @@ impl WireDigest {
 }
 
 impl WireRamp {
-    fn into_word(self) -> Result<RampWord, Malformed> {
+    fn into_word(self) -> Result<RampStatus, Malformed> {
         let Self { share_ppm, delayed, failed, usual_us } = self;
         let share = Rate::from_ppm(share_ppm).ok_or(Malformed)?;
-        Ok(RampWord { share, seen: Seen { delayed, failed }, usual: Duration::from_micros(usual_us.into()) })
+        Ok(RampStatus { share, seen: Delays { delayed, failed }, usual: Duration::from_micros(usual_us.into()) })
     }
 }
 

@@ -22,7 +22,7 @@ use super::counters::{GossipCounters, count};
 use super::own_pause::{Belief, OwnPause};
 use super::socket::Inbound;
 use crate::clock::Clock;
-use crate::core::cluster::peers::Way;
+use crate::core::cluster::peers::Channel;
 use crate::core::time::MonoTime;
 use crate::mail::{GossipNews, Mail, Published, RaisedAlert};
 use crate::seal::{Plane, SealedTransport};
@@ -109,7 +109,7 @@ impl Dispatch {
         for testimony in self.alerts.receive(came, now) {
             if self
                 .news
-                .try_send(Mail::Gossip(GossipNews::Heard { testimony: Box::new(testimony), way: Way::Alert }))
+                .try_send(Mail::Gossip(GossipNews::Heard { testimony: Box::new(testimony), way: Channel::Alert }))
                 .is_err()
             {
                 count(&self.counters.alerts_dropped);

@@ -6,9 +6,9 @@ use breaker_client::wire::DRILLED_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::digest_wire::{Malformed, millis};
-use crate::core::drill::{DELAY_MAX, LASTING_MAX, Plan, Seen, Stage, Word};
+use crate::core::drill::{DELAY_MAX, DrillCounts, DrillPlan, DrillStage, DrillStatus, LASTING_MAX};
+use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
-use crate::core::service::ServiceName;
 
 /// See the file's head.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -42,9 +42,9 @@ enum WireStage {
 }
 
 impl WireDrill {
-    pub(super) fn of(word: &Word) -> Self {
-        let Seen { calls, failed, refused, opened, back } = word.seen;
-        let plan = |(plan, uid): &(Plan, Option<u32>)| WirePlan {
+    pub(super) fn of(word: &DrillStatus) -> Self {
+        let DrillCounts { calls, failed, refused, opened, back } = word.seen;
+        let plan = |(plan, uid): &(DrillPlan, Option<u32>)| WirePlan {
             service: plan.service.to_string(),
             uid: *uid,
             fail_ppm: plan.fail.ppm(),
@@ -57,10 +57,10 @@ impl WireDrill {
             plan: word.plan.as_ref().map(plan),
             is_drilled: word.is_drilled,
             stage: match &word.stage {
-                Stage::Failing => WireStage::Failing,
-                Stage::Recovering => WireStage::Recovering,
-                Stage::Over => WireStage::Over,
-                Stage::Broken(why) => WireStage::Broken(why.chars().take(WHY_MAX).collect()),
+                DrillStage::Failing => WireStage::Failing,
+                DrillStage::Recovering => WireStage::Recovering,
+                DrillStage::Over => WireStage::Over,
+                DrillStage::Broken(why) => WireStage::Broken(why.chars().take(WHY_MAX).collect()),
             },
             calls: [calls, failed, refused],
             opened_ms: opened.map(millis),
@@ -68,27 +68,27 @@ impl WireDrill {
         }
     }
 
-    pub(super) fn into_word(self) -> Result<Word, Malformed> {
+    pub(super) fn into_word(self) -> Result<DrillStatus, Malformed> {
         let Self { number, plan, is_drilled, stage, calls: [calls, failed, refused], opened_ms, back_ms } = self;
         let read = |WirePlan { service, uid, fail_ppm, delay_ms, lasting_ms, hosts }| {
             let (delay, lasting) = (Duration::from_millis(delay_ms), Duration::from_millis(lasting_ms));
             let fits = hosts.len() <= DRILLED_MAX && delay <= DELAY_MAX && lasting <= LASTING_MAX;
             let (service, fail) = (ServiceName::parse(&service).ok(), Rate::from_ppm(fail_ppm));
             let (service, fail) = service.zip(fail).filter(|_| fits).ok_or(Malformed)?;
-            Ok((Plan { number, service, fail, delay, lasting, hosts: hosts.into_iter().collect() }, uid))
+            Ok((DrillPlan { number, service, fail, delay, lasting, hosts: hosts.into_iter().collect() }, uid))
         };
-        Ok(Word {
+        Ok(DrillStatus {
             number,
             plan: plan.map(read).transpose()?,
             is_drilled,
             stage: match stage {
-                WireStage::Failing => Stage::Failing,
-                WireStage::Recovering => Stage::Recovering,
-                WireStage::Over => Stage::Over,
+                WireStage::Failing => DrillStage::Failing,
+                WireStage::Recovering => DrillStage::Recovering,
+                WireStage::Over => DrillStage::Over,
                 WireStage::Broken(why) if why.chars().any(char::is_control) => return Err(Malformed),
-                WireStage::Broken(why) => Stage::Broken(why),
+                WireStage::Broken(why) => DrillStage::Broken(why),
             },
-            seen: Seen {
+            seen: DrillCounts {
                 calls,
                 failed,
                 refused,
@@ -111,7 +111,7 @@ mod tests {
     /// Also with the longest name, as many hosts as there may be, and the longest reason.
     #[test]
     fn every_word_is_read_as_it_was_written() {
-        let plan = Plan {
+        let plan = DrillPlan {
             number: u32::MAX,
             service: ServiceName::parse(&"x".repeat(DRILLED_NAME_MAX)).unwrap(),
             fail: Rate::ALL,
@@ -120,11 +120,11 @@ mod tests {
             hosts: (0..DRILLED_MAX as u32).map(|host| u32::MAX - host).collect(),
         };
         let times = Some(Duration::from_millis(u64::MAX));
-        let seen = Seen { calls: u64::MAX, failed: u64::MAX, refused: u64::MAX, opened: times, back: times };
-        let broken = Stage::Broken("😀".repeat(WHY_MAX));
-        for stage in [Stage::Failing, Stage::Recovering, Stage::Over, broken] {
+        let seen = DrillCounts { calls: u64::MAX, failed: u64::MAX, refused: u64::MAX, opened: times, back: times };
+        let broken = DrillStage::Broken("😀".repeat(WHY_MAX));
+        for stage in [DrillStage::Failing, DrillStage::Recovering, DrillStage::Over, broken] {
             for plan in [None, Some((plan.clone(), Some(u32::MAX)))] {
-                let word = Word { number: u32::MAX, plan, is_drilled: true, stage: stage.clone(), seen };
+                let word = DrillStatus { number: u32::MAX, plan, is_drilled: true, stage: stage.clone(), seen };
                 let read = KeyValue::read(DRILL, &drill_value(Some(&word))).unwrap();
                 assert_eq!(read, KeyValue::Drill(Some(Box::new(word))));
             }

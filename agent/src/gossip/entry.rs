@@ -34,12 +34,12 @@ use super::order::WireOrder;
 use super::pings::{LISTS_MAX, WirePings, marks};
 use super::pulse::{Stamp, WireStamp};
 use crate::core::checks::{Mark, Pings};
-use crate::core::cluster::digest::{FailureDigest, HostWord};
 use crate::core::cluster::orders::{Order, Subject};
-use crate::core::drill::Word as DrillWord;
-use crate::core::service::ServiceName;
+use crate::core::digest::{FailureDigest, HostStatus};
+use crate::core::drill::DrillStatus;
+use crate::core::name::ServiceName;
 use crate::core::warnings::Waits;
-use crate::keyring::KeysWord;
+use crate::seal::keyring::KeysWord;
 
 /// What a key and its value say.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub(super) enum KeyValue {
     /// An operator's word for the whole cluster, and when it was written.
     Order { order: Order, stamp: Stamp },
     /// What the host says of itself.
-    Host(HostWord),
+    Host(HostStatus),
     /// Its settings that should be the same on all hosts.
     Settings(Arc<str>),
     /// What it tells of its keys.
@@ -61,7 +61,7 @@ pub(super) enum KeyValue {
     /// How its proxies fare.
     Proxies(BTreeMap<ProxyKind, ProxyState>),
     /// What it tells of a drill; `None` if nothing.
-    Drill(Option<Box<DrillWord>>),
+    Drill(Option<Box<DrillStatus>>),
     /// A list of what it pings.
     Checks { list: usize, marks: BTreeSet<Mark> },
     /// The agent is leaving.
@@ -156,7 +156,7 @@ pub(super) fn waits_value(waits: &Waits) -> String {
 }
 
 /// The value of what is told of a drill; empty for nothing.
-pub(super) fn drill_value(word: Option<&DrillWord>) -> String {
+pub(super) fn drill_value(word: Option<&DrillStatus>) -> String {
     word.map_or_else(String::new, |word| write(&WireDrill::of(word)))
 }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::core::cluster::digest::HostId;
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::mail::{MemberView, Standing};
 

@@ -15,7 +15,8 @@ use super::own_pause::Belief;
 use super::peers::PEERS_MAX;
 use super::wires::{StatePlane, Wires};
 use super::{End, GivenPeer, Gossip, TURN_MAX};
-use crate::core::cluster::digest::{ANY_LIFE, HostId};
+use crate::core::digest::ANY_LIFE;
+use crate::core::name::HostId;
 use crate::mail::{MemberView, Standing};
 
 impl Gossip {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::digest_wire::Malformed;
-use crate::keyring::{Choice, KEYS_MAX, Key, KeyId, KeysWord, SharedKey};
+use crate::seal::keyring::{Choice, KEYS_MAX, Key, KeyId, KeysWord, SharedKey};
 
 /// A word on keys.
 #[derive(Serialize, Deserialize)]

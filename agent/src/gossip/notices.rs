@@ -16,7 +16,7 @@ use breaker_client::wire::Reason;
 
 use super::former::Missing;
 use super::seeds::Seed;
-use crate::core::cluster::digest::HostId;
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::seal::Refusal;
 

@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::digest_wire::{Malformed, is_word, millis};
 use super::pulse::{Stamp, WireStamp};
 use crate::commands;
-use crate::core::cluster::digest::HostId;
 use crate::core::cluster::orders::Order;
-use crate::core::service::ServiceName;
+use crate::core::name::{HostId, ServiceName};
 
 /// A word without its service, and when it was written.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -23,10 +23,10 @@ use self::roll::{Found, Roll};
 use super::counters::{GossipCounters, count};
 use super::digest_wire::is_word;
 use super::publisher::is_entry;
-use crate::core::cluster::digest::HostId;
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::incarnation::INCARNATION_MAX;
 use crate::mail::{GossipNews, MemberView, Standing};
+use crate::storage::incarnation::INCARNATION_MAX;
 
 /// The cluster without ourselves.
 #[derive(Debug)]

@@ -64,7 +64,7 @@ pub(super) const LISTS_MAX: usize = CHECKS_MAX / LIST_MAX;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::service::ServiceName;
+    use crate::core::name::ServiceName;
 
     #[test]
     fn marks_come_back_from_their_lists() {

@@ -23,16 +23,18 @@ use self::host::{HostWriting, Need};
 use self::orders::OrderWriting;
 use super::coarse::Coarse;
 use super::pings::lists;
+use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Spans;
 use crate::core::checks::Pings;
-use crate::core::cluster::digest::{FailureDigest, Flags, Phase, Probes, StateKind, Stay};
 use crate::core::cluster::orders::{Order, Subject};
-use crate::core::drill::Word as DrillWord;
-use crate::core::service::ServiceName;
+use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
+use crate::core::drill::DrillStatus;
+use crate::core::name::ServiceName;
+use crate::core::recovery::probes::Probes;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
-use crate::keyring::KeysWord;
 use crate::mail::{ProxyKind, Published};
+use crate::seal::keyring::KeysWord;
 
 /// What is to be told and what has been.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +50,7 @@ pub(super) struct Publisher {
     checks: Each<usize, Vec<u8>>,
     proxies: Once<BTreeMap<ProxyKind, ProxyState>>,
     waits: Once<Waits>,
-    drill: Once<Option<DrillWord>>,
+    drill: Once<Option<DrillStatus>>,
     /// When the last writes were made, the newest last.
     recent: VecDeque<MonoTime>,
     /// When counts alone were last written.
@@ -87,7 +89,7 @@ pub(super) enum Write {
     /// Which services wait for which others.
     Waits(Waits),
     /// What the host tells of a drill.
-    Drill(Option<DrillWord>),
+    Drill(Option<DrillStatus>),
 }
 
 impl Write {

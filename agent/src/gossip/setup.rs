@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use super::counters::GossipCounters;
 use super::notices::Notices;
 use crate::clock::Clock;
-use crate::keyring::Keyring;
 use crate::mail::{PeerQuestion, RaisedAlert};
+use crate::seal::keyring::Keyring;
 
 /// What gossip needs to know.
 pub struct GossipSetup {

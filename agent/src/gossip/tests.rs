@@ -13,7 +13,7 @@ use breaker_client::wire::GossipHealth;
 
 use self::cluster::{Agent, INTERVAL, digest, key};
 use self::fabric::Fabric;
-use crate::core::cluster::digest::StateKind;
+use crate::core::breaker::state::StateKind;
 use crate::mail::Standing;
 
 #[tokio::test(start_paused = true)]

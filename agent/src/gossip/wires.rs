@@ -17,7 +17,7 @@ use super::own_pause::OwnPause;
 use super::socket::{ALERT_INBOX_MAX, INBOX_MAX, Pump, QUESTION_INBOX_MAX};
 use super::{AlertSource, QuestionSource};
 use crate::clock::Clock;
-use crate::core::cluster::digest::HostId;
+use crate::core::name::HostId;
 use crate::mail::{Mail, MemberView, Published, Standing};
 use crate::seal::{Received, SealedTransport};
 

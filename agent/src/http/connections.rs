@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tower_service::Service;
 
 use super::rights::Keeper;
-use crate::listener::{Listener, Stream};
+use crate::socket::listener::{Listener, Stream};
 
 impl Stream for TcpStream {}
 

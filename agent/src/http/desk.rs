@@ -13,9 +13,9 @@ use tokio_util::sync::CancellationToken;
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::config::Config;
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
+use crate::history::measures::Measures;
 use crate::mail::{Guidance, Mail, ProxyKind};
-use crate::measures::Measures;
 use crate::proxies;
 
 /// What every request has at hand.

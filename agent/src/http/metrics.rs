@@ -25,7 +25,7 @@ use super::desk::Desk;
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
-use crate::measures::{CAUSES, FALLBACKS, Measures, STATES};
+use crate::history::measures::{CAUSES, FALLBACKS, Measures, STATES};
 
 pub(super) async fn metrics(State(desk): State<Desk>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
     let request = Request::Status { service: None, after: None, limit: 1, peers: WithPeers::No };

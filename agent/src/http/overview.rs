@@ -14,7 +14,7 @@ use super::carried::{apart, json};
 use super::desk::Desk;
 use super::problem::Problem;
 use super::rights::Asker;
-use crate::measures::Measures;
+use crate::history::measures::Measures;
 
 /// The agent, its peers and its services.
 #[derive(Debug, Serialize, JsonSchema)]

@@ -29,8 +29,8 @@ use super::desk::Desk;
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
+use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
-use crate::core::service::ServiceName;
 use crate::mail::{Guidance, ProxyKind};
 
 pub(super) use told::{LOGS_MAX, listen};

@@ -23,7 +23,7 @@ use super::documents::{Acquire, ChangeKeys, Members, Operate, PastOf, Report, Se
 use super::problem::Problem;
 use super::rights::Asker;
 use super::{dashboard, events, metrics, openapi, overview, proxies};
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 
 pub(super) fn router(desk: Desk) -> Router {
     Router::new()

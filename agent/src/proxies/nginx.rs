@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::desk::Desk;
 use crate::mail::{PermittedCall, ProxyKind};
-use crate::proxied::{Line, ProxyLog};
+use crate::proxy_logs::{Line, ProxyLog};
 
 /// Learns from nginx's log how calls went.
 pub(super) async fn learn(socket: UnixDatagram, desk: Desk) {

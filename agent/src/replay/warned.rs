@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::calls::Calls;
 use crate::core::time::MonoTime;
-use crate::core::warnings::{Change, Ended, Warnings};
+use crate::core::warnings::{Observation, WarningChange, Warnings};
 
 /// A warning that begins or ends.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -23,7 +23,7 @@ pub fn warned(calls: &Calls) -> impl Iterator<Item = Warned> {
     let mut warnings = Warnings::default();
     calls.iter().flat_map(move |call| {
         let (caller, service) = calls.parties(call);
-        let ended = Ended { caller, service, took: Some(call.took()), failed: call.failed, calls: 1 };
+        let ended = Observation { caller, service, took: Some(call.took()), failed: call.failed, calls: 1 };
         let now = MonoTime::from_nanos(call.ended_us().saturating_mul(1_000));
         let mut changes = warnings.silenced(now);
         changes.extend(warnings.ended(now, &ended));
@@ -32,7 +32,7 @@ pub fn warned(calls: &Calls) -> impl Iterator<Item = Warned> {
 }
 
 impl Warned {
-    fn of(at_ms: u64, change: Change) -> Self {
+    fn of(at_ms: u64, change: WarningChange) -> Self {
         let event = if change.over { "end" } else { "warning" };
         Self { at_ms, service: change.service, event, first_cause: change.warning.first_cause }
     }

@@ -12,7 +12,7 @@ use chacha20poly1305::aead::{AeadInOut, KeyInit};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use rand_core::CryptoRng;
 
-use crate::keyring::{Key, KeyId, Keyring};
+use super::keyring::{Key, KeyId, Keyring};
 
 /// Why a datagram does not open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

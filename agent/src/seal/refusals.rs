@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::keyring::KeyId;
 use crate::core::time::MonoTime;
-use crate::keyring::KeyId;
 
 /// Why datagrams of somebody are not used.
 #[derive(Clone, Debug, PartialEq, Eq)]

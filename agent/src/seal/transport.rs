@@ -11,11 +11,11 @@ use std::time::Duration;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
+use super::keyring::Keyring;
 use super::{DATAGRAM_MAX, Opened, Outgoing, Plane, Refusal, Seal, SealCounters, SealError};
 use crate::clock::Clock;
 use crate::core::time::MonoTime;
 use crate::datagram::Datagrams;
-use crate::keyring::Keyring;
 
 /// A sealed transport on a bound socket.
 pub struct SealedTransport {

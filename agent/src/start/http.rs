@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use breaker_agent::config::{Config, HttpSocket, Source};
 use breaker_agent::http::{Doors, Token};
-use breaker_agent::listener::{Access, UnixSocket};
-use breaker_agent::socket_path::SocketPlace;
+use breaker_agent::socket::listener::{Access, UnixSocket};
+use breaker_agent::socket::path::SocketPlace;
 use tokio::net::TcpListener;
 
 /// The doors that the configuration asks for; `beside` is the agent's own socket.

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use breaker_agent::daemon::{KeepKeys, Memory};
-use breaker_agent::keyring::{Keyring, Ring};
-use breaker_agent::replace::{PRIVATE, replace};
-use breaker_agent::saved::{self, Saved};
+use breaker_agent::seal::keyring::{Keyring, Ring};
+use breaker_agent::storage::replace::{PRIVATE, replace};
+use breaker_agent::storage::saved::{self, Saved};
 
 /// Reads the file for the agent of this id; a damaged one is set aside.
 pub(super) fn memory(socket: &Path, node: &str) -> Memory {

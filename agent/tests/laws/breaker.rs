@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::Notice;
-use breaker_agent::core::breaker::reason::Reason;
 use breaker_agent::core::breaker::state::{Action, State, StateKind};
-use breaker_agent::core::breaker::{Breaker, Granted as How};
+use breaker_agent::core::breaker::{Admission, Breaker};
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::{Policy, Rate};
+use breaker_agent::core::reason::Reason;
 use breaker_agent::core::registry::UnknownPermit;
 use breaker_agent::core::services::permits::Holder;
 use breaker_agent::core::services::{Answer, OpenEnds, ReportFate, Settings};
@@ -193,7 +193,7 @@ proptest! {
             let would_allow = stand.would_allow(S);
             match stand.ask(S) {
                 Answer::Rejected(_) => enforced += 1,
-                Answer::Granted(granted) => prop_assert_eq!(granted.how, How::WouldRefuse),
+                Answer::Granted(granted) => prop_assert_eq!(granted.how, Admission::WouldRefuse),
                 Answer::Untracked => panic!("there is room"),
             }
             prop_assert_eq!(enforced, n * u64::from(ppm) / 1_000_000);

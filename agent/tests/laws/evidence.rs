@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_agent::core::calls::spans::{SPANS, Span, Spans, span};
-use breaker_agent::core::cluster::evidence::{Bar, Voice, judge};
+use breaker_agent::core::cluster::evidence::{Criteria, Witness, judge};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::core::judgement::Judgement;
 use breaker_agent::core::policy::Rate;
@@ -64,9 +64,9 @@ fn any_told() -> impl Strategy<Value = Told> {
     )
 }
 
-fn any_bar() -> impl Strategy<Value = Bar> {
+fn any_bar() -> impl Strategy<Value = Criteria> {
     let threshold = prop_oneof![Just(50), 1_u32..=100].prop_map(Rate::percent);
-    (threshold, 1_u64..60, 0..SPANS, any::<[bool; 4]>()).prop_map(|(threshold, minimum, shortest_span, on)| Bar {
+    (threshold, 1_u64..60, 0..SPANS, any::<[bool; 4]>()).prop_map(|(threshold, minimum, shortest_span, on)| Criteria {
         threshold,
         minimum,
         shortest_span,
@@ -74,25 +74,25 @@ fn any_bar() -> impl Strategy<Value = Bar> {
     })
 }
 
-fn with_quorum(bar: Bar) -> Bar {
-    Bar { guards: Guards { quorum: true, ..bar.guards }, ..bar }
+fn with_quorum(bar: Criteria) -> Criteria {
+    Criteria { guards: Guards { quorum: true, ..bar.guards }, ..bar }
 }
 
 impl Told {
-    fn voice(&self) -> Voice<'_> {
+    fn voice(&self) -> Witness<'_> {
         let Self { spans, age, zone, rate, standing, in_opening } = *self;
-        Voice { spans, age, zone, rate, standing, in_opening, myself: false }
+        Witness { spans, age, zone, rate, standing, in_opening, myself: false }
     }
 }
 
 /// The first is ourselves.
-fn voices(told: &[Told]) -> Vec<Voice<'_>> {
-    let mut voices: Vec<Voice<'_>> = told.iter().map(Told::voice).collect();
-    voices[0] = Voice { age: Duration::ZERO, myself: true, ..voices[0] };
+fn voices(told: &[Told]) -> Vec<Witness<'_>> {
+    let mut voices: Vec<Witness<'_>> = told.iter().map(Told::voice).collect();
+    voices[0] = Witness { age: Duration::ZERO, myself: true, ..voices[0] };
     voices
 }
 
-fn judged(bar: &Bar, told: &[Told]) -> Judgement {
+fn judged(bar: &Criteria, told: &[Told]) -> Judgement {
     judge(bar, told[0].zone, &voices(told))
 }
 
@@ -193,8 +193,8 @@ proptest! {
             };
             told.iter().map(voice).collect()
         };
-        let bar = Bar { guards: Guards { quorum: false, ..bar.guards }, ..bar };
-        let more = Bar { minimum: bar.minimum * u64::from(times), ..bar };
+        let bar = Criteria { guards: Guards { quorum: false, ..bar.guards }, ..bar };
+        let more = Criteria { minimum: bar.minimum * u64::from(times), ..bar };
         prop_assert!(judged(&more, &crowd(times)).trips || !judged(&bar, &crowd(1)).trips);
     }
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::breaker::Granted as How;
+use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::calls::counts::AVERAGE_MAX;
 use breaker_agent::core::outcome::Outcome;
@@ -26,7 +26,7 @@ pub(crate) struct Out {
     generation: u64,
     since: MonoTime,
     until: MonoTime,
-    how: How,
+    how: Admission,
     probe: bool,
     /// Another probe may go in its place.
     overdue: bool,
@@ -121,7 +121,7 @@ impl Model {
     pub(crate) fn out(&self) -> u64 {
         let mine =
             |permit: &&Out| permit.probe && !permit.used && !permit.overdue && permit.generation == self.generation;
-        self.permits.iter().filter(mine).filter(|permit| permit.how == How::Allowed).count() as u64
+        self.permits.iter().filter(mine).filter(|permit| permit.how == Admission::Allowed).count() as u64
     }
 
     fn free(&self) -> u64 {
@@ -264,7 +264,7 @@ impl Model {
             return;
         }
         permit.used = true;
-        if permit.how == How::Allowed && permit.generation == self.generation {
+        if permit.how == Admission::Allowed && permit.generation == self.generation {
             self.probed(at, Done { outcome: Outcome::Failure, ms: None, special: false }, "probe_lease_over");
         }
     }
@@ -306,7 +306,7 @@ impl Model {
 
     fn is_anybody_out(&self) -> bool {
         let mine = |permit: &Out| permit.probe && !permit.used && permit.generation == self.generation;
-        self.permits.iter().any(|permit| mine(permit) && permit.how == How::Allowed)
+        self.permits.iter().any(|permit| mine(permit) && permit.how == Admission::Allowed)
     }
 
     /// Probes were answered, and none failed.
@@ -341,7 +341,7 @@ impl Model {
     }
 
     /// Asks for a call; how it is let through, if it is.
-    pub(crate) fn ask(&mut self, now: MonoTime) -> Option<How> {
+    pub(crate) fn ask(&mut self, now: MonoTime) -> Option<Admission> {
         self.advance(now);
         self.asked = Some(now);
         let open_over = self.state == StateKind::Open && self.until.is_some_and(|until| now >= until);
@@ -355,18 +355,25 @@ impl Model {
         if refused {
             let enforced = |refusals: u64| refusals * u64::from(self.policy.enforce.ppm()) / 1_000_000;
             self.refusals += 1;
-            return (enforced(self.refusals) == enforced(self.refusals - 1)).then_some(How::WouldRefuse);
+            return (enforced(self.refusals) == enforced(self.refusals - 1)).then_some(Admission::WouldRefuse);
         }
         if open_over {
             self.half_open(now, "recovery_timeout_over");
         }
-        Some(How::Allowed)
+        Some(Admission::Allowed)
     }
 
     /// Notes the permit for a call that was let through.
-    pub(crate) fn granted(&mut self, now: MonoTime, id: PermitId, holder: u64, how: How, timeout: Option<Duration>) {
+    pub(crate) fn granted(
+        &mut self,
+        now: MonoTime,
+        id: PermitId,
+        holder: u64,
+        how: Admission,
+        timeout: Option<Duration>,
+    ) {
         let until = now + self.policy.half_open.permit_lease.max(timeout.unwrap_or_default());
-        let probe = how == How::Allowed && self.state == StateKind::HalfOpen;
+        let probe = how == Admission::Allowed && self.state == StateKind::HalfOpen;
         let (generation, since) = (self.generation, now);
         self.permits.push(Out { id, holder, generation, since, until, how, probe, overdue: false, used: false });
     }
@@ -381,9 +388,9 @@ impl Model {
         let permit = &mut self.permits[at];
         permit.used = true;
         match permit.how {
-            How::WouldRefuse => Fate::Counted,
-            How::Allowed if permit.generation == self.generation => self.take_in(now, call),
-            How::Allowed => late(call),
+            Admission::WouldRefuse => Fate::Counted,
+            Admission::Allowed if permit.generation == self.generation => self.take_in(now, call),
+            Admission::Allowed => late(call),
         }
     }
 

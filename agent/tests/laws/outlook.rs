@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use breaker_agent::core::breaker::Granted;
+use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::policy::Rate;
 use breaker_agent::core::services::{OpenEnds, Outlook, Settings};
 use proptest::prelude::*;
@@ -76,7 +76,7 @@ proptest! {
                         (Rate::ALL, answer) => prop_assert!(answer.is_ok(), "{}: {:?}", name, answer),
                         // Refused but for the part that is not enforced.
                         (share, Ok(how)) => {
-                            prop_assert!(share > Rate::percent(0) && *how == Granted::WouldRefuse, "{}", name);
+                            prop_assert!(share > Rate::percent(0) && *how == Admission::WouldRefuse, "{}", name);
                         }
                         (share, Err(refused)) => {
                             prop_assert!(share < Rate::ALL, "{}: {:?}", name, refused);

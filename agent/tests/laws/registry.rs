@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::breaker::Granted as How;
+use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::breaker::state::{Action, State, StateKind};
-use breaker_agent::core::cluster::digest::FailureDigest;
+use breaker_agent::core::digest::FailureDigest;
+use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::{Jitter, Policy, Verdict};
-use breaker_agent::core::service::ServiceName;
 use breaker_agent::core::services::permits::{Holder, PermitId};
 use breaker_agent::core::services::{Answer, ClusterSettings, OpenEnds, Settings};
 use breaker_agent::core::time::MonoTime;
@@ -168,8 +168,8 @@ proptest! {
             let before = reserved(&twin.stand);
             let answer = twin.ask(asked, 0, None);
             let on_path = |name: &str| asked == name || asked.starts_with(&format!("{name}/"));
-            let unenforced = matches!(&answer, Answer::Granted(granted) if granted.how == How::WouldRefuse);
-            let allowed = matches!(&answer, Answer::Granted(granted) if granted.how == How::Allowed);
+            let unenforced = matches!(&answer, Answer::Granted(granted) if granted.how == Admission::WouldRefuse);
+            let allowed = matches!(&answer, Answer::Granted(granted) if granted.how == Admission::Allowed);
             for (name, state, out, _) in reserved(&twin.stand) {
                 // One that is new had none out; one that was there may at most have begun HalfOpen by this acquire.
                 let known = before.iter().find(|(known, ..)| *known == name);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::breaker::Granted as How;
+use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::breaker::notice::Notice;
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome::{Failure, Success};
@@ -62,7 +62,7 @@ fn metrics_only_records_never_refuses_and_goes_to_closed_with_an_empty_window() 
     stand.operate(S, Action::MetricsOnly(hold(MINUTE)));
     for _ in 0..100 {
         let Answer::Granted(granted) = stand.ask(S) else { panic!("it never refuses") };
-        assert_eq!(granted.how, How::Allowed);
+        assert_eq!(granted.how, Admission::Allowed);
         assert!(stand.report(granted.permit, Failure).is_ok());
     }
     assert_eq!((stand.state(S), stand.counts(S).failed), (StateKind::MetricsOnly, 100));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::breaker::Granted as How;
+use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome::{Failure, Success};
 use breaker_agent::core::policy::{Policy, Rate, Verdict};
@@ -155,14 +155,14 @@ fn what_is_let_through_unenforced_is_marked_and_counts_nowhere() {
     let before = stand.counts(S);
     for outcome in [Success, Failure] {
         let Answer::Granted(granted) = stand.ask(S) else { panic!("nothing is enforced") };
-        assert_eq!(granted.how, How::WouldRefuse);
+        assert_eq!(granted.how, Admission::WouldRefuse);
         assert!(stand.report(granted.permit, outcome).is_ok());
     }
     assert_eq!((stand.state(S), stand.counts(S)), (StateKind::Open, before));
     stand.at_ms(1_000);
     let probe = stand.permit(S);
     let Answer::Granted(beside) = stand.ask(S) else { panic!("nothing is enforced") };
-    assert_eq!(beside.how, How::WouldRefuse);
+    assert_eq!(beside.how, Admission::WouldRefuse);
     assert!(stand.report(beside.permit, Failure).is_ok());
     assert_eq!(stand.state(S), StateKind::HalfOpen, "only the probe decides");
     assert!(stand.report(probe, Success).is_ok());

@@ -13,10 +13,10 @@ use breaker_agent::core::breaker::Refusal;
 use breaker_agent::core::breaker::notice::{Notice, Transition};
 use breaker_agent::core::breaker::state::{Action, Hold, StateKind};
 use breaker_agent::core::calls::counts::Counts;
+use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Outcome};
 use breaker_agent::core::policy::{BackoffPlan, HalfOpen, Jitter, Policy, RampPlan, Ruling, Verdict, WindowShape};
 use breaker_agent::core::registry::{Registry, UnknownPermit};
-use breaker_agent::core::service::ServiceName;
 use breaker_agent::core::services::permits::{Holder, PermitId};
 use breaker_agent::core::services::users::Caller;
 use breaker_agent::core::services::{

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::Breaker;
 use breaker_agent::core::breaker::state::{Action, StateKind};
-use breaker_agent::core::calls::counts::{Judged, Sample};
+use breaker_agent::core::calls::counts::{Classified, Sample};
 use breaker_agent::core::outcome::{Call, Outcome};
 use breaker_agent::core::policy::{Policy, Sensitivity};
 use breaker_agent::core::time::MonoTime;
@@ -54,7 +54,7 @@ impl Rule {
         match self {
             Self::Ours(breaker) => {
                 let outcome = if fails { Outcome::Failure } else { Outcome::Success };
-                let call: Judged = Sample::judge(breaker.policy(), &Call::of(outcome));
+                let call: Classified = Sample::judge(breaker.policy(), &Call::of(outcome));
                 breaker.settle_unasked(now, call, rng);
                 breaker.state().kind() == StateKind::Open
             }

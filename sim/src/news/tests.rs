@@ -1,8 +1,9 @@
 //! Whose news it is, who counts as knowing, and when it is told.
 
 use breaker_agent::core::breaker::notice::Transition;
-use breaker_agent::core::breaker::reason::Reason;
-use breaker_agent::core::cluster::digest::{FailureDigest, HostId};
+use breaker_agent::core::digest::FailureDigest;
+use breaker_agent::core::name::HostId;
+use breaker_agent::core::reason::Reason;
 use breaker_agent::core::time::MonoTime;
 
 use super::*;

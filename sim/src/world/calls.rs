@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::cluster::digest::StateKind;
+use breaker_agent::core::breaker::state::StateKind;
 use breaker_client::Standing;
 use rand::RngExt;
 use rand::rngs::StdRng;

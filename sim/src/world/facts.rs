@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{HostNotice, Notice};
-use breaker_agent::core::cluster::digest::Testimony;
+use breaker_agent::core::digest::Testimony;
 
 use crate::outcome::{InvariantOutcome, OpeningOutcome};
 use crate::series::Series;

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{Notice, Transition};
-use breaker_agent::core::breaker::reason::Reason;
-use breaker_agent::core::cluster::digest::StateKind;
+use breaker_agent::core::breaker::state::StateKind;
+use breaker_agent::core::reason::Reason;
 
 use crate::outcome::{OpenedBy, OpeningOutcome};
 

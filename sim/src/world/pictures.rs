@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_agent::core::cluster::digest::StateKind;
+use breaker_agent::core::breaker::state::StateKind;
 
 use crate::series::{BIN, Series, ServiceSeries};
 

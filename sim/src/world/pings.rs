@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::name::ServiceName;
 
 use super::World;
 use super::facts::Happening;

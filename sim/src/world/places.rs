@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice, Transition};
-use breaker_agent::core::cluster::digest::{Phase, StateKind};
+use breaker_agent::core::breaker::state::StateKind;
+use breaker_agent::core::digest::Phase;
 use breaker_agent::core::policy::Rate;
 
 use super::roster::PathId;

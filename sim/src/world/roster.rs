@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::{Policy, RampPlan, Rate};
-use breaker_agent::core::service::ServiceName;
 
 use crate::plan::{Callers, Mode, Run, Service};
 

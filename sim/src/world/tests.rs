@@ -5,11 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use breaker_agent::config::Config;
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice, Transition, WayIn};
-use breaker_agent::core::breaker::reason::Reason;
-use breaker_agent::core::cluster::digest::{FailureDigest, HostId, Phase, Probes, StateKind, Stay, Testimony};
+use breaker_agent::core::breaker::state::StateKind;
+use breaker_agent::core::digest::{FailureDigest, Phase, Stay, Testimony};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::core::judgement::Judgement;
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::name::{HostId, ServiceName};
+use breaker_agent::core::reason::Reason;
+use breaker_agent::core::recovery::probes::Probes;
 use breaker_agent::core::time::MonoTime;
 use breaker_client::Standing;
 

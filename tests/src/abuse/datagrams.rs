@@ -9,7 +9,7 @@ use std::net::UdpSocket;
 use std::sync::Arc;
 
 use breaker_agent::core::time::MonoTime;
-use breaker_agent::keyring::Keyring;
+use breaker_agent::seal::keyring::Keyring;
 use breaker_agent::seal::{DATAGRAM_MAX, Plane, Seal};
 use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};

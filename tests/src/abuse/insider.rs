@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_agent::datagram::Udp;
-use breaker_agent::keyring::Keyring;
+use breaker_agent::seal::keyring::Keyring;
 use breaker_agent::seal::{Plane, SealedTransport};
 use breaker_client::wire::Member;
 use tokio::runtime::{Builder, Runtime};

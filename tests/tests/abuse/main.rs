@@ -5,7 +5,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use breaker_agent::keyring::Keyring;
+use breaker_agent::seal::keyring::Keyring;
 use breaker_client::wire::State;
 use breaker_tests::abuse::{Figures, Size, malformed_datagrams, malformed_frames, random_bytes};
 use breaker_tests::stage::{Agent, Cluster, Folder, PATIENCE, keyring, member, policy, wait_for};

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use breaker_agent::keyring::Keyring;
+use breaker_agent::seal::keyring::Keyring;
 use breaker_client::wire::{GossipHealth, Member, Presence, State};
 use breaker_tests::abuse::{Insider, deadly_acknowledgement, forgeries, refused};
 use breaker_tests::stage::{Agent, Cluster, policy, wait_for, wait_until};

@@ -106,7 +106,7 @@ fn every_keyring_is_another_one_and_can_be_used() {
     let [one, other] = [(); 2].map(|()| breakerd(&["keygen"]).well().out);
     assert_ne!(one, other);
     for ring in [&one, &other] {
-        breaker_agent::keyring::Keyring::parse(ring).expect("a keyring");
+        breaker_agent::seal::keyring::Keyring::parse(ring).expect("a keyring");
     }
     let ring = folder.write("ring", one);
     let config = format!("gossip: {{listen: \"10.0.0.1:7373\", keyring: {}}}\n", text(&ring));

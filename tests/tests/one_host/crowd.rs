@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use breaker_agent::server::{CONNECTIONS_MAX, KEPT_FOR_ROOT};
+use breaker_agent::socket::server::{CONNECTIONS_MAX, KEPT_FOR_ROOT};
 use breaker_client::wire::{Greeting, Request, WithPeers};
 use breaker_client::{AskError, Client, Connector, Options, Standing};
 use breaker_tests::stage::{Agent, Frames, Plan, policy, wait_until};

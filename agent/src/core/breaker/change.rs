@@ -9,13 +9,13 @@ use rand_core::Rng;
 
 use super::{ANSWERS_DECIDE_AFTER, Breaker};
 use crate::core::breaker::backoff::Backoff;
-use crate::core::breaker::conditions::{self, Of};
+use crate::core::breaker::conditions::{self, Subset};
 use crate::core::breaker::notice::{Notice, Transition};
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::{Action, Blame, Hold, State, StateKind};
 use crate::core::calls::counts::Tally;
 use crate::core::calls::window::Window;
 use crate::core::policy::{AfterMaxWait, Verdict};
+use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
 impl Breaker {
@@ -76,7 +76,7 @@ impl Breaker {
         let counts = probes.counts();
         let is_borne = match self.policy.half_open.verdict {
             Verdict::Successes(_) => true,
-            Verdict::Permits(_) => conditions::first_of(&self.policy, Of::Probes, probes, 0).is_none(),
+            Verdict::Permits(_) => conditions::first_of(&self.policy, Subset::Probes, probes, 0).is_none(),
         };
         counts.total + answered > 0 && counts.failed == 0 && is_borne
     }

@@ -5,13 +5,13 @@
 //! minimum throughput rates and the average are undefined; counts and the run of failures are not. The run is asked
 //! first: where several hold, the one that is sure soonest names the trip.
 
-use super::reason::{RateOf, Reason};
 use crate::core::calls::counts::Tally;
 use crate::core::policy::{DEFAULT_ERROR_RATE, Policy, Rate};
+use crate::core::reason::{RateOf, Reason};
 
 /// Of which calls conditions are asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Of {
+pub enum Subset {
     /// Of those in the window.
     All,
     /// Of those that are left without one child of the service: two thirds of what is needed of all are enough.
@@ -20,7 +20,7 @@ pub enum Of {
     Probes,
 }
 
-impl Of {
+impl Subset {
     fn is_enough(self, count: u64, needed: u64) -> bool {
         match self {
             Self::All => count >= needed,
@@ -31,9 +31,9 @@ impl Of {
 }
 
 /// Every condition of a policy in the order they are asked: why it holds for these sums and a row of so many failures, if it does.
-pub fn reasons(policy: &Policy, of: Of, tally: &Tally, row: u64) -> impl Iterator<Item = Option<Reason>> {
+pub fn reasons(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> impl Iterator<Item = Option<Reason>> {
     let (conditions, counts) = (&policy.conditions, tally.counts());
-    let is_defined = of == Of::Probes || of.is_enough(counts.total, policy.minimum_throughput);
+    let is_defined = of == Subset::Probes || of.is_enough(counts.total, policy.minimum_throughput);
     let rate = move |of: RateOf, part: u64, threshold: Option<Rate>| {
         let is_reached = |threshold: &Rate| is_defined && part > 0 && threshold.is_reached_by(part, counts.total);
         let threshold = threshold.filter(is_reached)?;
@@ -43,7 +43,7 @@ pub fn reasons(policy: &Policy, of: Of, tally: &Tally, row: u64) -> impl Iterato
         let threshold = threshold.filter(|threshold| failures > 0 && of.is_enough(failures, *threshold))?;
         Some(Reason::Count { kind, failures, threshold })
     };
-    let default = (of == Of::Probes).then_some(DEFAULT_ERROR_RATE);
+    let default = (of == Subset::Probes).then_some(DEFAULT_ERROR_RATE);
     let row_is_enough = |threshold: &u64| of.is_enough(row, *threshold);
     let average = counts.average().zip(conditions.average_response_time);
     let always = [
@@ -77,10 +77,10 @@ pub fn first(policy: &Policy, tally: &Tally, row: u64) -> Option<Reason> {
     if counts.failed + counts.slow + row == 0 && policy.conditions.average_response_time.is_none() {
         return None;
     }
-    first_of(policy, Of::All, tally, row)
+    first_of(policy, Subset::All, tally, row)
 }
 
 /// The same of some of the calls.
-pub fn first_of(policy: &Policy, of: Of, tally: &Tally, row: u64) -> Option<Reason> {
+pub fn first_of(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> Option<Reason> {
     reasons(policy, of, tally, row).flatten().next()
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
-use super::{Back, Breaker, Settled};
+use super::{Breaker, Comeback, Settled};
 use crate::core::breaker::notice::Notice;
-use crate::core::breaker::ramp::{DWELL, Heard, Met, Move, Ramp, Start};
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::State;
-use crate::core::calls::counts::Judged;
+use crate::core::calls::counts::Classified;
 use crate::core::policy::{RampPlan, Rate};
+use crate::core::reason::Reason;
+use crate::core::recovery::ramp::{CallEnd, DWELL, PeerRamp, Ramp, RampStart, RampStep};
 use crate::core::time::MonoTime;
 
 impl Breaker {
@@ -33,20 +33,27 @@ impl Breaker {
     }
 
     /// Looks at what calls have met, here and where peers ramp, and does what follows; at each [`Breaker::deadline`].
-    pub fn steer(&mut self, now: MonoTime, heard: &[Heard], rng: &mut dyn Rng) -> Option<Notice> {
+    pub fn steer(&mut self, now: MonoTime, heard: &[PeerRamp], rng: &mut dyn Rng) -> Option<Notice> {
         let State::Ramping(ramp) = &mut self.state else { return None };
         if now < ramp.next_look() {
             return self.look_again(now, rng);
         }
         match ramp.look(now, heard)? {
-            Move::To { share, why } => Some(Notice::Share { share, why }),
-            Move::Done => self.close(now, Reason::RampOver),
-            Move::Failed => self.trip(now, Reason::RampFailed, rng),
+            RampStep::To { share, why } => Some(Notice::Share { share, why }),
+            RampStep::Done => self.close(now, Reason::RampOver),
+            RampStep::Failed => self.trip(now, Reason::RampFailed, rng),
         }
     }
 
     /// Lets no more than such a share of the calls go, because most others do.
-    pub fn follow(&mut self, now: MonoTime, number: u64, back: Back, share: Rate, rng: &mut dyn Rng) -> Option<Notice> {
+    pub fn follow(
+        &mut self,
+        now: MonoTime,
+        number: u64,
+        back: Comeback,
+        share: Rate,
+        rng: &mut dyn Rng,
+    ) -> Option<Notice> {
         let start = self.start(now, back, Some(share), rng)?;
         self.enter_ramp(now, start, Reason::RampAdopted { number })
     }
@@ -57,31 +64,31 @@ impl Breaker {
         let probes = probes.counts().total + answered;
         let (reason, usual) = (Reason::ProbesSucceeded { probes }, fastest.unwrap_or_default());
         let demand = self.back.demand.max(self.demand.rate(now).into());
-        self.come_back(now, reason, Back { usual, demand, ..self.back }, rng)
+        self.come_back(now, reason, Comeback { usual, demand, ..self.back }, rng)
     }
 
     /// Probes have decided that calls may come back: by a ramp, or all at once.
-    pub fn come_back(&mut self, now: MonoTime, reason: Reason, back: Back, rng: &mut dyn Rng) -> Option<Notice> {
+    pub fn come_back(&mut self, now: MonoTime, reason: Reason, back: Comeback, rng: &mut dyn Rng) -> Option<Notice> {
         match self.start(now, back, None, rng) {
             Some(start) => self.enter_ramp(now, start, reason),
             None => self.close(now, reason),
         }
     }
 
-    fn enter_ramp(&mut self, now: MonoTime, start: Start, reason: Reason) -> Option<Notice> {
+    fn enter_ramp(&mut self, now: MonoTime, start: RampStart, reason: Reason) -> Option<Notice> {
         self.empty();
         self.enter(now, State::Ramping(Box::new(Ramp::begin(now, start))), reason)
     }
 
-    pub(super) fn settle_ramped(&mut self, now: MonoTime, number: u32, call: Judged, rng: &mut dyn Rng) -> Settled {
+    pub(super) fn settle_ramped(&mut self, now: MonoTime, number: u32, call: Classified, rng: &mut dyn Rng) -> Settled {
         let State::Ramping(ramp) = &mut self.state else { return Settled::uncounted(call) };
         let met = match call {
             // The host's own fault says nothing of what the service bears.
-            Judged::Counts(sample) if sample.is_host_fault() => Met::Nothing,
-            Judged::Counts(sample) if sample.is_failure() => Met::Failure,
-            Judged::Counts(_) => Met::Success,
-            Judged::Answered => Met::Answer,
-            Judged::Nowhere | Judged::Vanished(_) => Met::Nothing,
+            Classified::Counts(sample) if sample.is_host_fault() => CallEnd::Nothing,
+            Classified::Counts(sample) if sample.is_failure() => CallEnd::Failure,
+            Classified::Counts(_) => CallEnd::Success,
+            Classified::Answered => CallEnd::Answer,
+            Classified::Nowhere | Classified::Vanished(_) => CallEnd::Nothing,
         };
         if ramp.ended(now, number.into(), met) {
             self.settle_in_window(now, call, rng)
@@ -91,14 +98,14 @@ impl Breaker {
     }
 
     /// What a ramp begins with, at the share given or at one for the time the service was away; `None` if none is needed.
-    fn start(&self, now: MonoTime, back: Back, share: Option<Rate>, rng: &mut dyn Rng) -> Option<Start> {
+    fn start(&self, now: MonoTime, back: Comeback, share: Option<Rate>, rng: &mut dyn Rng) -> Option<RampStart> {
         let steps = match &self.policy.ramp {
             RampPlan::Off => return None,
             RampPlan::Adaptive => None,
             RampPlan::Steps(steps) => Some(steps.clone()),
         };
         let away = self.away_since.map_or(Duration::ZERO, |since| now.since(since));
-        let share = share.unwrap_or_else(|| Start::first_share(away, back.demand, steps.as_deref()));
+        let share = share.unwrap_or_else(|| RampStart::first_share(away, back.demand, steps.as_deref()));
         if share == Rate::ALL {
             return None;
         }
@@ -106,6 +113,6 @@ impl Breaker {
         let dwell = DWELL * (900 + jitter % 201) / 1_000;
         // Nobody is always as fast as the luckiest probe; but what is added to a slow one hides a queue.
         let usual = back.usual * 13 / 10;
-        Some(Start { share, steps, usual, before: self.took_before, dwell, credit, guards: back.guards })
+        Some(RampStart { share, steps, usual, before: self.took_before, dwell, credit, guards: back.guards })
     }
 }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::ramp::Why;
-use super::reason::Reason;
 use super::state::StateKind;
 use crate::core::judgement::Judgement;
 use crate::core::policy::Rate;
+use crate::core::reason::Reason;
+use crate::core::recovery::ramp::StepCause;
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub enum Notice {
     /// Its state changed.
     Changed(Transition),
     /// It lets another share of the calls go.
-    Share { share: Rate, why: Why },
+    Share { share: Rate, why: StepCause },
     /// It only measures, and a condition was crossed that would have tripped it.
     Exceeded(Reason),
     /// Something happened to its opening, or in it.

@@ -1,13 +1,13 @@
 //! Looking at a breaker. Nothing here changes anything.
 
 use super::Breaker;
-use crate::core::breaker::conditions::{self, Of};
-use crate::core::breaker::reason::Reason;
+use crate::core::breaker::conditions::{self, Subset};
 use crate::core::breaker::state::{Hold, State};
+use crate::core::calls::contribution::Contribution;
 use crate::core::calls::counts::Tally;
-use crate::core::calls::run::Run;
-use crate::core::calls::share::Share;
+use crate::core::calls::run::Streak;
 use crate::core::policy::Policy;
+use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
 impl Breaker {
@@ -47,11 +47,11 @@ impl Breaker {
     }
 
     /// Whether enough is left to trip without the calls that came through the child with this serial number.
-    pub fn fails_without(&self, now: MonoTime, child: u32, share: &Share) -> bool {
+    pub fn fails_without(&self, now: MonoTime, child: u32, share: &Contribution) -> bool {
         let theirs = share.window.as_ref().filter(|_| share.run.window_serial == self.run.window_serial);
         let in_row = if share.run.serial == self.run.serial { share.run.failures } else { 0 };
         let rest = self.window.tally_without(now, child, theirs);
-        conditions::first_of(&self.policy, Of::Rest, &rest, self.run.failures.saturating_sub(in_row)).is_some()
+        conditions::first_of(&self.policy, Subset::Rest, &rest, self.run.failures.saturating_sub(in_row)).is_some()
     }
 
     /// Who deploys the service, if somebody does.
@@ -60,7 +60,7 @@ impl Breaker {
     }
 
     /// The present row of failures, however old.
-    pub fn run(&self) -> Run {
+    pub fn run(&self) -> Streak {
         self.run
     }
 }

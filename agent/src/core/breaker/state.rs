@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::ramp::Ramp;
-use super::reason::Word;
-use crate::core::calls::counts::Lineage;
-use crate::core::calls::counts::Tally;
+use crate::core::calls::counts::{Lineage, Tally};
+use crate::core::reason::Operator;
+use crate::core::recovery::ramp::Ramp;
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,9 +82,9 @@ pub enum Action {
     /// Record and report, never refuse.
     MetricsOnly(Hold),
     /// Close now, automatic from then on.
-    ForceClose(Option<Word>),
+    ForceClose(Option<Operator>),
     /// As force-close, and forget the backoff.
-    Reset(Option<Word>),
+    Reset(Option<Operator>),
     /// The service is being deployed.
     Deploy(Hold),
 }
@@ -102,8 +101,8 @@ pub enum StateKind {
 }
 
 impl Hold {
-    pub fn word(&self) -> Word {
-        Word { uid: self.uid, said: self.reason.clone() }
+    pub fn word(&self) -> Operator {
+        Operator { uid: self.uid, said: self.reason.clone() }
     }
 }
 

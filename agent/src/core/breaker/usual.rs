@@ -17,8 +17,8 @@ use std::time::Duration;
 
 pub use hours::Hour;
 
-use super::reason::Reason;
 use crate::core::policy::{Rate, Sensitivity};
+use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 use hours::Hours;
 
@@ -39,7 +39,7 @@ pub struct Usual {
 
 /// What outlives the agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeptUsual {
+pub struct UsualSnapshot {
     /// The calls of the last day, hour by hour, the present one first.
     pub hours: Vec<Hour>,
     /// For how long they are known.
@@ -55,12 +55,12 @@ struct Suspicion {
 }
 
 impl Usual {
-    pub fn kept(&self, now: MonoTime) -> KeptUsual {
-        KeptUsual { hours: self.hours.backwards(), known_for: self.hours.known_for(now) }
+    pub fn kept(&self, now: MonoTime) -> UsualSnapshot {
+        UsualSnapshot { hours: self.hours.backwards(), known_for: self.hours.known_for(now) }
     }
 
     /// Knows what the last life knew, which ended so long ago.
-    pub fn restore(&mut self, kept: &KeptUsual, away: Duration) {
+    pub fn restore(&mut self, kept: &UsualSnapshot, away: Duration) {
         self.hours = Hours::restored(&kept.hours, away, kept.known_for);
         self.set_tests(MonoTime::START);
     }

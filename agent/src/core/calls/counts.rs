@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::core::outcome::{Call, Origin, Outcome, Trouble};
+use crate::core::outcome::{Call, Cause, Origin, Outcome};
 use crate::core::policy::{Policy, SEGMENTS_BELOW_MAX};
 
 /// One counted call, or several that were alike in all that counts.
@@ -26,7 +26,7 @@ pub type Lineage = [u32; SEGMENTS_BELOW_MAX];
 
 /// What a reported call means to a breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Judged {
+pub enum Classified {
     Counts(Sample),
     /// It counts in no window, but the service was there to answer.
     Answered,
@@ -61,12 +61,12 @@ pub struct Tally {
 
 impl Sample {
     /// What `call` means under `policy`.
-    pub fn judge(policy: &Policy, call: &Call) -> Judged {
+    pub fn judge(policy: &Policy, call: &Call) -> Classified {
         let outcome = policy.classify(call);
         let mut flags = match outcome {
-            Outcome::Ignored if call.trouble().is_none_or(Trouble::is_answer) => return Judged::Answered,
+            Outcome::Ignored if call.trouble().is_none_or(Cause::is_answer) => return Classified::Answered,
             // Who knows how long calls take has said before what a caller's giving up means.
-            Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => return Judged::Nowhere,
+            Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => return Classified::Nowhere,
             Outcome::Success => 0,
             Outcome::Failure => FAILED,
             Outcome::Timeout => FAILED | TIMED_OUT,
@@ -80,7 +80,7 @@ impl Sample {
         }
         let kind = if flags & FAILED == 0 { NO_KIND } else { kind_index(policy, call) };
         let duration_us = call.duration.map_or(NO_DURATION, clamp_us);
-        Judged::Counts(Self { flags, kind, calls: 1, duration_us, lineage: Lineage::default() })
+        Classified::Counts(Self { flags, kind, calls: 1, duration_us, lineage: Lineage::default() })
     }
 
     /// A probe whose lease ran out: a failure of unknown length.

@@ -4,7 +4,7 @@ use crate::core::time::MonoTime;
 
 /// The failures in a row, and which row it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Run {
+pub struct Streak {
     /// Changes whenever the row ends.
     pub serial: u64,
     pub failures: u64,
@@ -13,7 +13,7 @@ pub struct Run {
     pub window_serial: u64,
 }
 
-impl Run {
+impl Streak {
     pub fn end(&mut self) {
         if self.failures > 0 {
             self.failures = 0;

@@ -12,7 +12,7 @@ pub struct Totals {
     pub dropped: u64,
     /// Calls reported that were made without asking.
     pub unasked: u64,
-    pub ended: Ended,
+    pub ended: OutcomeCounts,
     /// Calls of which it is known how long they took.
     pub timed: u64,
     /// How long these took, in microseconds.
@@ -21,7 +21,7 @@ pub struct Totals {
 
 /// How calls ended, as the policy has it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Ended {
+pub struct OutcomeCounts {
     pub succeeded: u64,
     /// Failures that were no timeouts and not throttled.
     pub failed: u64,
@@ -32,7 +32,7 @@ pub struct Ended {
     pub ignored: u64,
 }
 
-impl Ended {
+impl OutcomeCounts {
     pub fn all(self) -> u64 {
         self.succeeded + self.failed + self.timed_out + self.throttled + self.ignored
     }

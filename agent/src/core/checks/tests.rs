@@ -9,8 +9,8 @@ use super::*;
 
 const INTERVAL: Duration = Duration::from_secs(30);
 
-fn plans(services: usize) -> BTreeMap<ServiceName, Plan> {
-    let plan = Plan { interval: INTERVAL, unhealthy_after: 3 };
+fn plans(services: usize) -> BTreeMap<ServiceName, CheckPlan> {
+    let plan = CheckPlan { interval: INTERVAL, unhealthy_after: 3 };
     (0..services).map(|number| (ServiceName::parse(&format!("s{number}")).unwrap(), plan)).collect()
 }
 

@@ -3,8 +3,8 @@
 //! They are those whose names, hashed with that of the thing, come first: hosts that know the same others agree on them without
 //! a word, and for another thing they are others.
 
-use super::digest::HostId;
 use crate::core::fnv::Fnv;
+use crate::core::name::HostId;
 
 /// Whether this host is among so many that pass it on.
 pub fn is_carrier(most: usize, thing: &str, me: &HostId, others: &[HostId]) -> bool {

@@ -26,11 +26,11 @@ use crate::core::calls::spans::{Spans, span};
 use crate::core::guards::Guards;
 use crate::core::judgement::{Judgement, Scope};
 use crate::core::policy::Rate;
-use pool::{Agreement, Callers};
+use pool::{Agreement, Witnesses};
 
 /// One caller of the service, as it is heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Voice<'a> {
+pub struct Witness<'a> {
     /// Its own calls, as it told them. More failures than calls, or more calls in a shorter span, do no harm.
     pub spans: Spans,
     pub age: Duration,
@@ -47,7 +47,7 @@ pub struct Voice<'a> {
 
 /// What it takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bar {
+pub struct Criteria {
     pub threshold: Rate,
     /// Fewest pooled calls a rate is taken of.
     pub minimum: u64,
@@ -57,12 +57,12 @@ pub struct Bar {
 }
 
 /// Judges, on a host of this zone: over the zone if it has enough callers, else over all.
-pub fn judge(bar: &Bar, zone: Option<&str>, voices: &[Voice<'_>]) -> Judgement {
-    let mut voices: Vec<&Voice<'_>> = voices.iter().filter(|voice| voice.is_caller()).collect();
+pub fn judge(bar: &Criteria, zone: Option<&str>, voices: &[Witness<'_>]) -> Judgement {
+    let mut voices: Vec<&Witness<'_>> = voices.iter().filter(|voice| voice.is_caller()).collect();
     let here = voices.iter().filter(|voice| voice.zone == zone).count();
     let scope = Scope::of(here, voices.len());
     voices.retain(|voice| scope == Scope::All || voice.zone == zone);
-    let callers = Callers { bar, voices: &voices };
+    let callers = Witnesses { bar, voices: &voices };
     let (index, pool) = callers.judged();
     // Calls that are missing to the minimum count as good ones.
     let failed_needed = bar.failed_needed(pool.calls.max(bar.minimum));
@@ -96,7 +96,7 @@ impl Scope {
     }
 }
 
-impl Bar {
+impl Criteria {
     /// How many of so many calls must fail.
     fn failed_needed(&self, calls: u64) -> u64 {
         let at_threshold = u64::from(self.threshold.ppm()).saturating_mul(calls);

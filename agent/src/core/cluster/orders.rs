@@ -15,9 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::carriers::is_carrier;
-use super::digest::HostId;
 use crate::core::breaker::state::{Action, Hold};
-use crate::core::service::ServiceName;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::{Moment, MonoTime};
 
 /// An operator's word on a service, for the whole cluster.
@@ -69,11 +68,11 @@ pub struct TooMany;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Orders {
-    known: BTreeMap<Subject, Known>,
+    known: BTreeMap<Subject, StoredOrder>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Known {
+struct StoredOrder {
     order: Order,
     said: Moment,
 }
@@ -129,14 +128,14 @@ impl Orders {
         let order = Order { number, age: Duration::ZERO, ..order };
         let said = Moment::before(now, Duration::ZERO);
         let action = order.action(said);
-        self.keep(Known { order, said }).map(|()| action)
+        self.keep(StoredOrder { order, said }).map(|()| action)
     }
 
     /// Takes in a word that a peer passes on. What is to be done, if anything is.
     pub fn hear(&mut self, now: MonoTime, order: Order) -> Option<Action> {
         self.forget(now);
         let said = Moment::before(now, order.age);
-        let known = Known { said, order };
+        let known = StoredOrder { said, order };
         let before = self.known.get(&known.order.subject());
         let is_known = before.is_some_and(|before| before.order.rank() >= known.order.rank());
         if is_known || known.is_old(now) || known.order.number > NUMBER_MAX {
@@ -156,27 +155,27 @@ impl Orders {
     pub fn passed_on(&self, now: MonoTime, me: &HostId, others: &[HostId]) -> BTreeMap<Subject, Order> {
         let passes = |order: &Order| order.host == *me || is_carrier(CARRIERS, order.service.as_str(), me, others);
         let known = self.known.values().filter(|known| passes(&known.order) && !known.is_old(now));
-        let told = known.map(|Known { order, said }| Order { age: said.age(now), ..order.clone() });
+        let told = known.map(|StoredOrder { order, said }| Order { age: said.age(now), ..order.clone() });
         told.map(|order| (order.subject(), order)).collect()
     }
 
     /// What is to be remembered, with the ages of now. Which services are being deployed peers will say.
     pub fn kept(&self, now: MonoTime) -> Vec<Order> {
         let kept = self.known.values().filter(|known| known.order.command != Command::Deploy);
-        kept.map(|Known { order, said }| Order { age: said.age(now), ..order.clone() }).collect()
+        kept.map(|StoredOrder { order, said }| Order { age: said.age(now), ..order.clone() }).collect()
     }
 
     /// Knows again what the last life knew and has followed.
     pub fn restore(&mut self, now: MonoTime, orders: Vec<Order>) {
         for order in orders {
-            let known = Known { said: Moment::before(now, order.age), order };
+            let known = StoredOrder { said: Moment::before(now, order.age), order };
             if !known.is_old(now) {
                 self.keep(known).ok();
             }
         }
     }
 
-    fn keep(&mut self, known: Known) -> Result<(), TooMany> {
+    fn keep(&mut self, known: StoredOrder) -> Result<(), TooMany> {
         let subject = known.order.subject();
         if self.known.len() >= ORDERS_MAX && !self.known.contains_key(&subject) {
             return Err(TooMany);
@@ -190,7 +189,7 @@ impl Orders {
     }
 }
 
-impl Known {
+impl StoredOrder {
     /// Whether it ended so long ago that nobody needs to know.
     fn is_old(&self, now: MonoTime) -> bool {
         let remembered = if self.order.command == Command::Deploy { DEPLOY_REMEMBERED } else { REMEMBERED };

@@ -13,24 +13,24 @@
 
 mod calling_peer;
 mod hosts;
-mod services;
+mod reports;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::digest::{HostId, HostView, HostWord, RATES_MAX, Testimony};
-use crate::core::service::ServiceName;
+use crate::core::digest::{HostStatus, HostView, RATES_MAX, Testimony};
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::{Moment, MonoTime};
 
 pub use calling_peer::CallingPeer;
 pub use hosts::Host;
-pub use services::{LatestTestimony, Numbers, OfService, Past, Spoken};
+pub use reports::{Cutoff, LatestTestimony, OpeningNumbers, PeerReport, ServiceReports};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peers {
-    reach: Reach,
+    reach: PeerTimeouts,
     hosts: BTreeMap<HostId, Host>,
-    services: BTreeMap<ServiceName, OfService>,
+    services: BTreeMap<ServiceName, ServiceReports>,
     testimonies: usize,
     dropped: u64,
     /// Services nobody speaks of, kept for the numbers of their openings.
@@ -39,7 +39,7 @@ pub struct Peers {
 
 /// For how long a peer counts that is not heard any more.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
+pub struct PeerTimeouts {
     /// As one that is heard.
     pub heard_for: Duration,
     /// As one that is known.
@@ -48,7 +48,7 @@ pub struct Reach {
 
 /// How a testimony came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Channel {
     /// By an alert: its host need not keep it on the state plane.
     Alert,
     /// By the state plane, where it will be withdrawn.
@@ -56,12 +56,12 @@ pub enum Way {
 }
 
 impl Peers {
-    pub fn new(reach: Reach) -> Self {
+    pub fn new(reach: PeerTimeouts) -> Self {
         Self { reach, ..Self::default() }
     }
 
     /// A testimony reached us. Whether it was news.
-    pub fn hear(&mut self, now: MonoTime, testimony: &Testimony, way: Way) -> bool {
+    pub fn hear(&mut self, now: MonoTime, testimony: &Testimony, way: Channel) -> bool {
         let made = Moment::before(now, testimony.age);
         // Numbers no cluster comes to are a lie or a fault, and would never be outgrown.
         if testimony.digest.stay.is_some_and(|stay| !(1..=NUMBER_MAX).contains(&stay.number)) {
@@ -94,7 +94,7 @@ impl Peers {
         self.tidy(service);
     }
 
-    pub fn said(&mut self, name: &HostId, incarnation: u64, mut word: HostWord) {
+    pub fn said(&mut self, name: &HostId, incarnation: u64, mut word: HostStatus) {
         let host = self.meet(name, incarnation).filter(|host| host.incarnation == incarnation);
         let Some(host) = host else { return };
         word.rates.truncate(RATES_MAX);
@@ -155,17 +155,17 @@ impl Peers {
     }
 
     /// What each host says of itself, and in which life.
-    pub fn words(&self) -> impl Iterator<Item = (&HostId, u64, &HostWord)> {
+    pub fn words(&self) -> impl Iterator<Item = (&HostId, u64, &HostStatus)> {
         self.hosts.iter().map(|(name, host)| (name, host.incarnation, &host.word))
     }
 
     /// What is heard of a service.
-    pub fn of(&self, service: &ServiceName) -> Option<&OfService> {
+    pub fn of(&self, service: &ServiceName) -> Option<&ServiceReports> {
         self.services.get(service)
     }
 
     /// The numbers of a service's openings, to note one.
-    pub fn numbers_mut(&mut self, service: &ServiceName) -> &mut Numbers {
+    pub fn numbers_mut(&mut self, service: &ServiceName) -> &mut OpeningNumbers {
         &mut self.services.entry(service.clone()).or_default().numbers
     }
 
@@ -178,7 +178,7 @@ impl Peers {
 
     /// The heard callers of a service, whatever they are fit for, in order of their ids.
     pub fn callers(&self, now: MonoTime, service: &ServiceName) -> impl Iterator<Item = CallingPeer<'_>> + use<'_> {
-        let spoken = self.services.get(service).into_iter().flat_map(OfService::spoken);
+        let spoken = self.services.get(service).into_iter().flat_map(ServiceReports::spoken);
         // Who has spoken is among the hosts, and both are in the same order.
         let mut hosts = self.hosts.iter();
         spoken.filter_map(move |(name, spoken)| {
@@ -242,7 +242,7 @@ impl Peers {
     /// Forgets a service nobody speaks of, but for the numbers of its openings while there is room for these.
     fn tidy(&mut self, service: &ServiceName) {
         let Some(known) = self.services.get_mut(service).filter(|known| known.is_quiet()) else { return };
-        if known.numbers == Numbers::default() {
+        if known.numbers == OpeningNumbers::default() {
             self.services.remove(service);
             return;
         }
@@ -261,7 +261,7 @@ impl Peers {
     }
 }
 
-impl Reach {
+impl PeerTimeouts {
     /// Of gossip that takes a turn every `interval`.
     pub fn of_gossip_every(interval: Duration) -> Self {
         let heard_for = (interval * TURNS).max(HEARD_FOR_MIN);

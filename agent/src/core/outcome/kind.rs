@@ -19,12 +19,12 @@ use crate::core::fnv::Fnv;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kind {
     word: Arc<str>,
-    trouble: Trouble,
+    trouble: Cause,
 }
 
 /// What a kind means, however it is spelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Trouble(Meaning);
+pub struct Cause(Meaning);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a kind is a word of 1 to {KIND_MAX} bytes without control characters")]
@@ -62,24 +62,24 @@ impl Kind {
             "ConnectionException" => "connect",
             other => other,
         };
-        Ok(Self { word: word.into(), trouble: Trouble::read(word) })
+        Ok(Self { word: word.into(), trouble: Cause::read(word) })
     }
 
     /// The kind of a call that got no answer in time, where no more is known.
     pub fn timeout() -> Self {
-        Self { word: "timeout".into(), trouble: Trouble::TIMEOUT }
+        Self { word: "timeout".into(), trouble: Cause::TIMEOUT }
     }
 
     pub fn as_str(&self) -> &str {
         &self.word
     }
 
-    pub fn trouble(&self) -> Trouble {
+    pub fn trouble(&self) -> Cause {
         self.trouble
     }
 
     /// Whether this word in a policy stands for what a call met.
-    pub fn covers(&self, met: Trouble) -> bool {
+    pub fn covers(&self, met: Cause) -> bool {
         use Meaning::{BrokeOff, ConnectTimeout, Connection, Http, Refused, Timeout, TimeoutOf};
         match (self.trouble.0, met.0) {
             (listed, met) if listed == met => true,
@@ -96,7 +96,7 @@ impl Kind {
     }
 }
 
-impl Trouble {
+impl Cause {
     /// No answer in time.
     pub const TIMEOUT: Self = Self(Meaning::Timeout);
 

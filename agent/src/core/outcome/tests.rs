@@ -1,12 +1,12 @@
 //! Finished calls: what a failed one met.
 
-use super::{Call, Kind, Outcome, Trouble};
+use super::{Call, Cause, Kind, Outcome};
 
 #[test]
 fn a_timeout_is_one_whatever_was_said_and_what_went_well_met_nothing() {
     let kind = Kind::parse("other").unwrap();
     let met = |outcome| Call { kind: Some(kind.clone()), ..Call::of(outcome) }.trouble();
-    assert_eq!(met(Outcome::Timeout), Some(Trouble::TIMEOUT));
+    assert_eq!(met(Outcome::Timeout), Some(Cause::TIMEOUT));
     for outcome in [Outcome::Failure, Outcome::Throttled] {
         assert_eq!((met(outcome), Call::of(outcome).trouble()), (Some(kind.trouble()), None));
     }

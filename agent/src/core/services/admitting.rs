@@ -6,12 +6,12 @@ use super::permits::{Permit, Permits};
 use super::store::Path;
 use super::users::Caller;
 use super::{Answer, Ask, Granted, Rejected, Rulings, Services, Turn, Unserved};
-use crate::core::breaker::ramp::CallLimits;
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::StateKind;
-use crate::core::breaker::{Grant, Granted as How, Refusal};
+use crate::core::breaker::{Admission, Grant, Refusal};
+use crate::core::name::SEGMENTS_MAX;
 use crate::core::policy::Rate;
-use crate::core::service::SEGMENTS_MAX;
+use crate::core::reason::Reason;
+use crate::core::recovery::ramp::CallLimits;
 use crate::core::time::MonoTime;
 
 impl Services {
@@ -58,8 +58,8 @@ impl Services {
         path: Path,
         is_picked: bool,
         has_room: bool,
-    ) -> Result<[How; SEGMENTS_MAX], Rejected> {
-        let mut how = [How::Allowed; SEGMENTS_MAX];
+    ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
+        let mut how = [Admission::Allowed; SEGMENTS_MAX];
         for (level, place) in path.places().iter().enumerate().rev() {
             if let Err(refusal) = self.admission(*place, (turn.now, turn.caller), has_room) {
                 if let Some(by) = self.store.enforced_by(path, level) {
@@ -70,7 +70,7 @@ impl Services {
                         return Err(self.rejected(*place, refusal));
                     }
                 }
-                how[level] = How::WouldRefuse;
+                how[level] = Admission::WouldRefuse;
             }
         }
         self.store.saturation(path).map_or(Ok(how), Err)
@@ -83,15 +83,15 @@ impl Services {
         service: &str,
         has_room: bool,
         rulings: &dyn Rulings,
-    ) -> Result<Result<How, Rejected>, Unserved> {
-        let Some(place) = self.nearest(service, rulings)? else { return Ok(Ok(How::Allowed)) };
-        let (path, mut how) = (self.store.path(place), How::Allowed);
+    ) -> Result<Result<Admission, Rejected>, Unserved> {
+        let Some(place) = self.nearest(service, rulings)? else { return Ok(Ok(Admission::Allowed)) };
+        let (path, mut how) = (self.store.path(place), Admission::Allowed);
         for (level, place) in path.places().iter().enumerate().rev() {
             let Err(refusal) = self.admission(*place, by, has_room) else { continue };
             if self.store.enforced_by(path, level).is_some_and(|by| self.store.at(by).breaker.would_enforce()) {
                 return Ok(Err(self.rejected(*place, refusal)));
             }
-            how = How::WouldRefuse;
+            how = Admission::WouldRefuse;
         }
         Ok(self.store.saturation(path).map_or(Ok(how), Err))
     }
@@ -124,7 +124,7 @@ impl Services {
         &mut self,
         turn: &mut Turn<'_>,
         path: Path,
-        how: [How; SEGMENTS_MAX],
+        how: [Admission; SEGMENTS_MAX],
         ask: Ask<'_>,
         permits: &mut Permits,
     ) -> Granted {
@@ -139,7 +139,7 @@ impl Services {
         for (level, place) in path.places().iter().enumerate() {
             let slot = self.store.at_mut(*place);
             // The calls of whoever goes on are none of those that the state lets through.
-            if how[level] == How::WouldRefuse || slot.goes_on_for(turn.caller) {
+            if how[level] == Admission::WouldRefuse || slot.goes_on_for(turn.caller) {
                 continue;
             }
             if slot.opening().is_some() {
@@ -156,14 +156,14 @@ impl Services {
         }
         let place = path.places()[0];
         let slot = self.store.at_mut(place);
-        let refused = how.contains(&How::WouldRefuse);
+        let refused = how.contains(&Admission::WouldRefuse);
         slot.totals.granted += 1;
         slot.totals.would_refuse += u64::from(refused);
         self.store.call_began(path);
         let until = turn.now + lease;
         let permit =
             permits.issue(Permit { holder: ask.holder, since: turn.now, until, service: place, grants, is_probe });
-        let how = if refused { How::WouldRefuse } else { How::Allowed };
+        let how = if refused { Admission::WouldRefuse } else { Admission::Allowed };
         Granted {
             permit,
             how,

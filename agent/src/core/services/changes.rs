@@ -8,8 +8,8 @@ use std::time::Duration;
 use super::{OpenEnds, Services, Turn};
 use crate::core::breaker::notice::{Notice, Transition};
 use crate::core::breaker::state::StateKind;
-use crate::core::calls::share::Share;
-use crate::core::cluster::digest::Urgency;
+use crate::core::calls::contribution::Contribution;
+use crate::core::digest::Urgency;
 use crate::core::services::level::Level;
 use crate::core::services::service::Service;
 use crate::core::services::store::Store;
@@ -27,7 +27,7 @@ impl Services {
         }
         self.pass_on(turn, place, notice);
         if stands {
-            self.alert(turn, place, Urgency::Place);
+            self.alert(turn, place, Urgency::Opening);
         }
     }
 
@@ -125,7 +125,7 @@ impl Store {
         // What came through services below it has gone with its own.
         for below in self.below(place).collect::<Vec<_>>() {
             let depth = self.path(below).places().iter().position(|at| *at == place).unwrap_or_default();
-            self.at_mut(below).shares[depth..].fill_with(Share::default);
+            self.at_mut(below).shares[depth..].fill_with(Contribution::default);
         }
     }
 }

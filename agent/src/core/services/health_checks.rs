@@ -7,9 +7,9 @@
 //! - A good ping closes nothing. It ends the waiting, so that the next real call probes.
 
 use super::{Services, Turn};
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::State;
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
+use crate::core::reason::Reason;
 
 impl Services {
     /// All pings of a service fail, and no call of this host has gone well since they do.

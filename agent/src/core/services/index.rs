@@ -9,7 +9,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher};
 
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 
 pub type NameIndex = HashMap<ServiceName, u32, Seed>;
 

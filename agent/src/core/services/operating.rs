@@ -10,8 +10,8 @@ use super::settings::ClusterSettings;
 use super::{ReportFate, Services, Turn, Unserved};
 use crate::core::breaker::Breaker;
 use crate::core::breaker::notice::Notice;
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::Action;
+use crate::core::reason::Reason;
 
 impl Services {
     /// Carries out an operator's action. Returns whether there was room to track the service.

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use super::{Services, Turn, Unserved};
 use crate::core::breaker::state::StateKind;
+use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
-use crate::core::service::ServiceName;
 use crate::core::services::level::Level;
 use crate::core::services::service::Service;
 use crate::core::services::users::Caller;

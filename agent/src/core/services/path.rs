@@ -6,10 +6,10 @@ use super::Rejected;
 use super::store::{Path, Store};
 use super::users::Caller;
 use crate::core::breaker::Refusal;
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::counts::Lineage;
 use crate::core::policy::{Rate, SEGMENTS_BELOW_MAX};
+use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
 impl Store {

@@ -15,7 +15,7 @@
 use std::collections::BTreeSet;
 
 use crate::core::breaker::Grant;
-use crate::core::service::SEGMENTS_MAX;
+use crate::core::name::SEGMENTS_MAX;
 use crate::core::time::MonoTime;
 
 /// The number of a permit: its place and a serial number.

@@ -1,9 +1,9 @@
 //! Looking at services. Nothing here changes anything.
 
 use super::{Rulings, Services, Unserved, served};
-use crate::core::durations::Durations;
+use crate::core::calls::durations::Durations;
 use crate::core::latency::Exceeded;
-use crate::core::service::ServiceName;
+use crate::core::name::ServiceName;
 use crate::core::services::service::Service;
 use crate::core::time::MonoTime;
 

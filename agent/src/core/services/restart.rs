@@ -4,25 +4,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Services, Turn};
-use crate::core::breaker::restart::{Kept, KeptState};
+use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::{Hold, StateKind};
 use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::Totals;
+use crate::core::name::ServiceName;
 use crate::core::policy::WindowShape;
-use crate::core::service::ServiceName;
 use crate::core::services::service::Service;
 use crate::core::time::MonoTime;
 
 impl Services {
     /// What there is to keep of the next services after this one, and the last that was looked at; none at the end.
-    pub fn kept(&self, now: MonoTime, after: Option<&ServiceName>, most: usize) -> (Vec<Kept>, Option<ServiceName>) {
+    pub fn kept(
+        &self,
+        now: MonoTime,
+        after: Option<&ServiceName>,
+        most: usize,
+    ) -> (Vec<Snapshot>, Option<ServiceName>) {
         let places: Vec<u32> = self.store.after(after).take(most).collect();
         let last = places.last().map(|place| self.store.at(*place).name.clone());
         (places.into_iter().filter_map(|place| kept(now, self.store.at(place))).collect(), last)
     }
 
     /// Goes on with a service where the last life stopped, so long ago. Nothing comes of one that is not served any more.
-    pub fn restore(&mut self, turn: &mut Turn<'_>, kept: Kept, away: Duration) {
+    pub fn restore(&mut self, turn: &mut Turn<'_>, kept: Snapshot, away: Duration) {
         let Ok(Some(place)) = self.resolve(turn, kept.service.as_str()) else { return };
         let slot = self.store.at_mut(place);
         let window = match slot.breaker.policy().window {
@@ -53,25 +58,25 @@ impl Services {
 }
 
 /// What there is to keep; nothing of a service nobody has called.
-fn kept(now: MonoTime, slot: &Service) -> Option<Kept> {
+fn kept(now: MonoTime, slot: &Service) -> Option<Snapshot> {
     let breaker = &slot.breaker;
     let state = slot.state();
     let place = match breaker.state().hold() {
         Some(Hold { uid, reason, until }) => {
             let left = until.map(|until| until.since(now));
-            KeptState::Held { state, uid: *uid, said: reason.clone(), left }
+            SnapshotState::Held { state, uid: *uid, said: reason.clone(), left }
         }
-        None if state == StateKind::Closed => KeptState::Closed,
+        None if state == StateKind::Closed => SnapshotState::Closed,
         None => {
             let until = breaker.state().refuses_until();
-            KeptState::Away { left: until.map_or(Duration::ZERO, |until| until.since(now)) }
+            SnapshotState::Away { left: until.map_or(Duration::ZERO, |until| until.since(now)) }
         }
     };
-    if place == KeptState::Closed && slot.totals == Totals::default() {
+    if place == SnapshotState::Closed && slot.totals == Totals::default() {
         return None;
     }
     let is_shared = slot.children > 0;
-    Some(Kept {
+    Some(Snapshot {
         service: slot.name.clone(),
         place,
         reason: breaker.reason().map(|reason| Arc::from(reason.to_string())),

@@ -4,19 +4,19 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use super::level::Level;
+use super::opening::Opening;
+use super::testimony::OwnEvidence;
 use super::users::{Caller, Users};
 use crate::core::breaker::Breaker;
 use crate::core::breaker::state::{State, StateKind};
 use crate::core::calls::answer_times::AnswerTimes;
-use crate::core::calls::share::Share;
+use crate::core::calls::contribution::Contribution;
+use crate::core::calls::durations::Durations;
 use crate::core::calls::totals::Totals;
-use crate::core::cluster::opening::Opening;
-use crate::core::cluster::part::ClusterPart;
-use crate::core::durations::Durations;
 use crate::core::latency::Latency;
+use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Ruling;
-use crate::core::service::ServiceName;
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Service {
     /// Whether it may be asked for itself.
     pub is_admitted: bool,
     /// Its part in each ancestor's window, the nearest first.
-    pub shares: Vec<Share>,
+    pub shares: Vec<Contribution>,
     /// A number no other service of this life has; never 0.
     pub serial: u32,
     pub parent: Option<u32>,
@@ -52,7 +52,7 @@ pub struct Service {
     /// The deadline it is entered under.
     pub armed: Option<MonoTime>,
     pub totals: Totals,
-    pub cluster: Box<ClusterPart>,
+    pub cluster: Box<OwnEvidence>,
 }
 
 impl Service {
@@ -67,7 +67,7 @@ impl Service {
             name,
             breaker: Breaker::new(policy, now),
             is_admitted,
-            shares: vec![Share::default(); ancestors],
+            shares: vec![Contribution::default(); ancestors],
             serial,
             parent,
             suspect: None,

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::cluster::digest::HostId;
-use crate::core::cluster::peers::Reach;
+use crate::core::cluster::peers::PeerTimeouts;
 use crate::core::guards::Guards;
+use crate::core::name::HostId;
 
 /// What an agent decides once for all services.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,14 +33,14 @@ pub struct ClusterSettings {
     /// How long an opening is Open.
     pub recovery_timeout: Duration,
     /// For how long a peer counts that is not heard any more.
-    pub reach: Reach,
+    pub reach: PeerTimeouts,
     pub guards: Guards,
 }
 
 impl ClusterSettings {
     /// Of an agent that has no peers, and so never judges by these.
     pub fn alone() -> Self {
-        let reach = Reach::of_gossip_every(Duration::ZERO);
+        let reach = PeerTimeouts::of_gossip_every(Duration::ZERO);
         Self { reach, guards: Guards { alerts: false, ..Guards::ON }, ..Self::default() }
     }
 }

@@ -8,15 +8,14 @@ use super::service::Service;
 use super::store::{Path, Store};
 use super::{ONE_BY_ONE_MAX, ReportFate, Services, Turn};
 use crate::core::breaker::notice::Notice;
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::{State, StateKind};
 use crate::core::breaker::{Fate, Grant, Settled};
-use crate::core::calls::counts::Lineage;
-use crate::core::calls::counts::{Judged, Sample};
+use crate::core::calls::counts::{Classified, Lineage, Sample};
 use crate::core::calls::spans::Span;
+use crate::core::name::SEGMENTS_MAX;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Policy;
-use crate::core::service::SEGMENTS_MAX;
+use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
 /// Calls that have ended: one with a permit, or several that were made without asking, all alike.
@@ -215,11 +214,11 @@ impl Services {
 
     /// Takes in how a call went of a user whose calls go on while the service is refused to others.
     #[cold]
-    pub(super) fn settle_aside(&mut self, turn: &mut Turn<'_>, place: u32, judged: Judged) -> Settled {
+    pub(super) fn settle_aside(&mut self, turn: &mut Turn<'_>, place: u32, judged: Classified) -> Settled {
         let sample = match judged {
-            Judged::Counts(sample) => sample,
-            Judged::Answered => return Settled::quietly(Fate::Answered),
-            Judged::Nowhere | Judged::Vanished(_) => return Settled::quietly(Fate::Nowhere),
+            Classified::Counts(sample) => sample,
+            Classified::Answered => return Settled::quietly(Fate::Answered),
+            Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Fate::Nowhere),
         };
         let slot = self.store.at_mut(place);
         slot.users.note(turn.now, turn.caller, sample, turn.rng);
@@ -269,14 +268,14 @@ impl Service {
 }
 
 impl Ended<'_> {
-    fn judged(self, policy: &Policy, lineage: Lineage) -> Judged {
+    fn judged(self, policy: &Policy, lineage: Lineage) -> Classified {
         match self.said {
-            Said::CountsNowhere => Judged::Nowhere,
-            Said::Nobody => Judged::Vanished(lineage),
+            Said::CountsNowhere => Classified::Nowhere,
+            Said::Nobody => Classified::Vanished(lineage),
             Said::By(call) => match Sample::judge(policy, call) {
-                Judged::Counts(mut sample) => {
+                Classified::Counts(mut sample) => {
                     sample.lineage = lineage;
-                    Judged::Counts(sample.times(self.calls))
+                    Classified::Counts(sample.times(self.calls))
                 }
                 judged => judged,
             },

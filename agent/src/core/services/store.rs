@@ -11,7 +11,7 @@ use super::Rulings;
 use super::index::{NameIndex, Seed};
 use super::service::Service;
 use crate::core::breaker::state::StateKind;
-use crate::core::service::{SEGMENTS_MAX, ServiceName};
+use crate::core::name::{SEGMENTS_MAX, ServiceName};
 use crate::core::time::MonoTime;
 
 /// The places of a path, the deepest first.

@@ -15,16 +15,16 @@ mod telling;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::opening::Opening;
 use super::settings::ClusterSettings;
 use super::{Services, Turn};
 use crate::core::breaker::notice::HostNotice;
 use crate::core::calls::spans::SPANS;
-use crate::core::cluster::digest::{FailureDigest, HostId, HostView, HostWord, Stay, Testimony};
-use crate::core::cluster::opening::Opening;
-use crate::core::cluster::peers::{Peers, Way};
+use crate::core::cluster::peers::{Channel, Peers};
 use crate::core::cluster::sick::{Health, LOOK_EVERY};
+use crate::core::digest::{FailureDigest, HostStatus, HostView, Stay, Testimony};
 use crate::core::judgement::Judgement;
-use crate::core::service::ServiceName;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::services::service::Service;
 use crate::core::time::MonoTime;
 
@@ -51,7 +51,7 @@ pub(crate) struct Cluster {
 
 /// A host's place in an opening.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterPlace {
+pub struct OpeningView {
     /// The opening, and how long it has been in its phase.
     pub stay: Stay,
     /// Whether the host's own calls said nothing of the sort when it was entered.
@@ -68,12 +68,12 @@ pub struct ClusterView {
     /// What would be judged now.
     pub judgement: Judgement,
     /// The newest opening it was in here, while there is something to tell of it.
-    pub place: Option<ClusterPlace>,
+    pub place: Option<OpeningView>,
     /// The newest digest of each peer, with its age now.
     pub peers: Vec<Testimony>,
 }
 
-impl ClusterPlace {
+impl OpeningView {
     fn of(now: MonoTime, slot: &Service, opening: &Opening) -> Self {
         let until = slot.opening().and_then(|_| slot.breaker.state().refuses_until());
         Self {
@@ -87,7 +87,7 @@ impl ClusterPlace {
 
 impl Services {
     /// A digest of a peer reached us. Idempotent, in any order.
-    pub fn hear(&mut self, turn: &mut Turn<'_>, testimony: &Testimony, way: Way) {
+    pub fn hear(&mut self, turn: &mut Turn<'_>, testimony: &Testimony, way: Channel) {
         let cluster = &mut self.cluster;
         if testimony.host == cluster.settings.me {
             return;
@@ -111,7 +111,7 @@ impl Services {
     }
 
     /// What a peer says of itself; replaces what it said before, unless that was in a later life.
-    pub fn host_said(&mut self, host: &HostId, incarnation: u64, word: HostWord) {
+    pub fn host_said(&mut self, host: &HostId, incarnation: u64, word: HostStatus) {
         if *host != self.cluster.settings.me {
             self.cluster.peers.said(host, incarnation, word);
         }
@@ -133,15 +133,15 @@ impl Services {
     }
 
     /// What this host says of itself. Its rates are those of the last [`Services::digests`].
-    pub fn host_word(&self) -> HostWord {
+    pub fn host_word(&self) -> HostStatus {
         self.cluster.word()
     }
 
     /// The opening a service is in here, which refuses or probes; `None` if this host or an operator decides alone. Cheap
     /// enough for every refusal. Changes nothing.
-    pub fn cluster_place(&self, now: MonoTime, service: &str) -> Option<ClusterPlace> {
+    pub fn cluster_place(&self, now: MonoTime, service: &str) -> Option<OpeningView> {
         let slot = self.store.at(self.store.find(service)?);
-        slot.opening().map(|opening| ClusterPlace::of(now, slot, opening))
+        slot.opening().map(|opening| OpeningView::of(now, slot, opening))
     }
 
     /// What is judged of a service at present, and its stay in an opening; `None` if it is neither tracked here nor
@@ -157,7 +157,7 @@ impl Services {
         let peers = of_service.into_iter().flat_map(|known| known.testimonies());
         Some(ClusterView {
             judgement: cluster.look(now, &name, slot.map(|slot| (slot, self.store.seen(now, slot)))).judged(),
-            place: slot.and_then(|slot| Some(ClusterPlace::of(now, slot, slot.told_opening()?))),
+            place: slot.and_then(|slot| Some(OpeningView::of(now, slot, slot.told_opening()?))),
             peers: peers.map(|told| Testimony { age: told.made.age(now), ..told.testimony.clone() }).collect(),
         })
     }

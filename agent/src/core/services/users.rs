@@ -17,10 +17,10 @@ use rand_core::Rng;
 
 use crate::core::breaker::Breaker;
 use crate::core::breaker::notice::{Notice, Transition};
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::StateKind;
-use crate::core::calls::counts::{Judged, Sample};
+use crate::core::calls::counts::{Classified, Sample};
 use crate::core::policy::Policy;
+use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
 /// On whose behalf something is done.
@@ -182,7 +182,7 @@ impl Users {
 
 impl User {
     fn note(&mut self, now: MonoTime, sample: Sample, rng: &mut dyn Rng) -> Option<Reason> {
-        let settled = self.breaker.settle_unasked(now, Judged::Counts(sample), rng);
+        let settled = self.breaker.settle_unasked(now, Classified::Counts(sample), rng);
         let trips = match settled.notice {
             Some(Notice::Changed(change)) if change.to == StateKind::Open => Some(change.reason),
             _ => None,

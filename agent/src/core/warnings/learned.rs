@@ -2,31 +2,31 @@
 
 use std::time::Duration;
 
-use super::Ended;
+use super::Observation;
+use crate::core::calls::durations::Durations;
 use crate::core::calls::trailing::Trailing;
-use crate::core::durations::Durations;
 use crate::core::time::MonoTime;
 
 /// See the file's head.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Learned {
     /// Of the present day, and of the one before.
-    days: [Seen; 2],
+    days: [Period; 2],
     since: MonoTime,
     /// What is learned soon.
-    fresh: Seen,
+    fresh: Period,
     fresh_since: MonoTime,
     /// Of the present hour, and its number.
-    hour: Seen,
+    hour: Period,
     number: u64,
     /// What was usual in each of the last hours, once one is over.
-    hours: Option<Box<Trailing<Usual, HOURS>>>,
+    hours: Option<Box<Trailing<UsualHour, HOURS>>>,
     limit: Option<Limit>,
 }
 
 /// Some calls.
 #[derive(Clone, Debug, Default)]
-struct Seen {
+struct Period {
     calls: u64,
     failed: u64,
     /// Of those that did not fail.
@@ -35,7 +35,7 @@ struct Seen {
 
 /// What was usual in an hour.
 #[derive(Clone, Copy, Debug, Default)]
-struct Usual {
+struct UsualHour {
     /// Nine in ten calls took no longer, in microseconds.
     took: u32,
     /// So many calls of a thousand failed.
@@ -51,7 +51,7 @@ struct Limit {
 }
 
 impl Learned {
-    pub(super) fn learn(&mut self, now: MonoTime, calls: &Ended<'_>) {
+    pub(super) fn learn(&mut self, now: MonoTime, calls: &Observation<'_>) {
         // Few calls are learned at once, or nothing would be known for long. Not every client says how long each took.
         let known = if self.fresh.durations.total() > 0 { self.timed() } else { self.calls() };
         if now.since(self.fresh_since) > SOON || known < FEW {
@@ -126,21 +126,24 @@ impl Learned {
 
     /// What was usual yesterday in this hour, the one before and the two that followed. Not every night begins on time, and of
     /// the first hour of one nothing may have been learned, because there was a warning.
-    fn at_this_time(&self, hour: u64) -> impl Iterator<Item = Usual> {
+    fn at_this_time(&self, hour: u64) -> impl Iterator<Item = UsualHour> {
         self.hours.iter().flat_map(move |hours| (22..=25).map(move |ago| hours.ago(hour, ago)))
     }
 }
 
-impl Seen {
+impl Period {
     fn add(&mut self, other: &Self) {
         self.calls += other.calls;
         self.failed += other.failed;
         self.durations.merge(&other.durations);
     }
 
-    fn usual(&self) -> Usual {
+    fn usual(&self) -> UsualHour {
         let took = self.durations.quantile(NINE_IN_TEN).unwrap_or_default();
-        Usual { took: u32::try_from(took.as_micros()).unwrap_or(u32::MAX), failing: per_mille(self.failed, self.calls) }
+        UsualHour {
+            took: u32::try_from(took.as_micros()).unwrap_or(u32::MAX),
+            failing: per_mille(self.failed, self.calls),
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::learned::{LEAST, Learned, per_mille};
 use super::score::Score;
-use super::{Ended, SCORE_MAX};
+use super::{Observation, SCORE_MAX};
 use crate::core::time::MonoTime;
 
 /// The calls of one service to another.
@@ -39,7 +39,7 @@ struct Latest {
 
 impl Link {
     /// Takes in calls, which may change the score of the service.
-    pub(super) fn note(&mut self, now: MonoTime, calls: &Ended<'_>, learns: bool, score: &mut Score) {
+    pub(super) fn note(&mut self, now: MonoTime, calls: &Observation<'_>, learns: bool, score: &mut Score) {
         self.last_call = now;
         if self.usual.calls() >= LEAST {
             let limit = self.usual.limit(now);
@@ -65,7 +65,7 @@ impl Link {
 }
 
 impl Slot {
-    fn note(&mut self, now: MonoTime, calls: &Ended<'_>, slow: Option<bool>, usually_failing: i32) -> Score {
+    fn note(&mut self, now: MonoTime, calls: &Observation<'_>, slow: Option<bool>, usually_failing: i32) -> Score {
         if self.since.is_none_or(|since| now.since(since) >= SLOT) {
             *self = Self { since: Some(now), ..Self::default() };
         }

@@ -26,11 +26,11 @@ impl Calls {
     }
 
     fn call(&mut self, caller: &str, service: &str, ms: u64, failed: bool) -> Vec<String> {
-        let call = Ended { caller, service, took: Some(Duration::from_millis(ms)), failed, calls: 1 };
+        let call = Observation { caller, service, took: Some(Duration::from_millis(ms)), failed, calls: 1 };
         let now = MonoTime::from_millis(self.now_ms);
         let mut changes = self.warnings.silenced(now);
         changes.extend(self.warnings.ended(now, &call));
-        let shown = |change: Change| match change.over {
+        let shown = |change: WarningChange| match change.over {
             false => format!("{} because of {}", change.service, change.warning.first_cause),
             true => format!("{} is well", change.service),
         };

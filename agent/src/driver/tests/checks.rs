@@ -4,7 +4,7 @@ use breaker_client::wire::Outcome;
 
 use super::*;
 use crate::core::checks::{Mark, Pings};
-use crate::core::cluster::digest::HostId;
+use crate::core::name::HostId;
 use crate::mail::{GossipNews, MemberView, Standing};
 
 const CHECKED: &str = "services: {payments: {circuit_breaker: {

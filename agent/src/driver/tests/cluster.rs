@@ -7,12 +7,12 @@ use breaker_client::wire::{Entry as WireEntry, Evidence, OpeningStep};
 
 use super::*;
 use crate::core::breaker::notice::{ClusterNotice, HostNotice, Notice, WayIn};
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::StateKind;
-use crate::core::cluster::digest::{Alert, FailureDigest, HostId, HostWord, Testimony, Urgency};
-use crate::core::cluster::peers::Way;
+use crate::core::cluster::peers::Channel;
+use crate::core::digest::{Alert, FailureDigest, HostStatus, Testimony, Urgency};
 use crate::core::judgement::Judgement;
-use crate::core::service::ServiceName;
+use crate::core::name::{HostId, ServiceName};
+use crate::core::reason::Reason;
 use crate::core::services::Authority;
 use crate::driver::cluster::settings;
 use crate::driver::evidence::judgement;
@@ -26,11 +26,11 @@ fn digest(service: &str) -> FailureDigest {
 fn heard(node: &str) -> GossipNews {
     let (host, age) = (HostId::new(node), Duration::ZERO);
     let testimony = Testimony { host, incarnation: 1, age, digest: digest(S) };
-    GossipNews::Heard { testimony: Box::new(testimony), way: Way::Alert }
+    GossipNews::Heard { testimony: Box::new(testimony), way: Channel::Alert }
 }
 
 fn alert() -> Alert {
-    Alert { urgency: Urgency::Place, digest: digest(S) }
+    Alert { urgency: Urgency::Opening, digest: digest(S) }
 }
 
 fn entered(number: u64, how: WayIn) -> ClusterNotice {
@@ -83,7 +83,7 @@ fn every_testimony_is_observed_and_counted_whatever_it_says() {
     for node in ["b", "c", "b"] {
         stand.hear(heard(node));
     }
-    stand.hear(GossipNews::Said { host: HostId::new("b"), incarnation: 1, word: HostWord::default() });
+    stand.hear(GossipNews::Said { host: HostId::new("b"), incarnation: 1, word: HostStatus::default() });
     let service = ServiceName::parse(S).unwrap();
     stand.hear(GossipNews::Withdrawn { host: HostId::new("b"), service });
     let seen = stand.seen();

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::core::breaker::state::StateKind;
-use crate::core::cluster::digest::{FailureDigest, HostWord, Phase, Probes, Stay};
-use crate::core::service::ServiceName;
+use crate::core::digest::{FailureDigest, HostStatus, Phase, Stay};
+use crate::core::name::ServiceName;
+use crate::core::recovery::probes::Probes;
 use crate::driver::publish::{PUBLISH_PAUSE, says_the_same};
 
 /// What was published since the last look, if anything was.
@@ -124,7 +125,7 @@ fn what_is_only_older_or_numbered_anew_is_no_news() {
     assert!(!says_the_same(&of(None, 1), &before));
     let probed = Stay { probes: Probes { claimed: 1, ..Probes::default() }, ..stay(3, SECOND) };
     assert!(!says_the_same(&before, &of(Some(probed), 2)));
-    let of_host = Published { host: HostWord { sick: true, ..HostWord::default() }, ..before.clone() };
+    let of_host = Published { host: HostStatus { sick: true, ..HostStatus::default() }, ..before.clone() };
     assert!(!says_the_same(&before, &of_host));
 }
 

@@ -3,8 +3,9 @@
 use breaker_client::wire::{DRILL, DrillReport, DrillState, Faults};
 
 use super::*;
-use crate::core::cluster::digest::{HostId, HostWord};
-use crate::core::drill::{Plan, Seen, Stage, Word, mark};
+use crate::core::digest::HostStatus;
+use crate::core::drill::{DrillCounts, DrillPlan, DrillStage, DrillStatus, mark};
+use crate::core::name::HostId;
 use crate::core::policy::Rate;
 use crate::mail::{GossipNews, MemberView, Standing};
 
@@ -162,10 +163,10 @@ fn it_ends_when_calls_really_fail_when_a_host_is_gone_and_on_a_word() {
 
 #[test]
 fn a_host_takes_part_in_the_drill_of_a_peer_and_ends_with_it() {
-    let word = |stage, hosts: &[&str]| Word {
+    let word = |stage, hosts: &[&str]| DrillStatus {
         number: 5,
         plan: Some((
-            Plan {
+            DrillPlan {
                 number: 5,
                 service: ServiceName::parse(S).unwrap(),
                 fail: Rate::ALL,
@@ -177,7 +178,7 @@ fn a_host_takes_part_in_the_drill_of_a_peer_and_ends_with_it() {
         )),
         is_drilled: false,
         stage,
-        seen: Seen::default(),
+        seen: DrillCounts::default(),
     };
     let hear = |stand: &mut Stand, word| {
         stand.hear(GossipNews::Drill { host: HostId::new("a"), word: Some(Box::new(word)) });
@@ -185,15 +186,15 @@ fn a_host_takes_part_in_the_drill_of_a_peer_and_ends_with_it() {
     for (yaml, hosts, is_drilled) in [(POLICY, ["me"], true), (POLICY, ["b"], false), ("", ["me"], false)] {
         let (mut stand, mut app, _) = stand(yaml);
         stand.hear(GossipNews::Members(vec![peer("a", Standing::Live)]));
-        let said = HostWord { rates: vec![(ServiceName::parse(S).unwrap(), 9)], ..HostWord::default() };
+        let said = HostStatus { rates: vec![(ServiceName::parse(S).unwrap(), 9)], ..HostStatus::default() };
         stand.hear(GossipNews::Said { host: HostId::new("a"), incarnation: 1, word: said });
-        hear(&mut stand, word(Stage::Failing, &hosts));
+        hear(&mut stand, word(DrillStage::Failing, &hosts));
         assert_eq!(reason(&stand.acquire(&mut app, S)) == Some(DRILL), is_drilled, "{yaml} {hosts:?}");
         stand.pass(SECOND);
         assert_eq!(stand.published.borrow().drill.is_some(), is_drilled);
-        hear(&mut stand, word(Stage::Broken("enough".to_owned()), &hosts));
+        hear(&mut stand, word(DrillStage::Broken("enough".to_owned()), &hosts));
         assert_eq!(reason(&stand.acquire(&mut app, S)), None);
-        hear(&mut stand, word(Stage::Failing, &hosts));
+        hear(&mut stand, word(DrillStage::Failing, &hosts));
         assert_eq!(reason(&stand.acquire(&mut app, S)), None, "it does not begin again");
     }
 }

@@ -7,13 +7,14 @@ use breaker_client::wire::{
 
 use super::*;
 use crate::core::breaker::Refusal;
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
-use crate::core::cluster::digest::{FailureDigest, Flags, HostId, Phase, Probes, Stay, Testimony};
+use crate::core::digest::{FailureDigest, Flags, Phase, Stay, Testimony};
 use crate::core::judgement::{Judgement, Scope};
-use crate::core::service::ServiceName;
-use crate::core::services::{ClusterPlace, ClusterView, Rejected};
+use crate::core::name::{HostId, ServiceName};
+use crate::core::reason::Reason;
+use crate::core::recovery::probes::Probes;
+use crate::core::services::{ClusterView, OpeningView, Rejected};
 use crate::driver::evidence::{PEERS_BYTES_MAX, cluster, peers};
 use crate::driver::words::encoded_len;
 use crate::mail::{MemberView, Standing};
@@ -50,8 +51,8 @@ fn stay(phase: Phase) -> Stay {
     Stay { number: 9, phase, age: SECOND, probes: Probes::default() }
 }
 
-fn place(phase: Phase, on_hearsay: bool) -> ClusterPlace {
-    ClusterPlace { stay: stay(phase), on_hearsay, entered_by: JUDGED, ends_in: Some(Duration::from_nanos(1)) }
+fn place(phase: Phase, on_hearsay: bool) -> OpeningView {
+    OpeningView { stay: stay(phase), on_hearsay, entered_by: JUDGED, ends_in: Some(Duration::from_nanos(1)) }
 }
 
 fn refused_in(state: StateKind) -> Rejected {
@@ -83,7 +84,7 @@ fn nobody() -> MemberList {
 #[test]
 fn a_refusal_says_whose_evidence_it_is_on_and_shows_what_was_judged() {
     use Evidence::{Cluster, Hearsay, Operator, Own};
-    let of = |state, place: Option<ClusterPlace>| {
+    let of = |state, place: Option<OpeningView>| {
         let rejection = answers::rejection(&refused_in(state), place.as_ref());
         (rejection.evidence, rejection.number, rejection.judged)
     };

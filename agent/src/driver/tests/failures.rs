@@ -6,9 +6,9 @@ use breaker_client::wire::{Outcome, ServiceDetails};
 use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
-use crate::core::cluster::digest::{FailureDigest, HostId, Testimony};
-use crate::core::cluster::peers::Way;
-use crate::core::service::ServiceName;
+use crate::core::cluster::peers::Channel;
+use crate::core::digest::{FailureDigest, Testimony};
+use crate::core::name::{HostId, ServiceName};
 use crate::mail::GossipNews;
 
 fn details(stand: &mut Stand, client: &mut Client, service: &str) -> ServiceDetails {
@@ -142,7 +142,7 @@ fn the_peer_that_has_been_failing_for_longest_had_the_first() {
             *span = Span { calls, failed };
         }
         let testimony = Testimony { host: HostId::new(host), incarnation: 1, age: Duration::from_millis(age), digest };
-        stand.hear(GossipNews::Heard { testimony: Box::new(testimony), way: Way::Alert });
+        stand.hear(GossipNews::Heard { testimony: Box::new(testimony), way: Channel::Alert });
     }
     let first = details(&mut stand, &mut client, S).first_failure.unwrap();
     assert_eq!((first.node.as_str(), first.kind, first.ago_ms), ("web-3", None, 768 + 200));

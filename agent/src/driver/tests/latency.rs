@@ -3,7 +3,7 @@
 use breaker_client::wire::{LatencyPage, Quantiles, Retry};
 
 use super::*;
-use crate::core::cluster::digest::HostId;
+use crate::core::name::HostId;
 
 impl Stand {
     /// A client of a process that is a service itself.

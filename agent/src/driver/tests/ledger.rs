@@ -4,7 +4,7 @@ use breaker_client::wire::Used;
 
 use super::*;
 use crate::core::breaker::state::StateKind;
-use crate::measures::{CAUSES, MeasuresPage, STATES, Troubles};
+use crate::history::measures::{CAUSES, MeasuresPage, STATES, Troubles};
 
 fn troubles(stand: &Stand, service: &str) -> Troubles {
     let page = stand.driver.measures(stand.now, None);

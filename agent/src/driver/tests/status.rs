@@ -7,8 +7,7 @@ use bytes::BytesMut;
 use tokio_util::codec::Encoder;
 
 use super::*;
-use crate::core::cluster::digest::HostId;
-use crate::core::service::ServiceName;
+use crate::core::name::{HostId, ServiceName};
 use crate::driver::status::merged;
 use crate::mail::{GossipNews, MemberView, Standing};
 

@@ -6,8 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::core::cluster::digest::{HostId, Phase, Probes, Stay, Testimony};
-use crate::core::service::ServiceName;
+use crate::core::digest::{Phase, Stay, Testimony};
+use crate::core::name::{HostId, ServiceName};
+use crate::core::recovery::probes::Probes;
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

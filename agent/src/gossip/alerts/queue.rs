@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::kind::Kind;
-use crate::core::cluster::digest::{HostId, Testimony};
-use crate::core::service::ServiceName;
+use crate::core::digest::Testimony;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,9 @@ use rand::rngs::StdRng;
 
 use super::kind::FAN_OUT_TESTIMONY;
 use super::*;
-use crate::core::cluster::digest::{Phase, Probes, StateKind, Stay};
+use crate::core::breaker::state::StateKind;
+use crate::core::digest::{Phase, Stay};
+use crate::core::recovery::probes::Probes;
 
 /// One host and its clock.
 struct Host {
@@ -110,7 +112,7 @@ fn read(parcel: &Parcel) -> Vec<AlertEntry> {
 fn news_goes_to_six_different_peers_at_once_and_only_once() {
     let mut me = Host::with_peers(20);
     assert_eq!(me.alerts.next_at(), None);
-    me.push(Urgency::Place, open("pay", 1, 3));
+    me.push(Urgency::Opening, open("pay", 1, 3));
     let sent = me.sent_within(0);
     let to: BTreeSet<_> = sent.iter().map(|parcel| parcel.to).collect();
     assert_eq!((sent.len(), to.len()), (FAN_OUT, FAN_OUT));
@@ -130,7 +132,7 @@ fn testimony_goes_to_four_peers_and_a_place_that_leaves_with_it_to_six() {
     for urgency in [Urgency::Failing, Urgency::Lone] {
         let mut me = Host::with_peers(20);
         me.push(urgency, failing("a", 1));
-        me.push(Urgency::Place, open("b", 2, 3));
+        me.push(Urgency::Opening, open("b", 2, 3));
         let sent = me.sent_within(0);
         let to: BTreeSet<_> = sent.iter().map(|parcel| parcel.to).collect();
         assert_eq!((sent.len(), to.len()), (6, 6));
@@ -144,11 +146,11 @@ fn testimony_goes_to_four_peers_and_a_place_that_leaves_with_it_to_six() {
 #[test]
 fn probes_of_many_services_leave_room_for_what_fails() {
     let mut me = Host::with_peers(20);
-    (0..200).for_each(|number| me.push(Urgency::Place, open(&number.to_string(), 1, 1)));
+    (0..200).for_each(|number| me.push(Urgency::Opening, open(&number.to_string(), 1, 1)));
     me.sent_within(5_000);
     for claimed in 1..=20 {
         let probes = Probes { claimed, ..Probes::default() };
-        (0..200).for_each(|number| me.push(Urgency::Place, place(&number.to_string(), 2, 1, Phase::Open, probes)));
+        (0..200).for_each(|number| me.push(Urgency::Opening, place(&number.to_string(), 2, 1, Phase::Open, probes)));
         me.sent_within(50);
     }
     me.push(Urgency::Failing, failing("pay", 1));
@@ -200,7 +202,7 @@ fn that_a_third_host_joined_is_told_to_the_driver_and_nobody_else() {
     assert_eq!(me.hear(4, &[told_of(4, open("pay", 1, 3))]), ["host-4 pay"]);
     assert_eq!(me.sent_within(10).len(), FAN_OUT, "the second, which convinces whoever finds its own calls failing");
     assert_eq!(me.hear(5, &[told_of(5, open("pay", 1, 3))]), ["host-5 pay"]);
-    me.push(Urgency::Place, open("pay", 1, 3));
+    me.push(Urgency::Opening, open("pay", 1, 3));
     assert_eq!(me.sent_within(60_000), []);
     assert_eq!(me.counted("s_suppressed"), 2);
 }
@@ -315,7 +317,7 @@ fn the_budget_holds_gathering_grows_and_places_go_all_the_same() {
             me.push(Urgency::Failing, failing(&format!("service-{}", (milli * 3 + name) % 400), sequence));
         }
         if milli % 100 == 50 {
-            me.push(Urgency::Place, open(&format!("place-{milli}"), sequence, 3));
+            me.push(Urgency::Opening, open(&format!("place-{milli}"), sequence, 3));
         }
         for parcel in me.sent_within(1) {
             sent += 1;
@@ -362,10 +364,10 @@ fn of_what_waits_for_the_budget_the_newest_word_of_each_host_and_service_goes() 
 #[test]
 fn alone_nothing_is_sent_nor_kept() {
     let mut me = Host::with_peers(0);
-    me.push(Urgency::Place, open("pay", 1, 3));
+    me.push(Urgency::Opening, open("pay", 1, 3));
     assert_eq!(me.alerts.next_at(), None);
     let mut me = Host::with_peers(2);
-    me.push(Urgency::Place, open("pay", 1, 3));
+    me.push(Urgency::Opening, open("pay", 1, 3));
     me.alerts.neighbours_are(&[]);
     assert_eq!((me.alerts.next_at(), me.sent_within(1_000)), (None, vec![]));
 }
@@ -374,11 +376,11 @@ fn alone_nothing_is_sent_nor_kept() {
 fn a_name_of_the_longest_kind_at_both_ends_is_not_sent_and_counted() {
     let mut me = Host::with_peers(20);
     let long = |len| open(&"s".repeat(len), u64::MAX, u64::MAX);
-    me.push(Urgency::Place, long(crate::core::service::NAME_MAX));
+    me.push(Urgency::Opening, long(crate::core::name::NAME_MAX));
     assert_eq!((me.sent_within(0).len(), me.counted("s_dropped")), (FAN_OUT, 0));
     let speaker = Speaker { host: HostId::new(&"h".repeat(64)), ..speaker(0) };
     me.alerts = Alerts::new(speaker, View::new(host(0), 1), Arc::clone(&me.counters));
     me.alerts.neighbours_are(&[neighbour(1)]);
-    me.push(Urgency::Place, long(crate::core::service::NAME_MAX));
+    me.push(Urgency::Opening, long(crate::core::name::NAME_MAX));
     assert_eq!((me.sent_within(10), me.counted("s_dropped")), (vec![], 1));
 }

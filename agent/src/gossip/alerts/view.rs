@@ -18,8 +18,8 @@ use std::net::SocketAddr;
 use rand::Rng;
 use rand::seq::index;
 
-use crate::core::cluster::digest::HostId;
 use crate::core::fnv::Fnv;
+use crate::core::name::HostId;
 use crate::mail::MemberView;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

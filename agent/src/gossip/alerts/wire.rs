@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::cluster::digest::{HostId, Testimony};
+use crate::core::digest::Testimony;
 use crate::core::fnv::Fnv;
-use crate::core::service::ServiceName;
+use crate::core::name::{HostId, ServiceName};
 use crate::gossip::digest_wire::{Malformed, WireDigest, decode, encode, is_word};
 
 /// Marks the messages of one cluster.

@@ -9,11 +9,11 @@ fn service(name: &str) -> ServiceName {
     ServiceName::parse(name).unwrap()
 }
 
-fn word(rates: Vec<(ServiceName, u32)>) -> HostWord {
-    HostWord { zone: Some("eu".into()), rates, sick: true, deaf: false }
+fn word(rates: Vec<(ServiceName, u32)>) -> HostStatus {
+    HostStatus { zone: Some("eu".into()), rates, sick: true, deaf: false }
 }
 
-fn read(bytes: &[u8]) -> Result<HostWord, Malformed> {
+fn read(bytes: &[u8]) -> Result<HostStatus, Malformed> {
     decode::<WireHost>(bytes).and_then(WireHost::into_word)
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn digests() -> impl Strategy<Value = FailureDigest> {
     let seen = (prop::array::uniform6(any::<u32>()), any::<u32>());
     let ramp = (0..=1_000_000_u32, seen, any::<u32>()).prop_map(|(ppm, (delayed, failed), usual_us)| {
         let usual = Duration::from_micros(usual_us.into());
-        Box::new(RampWord { share: Rate::from_ppm(ppm).unwrap(), seen: Seen { delayed, failed }, usual })
+        Box::new(RampStatus { share: Rate::from_ppm(ppm).unwrap(), seen: Delays { delayed, failed }, usual })
     });
     let recovery = (any::<u32>(), prop::option::of(ramp));
     let numbers = (any::<u64>(), any::<u32>(), any::<u32>(), any::<u32>());

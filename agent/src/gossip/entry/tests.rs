@@ -6,10 +6,12 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::breaker::ramp::Seen;
+use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
-use crate::core::cluster::digest::{Flags, Phase, Probes, RampWord, StateKind, Stay};
+use crate::core::digest::{Flags, Phase, RampStatus, Stay};
 use crate::core::policy::Rate;
+use crate::core::recovery::probes::Probes;
+use crate::core::recovery::ramp::Delays;
 use crate::gossip::digest_wire::WORD_MAX;
 use crate::gossip::digest_wire::tests::digests;
 
@@ -37,7 +39,7 @@ fn read_back(digest: &FailureDigest) -> Result<KeyValue, Malformed> {
 }
 
 fn host(zone: Option<&str>) -> Coarse {
-    Coarse::of(&HostWord { zone: zone.map(Into::into), ..HostWord::default() })
+    Coarse::of(&HostStatus { zone: zone.map(Into::into), ..HostStatus::default() })
 }
 
 #[test]
@@ -67,7 +69,7 @@ fn the_encoding_stands_still() {
     }
     assert_eq!(digest_key(&service()), "d/payments/10.0.0.5:8080");
     let rates = vec![(service(), 10_000), (ServiceName::parse("payments/10.0.0.6:8080").unwrap(), 7)];
-    let word = HostWord { zone: Some("eu-1".into()), rates, sick: false, deaf: true };
+    let word = HostStatus { zone: Some("eu-1".into()), rates, sick: false, deaf: true };
     let bytes = STANDARD_NO_PAD.decode(host_value(&Coarse::of(&word))).unwrap();
     let mut expected = b"\x01\x04eu-1\x02\x02\x00\x16payments/10.0.0.5:8080".to_vec();
     expected.extend([26, 16, 6]);
@@ -104,9 +106,9 @@ fn the_largest_numbers_fit_the_longest_value() {
         spans: [1, 2, 3, 4, 5, 6, 7].map(|part| Span { calls: all / 7 * part, failed: all / 7 * part }),
         stay: Some(stay),
         demand: all,
-        ramp: Some(Box::new(RampWord {
+        ramp: Some(Box::new(RampStatus {
             share: Rate::ALL,
-            seen: Seen { delayed: [all; 6], failed: all },
+            seen: Delays { delayed: [all; 6], failed: all },
             usual: Duration::from_micros(all.into()),
         })),
         ..FailureDigest::of(service(), StateKind::Open)
@@ -141,7 +143,7 @@ fn a_zone_as_long_as_allowed_is_taken_and_not_one_byte_more_nor_one_a_terminal_w
     assert_eq!(zone(&"z".repeat(WORD_MAX + 1)), Err(Malformed));
     assert_eq!(zone("\u{1b}[2J"), Err(Malformed));
     assert_eq!(zone(""), Err(Malformed));
-    assert_eq!(KeyValue::read(HOST, &host_value(&host(None))), Ok(KeyValue::Host(HostWord::default())));
+    assert_eq!(KeyValue::read(HOST, &host_value(&host(None))), Ok(KeyValue::Host(HostStatus::default())));
     assert_eq!(KeyValue::read(HOST, &"A".repeat(HOST_VALUE_MAX + 1)), Err(Malformed));
 }
 

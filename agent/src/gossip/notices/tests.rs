@@ -1,7 +1,7 @@
 //! What is said in which trouble, and that a cluster that works says nothing.
 
 use super::*;
-use crate::keyring::KeyId;
+use crate::seal::keyring::KeyId;
 
 fn address(host: u8) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, host], 7_373))

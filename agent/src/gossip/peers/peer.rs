@@ -11,19 +11,19 @@ use breaker_client::wire::ProxyState;
 use super::{Progress, Shown, Value};
 use crate::core::calls::spans::aged;
 use crate::core::checks::{CHECKS_MAX, Mark, Pings};
-use crate::core::cluster::digest::{FailureDigest, HostId, HostWord, Testimony};
 use crate::core::cluster::orders::{ORDERS_MAX, Order, Subject};
-use crate::core::cluster::peers::Way;
-use crate::core::drill::Word as DrillWord;
-use crate::core::service::ServiceName;
+use crate::core::cluster::peers::Channel;
+use crate::core::digest::{FailureDigest, HostStatus, Testimony};
+use crate::core::drill::DrillStatus;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
 use crate::gossip::counters::{GossipCounters, count};
 use crate::gossip::digest_wire::Malformed;
 use crate::gossip::entry::{KeyValue, pinged_of, service_of};
 use crate::gossip::publisher::PUBLISHED_MAX;
-use crate::keyring::KeysWord;
 use crate::mail::{GossipNews, MemberView, ProxyKind, Standing};
+use crate::seal::keyring::KeysWord;
 
 /// See the file's head.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(super) struct Peer {
     pub(super) heard: Option<MonoTime>,
     pub(super) first_seen: MonoTime,
     pub(super) standing: Standing,
-    pub(super) word: Option<HostWord>,
+    pub(super) word: Option<HostStatus>,
     /// The services that it speaks of. What it says the driver remembers.
     pub(super) digests: BTreeMap<ServiceName, Newest>,
     /// Operators' words that it passes on and that the driver has not heard, and when they were read.
@@ -50,7 +50,7 @@ pub(super) struct Peer {
     checks: BTreeMap<usize, BTreeSet<Mark>>,
     pub(super) proxies: BTreeMap<ProxyKind, ProxyState>,
     pub(super) waits: Waits,
-    pub(super) drill: Option<Box<DrillWord>>,
+    pub(super) drill: Option<Box<DrillStatus>>,
     pub(super) is_present: bool,
 }
 
@@ -266,7 +266,7 @@ impl Peer {
         let said = self.digests.get(service)?.untold.as_ref()?;
         let (age, digest) = (said.age(now), said.digest.clone());
         let testimony = Testimony { host: node.clone(), incarnation: self.incarnation, age, digest };
-        Some(GossipNews::Heard { testimony: Box::new(testimony), way: Way::State })
+        Some(GossipNews::Heard { testimony: Box::new(testimony), way: Channel::State })
     }
 
     /// What it pings.

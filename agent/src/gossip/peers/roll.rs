@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::core::cluster::digest::HostId;
+use crate::core::name::HostId;
 
 /// A list of hosts in order of id.
 #[derive(Debug)]

@@ -7,10 +7,11 @@ use breaker_client::wire::ProxyState;
 
 use super::peer::{DIGESTS_MAX, MUTE_AFTER};
 use super::*;
+use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
 use crate::core::checks::Pings;
-use crate::core::cluster::digest::{FailureDigest, HostWord, StateKind, Testimony};
-use crate::core::service::ServiceName;
+use crate::core::digest::{FailureDigest, HostStatus, Testimony};
+use crate::core::name::ServiceName;
 use crate::gossip::coarse::Coarse;
 use crate::gossip::digest_wire::WORD_MAX;
 use crate::gossip::entry::{
@@ -140,7 +141,7 @@ impl Somebody {
 
     fn says(&mut self, zone: &str, rates: &[(&str, u32)]) -> &mut Self {
         let rates = rates.iter().map(|(name, rate)| (ServiceName::parse(name).unwrap(), *rate)).collect();
-        let word = HostWord { zone: Some(zone.into()), rates, ..HostWord::default() };
+        let word = HostStatus { zone: Some(zone.into()), rates, ..HostStatus::default() };
         self.write(HOST, host_value(&Coarse::of(&word)))
     }
 }

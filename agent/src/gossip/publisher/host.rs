@@ -74,12 +74,12 @@ const YOUNG_WRITES: u32 = 5;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::cluster::digest::HostWord;
-    use crate::core::service::ServiceName;
+    use crate::core::digest::HostStatus;
+    use crate::core::name::ServiceName;
 
     fn word(rates: &[(&str, u32)]) -> Coarse {
         let rates = rates.iter().map(|(name, rate)| (ServiceName::parse(name).unwrap(), *rate)).collect();
-        Coarse::of(&HostWord { rates, ..HostWord::default() })
+        Coarse::of(&HostStatus { rates, ..HostStatus::default() })
     }
 
     fn at(millis: u64) -> MonoTime {

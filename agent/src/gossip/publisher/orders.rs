@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::Write;
-use crate::core::cluster::digest::HostId;
 use crate::core::cluster::orders::{Order, Subject};
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 
 /// What is to be passed on, and what is.

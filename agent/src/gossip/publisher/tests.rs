@@ -3,8 +3,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::cluster::digest::HostId;
 use crate::core::cluster::orders::Command;
+use crate::core::name::HostId;
 
 fn service(name: &str) -> ServiceName {
     ServiceName::parse(name).unwrap()
@@ -142,7 +142,7 @@ fn the_host_goes_first_when_it_takes_something_back_and_last_when_not() {
     let mut publisher = Publisher::default();
     let says = |rates: &[(&str, u32)], failed| {
         let rates = rates.iter().map(|(name, rate)| (service(name), *rate)).collect();
-        let host = crate::core::cluster::digest::HostWord { rates, ..Default::default() };
+        let host = crate::core::digest::HostStatus { rates, ..Default::default() };
         Published { host, ..published([digest("a", StateKind::Open, failed)]) }
     };
     publisher.begin_anew(at(0));

@@ -8,7 +8,9 @@ use tokio::time::Instant;
 use super::cluster::{Agent, INTERVAL, digest, key, service};
 use super::fabric::Fabric;
 use super::hostile::Insider;
-use crate::core::cluster::digest::{FailureDigest, HostWord, Phase, Probes, StateKind, Stay, Urgency};
+use crate::core::breaker::state::StateKind;
+use crate::core::digest::{FailureDigest, HostStatus, Phase, Stay, Urgency};
+use crate::core::recovery::probes::Probes;
 use crate::mail::{GossipNews, Standing};
 use crate::seal::Plane;
 
@@ -34,7 +36,7 @@ async fn an_alert_is_heard_at_once_and_an_agent_at_rest_sends_none() {
         agent.now();
     }
     let pushed = Instant::now();
-    a.alert(Urgency::Place, opening(7, 3));
+    a.alert(Urgency::Opening, opening(7, 3));
     for peer in [&mut b, &mut c] {
         let heard = peer.until(|seen| seen.heard("a", "payments")).await;
         assert_eq!((heard.incarnation, heard.digest), (1, opening(7, 3)));
@@ -50,7 +52,7 @@ async fn the_largest_digest_told_is_measured_on_both_planes() {
     let [a, mut b, c] = Agent::three(&fabric, Some(&key(1)));
     b.until(|seen| seen.live(["a", "c"])).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    a.alert(Urgency::Place, opening(7, 3));
+    a.alert(Urgency::Opening, opening(7, 3));
     b.until(|seen| seen.heard("a", "payments")).await;
     // To whom, host of one letter, incarnation and age; a name of eight letters; the digest with its stay.
     assert_eq!(a.counted("gossip_digest_bytes_max"), 1 + 2 + 1 + 1 + 9 + 33);
@@ -100,7 +102,7 @@ async fn recorded_alerts_do_nothing_when_they_are_played_again_now_or_to_the_nex
     b.until(|seen| seen.live(["a", "c"])).await;
     c.until(|seen| seen.live(["a", "b"])).await;
     let before = fabric.recorded_to(b.address).len();
-    a.alert(Urgency::Place, opening(7, 3));
+    a.alert(Urgency::Opening, opening(7, 3));
     b.until(|seen| seen.heard("a", "payments")).await;
     let recorded = fabric.recorded_to(b.address).split_off(before);
     assert!(!recorded.is_empty());
@@ -130,7 +132,7 @@ async fn forged_cut_long_and_random_datagrams_do_nothing_and_get_no_answer() {
     let fabric = Fabric::default();
     fabric.record();
     let mut agents = Agent::given(&fabric, 2, Some(&key(1)));
-    agents[0].alert(Urgency::Place, opening(7, 3));
+    agents[0].alert(Urgency::Opening, opening(7, 3));
     agents[1].until(|seen| seen.heard("h0", "payments")).await;
     let to = agents[1].address;
     let genuine = fabric.recorded_to(to).pop().unwrap();
@@ -155,7 +157,7 @@ async fn forged_cut_long_and_random_datagrams_do_nothing_and_get_no_answer() {
     assert_eq!(effects(&agents[1]), before);
     assert!(agents[1].counted("seal_received") >= 10_000);
     assert!(fabric.recorded_to("127.0.0.1:66".parse().unwrap()).is_empty(), "nothing answered");
-    agents[0].alert(Urgency::Place, opening(8, 4));
+    agents[0].alert(Urgency::Opening, opening(8, 4));
     agents[1].until(|seen| seen.heard("h0", "payments").filter(|heard| heard.digest.sequence == 8)).await;
 }
 
@@ -168,7 +170,7 @@ async fn what_somebody_with_the_key_sends_that_is_no_alert_is_counted_and_nothin
         insider.send_on(Plane::Alert, &agents[1], message).await;
         assert_eq!(agents[1].counted("gossip_alerts_malformed"), malformed);
     }
-    agents[0].alert(Urgency::Place, opening(8, 4));
+    agents[0].alert(Urgency::Opening, opening(8, 4));
     agents[1].until(|seen| seen.heard("h0", "payments")).await;
 }
 
@@ -181,14 +183,14 @@ async fn a_host_that_was_away_drops_what_came_meanwhile() {
     agents[1].until(|seen| (seen.members.len() == 1).then_some(())).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     fabric.hold(to);
-    agents[0].alert(Urgency::Place, opening(7, 3));
+    agents[0].alert(Urgency::Opening, opening(7, 3));
     tokio::time::sleep(Duration::from_millis(10)).await;
     assert!(fabric.release(to) > 0);
     tokio::time::advance(Duration::from_secs(30)).await;
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert!(agents[1].now().heard("h0", "payments").is_none());
     assert_eq!(agents[1].counted("gossip_away_dropped"), 1);
-    agents[0].alert(Urgency::Place, opening(8, 4));
+    agents[0].alert(Urgency::Opening, opening(8, 4));
     agents[1].until(|seen| seen.heard("h0", "payments").filter(|heard| heard.digest.sequence == 8)).await;
 }
 
@@ -200,7 +202,7 @@ async fn what_a_host_had_to_tell_when_it_was_away_for_three_seconds_is_told_and_
         let mut agents = Agent::given(&fabric, 2, Some(&key(1)));
         agents[0].until(|seen| (seen.members.len() == 1).then_some(())).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        agents[0].alert(Urgency::Place, opening(7, 3));
+        agents[0].alert(Urgency::Opening, opening(7, 3));
         tokio::time::advance(Duration::from_millis(away)).await;
         tokio::time::sleep(Duration::from_millis(200)).await;
         assert_eq!(["sent", "late"].map(|what| agents[0].counted(&format!("gossip_alerts_{what}"))), [sent, late]);
@@ -228,13 +230,13 @@ async fn a_host_says_of_itself_where_it_is_how_often_it_calls_and_when_it_is_sic
     let fabric = Fabric::default();
     let [a, mut b, _c] = Agent::three(&fabric, Some(&key(1)));
     let zone = b.until(|seen| seen.words.get("a").cloned()).await;
-    assert_eq!(zone, (1, HostWord { zone: Some("zone-a".into()), ..HostWord::default() }));
+    assert_eq!(zone, (1, HostStatus { zone: Some("zone-a".into()), ..HostStatus::default() }));
     tokio::time::sleep(Duration::from_secs(40)).await;
-    let word = HostWord { rates: vec![(service("payments"), 10_000)], ..HostWord::default() };
+    let word = HostStatus { rates: vec![(service("payments"), 10_000)], ..HostStatus::default() };
     a.publish_host(word.clone());
     b.until(|seen| seen.words.get("a").filter(|(_, word)| word.rates.len() == 1).cloned()).await;
     let fell_sick = Instant::now();
-    a.publish_host(HostWord { sick: true, ..word });
+    a.publish_host(HostStatus { sick: true, ..word });
     b.until(|seen| seen.words.get("a").filter(|(_, word)| word.sick).cloned()).await;
     assert!(fell_sick.elapsed() <= Duration::from_secs(2) + INTERVAL * 2, "{:?}", fell_sick.elapsed());
 }

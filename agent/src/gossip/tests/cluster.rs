@@ -14,12 +14,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::fabric::Fabric;
 use crate::clock::Clock;
-use crate::core::cluster::digest::{Alert, FailureDigest, HostWord, StateKind, Testimony, Urgency};
-use crate::core::service::ServiceName;
+use crate::core::breaker::state::StateKind;
+use crate::core::digest::{Alert, FailureDigest, HostStatus, Testimony, Urgency};
+use crate::core::name::ServiceName;
 use crate::datagram::{Datagrams, Udp};
 use crate::gossip::{GivenPeer, GossipCounters, GossipSetup, Membership, Notices, run};
-use crate::keyring::Keyring;
 use crate::mail::{ALERTS_MAX, GossipNews, Mail, MemberView, Published, RaisedAlert, Standing};
+use crate::seal::keyring::Keyring;
 
 pub(super) struct Agent {
     pub(super) address: SocketAddr,
@@ -41,7 +42,7 @@ pub(super) struct Seen {
     pub(super) health: Option<(GossipHealth, u64)>,
     pub(super) members: Vec<MemberView>,
     heard: BTreeMap<(String, ServiceName), Heard>,
-    pub(super) words: BTreeMap<String, (u64, HostWord)>,
+    pub(super) words: BTreeMap<String, (u64, HostStatus)>,
     pub(super) mails: Vec<GossipNews>,
 }
 
@@ -142,7 +143,7 @@ impl Agent {
         self.published.send_replace(digests);
     }
 
-    pub(super) fn publish_host(&self, host: HostWord) {
+    pub(super) fn publish_host(&self, host: HostStatus) {
         self.published.send_modify(|published| published.host = host);
     }
 

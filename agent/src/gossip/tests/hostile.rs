@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::cluster::Agent;
 use super::fabric::Fabric;
-use crate::keyring::Keyring;
+use crate::seal::keyring::Keyring;
 use crate::seal::{Plane, SealedTransport};
 
 pub(super) struct Insider(SealedTransport);

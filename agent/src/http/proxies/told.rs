@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::otlp;
 use crate::mail::{Mail, PermittedCall, ProxyKind};
-use crate::proxied::{Line, ProxyLog};
+use crate::proxy_logs::{Line, ProxyLog};
 
 /// Hands on what Envoy tells.
 pub(in super::super) async fn listen(mut records: mpsc::Receiver<Bytes>, mailbox: mpsc::Sender<Mail>) {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::line::line;
 use super::weights::Weights;
-use crate::core::service::{NAME_MAX, NameError, ServiceName};
+use crate::core::name::{NAME_MAX, NameError, ServiceName};
 use crate::mail::{Guidance, ProxyKind};
 use crate::proxies::desk::{Busy, Desk};
 

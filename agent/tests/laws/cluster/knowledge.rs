@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::calls::spans::{Span, Spans};
-use breaker_agent::core::cluster::digest::{Phase, Probes, StateKind, Stay, Testimony};
-use breaker_agent::core::cluster::peers::Way;
+use breaker_agent::core::cluster::peers::Channel;
+use breaker_agent::core::digest::{Phase, Stay, Testimony};
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::Policy;
+use breaker_agent::core::recovery::probes::Probes;
 use proptest::prelude::*;
 
 use super::words::{any_digest, any_stay, any_testimonies, busy, service};
@@ -20,7 +22,7 @@ fn host() -> Stand {
 }
 
 fn hear(stand: &mut Stand, testimony: &Testimony) {
-    stand.turn(|registry, turn| registry.services_at(turn).hear(turn, testimony, Way::State));
+    stand.turn(|registry, turn| registry.services_at(turn).hear(turn, testimony, Channel::State));
 }
 
 /// Tells a host at `at`, when so much time has passed since they were made.
@@ -67,7 +69,7 @@ proptest! {
         for ((made, testimony), stay) in told.iter().zip(stays.iter().cycle()) {
             let mut bare = testimony.clone();
             bare.digest.stay = None;
-            let told = Testimony { digest: breaker_agent::core::cluster::digest::FailureDigest { stay: *stay, ..bare.digest.clone() }, ..bare.clone() };
+            let told = Testimony { digest: breaker_agent::core::digest::FailureDigest { stay: *stay, ..bare.digest.clone() }, ..bare.clone() };
             without.at_ms(*made);
             with.at_ms(*made);
             hear(&mut without, &bare);
@@ -93,7 +95,7 @@ proptest! {
                 hear(&mut stand, &alive);
             }
             stand.turn(|registry, turn| registry.services_at(turn).host_said(&id(0), 1, busy(rate)));
-            let digest = breaker_agent::core::cluster::digest::FailureDigest { sequence: sequence as u64, ..digest };
+            let digest = breaker_agent::core::digest::FailureDigest { sequence: sequence as u64, ..digest };
             hear(&mut stand, &Testimony { host: id(0), incarnation: 1, age: Duration::ZERO, digest });
             prop_assert!(stand.call(S, Outcome::Success), "refused: {:?}", stand.notices);
         }
@@ -126,14 +128,14 @@ proptest! {
     }
 }
 
-fn quiet(sequence: usize) -> breaker_agent::core::cluster::digest::FailureDigest {
-    let digest = breaker_agent::core::cluster::digest::FailureDigest::of(service(), StateKind::Closed);
-    breaker_agent::core::cluster::digest::FailureDigest { sequence: sequence as u64, ..digest }
+fn quiet(sequence: usize) -> breaker_agent::core::digest::FailureDigest {
+    let digest = breaker_agent::core::digest::FailureDigest::of(service(), StateKind::Closed);
+    breaker_agent::core::digest::FailureDigest { sequence: sequence as u64, ..digest }
 }
 
 fn failing(host: usize, sequence: u64, stay: Option<Stay>) -> Testimony {
     let spans: Spans = [Span { calls: 100, failed: 100 }; 7];
-    let digest = breaker_agent::core::cluster::digest::FailureDigest { spans, stay, ..quiet(sequence as usize) };
+    let digest = breaker_agent::core::digest::FailureDigest { spans, stay, ..quiet(sequence as usize) };
     Testimony { host: id(host), incarnation: 1, age: Duration::ZERO, digest }
 }
 

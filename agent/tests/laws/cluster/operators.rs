@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
 
-use breaker_agent::core::breaker::state::Action;
+use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::calls::spans::Span;
-use breaker_agent::core::cluster::digest::{FailureDigest, Flags, Phase, Probes, StateKind, Stay, Testimony};
-use breaker_agent::core::cluster::peers::Way;
+use breaker_agent::core::cluster::peers::Channel;
+use breaker_agent::core::digest::{FailureDigest, Flags, Phase, Stay, Testimony};
+use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::Policy;
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::recovery::probes::Probes;
 use breaker_agent::core::services::{Authority, ClusterSettings, ReportFate};
 
 use super::world::{id, registry_settings, settings};
@@ -35,7 +36,7 @@ fn told(service: &str, peer: usize, stay: Option<(u64, Phase)>) -> Testimony {
 fn fail_elsewhere(stand: &mut Stand, service: &str, stay: Option<(u64, Phase)>) {
     for peer in 1..=3 {
         let testimony = told(service, peer, stay);
-        stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Way::State));
+        stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Channel::State));
     }
 }
 
@@ -72,7 +73,7 @@ fn after_an_operators_word_one_of_two_hosts_is_in_the_opening_again_unless_that_
     for closed in [false, true] {
         let mut stand = host(|_| {});
         let mut other = told(S, 1, Some((4, Phase::Open)));
-        stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &other, Way::State));
+        stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &other, Channel::State));
         assert!(stand.call(S, Outcome::Failure));
         let until = stand.now + Duration::from_secs(9);
         stand.operate(S, Action::ForceOpen(hold(Some(until)))).wait_ms(8_000);
@@ -81,7 +82,7 @@ fn after_an_operators_word_one_of_two_hosts_is_in_the_opening_again_unless_that_
         if closed {
             (other.digest.sequence, other.digest.spans) = (2, Default::default());
             other.digest.stay = Some(Stay { phase: Phase::Closed, ..other.digest.stay.expect("it was in") });
-            stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &other, Way::State));
+            stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &other, Channel::State));
         }
         stand.wait_ms(1_000).advance();
         let place = stand.registry.services().cluster_place(stand.now, S);
@@ -148,7 +149,7 @@ fn who_was_closed_by_hand_in_an_outage_goes_back_to_the_others_with_the_first_fa
 fn one_of_two_hosts_that_was_closed_by_hand_goes_back_too() {
     let mut stand = host(|_| {});
     let other = told(S, 1, Some((4, Phase::Open)));
-    stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &other, Way::State));
+    stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &other, Channel::State));
     assert!(stand.call(S, Outcome::Failure), "the word of one host is not enough");
     assert_eq!(effective(&stand, S), StateKind::Open);
     stand.operate(S, Action::ForceClose(None));
@@ -167,7 +168,7 @@ fn who_was_closed_by_hand_stays_so_while_calls_go_well_or_the_others_have_left()
     for peer in 1..=3 {
         let mut testimony = told(S, peer, Some((4, Phase::Closed)));
         (testimony.digest.sequence, testimony.digest.spans) = (2, Default::default());
-        stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Way::State));
+        stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Channel::State));
     }
     stand.wait_ms(70_000).calls(S, Outcome::Failure, 2);
     assert_eq!((effective(&stand, S), entered(&stand)), (StateKind::Closed, 1));

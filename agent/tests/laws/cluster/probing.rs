@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::breaker::Granted as How;
+use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
+use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::calls::spans::Span;
-use breaker_agent::core::cluster::digest::{FailureDigest, Flags, Phase, Probes, StateKind, Stay, Testimony};
-use breaker_agent::core::cluster::peers::Way;
+use breaker_agent::core::cluster::peers::Channel;
+use breaker_agent::core::digest::{FailureDigest, Flags, Phase, Stay, Testimony};
+use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Origin, Outcome};
 use breaker_agent::core::policy::{Policy, Rate};
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::recovery::probes::Probes;
 use breaker_agent::core::services::Answer;
 
 use super::world::{id, registry_settings, settings, without_ramp};
@@ -46,7 +48,7 @@ fn tell_of_failures(stand: &mut Stand, peer: usize, sequence: u64, (stay, demand
     let spans = [Span { calls: 100, failed: 100 }; 7];
     let digest = FailureDigest { sequence, stay, flags, spans, ..FailureDigest::of(service, StateKind::HalfOpen) };
     let testimony = Testimony { host: id(peer), incarnation: 1, age: Duration::ZERO, digest };
-    stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Way::State));
+    stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Channel::State));
 }
 
 fn effective(stand: &Stand) -> StateKind {
@@ -183,7 +185,7 @@ fn a_policy_enforced_for_nothing_lets_all_through_and_counts_them_nowhere() {
     stand.permit(S);
     match stand.ask(S) {
         Answer::Granted(granted) => {
-            assert_eq!(granted.how, How::WouldRefuse);
+            assert_eq!(granted.how, Admission::WouldRefuse);
             stand.report(granted.permit, Outcome::Failure).expect("out");
         }
         other => panic!("{other:?}"),

@@ -1,7 +1,7 @@
 //! What a host tells of itself: alerts that matter by what they say, sequences that rise, promises that are kept.
 
-use breaker_agent::core::breaker::state::Action;
-use breaker_agent::core::cluster::digest::{Phase, StateKind, Urgency};
+use breaker_agent::core::breaker::state::{Action, StateKind};
+use breaker_agent::core::digest::{Phase, Urgency};
 use breaker_agent::core::outcome::{Call, Origin, Outcome};
 use breaker_agent::core::policy::Policy;
 
@@ -35,7 +35,7 @@ fn a_first_failure_is_lone_a_second_is_failing_and_a_trip_is_a_place() {
     assert_eq!(urgencies(&mut stand), [Urgency::Lone]);
     stand.wait_ms(10).calls(S, Outcome::Failure, 9);
     assert_eq!(stand.state(S), StateKind::Open);
-    assert_eq!(urgencies(&mut stand), [Urgency::Failing, Urgency::Place]);
+    assert_eq!(urgencies(&mut stand), [Urgency::Failing, Urgency::Opening]);
 }
 
 #[test]

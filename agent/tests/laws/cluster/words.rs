@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::calls::spans::{SPANS, Span, Spans};
-use breaker_agent::core::cluster::digest::{FailureDigest, Flags, HostWord, Phase, Probes, StateKind, Stay, Testimony};
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::digest::{FailureDigest, Flags, HostStatus, Phase, Stay, Testimony};
+use breaker_agent::core::name::ServiceName;
+use breaker_agent::core::recovery::probes::Probes;
 use proptest::prelude::*;
 
 use super::world::id;
@@ -65,6 +67,6 @@ pub(crate) fn any_testimonies(hosts: usize) -> impl Strategy<Value = Vec<(u64, T
 }
 
 /// A host that promises calls.
-pub(crate) fn busy(rate: u32) -> HostWord {
-    HostWord { rates: vec![(service(), rate)], ..HostWord::default() }
+pub(crate) fn busy(rate: u32) -> HostStatus {
+    HostStatus { rates: vec![(service(), rate)], ..HostStatus::default() }
 }

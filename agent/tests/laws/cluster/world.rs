@@ -9,9 +9,10 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice};
 
 use breaker_agent::core::breaker::state::StateKind;
-use breaker_agent::core::cluster::digest::{HostId, HostView, HostWord, Testimony, Urgency};
-use breaker_agent::core::cluster::peers::{Reach, Way};
+use breaker_agent::core::cluster::peers::{Channel, PeerTimeouts};
+use breaker_agent::core::digest::{HostStatus, HostView, Testimony, Urgency};
 use breaker_agent::core::guards::Guards;
+use breaker_agent::core::name::HostId;
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::{Policy, RampPlan};
 use breaker_agent::core::services::{Authority, ClusterSettings, OpenEnds, Settings};
@@ -48,7 +49,7 @@ pub(crate) fn without_ramp() -> Policy {
 #[derive(Clone, Debug)]
 enum News {
     Testimony(Testimony),
-    Word(HostWord),
+    Word(HostStatus),
 }
 
 pub(crate) fn id(host: usize) -> HostId {
@@ -63,7 +64,7 @@ pub(crate) fn settings(host: usize) -> ClusterSettings {
         authority: Authority::Authoritative,
         shortest_span: 2,
         recovery_timeout: Duration::from_secs(2),
-        reach: Reach::of_gossip_every(Duration::from_millis(500)),
+        reach: PeerTimeouts::of_gossip_every(Duration::from_millis(500)),
         guards: Guards::ON,
     }
 }
@@ -237,7 +238,7 @@ impl World {
         match news {
             News::Testimony(mut testimony) => {
                 testimony.age += Duration::from_millis(2);
-                self.hosts[to].turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Way::State));
+                self.hosts[to].turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Channel::State));
             }
             News::Word(word) => {
                 self.hosts[to].turn(|registry, turn| registry.services_at(turn).host_said(&id(from), 1, word));

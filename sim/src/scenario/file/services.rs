@@ -13,7 +13,7 @@ use std::time::Duration;
 use breaker_agent::config::error::Findings;
 use breaker_agent::config::section::{Found, Section};
 use breaker_agent::config::tree::{Value, quoted};
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::name::ServiceName;
 
 use super::hosts::{Places, REST, host_number};
 use super::word::{count, count_of, decimal, duration, duration_of, percentage_of, rate, rate_of, text, unknown, word};

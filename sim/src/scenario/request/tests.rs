@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use breaker_agent::core::guards::Guards;
+use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::RampPlan;
-use breaker_agent::core::service::ServiceName;
 
 use super::*;
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
-use breaker_agent::core::cluster::digest::StateKind;
+use breaker_agent::core::breaker::state::StateKind;
 
 use crate::plan::What;
 use crate::world::Lives;

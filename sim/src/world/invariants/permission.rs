@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_agent::core::cluster::digest::{Phase, StateKind};
+use breaker_agent::core::breaker::state::StateKind;
+use breaker_agent::core::digest::Phase;
 
 use crate::world::Lives;
 use crate::world::facts::{Facts, Happening};

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
-use breaker_agent::core::cluster::digest::Phase;
-use breaker_agent::core::cluster::opening::probes::{GAP_FIRST, GAP_MAX};
+use breaker_agent::core::digest::Phase;
+use breaker_agent::core::recovery::probes::{GAP_FIRST, GAP_MAX};
 
 use crate::world::facts::{Facts, Happening};
 use crate::world::roster::PathId;

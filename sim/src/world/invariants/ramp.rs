@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::Notice;
-use breaker_agent::core::breaker::ramp::{DWELL, STAY_MAX, STEP_MAX};
-use breaker_agent::core::cluster::digest::StateKind;
+use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::policy::Rate;
+use breaker_agent::core::recovery::ramp::{DWELL, STAY_MAX, STEP_MAX};
 
 use crate::world::Lives;
 use crate::world::facts::{Facts, Happening};

@@ -1,7 +1,7 @@
 //! Each invariant catches a made-up violation, and lets its honest neighbour be.
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice};
-use breaker_agent::core::cluster::digest::StateKind;
+use breaker_agent::core::breaker::state::StateKind;
 
 use crate::plan::{Callers, Down, Endpoint, Fault, Mode, Run, What, Zone};
 use crate::world::calls::Fate;

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice, WayIn};
-use breaker_agent::core::cluster::digest::StateKind;
+use breaker_agent::core::breaker::state::StateKind;
 
 use crate::world::facts::{Facts, Happening};
 use crate::world::roster::PathId;

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice, WayIn};
-use breaker_agent::core::cluster::digest::{StateKind, Testimony};
+use breaker_agent::core::breaker::state::StateKind;
+use breaker_agent::core::digest::Testimony;
 
 use crate::fabric::host_name;
 

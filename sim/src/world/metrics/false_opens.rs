@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::Notice;
-use breaker_agent::core::cluster::digest::StateKind;
+use breaker_agent::core::breaker::state::StateKind;
 
 use super::super::facts::{Facts, Happening};
 use super::super::places::BreakerState;

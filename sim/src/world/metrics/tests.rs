@@ -1,7 +1,7 @@
 //! Each metric on books written by hand.
 
 use breaker_agent::core::breaker::notice::HostNotice;
-use breaker_agent::core::cluster::digest::StateKind;
+use breaker_agent::core::breaker::state::StateKind;
 
 use super::super::calls::Fate;
 use super::super::ledger::Bin;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::{TimeWindow, Window};
-use crate::core::calls::counts::{Counts, Judged, Lineage, Sample, Tally};
+use crate::core::calls::counts::{Classified, Counts, Lineage, Sample, Tally};
 use crate::core::outcome::{Call, Kind, Origin, Outcome};
 use crate::core::policy::{Conditions, KindCondition, Policy, WindowShape};
 use crate::core::time::MonoTime;
@@ -133,7 +133,7 @@ proptest! {
         for step in steps {
             match step {
                 Step::Record(call, child) => {
-                    let Judged::Counts(mut sample) = Sample::judge(&policy, &call) else { panic!("it counts") };
+                    let Classified::Counts(mut sample) = Sample::judge(&policy, &call) else { panic!("it counts") };
                     sample.lineage = lineage(child);
                     window.record(now, sample);
                     if let Some(part) = &mut parts[child as usize] {
@@ -169,7 +169,7 @@ proptest! {
 }
 
 fn success_in(window: &mut TimeWindow, nanos: u64) {
-    let Judged::Counts(sample) = Sample::judge(&Policy::default(), &Call::of(Outcome::Success)) else {
+    let Classified::Counts(sample) = Sample::judge(&Policy::default(), &Call::of(Outcome::Success)) else {
         panic!("a success counts")
     };
     window.record(MonoTime::from_nanos(nanos), sample);

@@ -10,14 +10,14 @@
 //! Calls and rates are in millionths here, so that many small fractions make a whole. Sums saturate: no count a peer
 //! could tell overflows them, and their order does not matter.
 
-use super::{Bar, QUORUM_MIN, QUORUM_PERCENT, Voice};
+use super::{Criteria, QUORUM_MIN, QUORUM_PERCENT, Witness};
 use crate::core::calls::spans::{SPANS, Span, aged_span, span};
 
 /// The callers that are judged together.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Callers<'a> {
-    pub(super) bar: &'a Bar,
-    pub(super) voices: &'a [&'a Voice<'a>],
+pub(super) struct Witnesses<'a> {
+    pub(super) bar: &'a Criteria,
+    pub(super) voices: &'a [&'a Witness<'a>],
 }
 
 /// Their calls in one span.
@@ -40,7 +40,7 @@ impl Agreement {
     }
 }
 
-impl<'a> Callers<'a> {
+impl<'a> Witnesses<'a> {
     /// The shortest span with enough calls, or that trips without them, and what is in it; the longest if none does.
     pub(super) fn judged(&self) -> (usize, Pool) {
         let shortest = self.bar.shortest_span.min(SPANS - 1);
@@ -56,8 +56,8 @@ impl<'a> Callers<'a> {
     }
 
     fn pool(&self, index: usize) -> Pool {
-        let heard: Vec<Heard> = self.heard(index).map(|(_, heard)| heard).collect();
-        let sum = |of: fn(&Heard) -> u64| heard.iter().map(of).fold(0, u64::saturating_add);
+        let heard: Vec<SpanEvidence> = self.heard(index).map(|(_, heard)| heard).collect();
+        let sum = |of: fn(&SpanEvidence) -> u64| heard.iter().map(of).fold(0, u64::saturating_add);
         // Calls promised and not told; and calls told and not promised, one of each at most.
         let owed = sum(|heard| heard.promised.saturating_sub(heard.calls));
         let spare = sum(|heard| heard.calls.saturating_sub(heard.promised).min(PARTS));
@@ -78,7 +78,7 @@ impl<'a> Callers<'a> {
     /// How many such hosts there are, and how many it takes to stand for enough of all callers. Whoever calls but once in
     /// several such spans stands for as many as must call for one to be heard. Of 100 callers 30 must agree; if each has a
     /// call in one span of four, eight who find the service failing stand for 32.
-    fn agreement(&self, index: usize, is_such: impl Fn(&Heard) -> bool) -> Agreement {
+    fn agreement(&self, index: usize, is_such: impl Fn(&SpanEvidence) -> bool) -> Agreement {
         let of_all = (u64::from(self.count()) * QUORUM_PERCENT as u64).div_ceil(100) * PARTS;
         let most = (of_all / QUORUM_HEARD_MIN).max(PARTS);
         let stand_for = self.heard(index).filter(|(_, heard)| is_such(heard)).map(|(voice, heard)| {
@@ -108,11 +108,11 @@ impl<'a> Callers<'a> {
         })
     }
 
-    fn heard(&self, index: usize) -> impl Iterator<Item = (&'a Voice<'a>, Heard)> {
+    fn heard(&self, index: usize) -> impl Iterator<Item = (&'a Witness<'a>, SpanEvidence)> {
         self.voices.iter().map(move |voice| (*voice, self.hear(voice, index)))
     }
 
-    fn hear(&self, voice: &Voice<'_>, index: usize) -> Heard {
+    fn hear(&self, voice: &Witness<'_>, index: usize) -> SpanEvidence {
         let Span { calls, failed } = aged_span(&voice.spans, index, voice.age);
         let (calls, failed) = (u64::from(calls) * PARTS, u64::from(failed.min(calls)) * PARTS);
         let span_ms = u64::try_from(span(index).as_millis()).unwrap_or(u64::MAX);
@@ -121,11 +121,11 @@ impl<'a> Callers<'a> {
         let promised = if self.bar.guards.silence && !voice.myself { expected } else { 0 };
         let by_rate = failed >= PARTS / 2 && self.bar.threshold.is_reached_by(failed, calls.max(promised));
         let standing = voice.stands();
-        Heard { calls, failed, expected, promised, failing: standing || by_rate, standing }
+        SpanEvidence { calls, failed, expected, promised, failing: standing || by_rate, standing }
     }
 }
 
-impl Voice<'_> {
+impl Witness<'_> {
     /// What is older than the longest span says nothing.
     fn is_fresh(&self) -> bool {
         self.age < span(SPANS - 1)
@@ -142,7 +142,7 @@ impl Voice<'_> {
 
 /// One caller's calls in one span, in millionths.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct SpanEvidence {
     calls: u64,
     failed: u64,
     /// What its rate makes one expect.

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use super::{Bar, Judgement, Scope, Voice, judge};
+use super::{Criteria, Judgement, Scope, Witness, judge};
 use crate::core::calls::spans::{SPANS, Span, Spans, span};
 use crate::core::guards::Guards;
 use crate::core::policy::Rate;
 
-const BAR: Bar = Bar { threshold: Rate::percent(50), minimum: 20, shortest_span: 2, guards: Guards::ON };
+const BAR: Criteria = Criteria { threshold: Rate::percent(50), minimum: 20, shortest_span: 2, guards: Guards::ON };
 
 /// As many calls in every span: all of them came just now.
 const fn now(calls: u32, failed: u32) -> Spans {
@@ -16,19 +16,19 @@ const fn now(calls: u32, failed: u32) -> Spans {
 
 const NONE: Spans = now(0, 0);
 
-fn voice(spans: &Spans) -> Voice<'static> {
+fn voice(spans: &Spans) -> Witness<'static> {
     let (age, zone) = (Duration::ZERO, None);
-    Voice { spans: *spans, age, zone, rate: 0, standing: false, in_opening: false, myself: false }
+    Witness { spans: *spans, age, zone, rate: 0, standing: false, in_opening: false, myself: false }
 }
 
-fn judged(voices: &[Voice<'_>]) -> Judgement {
+fn judged(voices: &[Witness<'_>]) -> Judgement {
     judge(&BAR, None, voices)
 }
 
-fn without(guard: &str) -> Bar {
+fn without(guard: &str) -> Criteria {
     let mut guards = Guards::ON;
     *guards.named(guard).unwrap() = false;
-    Bar { guards, ..BAR }
+    Criteria { guards, ..BAR }
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn it_takes_the_threshold_and_one_and_a_half_roots_of_the_calls() {
 
 #[test]
 fn a_high_threshold_can_be_reached() {
-    let needed = |percent, calls| Bar { threshold: Rate::percent(percent), ..BAR }.failed_needed(calls);
+    let needed = |percent, calls| Criteria { threshold: Rate::percent(percent), ..BAR }.failed_needed(calls);
     assert_eq!([50, 80, 90, 95, 100].map(|percent| needed(percent, 20)), [17, 19, 20, 20, 20]);
     assert_eq!([50, 80, 90, 95, 100].map(|percent| needed(percent, 10_000)), [5_150, 8_150, 9_150, 9_650, 10_000]);
     assert_eq!((needed(50, 0), needed(1, 1)), (0, 1));
@@ -58,16 +58,16 @@ fn the_shortest_span_with_enough_calls_is_judged_and_no_longer_one() {
     spans[3] = Span { calls: 9, failed: 9 };
     spans[4] = Span { calls: 10, failed: 10 };
     spans[5..].fill(Span { calls: 500, failed: 10 });
-    let judged_at = |minimum| judge(&Bar { minimum, ..BAR }, None, &[voice(&spans), voice(&spans)]);
+    let judged_at = |minimum| judge(&Criteria { minimum, ..BAR }, None, &[voice(&spans), voice(&spans)]);
     assert_eq!((judged_at(18).span, judged_at(18).trips), (span(3), true));
     // Of 20 calls 17 have to fail, and 18 have.
     assert_eq!((judged_at(20).span, judged_at(20).trips), (span(3), true));
     assert_eq!((judged_at(24).span, judged_at(24).trips), (span(4), true));
     assert_eq!((judged_at(26).span, judged_at(26).trips), (span(5), false));
     assert_eq!((judged_at(1_001).span, judged_at(1_001).trips), (span(6), false), "none has enough: the longest");
-    let shorter = Bar { shortest_span: 3, ..BAR };
+    let shorter = Criteria { shortest_span: 3, ..BAR };
     assert_eq!(judge(&shorter, None, &[voice(&now(50, 50)), voice(&now(50, 50))]).span, span(3));
-    let past_the_last = Bar { shortest_span: SPANS, ..BAR };
+    let past_the_last = Criteria { shortest_span: SPANS, ..BAR };
     assert_eq!(judge(&past_the_last, None, &[voice(&now(50, 50))]).span, span(6));
 }
 
@@ -75,7 +75,7 @@ fn the_shortest_span_with_enough_calls_is_judged_and_no_longer_one() {
 fn it_takes_two_hosts_and_three_in_ten_of_those_expected() {
     let (bad, good) = (now(20, 20), now(1, 0));
     for (callers, needed) in [(2, 2), (6, 2), (7, 3), (10, 3), (11, 4), (100, 30)] {
-        let crowd = |failing| -> Vec<Voice<'_>> {
+        let crowd = |failing| -> Vec<Witness<'_>> {
             (0..callers).map(|host| voice(if host < failing { &bad } else { &good })).collect()
         };
         assert!(judged(&crowd(needed)).trips, "{needed} of {callers}");
@@ -91,8 +91,8 @@ fn it_takes_two_hosts_and_three_in_ten_of_those_expected() {
 #[test]
 fn a_few_busy_hosts_do_not_decide_for_the_many_that_seldom_call() {
     let bad = now(100, 100);
-    let busy = Voice { rate: 300_000, ..voice(&bad) };
-    let mut voices = vec![Voice { rate: 15, ..voice(&NONE) }; 97];
+    let busy = Witness { rate: 300_000, ..voice(&bad) };
+    let mut voices = vec![Witness { rate: 15, ..voice(&NONE) }; 97];
     voices.extend([busy; 3]);
     let missed = judged(&voices);
     assert!(!missed.trips);
@@ -103,8 +103,8 @@ fn a_few_busy_hosts_do_not_decide_for_the_many_that_seldom_call() {
 #[test]
 fn who_calls_in_bursts_stands_for_itself_alone() {
     let burst = now(20, 20);
-    let mut voices = vec![Voice { rate: 300, ..voice(&NONE) }; 95];
-    voices.extend([Voice { rate: 300, ..voice(&burst) }; 5]);
+    let mut voices = vec![Witness { rate: 300, ..voice(&NONE) }; 95];
+    voices.extend([Witness { rate: 300, ..voice(&burst) }; 5]);
     let missed = judged(&voices);
     assert_eq!((missed.trips, missed.failing_hosts, missed.hosts_needed), (false, 5, 30));
 }
@@ -114,8 +114,8 @@ fn who_calls_in_bursts_stands_for_itself_alone() {
 fn those_who_called_stand_for_those_who_would_have() {
     let mut once = now(1, 1);
     once[..5].fill(Span::default());
-    let crowd = |failing| -> Vec<Voice<'_>> {
-        let seldom = |spans| Voice { rate: 16, ..voice(spans) };
+    let crowd = |failing| -> Vec<Witness<'_>> {
+        let seldom = |spans| Witness { rate: 16, ..voice(spans) };
         (0..100).map(|host| seldom(if host < failing { &once } else { &NONE })).collect()
     };
     let found = judged(&crowd(27));
@@ -127,7 +127,7 @@ fn those_who_called_stand_for_those_who_would_have() {
 #[test]
 fn the_silence_of_those_who_fare_well_outweighs_two_that_do_not() {
     let bad = now(20, 20);
-    let mut voices = vec![Voice { rate: 78_125, age: Duration::MAX, ..voice(&NONE) }; 4];
+    let mut voices = vec![Witness { rate: 78_125, age: Duration::MAX, ..voice(&NONE) }; 4];
     voices.extend([voice(&bad); 2]);
     let found = judged(&voices);
     assert_eq!((found.calls, found.failed, found.trips), (40 + 4 * 20 - 2, 40, false), "spare calls make up for two");
@@ -138,19 +138,19 @@ fn the_silence_of_those_who_fare_well_outweighs_two_that_do_not() {
 #[test]
 fn the_silence_of_a_host_in_an_opening_and_our_own_say_nothing() {
     let bad = now(20, 20);
-    let silent = Voice { rate: 100_000, ..voice(&NONE) };
-    let busy = Voice { rate: 78_125, ..voice(&bad) };
+    let silent = Witness { rate: 100_000, ..voice(&NONE) };
+    let busy = Witness { rate: 78_125, ..voice(&bad) };
     let with = |third| judged(&[busy, busy, third]);
     assert_eq!(with(silent).calls, 40 + 25);
-    assert_eq!(with(Voice { in_opening: true, ..silent }).calls, 40);
-    assert_eq!(with(Voice { myself: true, ..silent }).calls, 40);
-    assert_eq!(with(Voice { age: Duration::MAX, ..silent }).calls, 40 + 25);
+    assert_eq!(with(Witness { in_opening: true, ..silent }).calls, 40);
+    assert_eq!(with(Witness { myself: true, ..silent }).calls, 40);
+    assert_eq!(with(Witness { age: Duration::MAX, ..silent }).calls, 40 + 25);
 }
 
 #[test]
 fn breakers_that_stand_open_suffice_if_they_are_three_in_ten_of_all() {
-    let crowd = |standing: usize, age| -> Vec<Voice<'_>> {
-        (0..10).map(|host| Voice { standing: host < standing, age, ..voice(&NONE) }).collect()
+    let crowd = |standing: usize, age| -> Vec<Witness<'_>> {
+        (0..10).map(|host| Witness { standing: host < standing, age, ..voice(&NONE) }).collect()
     };
     assert!(judged(&crowd(3, Duration::ZERO)).trips);
     assert!(!judged(&crowd(2, Duration::ZERO)).trips);
@@ -162,9 +162,9 @@ fn breakers_that_stand_open_suffice_if_they_are_three_in_ten_of_all() {
 #[test]
 fn three_own_calls_in_the_judged_span_that_fail_at_under_half_the_threshold_are_good() {
     let bad = now(40, 40);
-    let first_hand = |bar: &Bar, calls, failed| {
+    let first_hand = |bar: &Criteria, calls, failed| {
         let own = now(calls, failed);
-        judge(bar, None, &[Voice { myself: true, ..voice(&own) }, voice(&bad)]).first_hand_good
+        judge(bar, None, &[Witness { myself: true, ..voice(&own) }, voice(&bad)]).first_hand_good
     };
     assert!(first_hand(&BAR, 3, 0) && first_hand(&BAR, 5, 1));
     assert!(!first_hand(&BAR, 2, 0) && !first_hand(&BAR, 4, 1));
@@ -172,13 +172,13 @@ fn three_own_calls_in_the_judged_span_that_fail_at_under_half_the_threshold_are_
     // The good past is in a longer span than the judged one.
     let mut own = now(2, 2);
     own[3..].fill(Span { calls: 1_000, failed: 2 });
-    let found = judged(&[Voice { myself: true, ..voice(&own) }, voice(&bad), voice(&bad)]);
+    let found = judged(&[Witness { myself: true, ..voice(&own) }, voice(&bad), voice(&bad)]);
     assert_eq!((found.span, found.first_hand_good), (span(2), false));
 }
 
-fn zones<'a>(hosts: &[(usize, &'a str, &'a Spans)]) -> Vec<Voice<'a>> {
+fn zones<'a>(hosts: &[(usize, &'a str, &'a Spans)]) -> Vec<Witness<'a>> {
     let of = |(count, zone, spans): &(usize, &'a str, &'a Spans)| {
-        std::iter::repeat_n(Voice { zone: Some(*zone), ..voice(spans) }, *count)
+        std::iter::repeat_n(Witness { zone: Some(*zone), ..voice(spans) }, *count)
     };
     hosts.iter().flat_map(of).collect()
 }
@@ -214,8 +214,8 @@ fn one_zone_or_none_at_all_is_judged_once() {
 #[test]
 fn more_than_anybody_can_have_called_overflows_nothing() {
     let most = now(u32::MAX, u32::MAX);
-    let loud = Voice { rate: u32::MAX, ..voice(&most) };
-    let aged = Voice { age: Duration::from_millis(10), ..loud };
+    let loud = Witness { rate: u32::MAX, ..voice(&most) };
+    let aged = Witness { age: Duration::from_millis(10), ..loud };
     assert!(judged(&vec![loud; 5_000]).trips);
     assert!(judged(&vec![aged; 5_000]).trips);
     let more_failed_than_called = now(0, u32::MAX);

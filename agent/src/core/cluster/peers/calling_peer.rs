@@ -6,16 +6,17 @@
 
 use std::time::Duration;
 
-use super::Past;
+use super::Cutoff;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{Span, Spans, span};
-use crate::core::cluster::digest::{HostId, HostWord, Stay, Testimony};
+use crate::core::digest::{HostStatus, Stay, Testimony};
+use crate::core::name::HostId;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CallingPeer<'a> {
     pub host: &'a HostId,
     /// What it says of itself.
-    pub word: &'a HostWord,
+    pub word: &'a HostStatus,
     /// How often it calls, in calls per 1,000 s; 0 if it does not say.
     pub rate: u32,
     /// What it told last, and when that was made.
@@ -24,7 +25,7 @@ pub struct CallingPeer<'a> {
 
 impl<'a> CallingPeer<'a> {
     /// Its calls, as it told them, without those from before we closed an opening; and how long ago it told them.
-    pub fn spans(self, past: Past) -> (Spans, Duration) {
+    pub fn spans(self, past: Cutoff) -> (Spans, Duration) {
         let Some((told, age)) = self.told else { return (Spans::default(), Duration::ZERO) };
         let mut spans = told.digest.spans;
         match &told.digest.stay {
@@ -58,7 +59,7 @@ impl<'a> CallingPeer<'a> {
 
     /// Whether its own breaker is open on the service's failures. What an opening that was left here rests on is over
     /// here, as is what opened a breaker before we closed one.
-    pub fn is_standing(self, past: Past) -> bool {
+    pub fn is_standing(self, past: Cutoff) -> bool {
         let Some((told, age)) = self.told.filter(|(told, _)| told.digest.flags.standing) else { return false };
         match self.stay() {
             Some(stay) => stay.number > past.left_number,

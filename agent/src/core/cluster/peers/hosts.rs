@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::core::cluster::digest::{ANY_LIFE, HostView, HostWord};
+use crate::core::digest::{ANY_LIFE, HostStatus, HostView};
 use crate::core::time::{Moment, MonoTime};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,12 +13,12 @@ pub struct Host {
     has_left: bool,
     /// Whether membership knows it.
     pub(super) is_listed: bool,
-    pub(super) word: HostWord,
+    pub(super) word: HostStatus,
 }
 
 impl Host {
     pub(super) fn of(incarnation: u64) -> Self {
-        Self { incarnation, heard: None, has_left: false, is_listed: false, word: HostWord::default() }
+        Self { incarnation, heard: None, has_left: false, is_listed: false, word: HostStatus::default() }
     }
 
     pub(super) fn heard_at(&mut self, moment: Moment) {

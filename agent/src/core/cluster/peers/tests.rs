@@ -3,12 +3,13 @@
 use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
-use crate::core::cluster::digest::{FailureDigest, Phase, Probes, Stay};
+use crate::core::digest::{FailureDigest, Phase, Stay};
+use crate::core::recovery::probes::Probes;
 
-const BY_STATE: Way = Way::State;
+const BY_STATE: Channel = Channel::State;
 
 fn no_peers() -> Peers {
-    Peers::new(Reach::of_gossip_every(Duration::from_millis(500)))
+    Peers::new(PeerTimeouts::of_gossip_every(Duration::from_millis(500)))
 }
 
 fn at(ms: u64) -> MonoTime {
@@ -26,7 +27,7 @@ fn testimony(host: &str, (incarnation, sequence): (u64, u64), failed: u32) -> Te
 }
 
 fn failed(peers: &Peers, now: MonoTime) -> Vec<u32> {
-    peers.callers(now, &name()).map(|caller| caller.spans(Past::NONE).0[6].failed).collect()
+    peers.callers(now, &name()).map(|caller| caller.spans(Cutoff::NONE).0[6].failed).collect()
 }
 
 /// How many others are heard, and how many known.
@@ -127,7 +128,7 @@ fn who_said_goodbye_counts_nowhere_until_its_next_life() {
 fn who_is_listed_no_more_is_forgotten_with_all_it_said_after_a_minute() {
     let mut peers = no_peers();
     peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
-    peers.said(&HostId::new("a"), 1, HostWord { rates: vec![(name(), 7)], ..HostWord::default() });
+    peers.said(&HostId::new("a"), 1, HostStatus { rates: vec![(name(), 7)], ..HostStatus::default() });
     peers.are(at(60_000), Vec::new());
     assert_eq!((peers.hosts.len(), peers.testimonies), (1, 1));
     peers.are(at(60_001), Vec::new());
@@ -139,11 +140,11 @@ fn rates_are_replaced_by_those_told_next() {
     let mut peers = no_peers();
     let host = HostId::new("a");
     peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
-    peers.said(&host, 1, HostWord { rates: vec![(name(), 7)], ..HostWord::default() });
+    peers.said(&host, 1, HostStatus { rates: vec![(name(), 7)], ..HostStatus::default() });
     assert_eq!(peers.callers(at(0), &name()).next().unwrap().rate, 7);
-    peers.said(&host, 0, HostWord::default());
+    peers.said(&host, 0, HostStatus::default());
     assert_eq!(peers.callers(at(0), &name()).next().unwrap().rate, 7, "said in a former life");
-    peers.said(&host, 1, HostWord::default());
+    peers.said(&host, 1, HostStatus::default());
     assert_eq!(peers.callers(at(0), &name()).next().unwrap().rate, 0);
 }
 
@@ -196,7 +197,7 @@ fn peers_that_come_and_go_take_no_numbers_with_them() {
     told.digest.stay = Some(Stay { number: 9, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() });
     peers.hear(at(0), &told, BY_STATE);
     for life in 2..QUIET_MAX as u64 + 10 {
-        peers.said(&told.host, life, HostWord::default());
+        peers.said(&told.host, life, HostStatus::default());
     }
     assert_eq!(peers.of(&told.digest.service).map(|known| known.numbers.highest), Some(9));
 }
@@ -215,7 +216,7 @@ fn a_number_no_cluster_comes_to_is_dropped() {
 
 #[test]
 fn what_only_an_alert_told_goes_after_a_minute_and_what_the_state_plane_told_stays() {
-    const BY_ALERT: Way = Way::Alert;
+    const BY_ALERT: Channel = Channel::Alert;
     for (ways, kept) in [
         (vec![BY_ALERT], 0),
         (vec![BY_STATE], 1),
@@ -239,7 +240,7 @@ fn what_only_an_alert_told_goes_after_a_minute_and_what_the_state_plane_told_sta
 #[test]
 fn who_gossips_slowly_is_heard_for_longer() {
     let heard_at_the_end_of = |interval: u64, ms: u64| {
-        let mut peers = Peers::new(Reach::of_gossip_every(Duration::from_millis(interval)));
+        let mut peers = Peers::new(PeerTimeouts::of_gossip_every(Duration::from_millis(interval)));
         peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
         company(&peers, at(ms)).0 == 1
     };

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::{Holder, Permit, PermitId, Permits};
 use crate::core::breaker::Grant;
-use crate::core::service::SEGMENTS_MAX;
+use crate::core::name::SEGMENTS_MAX;
 use crate::core::time::MonoTime;
 
 /// So many permits and no more, in these tests.

@@ -11,19 +11,19 @@
 mod crowd;
 
 use crate::core::breaker::notice::{ClusterNotice, Notice, WayIn};
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::StateKind;
-use crate::core::cluster::digest::Urgency;
-use crate::core::cluster::opening::{Entering, Opening};
-use crate::core::cluster::probe_order::ProbeOrder;
+use crate::core::digest::Urgency;
 use crate::core::judgement::Judgement;
+use crate::core::reason::Reason;
+use crate::core::recovery::probe_order::ProbeOrder;
+use crate::core::services::opening::{Entering, Opening};
 use crate::core::services::service::Service;
 use crate::core::services::settings::Authority;
 use crate::core::services::together::Cluster;
-use crate::core::services::together::ramps::Along;
+use crate::core::services::together::ramps::SharedRamp;
 use crate::core::services::{Services, Turn};
 use crate::core::time::MonoTime;
-use crowd::Crowd;
+use crowd::Callers;
 pub(crate) use crowd::fails;
 
 /// What follows from a judgement.
@@ -34,7 +34,7 @@ enum Decision {
     /// The own breaker trips, by the word of peers.
     Trip(Reason),
     /// Most of the others ramp, and this host has only begun to call.
-    Ramp(Along),
+    Ramp(SharedRamp),
 }
 
 impl Services {
@@ -95,7 +95,7 @@ impl Services {
         self.effects.notices.push((name, Notice::Cluster(entered)));
         self.pass_on(turn, place, notice);
         if how != WayIn::Adopted {
-            self.alert(turn, place, Urgency::Place);
+            self.alert(turn, place, Urgency::Opening);
         }
     }
 
@@ -129,7 +129,7 @@ impl Services {
 
 impl Cluster {
     /// What follows from all that is known of a service now.
-    fn decide(&self, now: MonoTime, (place, slot): (u32, &Service), crowd: &Crowd<'_>) -> Option<Decision> {
+    fn decide(&self, now: MonoTime, (place, slot): (u32, &Service), crowd: &Callers<'_>) -> Option<Decision> {
         let enter = |(number, how), judged| Some(Decision::Enter(crowd.entering(number, how, judged)));
         let advisory = self.settings.authority == Authority::Advisory;
         if advisory || slot.breaker.state().hold().is_some() {
@@ -170,7 +170,7 @@ impl Cluster {
 }
 
 /// Where peers only lower the own threshold, own calls must fail too: two of them, at the rate.
-fn trip_sooner(crowd: &Crowd<'_>, judged: &Judgement) -> Option<Decision> {
+fn trip_sooner(crowd: &Callers<'_>, judged: &Judgement) -> Option<Decision> {
     let own = crowd.own_calls(judged.span);
     let fails = crowd.bar.threshold.is_reached_by(own.failed.into(), own.calls.into());
     if own.failed < OWN_FAILURES_MIN || !fails {

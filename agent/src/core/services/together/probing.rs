@@ -6,15 +6,15 @@
 
 use super::judging::fails;
 use crate::core::breaker::notice::{ClusterNotice, Notice};
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::{Fate, Grant};
-use crate::core::calls::counts::{Judged, Sample};
-use crate::core::cluster::digest::{Flags, Testimony, Urgency};
-use crate::core::cluster::opening::Opening;
-use crate::core::cluster::part::ClusterPart;
-use crate::core::cluster::peers::{CallingPeer, Past};
+use crate::core::calls::counts::{Classified, Sample};
+use crate::core::cluster::peers::{CallingPeer, Cutoff};
+use crate::core::digest::{Flags, Testimony, Urgency};
+use crate::core::reason::Reason;
 use crate::core::services::changes::FORGOTTEN_AFTER;
+use crate::core::services::opening::Opening;
 use crate::core::services::service::Service;
+use crate::core::services::testimony::OwnEvidence;
 use crate::core::services::together::Cluster;
 use crate::core::services::{DEMAND_SECONDS, OpenEnds, Services, Turn};
 use crate::core::time::MonoTime;
@@ -28,7 +28,7 @@ impl Services {
             self.store.touch(place);
         } else if slot.opening().is_some() && slot.forgotten_at() <= turn.now {
             slot.breaker.forget_all(turn.now);
-            *slot.cluster = ClusterPart::default();
+            *slot.cluster = OwnEvidence::default();
             self.store.touch(place);
         } else if slot.is_wanted(turn.now) {
             self.half_open_if_over(turn, place);
@@ -62,30 +62,30 @@ impl Services {
         let probe = opening.probes.claim(turn.now, serial);
         let notice = ClusterNotice::Probe { number: opening.number(), probe };
         self.effects.notices.push((slot.name.clone(), Notice::Cluster(notice)));
-        self.alert(turn, place, Urgency::Place);
+        self.alert(turn, place, Urgency::Opening);
         Grant::Probe(serial)
     }
 
     /// A probe has come to an end: what became of it.
     #[cold]
-    pub(crate) fn settle_probe(&mut self, turn: &mut Turn<'_>, place: u32, serial: u32, judged: Judged) -> Fate {
+    pub(crate) fn settle_probe(&mut self, turn: &mut Turn<'_>, place: u32, serial: u32, judged: Classified) -> Fate {
         let slot = self.store.at_mut(place);
         let judged = match judged {
-            Judged::Vanished(lineage) => Judged::Counts(Sample::lease_over(lineage)),
+            Classified::Vanished(lineage) => Classified::Counts(Sample::lease_over(lineage)),
             judged => judged,
         };
         let returned =
             slot.cluster.opening.as_mut().and_then(|opening| Some((opening.probes.returned(serial)?, opening)));
         let Some((probe, opening)) = returned else {
-            return if matches!(judged, Judged::Counts(_)) { Fate::Dropped } else { Fate::Nowhere };
+            return if matches!(judged, Classified::Counts(_)) { Fate::Dropped } else { Fate::Nowhere };
         };
         let (fate, good, took) = match judged {
-            Judged::Counts(sample) if !sample.is_host_fault() => {
+            Classified::Counts(sample) if !sample.is_host_fault() => {
                 (Fate::Probe(sample), !sample.is_failure(), sample.duration())
             }
             // Whoever answers is there, though this may not be how long its calls take.
-            Judged::Answered => (Fate::Answered, true, None),
-            Judged::Counts(_) | Judged::Nowhere | Judged::Vanished(_) => return Fate::Nowhere,
+            Classified::Answered => (Fate::Answered, true, None),
+            Classified::Counts(_) | Classified::Nowhere | Classified::Vanished(_) => return Fate::Nowhere,
         };
         if good {
             opening.probes.succeeded(probe, took);
@@ -99,7 +99,7 @@ impl Services {
         let notice = ClusterNotice::Probed { number: opening.number(), probe, good };
         self.effects.notices.push((slot.name.clone(), Notice::Cluster(notice)));
         self.decide_by_probes(turn, place);
-        self.alert(turn, place, Urgency::Place);
+        self.alert(turn, place, Urgency::Opening);
         fate
     }
 
@@ -180,7 +180,7 @@ impl Cluster {
         let is_there = match &told.digest.stay {
             Some(stay) if stay.is_in() => stay.number == number,
             Some(stay) if stay.number >= number => false,
-            Some(_) | None => fails(caller, Past::NONE),
+            Some(_) | None => fails(caller, Cutoff::NONE),
         };
         wanted && !advisory && is_there
     }

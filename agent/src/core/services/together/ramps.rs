@@ -8,12 +8,12 @@
 
 use std::time::Duration;
 
-use crate::core::breaker::Back;
+use crate::core::breaker::Comeback;
 use crate::core::breaker::notice::Notice;
-use crate::core::breaker::ramp::Heard;
-use crate::core::cluster::digest::{FailureDigest, Stay, Urgency};
+use crate::core::digest::{FailureDigest, Stay, Urgency};
+use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
-use crate::core::service::ServiceName;
+use crate::core::recovery::ramp::PeerRamp;
 use crate::core::services::service::Service;
 use crate::core::services::together::Cluster;
 use crate::core::services::{Services, Turn};
@@ -21,7 +21,7 @@ use crate::core::time::MonoTime;
 
 /// A ramp that most of the others are on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Along {
+pub(crate) struct SharedRamp {
     pub(crate) number: u64,
     /// The share in the middle of theirs.
     pub(crate) share: Rate,
@@ -42,7 +42,7 @@ impl Services {
     }
 
     /// Goes along with the others.
-    pub(crate) fn ramp_along(&mut self, turn: &mut Turn<'_>, place: u32, along: Along) {
+    pub(crate) fn ramp_along(&mut self, turn: &mut Turn<'_>, place: u32, along: SharedRamp) {
         let name = self.store.at(place).name.clone();
         let told = self.cluster.testified(turn.now, &name);
         let fastest_us = told.filter_map(|(digest, _)| digest.stay?.probes.fastest_us).min();
@@ -57,16 +57,16 @@ impl Services {
 
 impl Cluster {
     /// What is known of a service that comes back here, whose fastest probe took so long.
-    pub(crate) fn back(&self, now: MonoTime, slot: &Service, fastest: Option<Duration>) -> Back {
+    pub(crate) fn back(&self, now: MonoTime, slot: &Service, fastest: Option<Duration>) -> Comeback {
         let theirs = self.testified(now, &slot.name).map(|(digest, _)| u64::from(digest.demand));
         let demand = u64::from(slot.breaker.demand.rate(now)) + theirs.sum::<u64>();
-        Back { usual: fastest.unwrap_or_default(), demand, guards: self.settings.guards }
+        Comeback { usual: fastest.unwrap_or_default(), demand, guards: self.settings.guards }
     }
 
     /// What peers that ramp have told.
-    fn heard(&self, now: MonoTime, name: &ServiceName) -> Vec<Heard> {
+    fn heard(&self, now: MonoTime, name: &ServiceName) -> Vec<PeerRamp> {
         let told = self.testified(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
-        told.map(|(word, age)| Heard { seen: word.seen, usual: word.usual, age }).collect()
+        told.map(|(word, age)| PeerRamp { seen: word.seen, usual: word.usual, age }).collect()
     }
 
     /// What peers that count have told last, and how long ago.

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use crate::core::calls::spans::{Span, aged, span};
-use crate::core::cluster::peers::Past;
+use crate::core::cluster::peers::Cutoff;
 use crate::core::cluster::sick::{Health, LOOK_EVERY, SERVICES_MIN, Symptoms};
 use crate::core::policy::{DEFAULT_ERROR_RATE, Rate};
 use crate::core::services::service::Service;
@@ -49,9 +49,9 @@ impl Cluster {
     pub(crate) fn others_are_well(&self, now: MonoTime, slot: &Service) -> bool {
         let callers = || self.peers.callers(now, &slot.name).filter(|caller| self.is_fit(*caller));
         let failing = callers().filter(|caller| {
-            let (spans, age) = caller.spans(Past::NONE);
+            let (spans, age) = caller.spans(Cutoff::NONE);
             let seen = aged(&spans, age)[SEEN_IN];
-            caller.is_standing(Past::NONE) || caller.stay().is_some() || too_many(slot, seen)
+            caller.is_standing(Cutoff::NONE) || caller.stay().is_some() || too_many(slot, seen)
         });
         let (failing, all) = (failing.count(), callers().count());
         all > 0 && failing * 4 <= all

@@ -10,11 +10,11 @@
 
 use std::time::Duration;
 
-use crate::core::breaker::reason::Reason;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{OwnSpans, SPANS, Spans, coarse, span};
-use crate::core::cluster::digest::{Alert, FailureDigest, Flags, HostWord, RATES_MAX, RampWord, Urgency};
-use crate::core::service::ServiceName;
+use crate::core::digest::{Alert, FailureDigest, Flags, HostStatus, RATES_MAX, RampStatus, Urgency};
+use crate::core::name::ServiceName;
+use crate::core::reason::Reason;
 use crate::core::services::service::Service;
 use crate::core::services::store::Store;
 use crate::core::services::together::Cluster;
@@ -114,11 +114,11 @@ impl Cluster {
         !is_told && self.promises.len() >= TOLD_SURELY
     }
 
-    pub(crate) fn word(&self) -> HostWord {
+    pub(crate) fn word(&self) -> HostStatus {
         let kept = self.promises.values().filter(|promise| promise.is_kept);
         let mut rates: Vec<(ServiceName, u32)> = kept.map(|promise| (promise.service.clone(), promise.rate)).collect();
         rates.sort();
-        HostWord { zone: self.settings.zone.clone(), rates, sick: self.health.is_sick(), deaf: self.is_deaf }
+        HostStatus { zone: self.settings.zone.clone(), rates, sick: self.health.is_sick(), deaf: self.is_deaf }
     }
 
     fn next_sequence(&mut self) -> u64 {
@@ -161,7 +161,7 @@ impl Cluster {
             ramp: slot
                 .breaker
                 .ramp()
-                .map(|ramp| Box::new(RampWord { share: ramp.share(), seen: ramp.seen(now), usual: ramp.usual() })),
+                .map(|ramp| Box::new(RampStatus { share: ramp.share(), seen: ramp.seen(now), usual: ramp.usual() })),
             ..FailureDigest::of(slot.name.clone(), state)
         })
     }

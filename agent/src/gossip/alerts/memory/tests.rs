@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::*;
-use crate::core::cluster::digest::{FailureDigest, StateKind};
+use crate::core::breaker::state::StateKind;
+use crate::core::digest::FailureDigest;
 
 type Known = (Vec<((HostId, ServiceName), Newest)>, Vec<(ServiceName, Vec<(u64, Facts)>)>);
 

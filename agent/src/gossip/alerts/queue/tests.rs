@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::*;
-use crate::core::cluster::digest::{FailureDigest, StateKind, Testimony};
+use crate::core::breaker::state::StateKind;
+use crate::core::digest::{FailureDigest, Testimony};
 
 fn waiting(name: &str, sequence: u64) -> Waiting {
     let service = ServiceName::parse(name).unwrap();

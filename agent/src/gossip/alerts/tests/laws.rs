@@ -11,13 +11,13 @@ use rand::seq::SliceRandom;
 use super::super::*;
 use super::cluster::{Cluster, Links};
 use super::{Host, failing, place, told_of};
-use crate::core::cluster::digest::Phase;
+use crate::core::digest::Phase;
 
 /// Anything a host may say of one of three services.
 fn digests() -> impl Strategy<Value = FailureDigest> {
     let phases = prop::sample::select(vec![Phase::Open, Phase::HalfOpen, Phase::Closed]);
     let probes = prop::array::uniform5(0_u32..3).prop_map(|[claimed, highest, failed, failures, good]| {
-        crate::core::cluster::digest::Probes { claimed, highest, failed, failures, good, fastest_us: None }
+        crate::core::recovery::probes::Probes { claimed, highest, failed, failures, good, fastest_us: None }
     });
     let name = prop::sample::select(vec!["a", "b", "c"]);
     prop_oneof![
@@ -39,7 +39,7 @@ proptest! {
         let mut cluster = Cluster::new(12, Links { lost_permille: 100, twice_permille: 100 }, seed.into());
         for (sequence, (host, digest, pause)) in (1..).zip(pushed) {
             let digest = FailureDigest { sequence, ..digest };
-            let urgency = if digest.stay.is_some() { Urgency::Place } else { Urgency::Failing };
+            let urgency = if digest.stay.is_some() { Urgency::Opening } else { Urgency::Failing };
             cluster.push(host, urgency, digest);
             cluster.run(Duration::from_millis(pause));
         }

@@ -23,7 +23,7 @@ fn told_of_a_place() -> Host {
 /// Has taken a place just now.
 fn in_an_opening() -> Host {
     let mut me = Host::with_peers(20);
-    me.push(Urgency::Place, open("pay", 1, 3));
+    me.push(Urgency::Opening, open("pay", 1, 3));
     me
 }
 
@@ -31,7 +31,7 @@ fn in_an_opening() -> Host {
 fn our_own_failures_are_pushed_unless_our_newest_digest_says_that_we_are_in_an_opening() {
     let mut me = Host::with_peers(20);
     me.alerts.published(&[open("published", 1, 3)].into_iter().collect());
-    me.push(Urgency::Place, open("pushed", 2, 3));
+    me.push(Urgency::Opening, open("pushed", 2, 3));
     me.hear(3, &[told_of(3, open("heard", 1, 3))]);
     me.sent_within(100);
     for name in ["published", "pushed"] {

@@ -13,7 +13,7 @@ fn spread(hosts: u16, seed: u64, news: &FailureDigest, before: impl Fn(&mut Clus
     let mut cluster = Cluster::new(hosts, LOSSY, seed);
     before(&mut cluster);
     let (sent, bytes, pushed) = (cluster.datagrams.iter().sum::<u64>(), cluster.bytes, cluster.now);
-    cluster.push(0, Urgency::Place, news.clone());
+    cluster.push(0, Urgency::Opening, news.clone());
     cluster.run(Duration::from_secs(5));
     let mut known: Vec<_> =
         cluster.heard.iter().filter(|((_, _, service), _)| service.as_str() == "pay").map(|(_, at)| *at).collect();

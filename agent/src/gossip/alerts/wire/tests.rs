@@ -3,8 +3,10 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
-use crate::core::cluster::digest::{FailureDigest, Flags, Phase, Probes, StateKind, Stay};
+use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
+use crate::core::recovery::probes::Probes;
 use crate::gossip::digest_wire::tests::digests;
 
 fn tag() -> ClusterTag {

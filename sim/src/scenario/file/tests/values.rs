@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::config::Config;
-use breaker_agent::core::service::ServiceName;
+use breaker_agent::core::name::ServiceName;
 
 use super::{around, at_size, fault, good, what};
 use crate::plan::{Callers, Down, Endpoint, Link, Service, Warmup, What};

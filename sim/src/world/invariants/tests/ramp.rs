@@ -1,12 +1,12 @@
 //! What must hold while services come back: on the ramp, and at the end of an opening.
 
-use breaker_agent::core::breaker::ramp::Why;
 use breaker_agent::core::policy::Rate;
+use breaker_agent::core::recovery::ramp::StepCause;
 
 use super::*;
 
 fn share(percent: u32) -> Notice {
-    Notice::Share { share: Rate::percent(percent), why: Why::Borne }
+    Notice::Share { share: Rate::percent(percent), why: StepCause::Borne }
 }
 
 /// So many hosts ramp since 5 s, and have this share.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_agent::core::breaker::reason::Reason;
+use breaker_agent::core::reason::Reason;
 
 use super::*;
 use crate::world::NetworkFacts;

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::core::calls::spans::SPANS;
-use crate::core::cluster::digest::{FailureDigest, Flags, Phase, Probes};
-use crate::core::service::ServiceName;
+use crate::core::digest::{FailureDigest, Flags, Phase};
+use crate::core::name::ServiceName;
+use crate::core::recovery::probes::Probes;
 
 /// One more failed call in each longer span.
 fn told(stay: Option<(u64, Phase)>) -> Testimony {
@@ -18,8 +19,8 @@ fn told(stay: Option<(u64, Phase)>) -> Testimony {
     Testimony { host: HostId::new("a"), incarnation: 1, age: Duration::ZERO, digest }
 }
 
-fn seen(testimony: &Testimony, age: Duration, past: Past) -> ([u32; SPANS], bool) {
-    let word = HostWord::default();
+fn seen(testimony: &Testimony, age: Duration, past: Cutoff) -> ([u32; SPANS], bool) {
+    let word = HostStatus::default();
     let caller = CallingPeer { host: &testimony.host, word: &word, rate: 0, told: Some((testimony, age)) };
     (caller.spans(past).0.map(|span| span.failed), caller.is_standing(past))
 }
@@ -28,14 +29,14 @@ const ALL: [u32; SPANS] = [1, 2, 3, 4, 5, 6, 7];
 const NOTHING: [u32; SPANS] = [0; SPANS];
 
 /// We closed opening 3 that long ago.
-fn closed(millis: u64) -> Past {
-    Past { left_number: 3, closed_ago: Duration::from_millis(millis) }
+fn closed(millis: u64) -> Cutoff {
+    Cutoff { left_number: 3, closed_ago: Duration::from_millis(millis) }
 }
 
 #[test]
 fn of_one_not_known_to_have_been_there_only_calls_since_the_close_count() {
     let none = told(None);
-    assert_eq!(seen(&none, Duration::ZERO, Past::NONE), (ALL, true));
+    assert_eq!(seen(&none, Duration::ZERO, Cutoff::NONE), (ALL, true));
     assert_eq!(seen(&none, Duration::ZERO, closed(1_024)).0, [1, 2, 3, 4, 4, 4, 4]);
     assert_eq!(seen(&none, Duration::ZERO, closed(1_023)).0, [1, 2, 3, 3, 3, 3, 3]);
     assert_eq!(seen(&none, Duration::from_millis(1), closed(1_024)).0, [1, 2, 3, 3, 3, 3, 3]);

@@ -10,31 +10,31 @@ use crate::core::breaker::notice::WayIn;
 
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, Spans, index_of, span};
-use crate::core::cluster::digest::Phase;
-use crate::core::cluster::evidence::{Bar, QUORUM_MIN, Voice, judge, quorum};
-use crate::core::cluster::opening::{Entering, Opening};
-use crate::core::cluster::peers::{CallingPeer, Numbers, Past};
+use crate::core::cluster::evidence::{Criteria, QUORUM_MIN, Witness, judge, quorum};
+use crate::core::cluster::peers::{CallingPeer, Cutoff, OpeningNumbers};
+use crate::core::digest::Phase;
 use crate::core::judgement::{Judgement, Scope};
+use crate::core::name::ServiceName;
 use crate::core::policy::{DEFAULT_ERROR_RATE, Policy, Rate};
-use crate::core::service::ServiceName;
+use crate::core::services::opening::{Entering, Opening};
 use crate::core::services::service::Service;
 use crate::core::services::together::Cluster;
-use crate::core::services::together::ramps::{Along, NEWCOMER, ramp_of};
+use crate::core::services::together::ramps::{NEWCOMER, SharedRamp, ramp_of};
 use crate::core::time::MonoTime;
 
 /// See the file's head.
-pub(crate) struct Crowd<'a> {
+pub(crate) struct Callers<'a> {
     cluster: &'a Cluster,
     callers: Vec<CallingPeer<'a>>,
     /// What this host knows by itself.
-    own: Voice<'a>,
+    own: Witness<'a>,
     /// The opening it is in.
     opening: Option<&'a Opening>,
     /// Whether its own calls count.
     is_fit: bool,
-    pub(super) bar: Bar,
-    numbers: Numbers,
-    past: Past,
+    pub(super) bar: Criteria,
+    numbers: OpeningNumbers,
+    past: Cutoff,
     /// How many are in each opening, this host included.
     inside: BTreeMap<u64, usize>,
 }
@@ -46,12 +46,12 @@ impl Cluster {
         now: MonoTime,
         name: &'a ServiceName,
         here: Option<(&'a Service, Spans)>,
-    ) -> Crowd<'a> {
+    ) -> Callers<'a> {
         let (slot, seen) = here.map_or_else(Default::default, |(slot, seen)| (Some(slot), seen));
         let numbers = self.peers.of(name).map(|known| known.numbers).unwrap_or_default();
         let callers: Vec<_> = self.peers.callers(now, name).filter(|caller| self.is_fit(*caller)).collect();
         let opening = slot.and_then(Service::opening);
-        let own = Voice {
+        let own = Witness {
             spans: seen,
             age: Duration::ZERO,
             zone: self.settings.zone.as_deref(),
@@ -68,7 +68,7 @@ impl Cluster {
             *inside.entry(number).or_default() += 1;
         }
         let (bar, past) = (self.bar(slot), numbers.past(now));
-        Crowd { cluster: self, callers, own, opening, is_fit, bar, numbers, past, inside }
+        Callers { cluster: self, callers, own, opening, is_fit, bar, numbers, past, inside }
     }
 
     /// Whether what a peer says counts.
@@ -76,16 +76,16 @@ impl Cluster {
         !(caller.is_held() || self.settings.guards.sick_host && caller.is_sick())
     }
 
-    fn bar(&self, slot: Option<&Service>) -> Bar {
+    fn bar(&self, slot: Option<&Service>) -> Criteria {
         let default = Policy::default();
         let policy = slot.map_or(&default, |slot| slot.breaker.policy());
         let threshold = policy.conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
         let (minimum, shortest_span) = (policy.minimum_throughput, self.settings.shortest_span);
-        Bar { threshold, minimum, shortest_span, guards: self.settings.guards }
+        Criteria { threshold, minimum, shortest_span, guards: self.settings.guards }
     }
 }
 
-impl Crowd<'_> {
+impl Callers<'_> {
     /// Whether there are enough hosts that can fail at all: most outcomes need no more than this.
     pub(crate) fn may_trip(&self) -> bool {
         let own = self.is_fit && self.fails_here();
@@ -115,18 +115,18 @@ impl Crowd<'_> {
         let been = self.been(number);
         let since = (0..SPANS).rev().find(|index| span(*index) <= been).unwrap_or_default();
         let shortest_span = since.max(index_of(judged.span).into());
-        Judgement { trips: false, ..self.judged_by(&Bar { minimum: 0, shortest_span, ..self.bar }) }
+        Judgement { trips: false, ..self.judged_by(&Criteria { minimum: 0, shortest_span, ..self.bar }) }
     }
 
-    fn judged_by(&self, bar: &Bar) -> Judgement {
-        let mut voices: Vec<Voice<'_>> = self.callers.iter().map(|caller| self.voice(*caller)).collect();
+    fn judged_by(&self, bar: &Criteria) -> Judgement {
+        let mut voices: Vec<Witness<'_>> = self.callers.iter().map(|caller| self.voice(*caller)).collect();
         voices.extend(self.is_fit.then_some(self.own));
         judge(bar, self.own.zone, &voices)
     }
 
     /// The ramp that more than half of the callers are on, for one that has only begun to call. How its own calls go says
     /// nothing: they would go well for each alone.
-    pub(crate) fn to_ramp_along(&self, now: MonoTime, slot: &Service) -> Option<Along> {
+    pub(crate) fn to_ramp_along(&self, now: MonoTime, slot: &Service) -> Option<SharedRamp> {
         if slot.cluster.spans.calling_for(now) >= NEWCOMER {
             return None;
         }
@@ -137,7 +137,7 @@ impl Crowd<'_> {
         let mut ramps: Vec<(u64, Rate)> = self.callers.iter().filter_map(ramp_of).collect();
         let number = ramps.iter().map(|(number, _)| *number).max().filter(|_| ramping * 2 > all)?;
         ramps.sort_by_key(|(_, share)| *share);
-        Some(Along { number, share: ramps[ramps.len() / 2].1 })
+        Some(SharedRamp { number, share: ramps[ramps.len() / 2].1 })
     }
 
     /// The highest number that enough of the callers are in, of those this host may enter: as many as would convince it that
@@ -212,7 +212,7 @@ impl Crowd<'_> {
 
     /// Whether an opening is over for this host.
     fn is_over(&self, number: u64) -> bool {
-        let Numbers { left, closed, closed_by_hand, .. } = self.numbers;
+        let OpeningNumbers { left, closed, closed_by_hand, .. } = self.numbers;
         // Once one host has closed it the others soon will, though they have not said so yet. A host that is in an opening
         // itself may still gather with them.
         let others_close = self.opening.is_none() && number <= closed;
@@ -226,9 +226,9 @@ impl Crowd<'_> {
         self.callers.len() + usize::from(self.is_fit)
     }
 
-    fn voice<'b>(&self, caller: CallingPeer<'b>) -> Voice<'b> {
+    fn voice<'b>(&self, caller: CallingPeer<'b>) -> Witness<'b> {
         let (spans, age) = caller.spans(self.past);
-        Voice {
+        Witness {
             spans,
             age,
             zone: caller.word.zone.as_deref(),
@@ -241,7 +241,7 @@ impl Crowd<'_> {
 }
 
 /// Whether a peer's own calls speak against the service at all.
-pub(crate) fn fails(caller: CallingPeer<'_>, past: Past) -> bool {
+pub(crate) fn fails(caller: CallingPeer<'_>, past: Cutoff) -> bool {
     let (spans, age) = caller.spans(past);
     age < span(SPANS - 1) && (caller.is_standing(past) || spans[SPANS - 1].failed > 0)
 }

@@ -1,0 +1,54 @@
+//! What one child has put into the window of one of its ancestors, so that it can be taken out again.
+//!
+//! "Paths are judged deepest first; as a child trips, its outcomes leave its ancestors' windows": one dead instance must
+//! not open the breaker of the whole service. For an ancestor with a time window the share is a second window of the
+//! same shape; with a count window the entries themselves say where they came from. The failures in the ancestor's present
+//! row are counted too. A share belongs to one filling of the window and one row; when the ancestor has begun
+//! another, the share begins again with it.
+
+use super::counts::Sample;
+use super::run::Streak;
+use super::spans::OwnSpans;
+use super::window::TimeWindow;
+use crate::core::policy::{Policy, WindowShape};
+use crate::core::time::MonoTime;
+
+/// A child's part in what its ancestor has counted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Contribution {
+    pub window: Option<TimeWindow>,
+    /// The ancestor's row of failures and filling of the window, with the child's failures in that row.
+    pub run: Streak,
+    /// Its part in the ancestor's testimony.
+    pub spans: Option<Box<OwnSpans>>,
+}
+
+impl Contribution {
+    /// Notes a call that the ancestor has just taken into its window, in this run and by this policy.
+    pub fn record(&mut self, now: MonoTime, sample: Sample, ancestor: Streak, policy: &Policy) {
+        if self.run.window_serial != ancestor.window_serial {
+            self.window = None;
+        }
+        let before = if self.run.serial == ancestor.serial { self.run.failures } else { 0 };
+        self.run = Streak { failures: before + u64::from(sample.is_in_row()), ..ancestor };
+        if let WindowShape::Time { bucket, buckets } = policy.window {
+            let kinds = policy.conditions.kinds.len();
+            self.window.get_or_insert_with(|| TimeWindow::new(bucket, buckets, kinds)).record(now, sample);
+        }
+    }
+
+    /// Takes away what a child of the child had put in, for the same ancestor.
+    pub fn forget(&mut self, now: MonoTime, below: &Self) {
+        if let (Some(mine), Some(theirs)) = (&mut self.spans, &below.spans) {
+            mine.withdraw(now, theirs);
+        }
+        if let (Some(mine), Some(theirs)) = (&mut self.window, &below.window)
+            && self.run.window_serial == below.run.window_serial
+        {
+            mine.subtract(now, theirs);
+        }
+        if self.run.serial == below.run.serial {
+            self.run.failures = self.run.failures.saturating_sub(below.run.failures);
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Names of hosts and services. A service is a path such as `payments/10.0.0.5:8080`, checked once on arrival.
+//!
+//! A name is shared, not copied: the store, its index and every event hold the same text.
+
+mod invisible;
+
+use std::borrow::Borrow;
+use std::fmt;
+use std::sync::Arc;
+
+pub use invisible::invisible_in;
+
+/// The path of a service: one to [`SEGMENTS_MAX`] segments joined by `/`, at most [`NAME_MAX`] bytes.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ServiceName(Arc<str>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NameError {
+    #[error("a service's name cannot be empty")]
+    Empty,
+    #[error("a service's name has at most {NAME_MAX} bytes, this one has {bytes}")]
+    TooLong { bytes: usize },
+    #[error("a service's name has at most {SEGMENTS_MAX} segments, this one has {segments}")]
+    TooDeep { segments: usize },
+    #[error("a service's name has no empty segment (no '/' at an end, no '//')")]
+    EmptySegment,
+    /// Only patterns may have `*`.
+    #[error("a service's name has no spaces, control characters or '*', this one has {character:?}")]
+    BadCharacter { character: char },
+    /// The name would look like another one.
+    #[error("a service's name has no invisible characters, this one has U+{:04X}: type it anew", u32::from(*.character))]
+    Invisible { character: char },
+}
+
+impl ServiceName {
+    pub fn parse(text: &str) -> Result<Self, NameError> {
+        let name = Self::heard(text)?;
+        match invisible_in(text) {
+            Some(character) => Err(NameError::Invisible { character }),
+            None => Ok(name),
+        }
+    }
+
+    /// Checks a name that a peer tells: it may run a release that took invisible characters, and what it says of its other
+    /// services must still be heard.
+    pub fn heard(text: &str) -> Result<Self, NameError> {
+        if text.is_empty() {
+            return Err(NameError::Empty);
+        }
+        if text.len() > NAME_MAX {
+            return Err(NameError::TooLong { bytes: text.len() });
+        }
+        let bad = |c: &char| c.is_whitespace() || c.is_control() || *c == '*';
+        if let Some(character) = text.chars().find(bad) {
+            return Err(NameError::BadCharacter { character });
+        }
+        if text.split('/').any(str::is_empty) {
+            return Err(NameError::EmptySegment);
+        }
+        let segments = text.split('/').count();
+        if segments > SEGMENTS_MAX {
+            return Err(NameError::TooDeep { segments });
+        }
+        Ok(Self(text.into()))
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// The path without its last segment; `None` at the top.
+    pub fn parent(&self) -> Option<Self> {
+        self.0.rsplit_once('/').map(|(above, _)| Self(above.into()))
+    }
+
+    /// The first part of its path: the service that an instance is of.
+    pub fn top(&self) -> &str {
+        top_of(&self.0)
+    }
+
+    /// Whether it is an ancestor of the other.
+    pub fn is_above(&self, other: &Self) -> bool {
+        other.as_str().strip_prefix(self.as_str()).is_some_and(|rest| rest.starts_with('/'))
+    }
+}
+
+pub fn top_of(path: &str) -> &str {
+    path.split_once('/').map_or(path, |(top, _)| top)
+}
+
+impl Borrow<str> for ServiceName {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for ServiceName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HostId(Arc<str>);
+
+impl HostId {
+    /// An id; the caller has checked it.
+    pub fn new(id: &str) -> Self {
+        Self(id.into())
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Whether it is made of these very letters. If not, it may still be spelled alike.
+    pub fn shares(&self, letters: &Arc<str>) -> bool {
+        Arc::ptr_eq(&self.0, letters)
+    }
+}
+
+impl From<Arc<str>> for HostId {
+    /// Shares the letters.
+    fn from(id: Arc<str>) -> Self {
+        Self(id)
+    }
+}
+
+impl fmt::Display for HostId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Longest name in bytes: a digest that carries the name must stay within 300 bytes.
+pub const NAME_MAX: usize = 200;
+
+/// Deepest path: every level costs a breaker and a step on each call. Service, region, instance, and one to spare.
+pub const SEGMENTS_MAX: usize = 4;
+
+#[cfg(test)]
+mod tests;

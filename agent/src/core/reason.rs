@@ -1,0 +1,171 @@
+//! Why a breaker is in the state it is in: a word for programs, a sentence for people, and the figures in it.
+//!
+//! Every transition and every rejection carries one, because "it is open" without "why" is what the peers' users
+//! complain of first.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::outcome::Kind;
+use super::policy::Rate;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Reason {
+    #[error("{} in a row (limit {threshold})", many(.failures, "failure"))]
+    ConsecutiveFailures { failures: u64, threshold: u64 },
+    /// Failures and calls are those since all was as usual.
+    #[error("{failures} of {} failed, usually {usual} do", many(.calls, "call"))]
+    Unusual { failures: u64, calls: u64, usual: Rate },
+    #[error("{of} {} >= {threshold} ({part} of {total} calls)", rate(.part, .total))]
+    Rate { of: RateOf, part: u64, total: u64, threshold: Rate },
+    /// Of this kind or of all.
+    #[error("{}{} in the window (limit {threshold})", many(.failures, "failure"), of_kind(.kind))]
+    Count { kind: Option<Kind>, failures: u64, threshold: u64 },
+    #[error("average response time {average:.1?} >= {threshold:.1?}")]
+    AverageResponseTime { average: Duration, threshold: Duration },
+    #[error("recovery timeout over, probing")]
+    RecoveryTimeoutOver,
+    #[error("{} decided for closing", many(.probes, "probe"))]
+    ProbesSucceeded { probes: u64 },
+    #[error("a probe failed")]
+    ProbeFailed,
+    #[error("{} out, no more may go before that", many(.out, "probe"))]
+    ProbesOut { out: u64 },
+    /// This state lets nothing through without one.
+    #[error("the agent has no permit left to give")]
+    PermitsOut,
+    #[error("{} under way, no more may be", many(.most, "call"))]
+    Saturated { most: u64 },
+    #[error("a probe was never answered (its lease ran out)")]
+    ProbeLeaseOver,
+    #[error("no verdict in half-open within its maximum wait")]
+    MaxWaitOver,
+    #[error("an operator's action{}", by(.0))]
+    Operator(Option<Operator>),
+    #[error("an operator's action has ended")]
+    OperatorHoldOver,
+    /// This host has judged so too.
+    #[error(
+        "the cluster finds it failing: {failed} of {calls} calls of the last {span:?} failed on {failing_hosts} \
+         of {callers} hosts (opening {number})"
+    )]
+    ClusterOpened { number: u64, failed: u64, calls: u64, failing_hosts: u32, callers: u32, span: Duration },
+    #[error("the cluster refuses it: {hosts} of {callers} hosts (opening {number})")]
+    ClusterAdopted { number: u64, hosts: u32, callers: u32 },
+    /// The word of peers lowered the threshold for own calls.
+    #[error("{failed} of {calls} calls failed here, and it fails on {failing_hosts} of {callers} hosts")]
+    ClusterHastened { failed: u32, calls: u32, failing_hosts: u32, callers: u32 },
+    #[error("it comes back, and only {} % of the calls go", .share.ppm().div_ceil(10_000))]
+    Ramping { share: Rate },
+    #[error("it comes back, and is busy with {share} of the calls")]
+    RampBusy { share: Rate },
+    #[error("it bears all calls again")]
+    RampOver,
+    #[error("it bears next to none of the calls")]
+    RampFailed,
+    #[error("it comes back, and most hosts ramp (opening {number})")]
+    RampAdopted { number: u64 },
+    /// No real call has found it well since.
+    #[error("{} in a row, from {}", many(.failed, "failed health check"), many(.hosts, "host"))]
+    ChecksFail { failed: u32, hosts: u32 },
+    /// What it was before the agent was restarted.
+    #[error("{0}")]
+    Before(Arc<str>),
+    #[error("the cluster probes with one call at a time, and this is not its turn (opening {number})")]
+    NotOurProbe { number: u64 },
+}
+
+/// Who did something, and what they said.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Operator {
+    pub uid: u32,
+    pub said: Option<Arc<str>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RateOf {
+    Failures,
+    SlowCalls,
+    Timeouts,
+    Kind(Kind),
+}
+
+impl Reason {
+    /// The word for programs; it never changes.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::ConsecutiveFailures { .. } => "consecutive_failures",
+            Self::Unusual { .. } => "unusual_failures",
+            Self::Rate { of: RateOf::Failures, .. } => "failure_rate",
+            Self::Rate { of: RateOf::SlowCalls, .. } => "slow_call_rate",
+            Self::Rate { of: RateOf::Timeouts, .. } => "timeout_rate",
+            Self::Rate { of: RateOf::Kind(_), .. } => "kind_rate",
+            Self::Count { kind: None, .. } => "failure_count",
+            Self::Count { kind: Some(_), .. } => "kind_count",
+            Self::AverageResponseTime { .. } => "average_response_time",
+            Self::RecoveryTimeoutOver => "recovery_timeout_over",
+            Self::ProbesSucceeded { .. } => "probes_succeeded",
+            Self::ProbeFailed => "probe_failed",
+            Self::ProbesOut { .. } => "probes_out",
+            Self::PermitsOut => "permits_out",
+            Self::Saturated { .. } => "max_concurrent",
+            Self::ProbeLeaseOver => "probe_lease_over",
+            Self::MaxWaitOver => "max_wait_over",
+            Self::Operator(_) => "operator",
+            Self::OperatorHoldOver => "operator_hold_over",
+            Self::ClusterOpened { .. } => "cluster_opened",
+            Self::ClusterAdopted { .. } => "cluster_adopted",
+            Self::ClusterHastened { .. } => "cluster_hastened",
+            Self::NotOurProbe { .. } => "not_our_probe",
+            Self::Ramping { .. } => "ramping",
+            Self::RampBusy { .. } => "ramp_busy",
+            Self::RampOver => "ramp_over",
+            Self::RampFailed => "ramp_failed",
+            Self::RampAdopted { .. } => "ramp_adopted",
+            Self::ChecksFail { .. } => "health_check",
+            Self::Before(_) => "before_restart",
+        }
+    }
+
+    /// Whether it is a number or share of all failures, as far as a policy limits them.
+    pub fn is_of_failures(&self) -> bool {
+        matches!(self, Self::ConsecutiveFailures { .. } | Self::Rate { of: RateOf::Failures, .. })
+    }
+}
+
+impl fmt::Display for RateOf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failures => write!(f, "failure rate"),
+            Self::SlowCalls => write!(f, "slow-call rate"),
+            Self::Timeouts => write!(f, "timeout rate"),
+            Self::Kind(kind) => write!(f, "rate of {}", kind.as_str()),
+        }
+    }
+}
+
+/// `1 probe`, `2 probes`.
+fn many<N: Copy + Into<u64>>(count: &N, what: &str) -> String {
+    let count = (*count).into();
+    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+}
+
+fn rate(part: &u64, total: &u64) -> Rate {
+    Rate::of(*part, *total).unwrap_or(Rate::ALL)
+}
+
+fn of_kind(kind: &Option<Kind>) -> String {
+    kind.as_ref().map(|kind| format!(" of kind {}", kind.as_str())).unwrap_or_default()
+}
+
+fn by(word: &Option<Operator>) -> String {
+    match word {
+        None => String::new(),
+        Some(Operator { uid, said: None }) => format!(" (uid {uid})"),
+        Some(Operator { uid, said: Some(said) }) => format!(" (uid {uid}: {said})"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,131 @@
+//! Callers that differ: in how far they are from the service, in how long they wait, in whether they say how it went.
+
+use super::*;
+
+/// Calls ten times a second for so many seconds, each of which takes what `took` says, beside these peers.
+fn call(
+    ramp: &mut Ramp,
+    seconds: u64,
+    limits: CallLimits,
+    took: impl Fn(u64) -> u64,
+    heard: &[PeerRamp],
+) -> Vec<RampStep> {
+    let mut out: Vec<(u64, u64)> = Vec::new();
+    let mut moves = Vec::new();
+    for ms in (0..seconds * 1_000).step_by(10) {
+        out.retain(|(number, ends)| *ends > ms || !ramp.ended(at(ms), *number, CallEnd::Success));
+        if ms % 100 == 0 {
+            ramp.asked(false);
+            if ramp.admits(10_000).is_ok() {
+                ramp.granted(at(ms), ms, limits);
+                out.push((ms, ms + took(ms)));
+            }
+            moves.extend(ramp.look(at(ms), heard));
+        }
+    }
+    moves
+}
+
+fn patient_for(ms: u64) -> CallLimits {
+    CallLimits { timeout: Some(Duration::from_millis(ms)), ..LIMITS }
+}
+
+/// As the probes of somebody nearer say, and peers that go on saying so.
+fn near(usual: u64) -> (Ramp, Vec<PeerRamp>) {
+    let usual = Duration::from_millis(usual);
+    let ramp = Ramp::begin(at(0), RampStart { usual, ..start(Rate::percent(30)) });
+    (ramp, vec![PeerRamp { seen: Delays::default(), usual, ..heard(0, 0) }; 3])
+}
+
+#[test]
+fn who_is_far_from_the_service_gets_all_calls_too() {
+    let (mut ramp, heard) = near(1);
+    call(&mut ramp, 30, LIMITS, |ms| 80 + ms % 7, &heard);
+    assert_eq!(ramp.share(), Rate::ALL);
+}
+
+#[test]
+fn calls_that_take_most_of_their_callers_patience_on_good_days_are_not_late() {
+    for (usual, patience, spread) in [(900, 1_000, 100), (300, 500, 200)] {
+        let (mut ramp, heard) = near(usual);
+        let took = |ms: u64| usual * 4 / 5 + ms / 100 * 37 % spread;
+        let moves = call(&mut ramp, 60, patient_for(patience), took, &heard);
+        assert_eq!(moves.last(), Some(&RampStep::Done), "{usual} of {patience}: {moves:?}");
+    }
+}
+
+#[test]
+fn what_is_delayed_at_any_share_has_failed_and_is_probed_again() {
+    let mut ramp = ramp(10);
+    let moves = look(&mut ramp, 0..60_000, &[heard(1_500, 0)]);
+    assert!(moves.iter().any(|(_, then)| *then == RampStep::Failed), "{moves:?}");
+    assert!(ramp.share() >= SHARE_LEAST, "{}", ramp.share());
+}
+
+#[test]
+fn failures_do_not_keep_a_share_up_that_is_too_large() {
+    let mut ramp = ramp(40);
+    ramp.pace = 0;
+    look(&mut ramp, 0..700, &[heard(900, 3)]);
+    assert!(ramp.share() < Rate::percent(40));
+}
+
+#[test]
+fn who_gives_up_says_something_only_if_that_was_late() {
+    let unlimited = CallLimits { timeout: None, ..LIMITS };
+    for (ms, calls) in [(100, 0), (450, 1)] {
+        let mut ramp = ramp(10);
+        ramp.granted(at(0), 1, unlimited);
+        assert!(ramp.ended(at(ms), 1, CallEnd::Nothing));
+        assert_eq!((ramp.seen(at(ms)).calls(), ramp.seen(at(ms)).failed), (calls, 0), "after {ms} ms");
+    }
+}
+
+#[test]
+fn one_or_two_calls_nobody_reports_take_little_from_others_and_hold_their_place_for_ten_seconds() {
+    let mut ramp = ramp(100);
+    ramp.granted(at(0), 1, LIMITS);
+    look(&mut ramp, 0..2_000, &[]);
+    assert!(ramp.share() >= Rate::percent(90), "{}", ramp.share());
+    assert_eq!(ramp.out.len(), 1);
+    ramp.look(at(10_000), &[]);
+    assert_eq!(ramp.out.len(), 0);
+}
+
+#[test]
+fn who_waits_for_little_does_not_hold_up_those_who_wait_for_more() {
+    let mut ramp = ramp(50);
+    (1..=9).for_each(|number| ramp.granted(at(0), number, patient_for(5_000)));
+    ramp.granted(at(0), 10, patient_for(50));
+    ramp.asked(true);
+    assert_eq!(ramp.admits(100_000), Ok(()), "half of 100 a second for 200 ms are ten");
+}
+
+#[test]
+fn no_call_follows_into_a_queue_that_holds_up_half_of_those_before() {
+    let mut ramp = ramp(50);
+    ramp.pace = 0;
+    (1..=4).for_each(|number| ramp.granted(at(0), number, LIMITS));
+    (5..=8).for_each(|number| ramp.granted(at(50), number, LIMITS));
+    let mut goes = |ms: u64, ends: Option<u64>| {
+        ends.into_iter().for_each(|number| assert!(ramp.ended(at(ms), number, CallEnd::Success)));
+        ramp.look(at(ms), &[]);
+        ramp.asked(true);
+        ramp.admits(100_000).is_ok()
+    };
+    assert!(goes(109, None));
+    assert!(!goes(110, None), "four of eight are late by half of 180 ms");
+    assert!(goes(111, Some(1)), "three of seven");
+    assert!(!goes(160, None));
+    assert!(!goes(449, None));
+    assert!(goes(450, None), "who never says how they went holds up nobody for long");
+}
+
+#[test]
+fn a_peer_that_tells_of_more_calls_than_there_are_counts_as_one_that_is_busy() {
+    let lie = Delays { delayed: [0, 0, 0, 0, 0, u32::MAX], failed: u32::MAX };
+    assert_eq!(lie.at_most(500), Delays { delayed: [0, 0, 0, 0, 0, 500], failed: 500 });
+    let few = Delays::delayed_by(300) + Delays { failed: 1, ..Delays::default() };
+    assert_eq!(few.at_most(500), few);
+    assert_eq!(Delays::default().at_most(0), Delays::default());
+}

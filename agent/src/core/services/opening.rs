@@ -1,0 +1,105 @@
+//! One stay in an opening: from the entry to Closed, numbered and shared by hosts.
+//!
+//! Evidence can start an opening; only time, then probes, end it. The breaker is Open until its time is over, and HalfOpen until
+//! enough probes of the whole cluster have succeeded; then it ramps. The closed stay is told for a while, because others may still
+//! need its probes. A failed probe holds all hosts back, and starts no new number.
+//!
+//! Open ends on all hosts together: one that comes later waits only for the rest.
+//!
+//! **Invariant:** a stay never changes its number; a host that moves to another begins another stay.
+
+use std::time::Duration;
+
+use crate::core::breaker::notice::WayIn;
+use crate::core::breaker::state::{Blame, State};
+use crate::core::digest::{Phase, Stay};
+use crate::core::judgement::Judgement;
+use crate::core::reason::Reason;
+use crate::core::recovery::probe_order::ProbeOrder;
+use crate::core::recovery::probes::ProbeBudget;
+use crate::core::time::MonoTime;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Opening {
+    pub entering: Entering,
+    /// Who probes first.
+    pub order: ProbeOrder,
+    pub probes: ProbeBudget,
+    /// Whose affair this host's failed probes are.
+    pub blame: Blame,
+    /// When it began, for those who were in it first.
+    began: MonoTime,
+    /// When it was left by closing, if it was.
+    closed: Option<MonoTime>,
+}
+
+/// What brings a host into an opening.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Entering {
+    pub number: u64,
+    pub how: WayIn,
+    /// How many of the callers are in it.
+    pub hosts: u32,
+    pub judged: Judgement,
+    /// Whether none of the host's own calls had failed.
+    pub on_hearsay: bool,
+    /// How long the others have been there.
+    pub been: Duration,
+}
+
+impl Opening {
+    pub fn enter(now: MonoTime, entering: Entering, order: ProbeOrder) -> Self {
+        let began = now.before(entering.been);
+        Self { entering, order, probes: ProbeBudget::default(), blame: Blame::default(), began, closed: None }
+    }
+
+    /// For how long hosts have been in it.
+    pub fn been(&self, now: MonoTime) -> Duration {
+        now.since(self.began)
+    }
+
+    pub fn number(&self) -> u64 {
+        self.entering.number
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.closed.is_some()
+    }
+
+    /// When it need no longer be told, if it is closed.
+    pub fn told_until(&self) -> Option<MonoTime> {
+        self.closed.map(|at| at + TOLD_FOR)
+    }
+
+    /// What to tell of it, where the breaker is in this state since then.
+    pub fn told(&self, now: MonoTime, (state, since): (&State, MonoTime)) -> Stay {
+        let (phase, since) = match (self.closed, state.refuses_until()) {
+            (Some(closed), _) => (Phase::Closed, closed),
+            (None, Some(_)) => (Phase::Open, since),
+            (None, None) => (Phase::HalfOpen, since),
+        };
+        Stay { number: self.number(), phase, age: now.since(since), probes: self.probes.told() }
+    }
+
+    pub fn close(&mut self, now: MonoTime) {
+        self.closed = Some(now);
+    }
+}
+
+impl Entering {
+    pub fn reason(&self) -> Reason {
+        let Judgement { failed, calls, failing_hosts, callers, span, .. } = self.judged;
+        match self.how {
+            WayIn::Started | WayIn::Joined => {
+                Reason::ClusterOpened { number: self.number, failed, calls, failing_hosts, callers, span }
+            }
+            WayIn::Adopted => Reason::ClusterAdopted { number: self.number, hosts: self.hosts, callers },
+        }
+    }
+}
+
+/// How long a closed stay is told: twenty turns of gossip, so that nobody has to probe for himself what is known.
+const TOLD_FOR: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,82 @@
+//! What one service has beside its breaker where hosts judge together: the host's own testimony, and its stay in an opening.
+//!
+//! Testimony is the host's own calls and nothing else: what peers say never gets in here, and being in an opening is no
+//! testimony. It is emptied when the breaker closes and when an opening is left, because calls from before that say
+//! nothing about the service as it is now: a service called once a minute would otherwise be opened again by the same
+//! failures.
+
+use super::opening::Opening;
+use crate::core::breaker::Breaker;
+use crate::core::breaker::state::StateKind;
+use crate::core::calls::counts::Sample;
+use crate::core::calls::spans::{OwnSpans, Span};
+use crate::core::reason::{RateOf, Reason};
+use crate::core::time::MonoTime;
+
+/// A service's part in what hosts judge together.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OwnEvidence {
+    pub spans: OwnSpans,
+    pub row: u32,
+    /// Whether the breaker is open on failures of the service: not by an operator's doing, slowness, or the host's own fault.
+    pub standing: bool,
+    /// Its stay in an opening, if it is in one or has lately left one.
+    pub opening: Option<Box<Opening>>,
+    /// When peers were last told of a failure.
+    pub alerted: Option<MonoTime>,
+    /// When they were last told of a ramp.
+    pub polled: Option<MonoTime>,
+}
+
+impl OwnEvidence {
+    /// Takes in how an own call went. What was the host's own fault says nothing.
+    #[inline]
+    pub fn testify(&mut self, now: MonoTime, sample: Sample) -> Option<Span> {
+        if sample.is_host_fault() {
+            return None;
+        }
+        let (calls, fails) = (sample.calls(), sample.is_failure());
+        let span = Span { calls, failed: if fails { calls } else { 0 } };
+        self.spans.record(now, span);
+        self.row = if fails { self.row.saturating_add(1) } else { 0 };
+        Some(span)
+    }
+
+    /// The breaker has changed its state, by the judgement of this host alone.
+    pub fn follow(&mut self, now: MonoTime, breaker: &Breaker) {
+        match breaker.state().kind() {
+            StateKind::Open => self.standing = self.stands(now, breaker),
+            StateKind::Closed | StateKind::Ramping => self.forget(),
+            // On probation after a trip that spoke against the service or did not.
+            StateKind::HalfOpen => {}
+            StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => self.standing = false,
+        }
+    }
+
+    /// Back to no testimony.
+    pub fn forget(&mut self) {
+        self.spans = OwnSpans::default();
+        self.row = 0;
+        self.standing = false;
+    }
+
+    /// Whether the breaker is Open on the service's failures, or was when it entered an opening that is still Open: others judge
+    /// by it what this host judged by it. With HalfOpen that is over, so that nothing echoes.
+    pub fn is_standing(&self, breaker: &Breaker) -> bool {
+        self.standing && breaker.state().kind() == StateKind::Open
+    }
+
+    fn stands(&self, now: MonoTime, breaker: &Breaker) -> bool {
+        let failures = match breaker.reason() {
+            Some(Reason::ConsecutiveFailures { .. } | Reason::Count { .. } | Reason::Unusual { .. }) => true,
+            Some(Reason::Rate { of: RateOf::Failures | RateOf::Timeouts | RateOf::Kind(_), .. }) => true,
+            Some(Reason::ClusterHastened { .. }) => true,
+            // It reopens for the reason it had before.
+            Some(Reason::ProbeFailed | Reason::ProbeLeaseOver | Reason::MaxWaitOver) => return self.standing,
+            _ => false,
+        };
+        let own_fault = breaker.tally(now).counts().host_faults;
+        let failed = self.spans.counted(now)[crate::core::calls::spans::SPANS - 1].failed;
+        failures && failed > 0 && u64::from(failed) >= own_fault
+    }
+}

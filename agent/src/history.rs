@@ -1,0 +1,5 @@
+//! What is recorded about services for people to read: metrics, figures over time, and incidents.
+
+pub mod incidents;
+pub mod measures;
+pub mod past;

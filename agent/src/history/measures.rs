@@ -1,0 +1,94 @@
+//! What an agent measures of each service, for Prometheus: counts of its life that only grow, and how things stand.
+//!
+//! The driver gives it in pages, so that a scrape of thousands of services never keeps a call waiting.
+
+use std::time::Duration;
+
+use breaker_client::wire::{Quantiles, WarningStatus};
+use serde::{Deserialize, Serialize};
+
+use crate::config::Monitoring;
+use crate::core::breaker::state::StateKind;
+use crate::core::calls::totals::Totals;
+use crate::core::name::ServiceName;
+
+/// The figures of one service.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Measures {
+    pub service: ServiceName,
+    pub state: StateKind,
+    /// How long it has been in that state.
+    pub since: Duration,
+    /// When that changes by itself, where it is a matter of time.
+    pub next: Option<Duration>,
+    /// The share of its calls that go while it comes back.
+    pub share_ppm: Option<u32>,
+    /// The failed share of its window, where that is defined.
+    pub failed_ppm: Option<u32>,
+    /// The slow share of its window, where that is defined.
+    pub slow_ppm: Option<u32>,
+    /// How long calls of the last minute or two took.
+    pub latency: Option<Quantiles>,
+    /// Whether it is slower than usual, or fails more.
+    pub warning: Option<WarningStatus>,
+    /// Calls under way.
+    pub in_flight: u64,
+    pub totals: Totals,
+    pub troubles: Troubles,
+    /// What may be told of it.
+    pub monitoring: Monitoring,
+}
+
+impl Measures {
+    /// Whether anything has happened to it.
+    pub fn is_used(&self) -> bool {
+        self.totals != Totals::default() || self.troubles != Troubles::default()
+    }
+}
+
+/// What a service has been through.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Troubles {
+    /// How often it entered each state, in the order of [`STATES`].
+    pub entered: [u64; STATES.len()],
+    /// Refused calls by whose evidence they were refused on, in the order of [`CAUSES`].
+    pub refused: [u64; CAUSES.len()],
+    /// How often it came back from Open to Closed by itself.
+    pub recovered: u64,
+    /// How long that took, all together.
+    pub recovering: Duration,
+    /// Refused calls that would have failed, in millionths of a call.
+    pub prevented_ppm: u64,
+    /// How often its calls began to be refused.
+    #[serde(default)]
+    pub trips: u64,
+    /// How often each kind of fallback was tried, and had an answer.
+    #[serde(default)]
+    pub fallbacks: [[u64; 2]; FALLBACKS.len()],
+}
+
+/// A page of figures.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct MeasuresPage {
+    /// Services in order of name.
+    pub services: Vec<Measures>,
+    /// Where the next page begins; `None` on the last.
+    pub next: Option<ServiceName>,
+}
+
+/// All states, in the order in which they are counted.
+pub const STATES: [StateKind; 7] = [
+    StateKind::Closed,
+    StateKind::Open,
+    StateKind::HalfOpen,
+    StateKind::Ramping,
+    StateKind::ForcedOpen,
+    StateKind::Disabled,
+    StateKind::MetricsOnly,
+];
+
+/// The kinds of fallback, in the order in which they are counted.
+pub const FALLBACKS: [&str; 5] = ["cached", "default", "degraded", "alternative", "off"];
+
+/// On whose evidence calls are refused, in the order in which they are counted.
+pub const CAUSES: [&str; 4] = ["own", "cluster", "hearsay", "operator"];

@@ -1,0 +1,11 @@
+//! The edge towards applications: the Unix socket.
+//!
+//! `listener` binds it, `server` accepts connections, and a `session` for each turns frames into mail for the driver.
+
+pub mod access;
+pub mod accounts;
+pub mod counters;
+pub mod listener;
+pub mod path;
+pub mod server;
+pub mod session;

@@ -1,0 +1,94 @@
+//! A socket and the file it is bound to, made in the order that lets nobody in too early (see `listener`).
+//!
+//! While a socket lives, the kernel keeps the number of its file even after the file was removed. So a file with this
+//! number is the one we bound.
+
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixListener as StdUnixListener;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use rustix::fs::{AtFlags, CWD, Gid, Mode, Uid, chmod, chownat};
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use tokio::net::UnixListener;
+
+use super::BindError;
+
+/// Who may connect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Access {
+    /// Permission bits of the socket; to connect one needs the one for writing.
+    pub mode: u32,
+    /// The user it shall belong to; `None` for the agent's own.
+    pub owner: Option<u32>,
+    /// The group it shall belong to; `None` for the agent's own.
+    pub group: Option<u32>,
+}
+
+/// The file a socket is bound to. Dropped, it is removed, if it is still that one.
+#[derive(Debug)]
+pub(super) struct SocketFile {
+    path: PathBuf,
+    identity: (u64, u64),
+}
+
+/// Binds a socket to a path that is claimed and free, and listens on it.
+pub(super) fn listen(path: &Path, access: Access) -> Result<(SocketFile, UnixListener), BindError> {
+    let refused = |step| BindError::refused(step, path);
+
+    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
+    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)
+        .map_err(refused("open a socket for"))?;
+    let address = SocketAddrUnix::new(path).map_err(refused("address"))?;
+    rustix::net::bind(&socket, &address).map_err(refused("bind"))?;
+    // From here on the file is removed again if a step fails.
+    let file = SocketFile::fresh(path).map_err(BindError::refused("look at", path))?;
+    give(path, access).map_err(BindError::refused("set the owner of", path))?;
+    chmod(path, Mode::from_raw_mode(access.mode)).map_err(refused("set the mode of"))?;
+    rustix::net::listen(&socket, BACKLOG).map_err(refused("listen on"))?;
+
+    let listener = UnixListener::from_std(StdUnixListener::from(socket))
+        .map_err(BindError::refused("wait for connections on", path))?;
+    Ok((file, listener))
+}
+
+impl SocketFile {
+    fn fresh(path: &Path) -> io::Result<Self> {
+        Ok(Self { path: path.to_owned(), identity: identity(path)? })
+    }
+
+    /// Whether it still stands where we bound it.
+    pub(super) fn is_there(&self) -> bool {
+        identity(&self.path).ok() == Some(self.identity)
+    }
+}
+
+impl Drop for SocketFile {
+    fn drop(&mut self) {
+        if self.is_there() {
+            // A file that cannot be removed is stale, and the next agent replaces it.
+            fs::remove_file(&self.path).ok();
+        }
+    }
+}
+
+fn give(path: &Path, access: Access) -> io::Result<()> {
+    // To the system this number means nobody in particular.
+    if access.owner == Some(u32::MAX) || access.group == Some(u32::MAX) {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "no user or group has this number"));
+    }
+    if (access.owner, access.group) == (None, None) {
+        return Ok(());
+    }
+    let (owner, group) = (access.owner.map(Uid::from_raw), access.group.map(Gid::from_raw));
+    Ok(chownat(CWD, path, owner, group, AtFlags::SYMLINK_NOFOLLOW)?)
+}
+
+/// Device and inode, of the path itself where it is a link.
+pub(super) fn identity(path: &Path) -> io::Result<(u64, u64)> {
+    fs::symlink_metadata(path).map(|found| (found.dev(), found.ino()))
+}
+
+/// Connections the kernel keeps until we take them: as many as may be served at all, so that all clients of a host can
+/// come back at once after a restart.
+const BACKLOG: i32 = 1_024;
