@@ -11,14 +11,15 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::Breaker;
 use breaker_agent::core::calls::counts::Sample;
+use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Outcome};
-use breaker_agent::core::policy::{Policy, Ruling};
+use breaker_agent::core::policy::{Policy, Ruling, Rulings};
 use breaker_agent::core::recovery::ramp::CallLimits;
-use breaker_agent::core::registry::Registry;
+use breaker_agent::core::registry::{Answer, Ask, Registry, Settings};
 use breaker_agent::core::services::permits::Holder;
 use breaker_agent::core::services::users::Caller;
-use breaker_agent::core::services::{Answer, Ask, ClusterSettings, OpenEnds, Rulings, SERVICES_MAX, Settings, Turn};
+use breaker_agent::core::services::{OpenEnds, SERVICES_MAX, Turn};
 use breaker_agent::core::time::MonoTime;
 use criterion::{Criterion, criterion_group, criterion_main};
 use rand::SeedableRng;

@@ -15,8 +15,7 @@ use std::sync::Arc;
 
 use crate::core::checks::CHECKS_MAX;
 use crate::core::name::ServiceName;
-use crate::core::policy::{Policy, Ruling};
-use crate::core::services::Rulings;
+use crate::core::policy::{Policy, Ruling, Rulings};
 
 use self::encoding::decoded;
 use self::error::Findings;

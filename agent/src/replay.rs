@@ -22,13 +22,14 @@ use serde_json::{Number, Value};
 
 use crate::config::Config;
 use crate::core::breaker::state::{Action, Hold, StateKind};
+use crate::core::cluster::ClusterSettings;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Kind, Outcome};
 use crate::core::policy::Rate;
-use crate::core::registry::{PERMITS_MAX, Registry};
+use crate::core::registry::{Answer, Ask, Effects, PERMITS_MAX, Registry, Settings};
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
-use crate::core::services::{Answer, Ask, ClusterSettings, Effects, OpenEnds, SERVICES_MAX, Settings, Turn};
+use crate::core::services::{OpenEnds, SERVICES_MAX, Turn};
 use crate::core::time::MonoTime;
 use step::{Line, Op, Step};
 
@@ -213,17 +214,13 @@ impl<'a> Replay<'a> {
                 None
             }
             Deed::Query => self.with_turn(|registry, turn| {
-                registry.query((turn.now, turn.caller), name, turn.rulings).ok().map(|verdict| verdict.is_ok())
+                registry.query(turn.now, turn.caller, name, turn.rulings).ok().map(|verdict| verdict.is_ok())
             }),
-            Deed::Open(wait) => {
-                self.with_turn(|registry, turn| registry.services_at(turn).open(turn, name, *wait).ok().and(None))
+            Deed::Open(wait) => self.with_turn(|registry, turn| registry.open(turn, name, *wait).ok().and(None)),
+            Deed::HalfOpen => self.with_turn(|registry, turn| registry.half_open(turn, name).ok().and(None)),
+            Deed::Operate(action) => {
+                self.with_turn(|registry, turn| registry.operate(turn, name, action.clone()).ok().and(None))
             }
-            Deed::HalfOpen => {
-                self.with_turn(|registry, turn| registry.services_at(turn).half_open(turn, name).ok().and(None))
-            }
-            Deed::Operate(action) => self.with_turn(|registry, turn| {
-                registry.services_at(turn).operate(turn, name, action.clone()).ok().and(None)
-            }),
         }
     }
 

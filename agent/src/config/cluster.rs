@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use crate::core::calls::spans::{SPANS, span};
-use crate::core::services::Authority;
+use crate::core::cluster::Authority;
 
 use super::error::Findings;
 use super::section::{Found, one_of};

@@ -17,7 +17,6 @@ pub mod notice;
 mod read;
 pub mod snapshot;
 pub mod state;
-pub mod sustained;
 pub mod usual;
 
 use std::sync::Arc;
@@ -26,20 +25,18 @@ use std::time::Duration;
 use rand_core::Rng;
 
 use super::calls::contribution::Contribution;
+use super::calls::counts::{Classified, Sample, Streak, Tally};
+use super::calls::demand::Demand;
+use super::calls::window::Window;
 use super::guards::Guards;
 use super::policy::{Policy, Rate, Verdict};
 use super::reason::Reason;
 use super::recovery::ramp::CallLimits;
 use super::time::MonoTime;
-use crate::core::calls::counts::{Classified, Sample, Tally};
-use crate::core::calls::demand::Demand;
-use crate::core::calls::run::Streak;
-use crate::core::calls::window::Window;
 use backoff::Backoff;
-use conditions::Subset;
+use conditions::{Subset, Sustained};
 use notice::Notice;
 use state::{Hold, State, StateKind};
-use sustained::Sustained;
 use usual::Usual;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -327,9 +324,11 @@ impl Breaker {
             self.run.end();
         }
         let is_deployed = self.deployed(now).is_some();
-        let unusual = self.usual.as_mut().zip(self.policy.detection).and_then(|(usual, sensitivity)| {
-            usual.note(now, (sample.calls(), sample.is_failure()), sensitivity, is_deployed)
-        });
+        let unusual = self
+            .usual
+            .as_mut()
+            .zip(self.policy.detection)
+            .and_then(|(usual, sensitivity)| usual.note(now, sample.span(), sensitivity, is_deployed));
         Settled { fate: Fate::InWindow(sample), notice: self.look(now, unusual, rng) }
     }
 

@@ -5,7 +5,6 @@ pub mod contribution;
 pub mod counts;
 pub mod demand;
 pub mod durations;
-pub mod run;
 pub mod spans;
 pub mod totals;
 pub mod trailing;

@@ -1,7 +1,144 @@
-//! What hosts know together: what they tell each other, who is heard, and what follows from it. Values only; `services` acts on them.
+//! The cluster's judgement as this host sees it. An agent that is alone is a cluster of one, which decides nothing.
+//!
+//! Reports of other hosts are kept in `peers`. `evidence` pools them, `decision` says what follows for a service, and
+//! `participant` takes the service through the opening. `outgoing` makes this host's own reports.
+//!
+//! Evidence fades and peers fall silent, so a judgement can change while nothing arrives. Only services where that is
+//! possible are judged again, every tenth of a second. An agent at rest does not wake for this.
 
 pub mod carriers;
+mod decision;
 pub mod evidence;
 pub mod orders;
+mod outgoing;
+mod participant;
 pub mod peers;
+mod promises;
+mod recovery;
+mod settings;
 pub mod sick;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::breaker::notice::HostNotice;
+use super::digest::{HostView, Testimony};
+use super::judgement::Judgement;
+use super::name::ServiceName;
+use super::services::{OpeningView, Services};
+use super::time::MonoTime;
+use decision::Callers;
+use peers::{CallingPeer, Peers};
+use promises::Promises;
+use sick::Health;
+
+pub use decision::Decision;
+pub use participant::{Change, Participant};
+pub use settings::{Authority, ClusterSettings};
+
+/// What an agent needs to judge together with others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Cluster {
+    pub(super) settings: ClusterSettings,
+    pub(super) peers: Peers,
+    health: Health,
+    /// Whether it hears fewer than half of all hosts, itself among them.
+    is_deaf: bool,
+    /// The number of the last digest.
+    sequence: u64,
+    /// The serial number of the last probe.
+    probes: u32,
+    /// Places of services that time alone may have judged otherwise.
+    watched: BTreeSet<u32>,
+    judge_at: Option<MonoTime>,
+    examine_at: Option<MonoTime>,
+    promises: Promises,
+    /// Places of services that may have something to report.
+    pub(super) unwell: BTreeSet<u32>,
+}
+
+/// A service as the cluster sees it from here.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterView {
+    /// What would be judged now.
+    pub judgement: Judgement,
+    /// The newest opening it was in here, while there is something to tell of it.
+    pub place: Option<OpeningView>,
+    /// The newest digest of each peer, with its age now.
+    pub peers: Vec<Testimony>,
+}
+
+impl Cluster {
+    pub fn new(settings: ClusterSettings) -> Self {
+        Self { peers: Peers::new(settings.reach), settings, ..Self::default() }
+    }
+
+    /// Judges a service by all that is known now.
+    pub fn judge(&mut self, now: MonoTime, services: &Services, place: u32) -> Option<Decision> {
+        let slot = services.at(place);
+        if self.peers.of(&slot.name).is_none() && self.settings.guards.quorum {
+            return None;
+        }
+        let callers = Callers::of(self, now, &slot.name, services);
+        let decision = callers.decide(now, place, slot);
+        if callers.may_change() {
+            self.judge_soon(now, place);
+        }
+        decision
+    }
+
+    /// Has a service judged within a tenth of a second.
+    pub fn judge_soon(&mut self, now: MonoTime, place: u32) {
+        self.watched.insert(place);
+        self.judge_at = self.judge_at.or(Some(now + JUDGE_EVERY));
+    }
+
+    /// When something concerns others by time alone.
+    pub fn deadline(&self) -> Option<MonoTime> {
+        [self.judge_at, self.examine_at].into_iter().flatten().min()
+    }
+
+    /// Takes the services that are due to be judged again, the deepest first.
+    pub fn take_due(&mut self, now: MonoTime, services: &Services) -> Vec<u32> {
+        let watched = self.judge_at.take_if(|at| *at <= now).map(|_| std::mem::take(&mut self.watched));
+        let mut places: Vec<u32> =
+            watched.into_iter().flatten().filter(|place| services.get(*place).is_some()).collect();
+        places.sort_by_key(|place| std::cmp::Reverse(services.path(*place).places().len()));
+        places
+    }
+
+    /// Replaces the list of members.
+    pub fn hosts_are(&mut self, now: MonoTime, mut hosts: Vec<HostView>) -> Option<HostNotice> {
+        hosts.retain(|view| view.host != self.settings.me);
+        self.peers.are(now, hosts);
+        let was_deaf = std::mem::replace(&mut self.is_deaf, self.peers.hears_few(now));
+        (self.is_deaf != was_deaf).then_some(HostNotice::Deaf(self.is_deaf))
+    }
+
+    /// The present judgement of a service; `None` if it is neither tracked here nor reported by a peer.
+    pub fn view(&self, now: MonoTime, services: &Services, name: &str) -> Option<ClusterView> {
+        let slot = services.view(name);
+        let reported = || ServiceName::parse(name).ok().filter(|name| self.peers.speak_of(name));
+        let name = slot.map(|slot| slot.name.clone()).or_else(reported)?;
+        let peers = self.peers.of(&name).into_iter().flat_map(|known| known.testimonies());
+        Some(ClusterView {
+            judgement: Callers::of(self, now, &name, services).judged(),
+            place: slot.and_then(|slot| Some(slot.told_opening()?.view(now, &slot.breaker))),
+            peers: peers.map(|told| Testimony { age: told.made.age(now), ..told.testimony.clone() }).collect(),
+        })
+    }
+
+    /// The peers that call a service and are neither sick nor overridden.
+    fn fit_callers(&self, now: MonoTime, name: &ServiceName) -> impl Iterator<Item = CallingPeer<'_>> + use<'_> {
+        let callers = self.peers.callers(now, name);
+        callers.filter(|caller| !(caller.is_held() || self.settings.guards.sick_host && caller.is_sick()))
+    }
+
+    /// Whether this host counts nowhere because it fails where others do not.
+    fn is_sick(&self) -> bool {
+        self.settings.guards.sick_host && self.health.is_sick()
+    }
+}
+
+/// How often services are judged anew for no other reason than time.
+const JUDGE_EVERY: Duration = Duration::from_millis(100);

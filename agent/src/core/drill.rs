@@ -12,15 +12,16 @@ use rand_core::Rng;
 
 use super::breaker::notice::Notice;
 use super::breaker::state::StateKind;
+use super::cluster::ClusterSettings;
 use super::digest::{Alert, FailureDigest};
 use super::fnv::Fnv;
 use super::name::{HostId, NAME_MAX, ServiceName};
 use super::outcome::{Call, Outcome};
 use super::policy::Rate;
-use super::registry::{PERMITS_MAX, Registry};
+use super::registry::{Answer, Ask, Effects, PERMITS_MAX, Registry, Settings};
 use super::services::permits::PermitId;
 use super::services::users::Caller;
-use super::services::{Answer, Ask, ClusterSettings, Effects, OpenEnds, Rejected, Service, Settings, Turn};
+use super::services::{OpenEnds, Rejected, Service, Turn};
 use super::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -199,12 +200,14 @@ impl Drill {
     pub fn ended(
         &mut self,
         turn: &mut Turn<'_>,
-        (permit, service): (PermitId, &str),
-        (call, out): (&Call, Duration),
+        permit: PermitId,
+        service: &str,
+        call: &Call,
+        out: Duration,
     ) -> (Call, Duration) {
         self.advance(turn);
         let Some(Twin { permit, delay }) = self.twins.remove(&permit) else {
-            self.unasked(turn, (service, call, 1));
+            self.unasked(turn, service, call, 1);
             return (call.clone(), out);
         };
         if let Some(permit) = permit.filter(|_| self.is_on()) {
@@ -220,13 +223,13 @@ impl Drill {
     }
 
     /// Calls have ended that nobody asked for.
-    pub fn unasked(&mut self, turn: &mut Turn<'_>, (service, call, calls): (&str, &Call, u32)) {
+    pub fn unasked(&mut self, turn: &mut Turn<'_>, service: &str, call: &Call, calls: u32) {
         if !self.is_on() || !self.plan.covers(service) {
             return;
         }
         self.seen.calls += u64::from(calls);
         // A name that is none was refused before.
-        self.engine.report_unasked(turn, service, (call, calls)).ok();
+        self.engine.report_unasked(turn, service, call, calls).ok();
     }
 
     pub fn advance(&mut self, turn: &mut Turn<'_>) {

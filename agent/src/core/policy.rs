@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::latency::LatencyLimit;
+use super::name::ServiceName;
 use super::outcome::{Call, Kind, Outcome};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +48,11 @@ pub struct Ruling {
     pub policy: Arc<Policy>,
     /// Whether it may be asked for itself; else only services below it may, and have its breaker above them.
     pub is_admitted: bool,
+}
+
+/// What the configuration says of services. Each is asked for once, when it is first tracked.
+pub trait Rulings {
+    fn ruling(&self, service: &ServiceName) -> Ruling;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -206,6 +212,16 @@ impl Rate {
 
     pub const fn ppm(self) -> u32 {
         self.0
+    }
+
+    /// What is missing to 100 %.
+    pub const fn rest(self) -> Self {
+        Self(Self::ALL.0 - self.0)
+    }
+
+    /// The product of two rates, rounded down.
+    pub const fn times(self, other: Self) -> Self {
+        Self((self.0 as u64 * other.0 as u64 / Self::ALL.0 as u64) as u32)
     }
 
     /// Whether `part` of `whole` is at least this rate, in integers.

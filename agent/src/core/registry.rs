@@ -1,15 +1,29 @@
-//! The calls of one agent: who may make one, how it went, and everything in the order in which it is due.
+//! The entry to the core: routes calls, reports, gossip and time to the services, the permits and the cluster.
+//!
+//! A call to `payments/10.0.0.5:8080` needs a grant from the breakers of that instance and of `payments` (`acquire`).
+//! Its outcome goes to the deepest breaker first (`report`). What follows waits in [`Effects`] for the driver.
 //!
 //! Nothing is hidden in time: [`Registry::advance`] does what is due, each thing at its own moment and in order, and
 //! [`Registry::deadline`] says when it wants to be called next. Too early or twice is harmless.
 
+mod acquire;
+mod admin;
+mod changes;
+mod from_peers;
+mod health_checks;
+mod report;
+
+use std::time::Duration;
+
 use super::breaker::Admission;
-use super::digest::FailureDigest;
+use super::breaker::notice::{HostNotice, Notice};
+use super::cluster::peers::Peers;
+use super::cluster::{Cluster, ClusterSettings, ClusterView};
+use super::digest::{Alert, FailureDigest};
 use super::name::ServiceName;
-use super::outcome::Call;
 use super::services::permits::{Holder, PermitId, Permits};
 use super::services::users::Caller;
-use super::services::{Answer, Ask, Effects, Rejected, ReportFate, Rulings, Services, Settings, Turn, Unserved};
+use super::services::{OpenEnds, Rejected, Services, Turn, Unserved};
 use super::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +31,75 @@ pub struct Registry {
     services: Services,
     permits: Permits,
     permits_max: usize,
+    cluster: Cluster,
+    open_ends: OpenEnds,
     untracked: u64,
+    effects: Effects,
+}
+
+/// What an agent decides once for all services.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    pub services_max: usize,
+    pub permits_max: usize,
+    /// Whether Open ends by itself.
+    pub open_ends: OpenEnds,
+    /// What nobody outside may know, so that names cannot be chosen to collide.
+    pub index_seed: u64,
+    pub cluster: ClusterSettings,
+}
+
+/// What happened, and what follows for others. Whoever carries it out takes it away.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Effects {
+    /// What happened to services, in order.
+    pub notices: Vec<(ServiceName, Notice)>,
+    /// News for peers, in order.
+    pub alerts: Vec<Alert>,
+    /// What happened to the host itself, in order.
+    pub host: Vec<HostNotice>,
+    /// Places of services whose calls may be dealt with differently now, and of services that are gone.
+    pub decided: Vec<u32>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Ask<'a> {
+    pub service: &'a str,
+    pub holder: Holder,
+    /// How long the call may take, where the client says so.
+    pub timeout: Option<Duration>,
+    /// Whether the client has picked this call, by the share it was told, where only a share goes.
+    pub is_picked: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Granted(Granted),
+    Rejected(Rejected),
+    /// It may go ahead, and the agent does not know of it: it is at a limit.
+    Untracked,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Granted {
+    pub permit: PermitId,
+    pub how: Admission,
+    pub lease: Duration,
+    /// How long the policy lets the call take.
+    pub timeout: Option<Duration>,
+    /// After how long it counts as slow, if anything judges how long it takes.
+    pub slow: Option<Duration>,
+    /// Whether the call may be tried again.
+    pub may_retry: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReportFate {
+    Counted,
+    /// It was dropped: late, or without a permit in a state that takes none.
+    Dropped,
+    /// The agent is at a limit and does not know the service.
+    Untracked,
 }
 
 /// The permit is not out: never given, used, or its lease has run out. Nothing has changed.
@@ -26,32 +108,45 @@ pub struct UnknownPermit;
 
 impl Registry {
     pub fn new(settings: Settings) -> Self {
-        let permits_max = settings.permits_max;
-        Self { services: Services::new(settings), permits: Permits::default(), permits_max, untracked: 0 }
+        Self {
+            services: Services::new(settings.services_max, settings.index_seed),
+            cluster: Cluster::new(settings.cluster),
+            permits: Permits::default(),
+            permits_max: settings.permits_max,
+            open_ends: settings.open_ends,
+            untracked: 0,
+            effects: Effects::default(),
+        }
+    }
+
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    pub fn peers(&self) -> &Peers {
+        &self.cluster.peers
+    }
+
+    pub fn cluster_view(&self, now: MonoTime, service: &str) -> Option<ClusterView> {
+        self.cluster.view(now, &self.services, service)
     }
 
     pub fn services(&self) -> &Services {
         &self.services
     }
 
-    /// Its services as they are at the time of this turn.
-    pub fn services_at(&mut self, turn: &mut Turn<'_>) -> &mut Services {
-        self.advance(turn);
-        &mut self.services
-    }
-
     /// What happened and has not been carried out.
     pub fn effects(&mut self) -> &mut Effects {
-        &mut self.services.effects
+        &mut self.effects
     }
 
     /// Has told anew what is decided about the calls to a service.
     pub fn decide_anew(&mut self, service: &str) {
-        self.services.effects.decided.extend(self.services.place(service));
+        self.effects.decided.extend(self.services.find(service));
     }
 
     pub fn digests(&mut self, now: MonoTime, most: usize) -> Vec<FailureDigest> {
-        self.services.digests(now, most)
+        self.cluster.digests(now, &self.services, most)
     }
 
     pub fn permits(&self) -> &Permits {
@@ -67,61 +162,10 @@ impl Registry {
         self.untracked
     }
 
-    /// May this call go ahead?
-    pub fn acquire(&mut self, turn: &mut Turn<'_>, ask: Ask<'_>) -> Result<Answer, Unserved> {
-        self.advance(turn);
-        self.reclaim(turn.now, HAND_STEPS);
-        let has_room = self.permits.has_room(self.permits_max);
-        let (place, permits) = match self.services.resolve(turn, ask.service)? {
-            Some(place) => (Some(place), Some(&mut self.permits).filter(|_| has_room)),
-            // Not tracked itself, it is still refused where an ancestor is.
-            None => (self.services.nearest(ask.service, turn.rulings)?, None),
-        };
-        let answer = place.map_or(Answer::Untracked, |place| self.services.admit(turn, place, ask, permits));
-        self.untracked += u64::from(answer == Answer::Untracked);
-        Ok(answer)
-    }
-
-    /// Would a call be let through, and how? No side effect; a service nobody has asked for would be.
-    pub fn query(
-        &self,
-        by: (MonoTime, Caller),
-        service: &str,
-        rulings: &dyn Rulings,
-    ) -> Result<Result<Admission, Rejected>, Unserved> {
-        self.services.query(by, service, self.permits.has_room(self.permits_max), rulings)
-    }
-
-    /// How a permitted call went. Uses the permit up.
-    pub fn report(&mut self, turn: &mut Turn<'_>, permit: PermitId, call: &Call) -> Result<ReportFate, UnknownPermit> {
-        self.advance(turn);
-        let permit = self.permits.take_valid(permit, turn.now).ok_or(UnknownPermit)?;
-        // Root may report for others.
-        if let Holder::User(uid) = permit.holder {
-            turn.caller = Caller::User(uid);
-        }
-        Ok(self.services.report(turn, &permit, call))
-    }
-
-    /// How calls went that were made without asking: so many, all alike, one after the other. How many were taken in; the
-    /// others were dropped. `None` where the service is not tracked.
-    pub fn report_unasked(
-        &mut self,
-        turn: &mut Turn<'_>,
-        service: &str,
-        (call, calls): (&Call, u32),
-    ) -> Result<Option<u32>, Unserved> {
-        self.advance(turn);
-        let Some(place) = self.services.resolve(turn, service)? else {
-            self.untracked += u64::from(calls);
-            return Ok(None);
-        };
-        Ok(Some(self.services.report_unasked(turn, place, (call, calls))))
-    }
-
     /// When something happens by itself next.
     pub fn deadline(&self) -> Option<MonoTime> {
-        [self.services.deadline(), self.permits.deadline()].into_iter().flatten().min()
+        let of_service = self.services.deadline().map(|(at, _)| at);
+        [of_service, self.cluster.deadline(), self.permits.deadline()].into_iter().flatten().min()
     }
 
     /// Does all that is due, each at its own moment, in order.
@@ -139,37 +183,34 @@ impl Registry {
             // Leases first: a probe whose caller has vanished is a failed probe, not one that HalfOpen waited for in vain.
             match self.permits.overdue_probe(at) {
                 Some(permit) => self.end_lease(&mut then, permit),
-                None => self.services.expire(&mut then),
+                None => self.expire(&mut then),
             }
         }
     }
 
-    /// The lease of a probe is over. Somebody who is still there keeps the permit, and only makes room for another probe.
-    fn end_lease(&mut self, turn: &mut Turn<'_>, id: PermitId) {
-        let Some(permit) = self.permits.peek(id).copied() else { return };
-        match permit.holder {
-            Holder::Connection(_) => self.permits.outlive_lease(id, self.services.make_room(&permit)),
-            Holder::User(uid) => {
-                self.permits.take(id);
-                turn.caller = Caller::User(uid);
-                self.services.lease_over(turn, &permit);
-            }
+    /// The place of a service, which is created if need be; `None` if there is no room.
+    #[inline]
+    fn resolve(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<Option<u32>, Unserved> {
+        match self.services.find(service) {
+            Some(place) => Unserved::unless(self.services.at(place).is_admitted).map(|()| Some(place)),
+            None => self.create(turn, service),
         }
     }
 
-    /// Looks at so many places where permits are kept, the next ones in turn, and takes back those whose lease has run
-    /// out without a verdict.
-    pub fn reclaim(&mut self, now: MonoTime, places: usize) {
-        for _ in 0..places {
-            if let Some(permit) = self.permits.take_stale(now, self.permits_max) {
-                self.services.give_back(&permit);
-            }
+    #[cold]
+    fn create(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<Option<u32>, Unserved> {
+        let name = ServiceName::parse(service).map_err(Unserved::Name)?;
+        Unserved::unless(turn.rulings.ruling(&name).is_admitted)?;
+        let created = self.services.create(turn.now, &name, turn.rulings);
+        self.effects.decided.append(&mut self.services.vacated);
+        if let Some(place) = created {
+            // What peers say of it may open it at once.
+            let path = self.services.path(place);
+            path.places().iter().for_each(|place| self.consider(turn, *place));
         }
+        Ok(created)
     }
 }
 
 /// Most permits out in one agent: about 12 MB. A thousand clients with a hundred calls in flight each stay below.
 pub const PERMITS_MAX: usize = 131_072;
-
-/// Two steps for each grant: the hand comes round before the table can have doubled.
-const HAND_STEPS: usize = 2;

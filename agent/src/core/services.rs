@@ -1,65 +1,53 @@
-//! All services of one agent: what is done with calls to each, by this host alone, by an operator or by all together.
+//! The services an agent tracks: found by name, listed in order, at most so many of them.
 //!
-//! A call to `payments/10.0.0.5:8080` needs a grant from the breakers of that instance and of `payments`: every level
-//! is asked first, without effect, and only if all would grant, all do. Outcomes are told to the deepest first; when it
-//! trips, its outcomes leave the windows above, this one included, so that one dead instance does not open the service.
-//!
-//! What hosts do together is carried out in `together`. An agent that is alone is a cluster of one: nobody else speaks, and one
-//! voice decides nothing.
+//! Creating a service creates its ancestors. When the store is full the least recently used service that is idle goes:
+//! Closed and in no opening, no permit out, no child. One that is not Closed is never evicted, or a flood of names
+//! would open what a breaker holds shut. Only the idle enter the line of those to go, and a use does not move them. Who is met at
+//! its head and was used since goes back to where it belongs, and who is idle no longer leaves the line until it is again.
 
-mod admitting;
 mod blame;
-mod changes;
-mod health_checks;
 pub mod index;
-pub mod level;
 pub mod opening;
-mod operating;
 mod outlook;
 mod path;
 pub mod permits;
 mod read;
-mod restart;
 mod service;
-mod settings;
-mod settling;
-pub mod store;
+mod snapshot;
 pub mod testimony;
-mod together;
 pub mod users;
 
-use std::borrow::Cow;
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rand_core::Rng;
 
 use super::breaker::Refusal;
-use super::digest::Alert;
+use super::breaker::state::StateKind;
 use super::name::{NameError, ServiceName};
-use super::outcome::{Call, Outcome};
-use super::policy::Ruling;
+use super::policy::Rulings;
 use super::time::MonoTime;
-use crate::core::breaker::notice::{HostNotice, Notice};
-use crate::core::calls::answer_times::AnswerTimes;
-use permits::{Holder, PermitId};
-use store::Store;
+use index::{NameIndex, Seed};
 use users::Caller;
 
+pub use opening::OpeningView;
 pub use outlook::{Located, Outlook};
-pub use service::Service;
-pub use settings::{Authority, ClusterSettings, OpenEnds, Settings};
-use together::Cluster;
-pub use together::{ClusterView, OpeningView};
+pub use path::Path;
+pub use service::{OpenEnds, Service};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Services {
-    store: Store,
-    cluster: Cluster,
-    open_ends: OpenEnds,
-    /// Places of services that may have something to tell peers.
-    unwell: BTreeSet<u32>,
-    pub effects: Effects,
+    slots: Vec<Option<Service>>,
+    free: Vec<u32>,
+    index: NameIndex,
+    names: BTreeMap<ServiceName, u32>,
+    /// Idle services by their last use when they were put in line, and how many uses there have been.
+    line: BTreeSet<(u64, u32)>,
+    uses: u64,
+    deadlines: BTreeSet<(MonoTime, u32)>,
+    limit: usize,
+    serial: u32,
+    /// Places that services have left since somebody last looked.
+    pub vacated: Vec<u32>,
 }
 
 /// What every operation needs from outside.
@@ -69,52 +57,6 @@ pub struct Turn<'a> {
     pub caller: Caller,
     pub rng: &'a mut dyn Rng,
     pub rulings: &'a dyn Rulings,
-}
-
-impl Turn<'_> {
-    /// The same at another time, on somebody else's behalf.
-    pub(super) fn of(&mut self, now: MonoTime, caller: Caller) -> Turn<'_> {
-        Turn { now, caller, rng: &mut *self.rng, rulings: self.rulings }
-    }
-}
-
-/// What the configuration says of services. Each is asked for once, when it is first tracked.
-pub trait Rulings {
-    fn ruling(&self, service: &ServiceName) -> Ruling;
-}
-
-/// What happened, and what follows for others. Whoever carries it out takes it away.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Effects {
-    /// What happened to services, in order.
-    pub notices: Vec<(ServiceName, Notice)>,
-    /// News for peers, in order.
-    pub alerts: Vec<Alert>,
-    /// What happened to the host itself, in order.
-    pub host: Vec<HostNotice>,
-    /// Places of services whose calls may be dealt with differently now, and of services that are gone.
-    pub decided: Vec<u32>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
-    Granted(Granted),
-    Rejected(Rejected),
-    /// It may go ahead, and the agent does not know of it: it is at a limit.
-    Untracked,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Granted {
-    pub permit: PermitId,
-    pub how: super::breaker::Admission,
-    pub lease: Duration,
-    /// How long the policy lets the call take.
-    pub timeout: Option<Duration>,
-    /// After how long it counts as slow, if anything judges how long it takes.
-    pub slow: Option<Duration>,
-    /// Whether the call may be tried again.
-    pub may_retry: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,95 +74,183 @@ pub enum Unserved {
     Unknown,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReportFate {
-    Counted,
-    /// It was dropped: late, or without a permit in a state that takes none.
-    Dropped,
-    /// The agent is at a limit and does not know the service.
-    Untracked,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct Ask<'a> {
-    pub service: &'a str,
-    pub holder: Holder,
-    /// How long the call may take, where the client says so.
-    pub timeout: Option<Duration>,
-    /// Whether the client has picked this call, by the share it was told, where only a share goes.
-    pub is_picked: bool,
-}
-
 impl Services {
-    pub fn new(settings: Settings) -> Self {
-        Self {
-            store: Store::new(settings.services_max, settings.index_seed),
-            cluster: Cluster::new(settings.cluster),
-            open_ends: settings.open_ends,
-            unwell: BTreeSet::new(),
-            effects: Effects::default(),
+    pub fn new(limit: usize, index_seed: u64) -> Self {
+        Self { index: NameIndex::with_hasher(Seed(index_seed)), limit, ..Self::default() }
+    }
+
+    pub fn tracked(&self) -> usize {
+        self.names.len()
+    }
+
+    pub fn find(&self, name: &str) -> Option<u32> {
+        self.index.get(name).copied()
+    }
+
+    /// The service at a place that is taken.
+    pub fn at(&self, place: u32) -> &Service {
+        self.slots[place as usize].as_ref().expect("invariant: only places of tracked services are kept")
+    }
+
+    pub fn get(&self, place: u32) -> Option<&Service> {
+        self.slots.get(place as usize)?.as_ref()
+    }
+
+    /// As [`Services::at`], to change it.
+    pub fn at_mut(&mut self, place: u32) -> &mut Service {
+        self.slots[place as usize].as_mut().expect("invariant: only places of tracked services are kept")
+    }
+
+    /// The place of a service and those of its ancestors.
+    pub fn path(&self, place: u32) -> Path {
+        Path::of(self, place)
+    }
+
+    /// The places of all services below the one at `place`.
+    pub fn below(&self, place: u32) -> impl Iterator<Item = u32> + use<'_> {
+        let above = self.get(place).filter(|slot| slot.children > 0).map(|slot| &slot.name);
+        let below = above.map(|above| {
+            let is_below = move |place: &u32| above.is_above(&self.at(*place).name);
+            // Names that only begin alike may stand in between.
+            let begins_alike = move |place: &u32| self.at(*place).name.as_str().starts_with(above.as_str());
+            self.after(Some(above)).take_while(begins_alike).filter(is_below)
+        });
+        below.into_iter().flatten()
+    }
+
+    /// Services whose name sorts after `after`, in order.
+    pub fn after(&self, after: Option<&ServiceName>) -> impl Iterator<Item = u32> + use<'_> {
+        use std::ops::Bound;
+        let from = after.map_or(Bound::Unbounded, |name| Bound::Excluded(name.clone()));
+        self.names.range((from, Bound::Unbounded)).map(|(_, place)| *place)
+    }
+
+    /// Everything that is tracked, by place.
+    pub fn taken(&self) -> impl Iterator<Item = (u32, &Service)> {
+        let slots = self.slots.iter().enumerate();
+        slots.filter_map(|(place, slot)| Some((u32::try_from(place).ok()?, slot.as_ref()?)))
+    }
+
+    /// Notes that a service was used: if it is idle now, it is among those that may go.
+    pub fn touch(&mut self, place: u32) {
+        self.uses += 1;
+        let (last_use, is_idle) = (self.uses, self.is_idle(place));
+        let slot = self.at_mut(place);
+        slot.last_use = last_use;
+        if is_idle && !std::mem::replace(&mut slot.is_in_line, true) {
+            self.line.insert((last_use, place));
         }
     }
 
-    /// The place of a service, which is created if need be; `None` if there is no room.
-    #[inline]
-    pub(super) fn resolve(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<Option<u32>, Unserved> {
-        match self.store.find(service) {
-            Some(place) => served(self.store.at(place).is_admitted).map(|()| Some(place)),
-            None => self.create(turn, service),
+    /// Begins to track a service and its ancestors; `None` if there is no room and none can be made.
+    pub fn create(&mut self, now: MonoTime, name: &ServiceName, rulings: &dyn Rulings) -> Option<u32> {
+        let parent = match name.parent() {
+            None => None,
+            Some(above) => Some(self.find(above.as_str()).or_else(|| self.create(now, &above, rulings))?),
+        };
+        if let Some(parent) = parent {
+            // Adopted first, so that it is not itself what has to go.
+            let parent = self.at_mut(parent);
+            parent.children += 1;
+            parent.breaker.is_parent = true;
+        }
+        if self.tracked() >= self.limit && !self.evict_one() {
+            self.disown(parent);
+            return None;
+        }
+        self.serial = self.serial.wrapping_add(1).max(1);
+        let service = Service::new(now, name.clone(), rulings.ruling(name), self.serial, parent);
+        Some(self.put(service))
+    }
+
+    /// Enters a service under the deadline it has now, instead of the one before.
+    pub fn arm(&mut self, place: u32, deadline: Option<MonoTime>) {
+        let slot = self.at_mut(place);
+        if slot.armed == deadline {
+            return;
+        }
+        if let Some(before) = std::mem::replace(&mut slot.armed, deadline) {
+            self.deadlines.remove(&(before, place));
+        }
+        if let Some(deadline) = deadline {
+            self.deadlines.insert((deadline, place));
         }
     }
 
-    #[cold]
-    fn create(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<Option<u32>, Unserved> {
-        let name = ServiceName::parse(service).map_err(Unserved::Name)?;
-        served(turn.rulings.ruling(&name).is_admitted)?;
-        let created = self.store.create(turn.now, &name, turn.rulings);
-        self.effects.decided.append(&mut self.store.vacated);
-        if let Some(place) = created {
-            // What peers say of it may open it at once.
-            let path = self.store.path(place);
-            path.places().iter().for_each(|place| self.consider(turn, *place));
+    /// The first deadline and whose it is.
+    pub fn deadline(&self) -> Option<(MonoTime, u32)> {
+        self.deadlines.first().copied()
+    }
+
+    fn put(&mut self, slot: Service) -> u32 {
+        let name = slot.name.clone();
+        let place = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            u32::try_from(self.slots.len() - 1).expect("invariant: the limit fits in u32")
+        });
+        self.slots[place as usize] = Some(slot);
+        self.index.insert(name.clone(), place);
+        self.names.insert(name, place);
+        self.touch(place);
+        place
+    }
+
+    /// Makes room by the eviction of one idle service, if there is one.
+    fn evict_one(&mut self) -> bool {
+        while let Some((last_use, place)) = self.line.pop_first() {
+            if !self.is_idle(place) {
+                self.at_mut(place).is_in_line = false;
+            } else if self.at(place).last_use > last_use {
+                self.line.insert((self.at(place).last_use, place));
+            } else {
+                self.remove(place);
+                return true;
+            }
         }
-        Ok(created)
+        false
     }
 
-    /// A call as its service takes it: one that was abandoned was a timeout, or did not happen, and so was one that took longer than
-    /// any may. `out` is how long it was out, where the report does not say.
-    pub fn understood<'c>(&self, now: MonoTime, service: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
-        match self.store.find(service) {
-            Some(place) => self.store.at(place).understood(now, call, out),
-            None if call.outcome == Outcome::Abandoned => Cow::Owned(AnswerTimes::default().understood(call, out)),
-            None => Cow::Borrowed(call),
-        }
+    fn is_idle(&self, place: u32) -> bool {
+        let slot = self.at(place);
+        slot.in_flight == 0
+            && slot.children == 0
+            && slot.evidence.opening.is_none()
+            && slot.state() == StateKind::Closed
     }
 
-    /// When something happens by itself next.
-    #[inline]
-    pub(super) fn deadline(&self) -> Option<MonoTime> {
-        [self.store.deadline().map(|(at, _)| at), self.cluster.deadline()].into_iter().flatten().min()
+    fn remove(&mut self, place: u32) {
+        self.arm(place, None);
+        let name = self.at(place).name.clone();
+        self.index.remove(&name);
+        self.names.remove(&name);
+        let parent = self.at(place).parent;
+        self.slots[place as usize] = None;
+        self.free.push(place);
+        self.vacated.push(place);
+        self.disown(parent);
     }
 
-    /// Does the first thing that is due.
-    pub(super) fn expire(&mut self, turn: &mut Turn<'_>) {
-        match self.store.deadline() {
-            Some((at, place)) if at <= turn.now => self.expire_at(turn, place),
-            _ => self.look_around(turn),
+    /// A parent has one child less.
+    fn disown(&mut self, parent: Option<u32>) {
+        if let Some(parent) = parent {
+            self.at_mut(parent).children -= 1;
+            self.touch(parent);
         }
     }
 }
 
-fn served(is_admitted: bool) -> Result<(), Unserved> {
-    if is_admitted { Ok(()) } else { Err(Unserved::Unknown) }
+impl Turn<'_> {
+    /// The same at another time, on somebody else's behalf.
+    pub(super) fn of(&mut self, now: MonoTime, caller: Caller) -> Turn<'_> {
+        Turn { now, caller, rng: &mut *self.rng, rulings: self.rulings }
+    }
 }
 
-/// For how many seconds a call counts as demand: a service asked for so lately is probed when its Open is over, and
-/// one nobody asks for waits.
-pub const DEMAND_SECONDS: u64 = 10;
+impl Unserved {
+    pub(super) fn unless(is_admitted: bool) -> Result<(), Self> {
+        if is_admitted { Ok(()) } else { Err(Self::Unknown) }
+    }
+}
 
 /// Most services one agent tracks: 10,000 of about 1.5 KB each stay within the memory a guest may take.
 pub const SERVICES_MAX: usize = 10_000;
-
-/// Most calls of one report that are taken in one by one; what is beyond that is dropped. No client may report more that were no
-/// successes, but a million successes may have taken too long, and would hold up everybody else.
-const ONE_BY_ONE_MAX: u32 = 16_384;

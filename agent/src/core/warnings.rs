@@ -10,7 +10,6 @@
 mod blame;
 mod learned;
 mod link;
-mod score;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,8 +17,7 @@ use std::time::Duration;
 use super::latency::Exceeded;
 use super::name::HostId;
 use super::time::MonoTime;
-use link::Link;
-use score::Score;
+use link::{Link, Score};
 
 /// Which services wait for which others that are slow: what a host tells its peers.
 pub type Waits = BTreeMap<Box<str>, Box<str>>;

@@ -17,7 +17,8 @@ use crate::core::breaker::{Admission, Breaker, Refusal};
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Kind, Origin, Outcome};
 use crate::core::policy::Rate;
-use crate::core::services::{Granted, OpeningView, Rejected, ReportFate, Service, Unserved};
+use crate::core::registry::{Granted, ReportFate};
+use crate::core::services::{OpeningView, Rejected, Service, Unserved};
 use crate::core::time::MonoTime;
 
 /// The answer to an acquire that the agent does not keep track of.

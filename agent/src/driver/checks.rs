@@ -83,7 +83,7 @@ impl Driver {
         self.checking.checks.ended(service, ended.is_ok(), is_in_trouble);
         if ended.is_ok() && is_in_trouble {
             let (registry, mut turn) = self.turn(now);
-            registry.services_at(&mut turn).ping_succeeded(&mut turn, service);
+            registry.ping_succeeded(&mut turn, service);
         }
         self.judge_pings(now);
         self.publish_soon();
@@ -93,7 +93,7 @@ impl Driver {
     pub(super) fn hear_pings(&mut self, now: MonoTime, host: HostId, service: &ServiceName, pings: Option<Pings>) {
         if self.checking.checks.heard(host, service.clone(), pings) {
             let (registry, mut turn) = self.turn(now);
-            registry.services_at(&mut turn).ping_succeeded(&mut turn, service);
+            registry.ping_succeeded(&mut turn, service);
         }
         self.judge_pings(now);
     }
@@ -109,7 +109,7 @@ impl Driver {
                 && well == before
             {
                 let (registry, mut turn) = self.turn(now);
-                registry.services_at(&mut turn).pings_fail(&mut turn, &service, reason);
+                registry.pings_fail(&mut turn, &service, reason);
             }
         }
     }
@@ -119,8 +119,7 @@ impl Driver {
         let is_away = |view: &crate::core::services::Service| {
             view.state() != StateKind::Closed && view.breaker.state().hold().is_none()
         };
-        self.registry.services().view(service.as_str()).is_some_and(is_away)
-            || self.registry.services().peers().speak_of(service)
+        self.registry.services().view(service.as_str()).is_some_and(is_away) || self.registry.peers().speak_of(service)
     }
 }
 

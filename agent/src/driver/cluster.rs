@@ -7,12 +7,12 @@ use breaker_client::wire::GossipHealth;
 
 use super::{Driver, Identity};
 use crate::config::Config;
+use crate::core::cluster::ClusterSettings;
 use crate::core::cluster::peers::{Channel, PeerTimeouts};
 use crate::core::digest::HostView;
 use crate::core::fnv::Fnv;
 use crate::core::guards::Guards;
 use crate::core::name::HostId;
-use crate::core::services::ClusterSettings;
 use crate::core::time::MonoTime;
 use crate::mail::{GossipNews, MemberView, Standing};
 use crate::observe::Observed;
@@ -45,21 +45,20 @@ impl Driver {
         }
         let Some(news) = self.hear_of_drills(now, news) else { return };
         let (registry, mut turn) = self.turn(now);
-        let services = registry.services_at(&mut turn);
         match news {
             // See above.
             GossipNews::Drill { .. } => {}
             GossipNews::Ordered(order) => self.follow(now, *order),
             GossipNews::Keys { host, word } => self.hear_keys(host, word),
-            GossipNews::Heard { testimony, way } => services.hear(&mut turn, &testimony, way),
-            GossipNews::Withdrawn { host, service } => services.withdrawn(now, &host, &service),
-            GossipNews::Said { host, incarnation, word } => services.host_said(&host, incarnation, word),
+            GossipNews::Heard { testimony, way } => registry.hear(&mut turn, &testimony, way),
+            GossipNews::Withdrawn { host, service } => registry.withdrawn(&mut turn, &host, &service),
+            GossipNews::Said { host, incarnation, word } => registry.host_said(&mut turn, &host, incarnation, word),
             GossipNews::Waits { host, waits } => self.warnings.hear(host, waits),
             GossipNews::Proxies { host, proxies } => self.proxies.hear(host, proxies),
             GossipNews::Checks { host, marks } => self.checking.checks.has(host, marks),
             GossipNews::Pings { host, service, pings } => self.hear_pings(now, host, &service, pings),
             GossipNews::Members(members) => {
-                services.hosts_are(&mut turn, members.iter().map(host).collect());
+                registry.hosts_are(&mut turn, members.iter().map(host).collect());
                 if let Some(keys) = &mut self.keys {
                     keys.hosts_are(members.iter().map(|member| &member.node));
                 }

@@ -69,7 +69,7 @@ impl Driver {
             ("alerts_raised", own.alerts),
             ("alerts_lost", own.alerts_lost),
             ("testimonies_heard", own.testimonies_heard),
-            ("testimonies_dropped", self.registry.services().peers().dropped()),
+            ("testimonies_dropped", self.registry.peers().dropped()),
             ("became_deaf", own.became_deaf),
             ("became_sick", own.became_sick),
             ("openings_started", own.openings_started),

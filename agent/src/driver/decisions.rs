@@ -18,7 +18,7 @@ impl Driver {
     /// Where a client finds what is decided about a service.
     pub(super) fn locate(&mut self, now: MonoTime, caller: Caller, service: &str) -> Result<Response, Failure> {
         let (registry, mut turn) = self.turn_of(now, caller);
-        let located = registry.services_at(&mut turn).locate(&mut turn, service).map_err(answers::failed)?;
+        let located = registry.locate(&mut turn, service).map_err(answers::failed)?;
         let none = || {
             let text = "this agent has no page, or cannot keep the service there: ask for each call".to_owned();
             answers::failure(FailureCode::Busy, text)
@@ -52,13 +52,13 @@ impl Driver {
         }
         // All are looked at before one is taken in, so that nothing is if anything is wrong.
         for Used { service, .. } in services {
-            self.registry.query((now, Caller::Nobody), service, &*self.config).map_err(answers::failed)?.ok();
+            self.registry.query(now, Caller::Nobody, service, &*self.config).map_err(answers::failed)?.ok();
         }
         for Used { service, granted, rejected, under_way } in services {
             // That calls have ended is no demand for others.
             if (*granted, *rejected) != (0, 0) {
                 let (registry, mut turn) = self.turn(now);
-                let used = registry.services_at(&mut turn).used(&mut turn, service, (*granted, *rejected));
+                let used = registry.used(&mut turn, service, *granted, *rejected);
                 used.map_err(answers::failed)?;
             }
             if *rejected > 0 {
@@ -82,7 +82,7 @@ impl Driver {
         decided.sort_unstable();
         decided.dedup();
         for place in decided {
-            let below: Vec<u32> = self.registry.services().places_below(place).collect();
+            let below: Vec<u32> = self.registry.services().below(place).collect();
             for place in std::iter::once(place).chain(below) {
                 if self.outlets.page.as_ref().is_some_and(|page| page.is_taken(place)) {
                     self.write_decision(now, place);
@@ -110,7 +110,7 @@ impl Driver {
     }
 
     fn decision(&self, now: MonoTime, outlook: &Outlook) -> Decision {
-        let place = self.registry.services().cluster_place(now, outlook.by.as_str());
+        let place = self.registry.services().opening_view(now, outlook.by.as_str());
         let evidence = evidence::whose(outlook.state, place.as_ref());
         Decision {
             share_ppm: outlook.share.ppm(),

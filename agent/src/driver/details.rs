@@ -67,7 +67,7 @@ impl Driver {
             Known::Called
         } else if self.config.lists(name) {
             Known::Configured
-        } else if self.registry.services().peers().speak_of(name) {
+        } else if self.registry.peers().speak_of(name) {
             Known::Heard
         } else {
             Known::Unknown
@@ -78,7 +78,7 @@ impl Driver {
     fn similar(&self, to: &ServiceName) -> Vec<String> {
         let called =
             self.registry.services().views_after(None).filter(|view| view.was_called()).map(|view| view.name.as_str());
-        let heard = self.registry.services().peers().services_after(None).map(ServiceName::as_str);
+        let heard = self.registry.peers().services_after(None).map(ServiceName::as_str);
         let names: BTreeSet<&str> = called.chain(heard).chain(self.config.names()).collect();
         let wanted = to.as_str().to_lowercase();
         let mut near: Vec<(f64, &str)> = names

@@ -23,9 +23,10 @@ use crate::core::guards::Guards;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
+use crate::core::registry::Ask;
+use crate::core::services::Turn;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
-use crate::core::services::{Ask, Turn};
 use crate::core::time::{Moment, MonoTime};
 use crate::mail::{GossipNews, RaisedAlert, Standing};
 
@@ -85,7 +86,7 @@ impl Driver {
         self.drills.looked = now;
         let me = HostId::new(&self.identity.node);
         let is_due = |service: &ServiceName| {
-            let callers = self.registry.services().peers().callers(now, service);
+            let callers = self.registry.peers().callers(now, service);
             let others: Vec<HostId> =
                 callers.filter(|caller| caller.rate > 0).map(|caller| caller.host.clone()).collect();
             self.drills.is_due(now, service)
@@ -160,7 +161,7 @@ impl Driver {
 
     /// So many of the hosts that call a service, one at least.
     fn draw_hosts(&mut self, now: MonoTime, service: &ServiceName, part: Rate) -> BTreeSet<u32> {
-        let callers = self.registry.services().peers().callers(now, service);
+        let callers = self.registry.peers().callers(now, service);
         let mut hosts: Vec<u32> = callers.filter(|caller| caller.rate > 0).map(|caller| mark(caller.host)).collect();
         hosts.push(mark(&HostId::new(&self.identity.node)));
         let wanted = (hosts.len() as u64 * u64::from(part.ppm())).div_ceil(1_000_000);
@@ -177,13 +178,15 @@ impl Driver {
         let settings = cluster::settings(&self.config, &self.identity, self.peers.health(), Guards::ON);
         tracing::warn!(service = %plan.service, by = %started.0, hosts = plan.hosts.len(), "a drill begins");
         let mut drill = Drill::begin(now, plan, self.rng.next_u64(), settings);
-        let (members, real, config) = (self.peers.views(), self.registry.services(), &self.config);
+        let (members, real, config) = (self.peers.views(), &self.registry, &self.config);
         let service = drill.plan.service.clone();
         let turn = &mut Turn { now, caller: Caller::Nobody, rng: &mut self.rng, rulings: &**config };
-        let services = drill.engine.services_at(turn);
+        let services = &mut drill.engine;
         services.hosts_are(turn, members);
-        services.learn_from(turn, (real, &service));
-        real.peers().words().for_each(|(host, incarnation, word)| services.host_said(host, incarnation, word.clone()));
+        services.learn_from(turn, real.services(), &service);
+        real.peers()
+            .words()
+            .for_each(|(host, incarnation, word)| services.host_said(turn, host, incarnation, word.clone()));
         self.registry.decide_anew(drill.plan.service.as_str());
         let present = self.peers.live().cloned().collect();
         self.drills.ongoing = Some(Ongoing { drill, started, present, told: BTreeMap::new() });
@@ -288,7 +291,7 @@ impl Driver {
             Injected::Goes(wait) => (wait, None),
             Injected::Fails(wait) => (wait, Some(failed(service))),
             Injected::Refused(rejected) => {
-                let place = drill.engine.services().cluster_place(now, rejected.service.as_str());
+                let place = drill.engine.services().opening_view(now, rejected.service.as_str());
                 let rejection = answers::rejection(&rejected, place.as_ref());
                 let text = format!("a drill is going on, and so {}", rejection.reason.text);
                 let reason = Reason { code: DRILL.to_owned(), text };
@@ -315,13 +318,13 @@ impl Driver {
         (call, out): (&Call, Duration),
     ) -> Option<(Call, Duration)> {
         let (ongoing, mut turn) = self.drill_turn(now, asker.caller())?;
-        Some(ongoing.drill.ended(&mut turn, (permit, service), (call, out)))
+        Some(ongoing.drill.ended(&mut turn, permit, service, call, out))
     }
 
     /// Tells the drill of calls without a permit.
     pub(super) fn unasked_in_drill(&mut self, now: MonoTime, asker: Asker<'_>, told: (&str, &Call, u32)) {
         if let Some((ongoing, mut turn)) = self.drill_turn(now, asker.caller()) {
-            ongoing.drill.unasked(&mut turn, told);
+            ongoing.drill.unasked(&mut turn, told.0, told.1, told.2);
         }
     }
 
@@ -478,19 +481,19 @@ fn tell(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
             if let Some(service) = meant(&testimony.digest.service) {
                 let mut testimony: Testimony = (**testimony).clone();
                 testimony.digest.service = service;
-                drill.engine.services_at(turn).hear(turn, &testimony, *way);
+                drill.engine.hear(turn, &testimony, *way);
             }
         }
         GossipNews::Withdrawn { host, service } => {
             if let Some(service) = meant(service) {
-                drill.engine.services_at(turn).withdrawn(turn.now, host, &service);
+                drill.engine.withdrawn(turn, host, &service);
             }
         }
         GossipNews::Said { host, incarnation, word } => {
-            drill.engine.services_at(turn).host_said(host, *incarnation, word.clone());
+            drill.engine.host_said(turn, host, *incarnation, word.clone());
         }
         GossipNews::Members(members) => {
-            drill.engine.services_at(turn).hosts_are(turn, members.iter().map(cluster::host).collect());
+            drill.engine.hosts_are(turn, members.iter().map(cluster::host).collect());
         }
         _ => {}
     }

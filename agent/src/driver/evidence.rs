@@ -14,9 +14,10 @@ use super::words::{encoded_len, millis, millis_up, reason as told, state};
 use crate::core::breaker::notice::{ClusterNotice, WayIn};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
+use crate::core::cluster::{Authority, ClusterView};
 use crate::core::digest::{Flags, Phase, Stay, Testimony};
 use crate::core::judgement::{Judgement, Scope};
-use crate::core::services::{Authority, ClusterView, OpeningView};
+use crate::core::services::OpeningView;
 
 /// How the cluster sees a service.
 pub(super) fn cluster(view: &ClusterView) -> ClusterStatus {

@@ -117,13 +117,8 @@ impl Driver {
         let in_trouble = self.registry.services().view(name.as_str()).is_some_and(|view| !is_well(now, view));
         let own = self.failures.services.get(name).filter(|_| in_trouble).and_then(|of| of.first.as_ref());
         let own = own.map(|first| (now.since(first.at), self.identity.node.clone(), Some(first.kind.clone())));
-        let heard = self
-            .registry
-            .services()
-            .peers()
-            .speak_of(name)
-            .then(|| self.registry.services().cluster_view(now, name.as_str()))
-            .flatten();
+        let heard =
+            self.registry.peers().speak_of(name).then(|| self.registry.cluster_view(now, name.as_str())).flatten();
         let peers = heard.into_iter().flat_map(|view| view.peers);
         let peers = peers.filter_map(|peer| Some((failing_for(&peer)?, peer.host.to_string(), None)));
         let (ago, node, kind) = own.into_iter().chain(peers).max_by_key(|(ago, ..)| *ago)?;

@@ -102,7 +102,7 @@ impl Driver {
         let refuses = |view: &&Service| !matches!(view.state(), StateKind::Closed | StateKind::Disabled);
         let by = levels(service).filter_map(|path| self.registry.services().view(path)).find(refuses);
         let (Some(asked), Some(by)) = (self.registry.services().view(service), by) else { return };
-        let place = self.registry.services().cluster_place(now, by.name.as_str());
+        let place = self.registry.services().opening_view(now, by.name.as_str());
         let state = by.state();
         let cause = match evidence::whose(state, place.as_ref()) {
             Evidence::Own => 0,

@@ -8,9 +8,10 @@ use super::words::millis;
 use super::{Asker, Driver, answers};
 use crate::commands;
 use crate::core::breaker::state::{Action, Hold};
+use crate::core::cluster::Authority;
 use crate::core::cluster::orders::{Command, ORDERS_MAX, Order, TooMany};
 use crate::core::name::HostId;
-use crate::core::services::{Authority, Unserved};
+use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
 
 /// What is to be done, for how many milliseconds, and why.
@@ -99,7 +100,7 @@ impl Driver {
             _ => None,
         };
         let (registry, mut turn) = self.turn(now);
-        let done = answers::operated(registry.services_at(&mut turn).operate(&mut turn, service, action))?;
+        let done = answers::operated(registry.operate(&mut turn, service, action))?;
         if let Some(deploy) = deploy {
             let event = [Event::Deploy { service: service.to_owned(), deploy }];
             self.keep(now, &event);

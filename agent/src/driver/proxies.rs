@@ -80,7 +80,7 @@ impl Driver {
         self.proxies.compliance.entry(proxy).or_default().asked(now);
         let name = ServiceName::parse(service).ok()?;
         let is_known = self.registry.services().view(service).is_some()
-            || self.registry.services().peers().speak_of(&name)
+            || self.registry.peers().speak_of(&name)
             || self.config.lists(&name);
         if !is_known {
             return None;
@@ -88,9 +88,9 @@ impl Driver {
         let caller = self.as_proxy().caller();
         let (registry, mut turn) = self.turn_of(now, caller);
         // Whoever asks wants calls: a refused service is probed for him.
-        registry.services_at(&mut turn).used(&mut turn, service, (0, 0)).ok()?;
+        registry.used(&mut turn, service, 0, 0).ok()?;
         let outlook = registry.services().outlook_of(now, service)?;
-        let refused = registry.query((now, caller), service, turn.rulings).ok()?.err();
+        let refused = registry.query(now, caller, service, turn.rulings).ok()?.err();
         let refusal = refused.map(|refused| ProxyRefusal {
             reason: refused.refusal.reason.to_string(),
             retry_after: refused.refusal.retry_after,
@@ -188,7 +188,7 @@ impl Driver {
         let outlook = names.find_map(|name| self.registry.services().outlook_of(now, name.as_str()));
         match outlook.map(|outlook| outlook.state) {
             Some(StateKind::Open | StateKind::HalfOpen) => {
-                matches!(self.registry.query((now, self.as_proxy().caller()), service, &*self.config), Ok(Ok(_)))
+                matches!(self.registry.query(now, self.as_proxy().caller(), service, &*self.config), Ok(Ok(_)))
             }
             // What passes is the share that goes, and the ramp has saved up nothing for it yet.
             Some(StateKind::Ramping) => true,

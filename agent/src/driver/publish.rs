@@ -26,7 +26,7 @@ impl Driver {
         if self.publish_at <= self.published_at + PUBLISH_PAUSE {
             return;
         }
-        let kept = self.registry.services().host_word().rates;
+        let kept = self.registry.cluster().status().rates;
         let is_kept = |service: &ServiceName| kept.binary_search_by(|(kept, _)| kept.cmp(service)).is_ok();
         let all_are_kept = self.outlets.published.borrow().host.rates.iter().all(|(service, _)| is_kept(service));
         if !all_are_kept {
@@ -48,7 +48,7 @@ impl Driver {
         let me = HostId::new(&self.identity.node);
         let orders = self.orders.passed_on(now, &me, &live);
         let keys = self.keys.as_ref().map(|keys| keys.published(now, &me, &live));
-        let host = self.registry.services().host_word();
+        let host = self.registry.cluster().status();
         self.judge_pings(now);
         let (pings, checks) = (self.checking.checks.told(), self.checking.checks.marks());
         let (proxies, waits) = (self.proxies.states(now), self.warnings.waits(now));

@@ -107,7 +107,7 @@ impl Driver {
         self.outlets.config.send_replace(Arc::clone(&self.config));
         let settings = cluster::settings(&self.config, &self.identity, self.peers.health(), Guards::ON);
         let (registry, mut turn) = self.turn(now);
-        let begun_anew = registry.services_at(&mut turn).reconfigure(&mut turn, settings);
+        let begun_anew = registry.reconfigure(&mut turn, settings);
         let config = Arc::clone(&self.config);
         self.plan_checks(now, &config);
         begun_anew

@@ -13,9 +13,10 @@ use super::reload::ReplyTo;
 use super::words::encoded_len;
 use super::{Asker, Driver, Watcher, answers};
 use crate::core::outcome::{Call, Outcome};
+use crate::core::registry::{Answer, Ask, ReportFate};
+use crate::core::services::Rejected;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
-use crate::core::services::{Answer, Ask, Rejected, ReportFate};
 use crate::core::time::MonoTime;
 use crate::mail::{ConnectionId, PastKind};
 
@@ -208,7 +209,7 @@ impl Driver {
             let failing = self.failing(now, &entry.service, &call);
             let (registry, mut turn) = self.turn_of(now, asker.caller());
             let told =
-                registry.report_unasked(&mut turn, &entry.service, (&call, entry.repeat)).map_err(answers::failed)?;
+                registry.report_unasked(&mut turn, &entry.service, &call, entry.repeat).map_err(answers::failed)?;
             self.watch_latency(now, asker, &entry.service, &call, entry.repeat);
             if let Some(failing) = failing {
                 self.note_failures(now, &failing, &call, entry.repeat);
@@ -227,12 +228,12 @@ impl Driver {
 
     fn read_entry(&self, now: MonoTime, entry: &BatchEntry) -> Result<Call, Failure> {
         let BatchEntry { service, call, .. } = entry;
-        self.registry.query((now, Caller::Nobody), service, &*self.config).map_err(answers::failed).map(drop)?;
+        self.registry.query(now, Caller::Nobody, service, &*self.config).map_err(answers::failed).map(drop)?;
         answers::call(call)
     }
 
     fn query(&self, now: MonoTime, caller: Caller, service: &str) -> Result<Response, Failure> {
-        let verdict = self.registry.query((now, caller), service, &*self.config).map_err(answers::failed)?;
+        let verdict = self.registry.query(now, caller, service, &*self.config).map_err(answers::failed)?;
         Ok(Response::Verdict(match verdict {
             Ok(how) => Verdict::Allowed(answers::standing(how)),
             Err(rejected) => Verdict::Refused(self.rejection(now, &rejected)),
@@ -241,7 +242,7 @@ impl Driver {
 
     /// A refusal with what it rests on.
     fn rejection(&self, now: MonoTime, rejected: &Rejected) -> Rejection {
-        let place = self.registry.services().cluster_place(now, rejected.service.as_str());
+        let place = self.registry.services().opening_view(now, rejected.service.as_str());
         answers::rejection(rejected, place.as_ref())
     }
 

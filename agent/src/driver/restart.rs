@@ -48,7 +48,7 @@ impl Driver {
                 self.ledger.restore(&kept.service, troubles);
             }
             let (registry, mut turn) = self.turn(now);
-            registry.services_at(&mut turn).restore(&mut turn, kept, away);
+            registry.restore(&mut turn, kept, away);
         }
         self
     }

@@ -66,7 +66,7 @@ impl Driver {
         let own = self.registry.services().views_after(after).map(|view| &view.name);
         match peers {
             WithPeers::No => Box::new(own),
-            WithPeers::Yes => Box::new(merged(own, self.registry.services().peers().services_after(after))),
+            WithPeers::Yes => Box::new(merged(own, self.registry.peers().services_after(after))),
         }
     }
 
@@ -79,7 +79,7 @@ impl Driver {
         if self.peers.health() == GossipHealth::Off {
             return status;
         }
-        let Some(seen) = self.registry.services().cluster_view(now, name.as_str()) else { return status };
+        let Some(seen) = self.registry.cluster_view(now, name.as_str()) else { return status };
         status.cluster = Some(evidence::cluster(&seen));
         if peers == WithPeers::Yes {
             status.peers = evidence::peers(seen.peers, &self.peers);
@@ -97,14 +97,14 @@ impl Driver {
             age: now.since(self.published_at),
             digest,
         });
-        let peers = self.registry.services().cluster_view(now, name.as_str()).into_iter().flat_map(|view| view.peers);
+        let peers = self.registry.cluster_view(now, name.as_str()).into_iter().flat_map(|view| view.peers);
         let mut hosts = evidence::peers(own.into_iter().chain(peers).collect(), &self.peers);
         hosts.sort_by(|a, b| a.node.cmp(&b.node));
         Ok(Response::Hosts(hosts))
     }
 
     fn agent(&self, now: MonoTime) -> AgentStatus {
-        let host = self.registry.services().host_word();
+        let host = self.registry.cluster().status();
         AgentStatus {
             node: self.identity.node.clone(),
             zone: self.identity.zone.clone(),

@@ -57,7 +57,7 @@ impl Driver {
             let failing = self.failing(now, service.as_str(), &call);
             let (registry, mut turn) = self.turn_of(now, asker.caller());
             // A service that is not served any more has nobody to tell.
-            let _ = registry.report_unasked(&mut turn, service.as_str(), (&call, calls));
+            let _ = registry.report_unasked(&mut turn, service.as_str(), &call, calls);
             self.watch_latency(now, asker, service.as_str(), &call, calls);
             if let Some(failing) = failing {
                 self.note_failures(now, &failing, &call, calls);

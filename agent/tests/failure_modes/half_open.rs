@@ -5,9 +5,8 @@ use std::time::Duration;
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome::{Cancelled, Failure, Ignored, Success, Timeout};
 use breaker_agent::core::policy::{AfterMaxWait, BackoffPlan, Jitter, Policy, Verdict};
-use breaker_agent::core::registry::UnknownPermit;
+use breaker_agent::core::registry::{Answer, ReportFate, UnknownPermit};
 use breaker_agent::core::services::permits::Holder;
-use breaker_agent::core::services::{Answer, ReportFate};
 
 use crate::stand::{CLIENT, S, Stand, hold, probed};
 

@@ -7,7 +7,7 @@
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome::{Failure, Success};
 use breaker_agent::core::policy::Policy;
-use breaker_agent::core::services::{Answer, Settings};
+use breaker_agent::core::registry::{Answer, Settings};
 
 use crate::stand::{Stand, half_of, settings, three_in_a_row};
 

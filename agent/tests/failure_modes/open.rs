@@ -5,7 +5,8 @@ use std::time::Duration;
 use breaker_agent::core::breaker::state::{Action, State, StateKind};
 use breaker_agent::core::outcome::Outcome::{Failure, Success};
 use breaker_agent::core::policy::{BackoffPlan, Jitter, Policy, Verdict};
-use breaker_agent::core::services::{Answer, OpenEnds, Settings};
+use breaker_agent::core::registry::{Answer, Settings};
+use breaker_agent::core::services::OpenEnds;
 use breaker_agent::core::time::MonoTime;
 
 use crate::stand::{S, Stand, probed, settings, three_in_a_row};

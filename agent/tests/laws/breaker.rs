@@ -9,9 +9,9 @@ use breaker_agent::core::breaker::{Admission, Breaker};
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::{Policy, Rate};
 use breaker_agent::core::reason::Reason;
-use breaker_agent::core::registry::UnknownPermit;
+use breaker_agent::core::registry::{Answer, ReportFate, Settings, UnknownPermit};
+use breaker_agent::core::services::OpenEnds;
 use breaker_agent::core::services::permits::Holder;
-use breaker_agent::core::services::{Answer, OpenEnds, ReportFate, Settings};
 use breaker_agent::core::time::MonoTime;
 use proptest::prelude::*;
 
@@ -77,7 +77,7 @@ impl Pair {
             Step::Unasked(done) => {
                 let fate = self.model.report_unasked(now, *done);
                 let call = call_of(*done);
-                let told = self.real.turn(|registry, turn| registry.report_unasked(turn, S, (&call, 1)));
+                let told = self.real.turn(|registry, turn| registry.report_unasked(turn, S, &call, 1));
                 prop_assert_eq!(told == Ok(Some(0)), fate == Fate::Dropped);
             }
             Step::Lose(holder) => {
@@ -120,7 +120,7 @@ impl Pair {
             Step::Open(ms) => {
                 let wait = ms.map(Duration::from_millis);
                 self.model.open(now, wait, "operator");
-                let opened = self.real.turn(|registry, turn| registry.services_at(turn).open(turn, S, wait));
+                let opened = self.real.turn(|registry, turn| registry.open(turn, S, wait));
                 assert!(opened.is_ok());
             }
             _ => unreachable!("not an operator's step"),
@@ -235,8 +235,8 @@ fn who_enters_an_opening_later_is_open_until_the_same_moment_inclusive() {
         [(0, 10_000, 12_000), (300, 9_700, 11_700), (2_000, 8_000, 10_000), (u64::MAX, 8_000, 10_000)]
     {
         let mut breaker = Breaker::new(Arc::new(Policy::default()), MonoTime::START);
-        let lasts = (Duration::from_millis(been), Duration::from_secs(2));
-        assert!(breaker.join(at(10_000), Reason::Operator(None), lasts).is_some(), "it was closed");
+        let (been, whole) = (Duration::from_millis(been), Duration::from_secs(2));
+        assert!(breaker.join(at(10_000), Reason::Operator(None), been, whole).is_some(), "it was closed");
         assert_eq!((breaker.since(), breaker.state().refuses_until()), (at(since), Some(at(until))));
         assert_eq!(breaker.probe_together(MonoTime::from_nanos(at(until).as_nanos() - 1)), None);
         assert!(breaker.probe_together(at(until)).is_some() && breaker.probe_together(at(until)).is_none());

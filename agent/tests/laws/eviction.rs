@@ -2,8 +2,8 @@
 
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome;
+use breaker_agent::core::registry::{Answer, Settings};
 use breaker_agent::core::services::permits::PermitId;
-use breaker_agent::core::services::{Answer, Settings};
 use proptest::prelude::*;
 
 use crate::stand::{Stand, hold, settings, three_in_a_row};

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::policy::Rate;
-use breaker_agent::core::services::{OpenEnds, Outlook, Settings};
+use breaker_agent::core::registry::Settings;
+use breaker_agent::core::services::{OpenEnds, Outlook};
 use proptest::prelude::*;
 
 use crate::registry::{NAMES, Run, any_steps};
@@ -22,7 +23,7 @@ impl Page {
     fn write(&mut self, run: &mut Run) {
         for place in std::mem::take(&mut run.stand.effects.decided) {
             let registry = &run.stand.registry;
-            let below: Vec<u32> = registry.services().places_below(place).collect();
+            let below: Vec<u32> = registry.services().below(place).collect();
             for place in std::iter::once(place).chain(below) {
                 match registry.services().outlook(run.stand.now, place) {
                     Some(outlook) => drop(self.0.insert(place, outlook)),
@@ -66,10 +67,10 @@ proptest! {
             run.stand.advance();
             for name in NAMES {
                 let now = run.stand.now;
-                let located = run.stand.turn(|registry, turn| registry.services_at(turn).locate(turn, name));
+                let located = run.stand.turn(|registry, turn| registry.locate(turn, name));
                 let Ok(Some(located)) = located else { continue };
                 let outlook = run.stand.registry.services().outlook(now, located.place).expect("it was just found");
-                let answer = run.stand.turn(|registry, turn| registry.query((turn.now, turn.caller), name, turn.rulings));
+                let answer = run.stand.turn(|registry, turn| registry.query(turn.now, turn.caller, name, turn.rulings));
                 let answer = answer.expect("every name is served");
                 if !outlook.needs_permit {
                     match (outlook.share, &answer) {

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::breaker::state::{Action, State, StateKind};
+use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::digest::FailureDigest;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::{Jitter, Policy, Verdict};
+use breaker_agent::core::registry::{Answer, Settings};
+use breaker_agent::core::services::OpenEnds;
 use breaker_agent::core::services::permits::{Holder, PermitId};
-use breaker_agent::core::services::{Answer, ClusterSettings, OpenEnds, Settings};
 use breaker_agent::core::time::MonoTime;
 use proptest::prelude::*;
 

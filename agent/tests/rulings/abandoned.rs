@@ -6,7 +6,7 @@ use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::outcome::Outcome::{Abandoned, Failure, Success};
 use breaker_agent::core::outcome::{Call, Outcome};
 use breaker_agent::core::policy::{Policy, Verdict};
-use breaker_agent::core::services::ReportFate;
+use breaker_agent::core::registry::ReportFate;
 use proptest::prelude::*;
 
 use crate::stand::{CLIENT, S, Stand, probed};

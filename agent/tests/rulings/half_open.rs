@@ -6,7 +6,7 @@ use breaker_agent::core::breaker::state::{State, StateKind};
 use breaker_agent::core::outcome::Outcome::{Failure, Ignored, Success, Throttled, Timeout};
 use breaker_agent::core::outcome::{Call, Kind, Outcome};
 use breaker_agent::core::policy::{AfterMaxWait, BackoffPlan, Jitter, Policy, Rate, Verdict};
-use breaker_agent::core::services::Settings;
+use breaker_agent::core::registry::Settings;
 use breaker_agent::core::time::MonoTime;
 
 use crate::stand::{S, Stand, probed, settings};

@@ -7,7 +7,7 @@ use breaker_agent::core::breaker::notice::Notice;
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome::{Failure, Success};
 use breaker_agent::core::policy::{Policy, Rate};
-use breaker_agent::core::services::Answer;
+use breaker_agent::core::registry::Answer;
 use breaker_agent::core::time::MonoTime;
 
 use crate::stand::{S, Stand, half_of, hold, three_in_a_row};
@@ -167,7 +167,7 @@ fn what_lets_all_of_a_path_through_holds_though_an_ancestor_refuses() {
             assert_eq!(stand.state("shop"), state, "its calls decide nothing there");
         }
         stand.open("shop");
-        let place = stand.turn(|registry, turn| registry.services_at(turn).locate(turn, "shop/refunds"));
+        let place = stand.turn(|registry, turn| registry.locate(turn, "shop/refunds"));
         let place = place.expect("served").expect("tracked").place;
         let outlook = stand.registry.services().outlook(stand.now, place).expect("tracked");
         assert_eq!(outlook.share, Rate::ALL, "clients are told the same");
@@ -196,9 +196,9 @@ fn a_refusal_names_the_level_that_refuses() {
         let Answer::Rejected(rejected) = stand.ask("shop/refunds/eu") else { panic!("{by} is open") };
         assert_eq!(rejected.service.as_str(), by);
         let queried =
-            stand.turn(|registry, turn| registry.query((turn.now, turn.caller), "shop/refunds/eu", turn.rulings));
+            stand.turn(|registry, turn| registry.query(turn.now, turn.caller, "shop/refunds/eu", turn.rulings));
         assert_eq!(queried.expect("served").expect_err("refused").service.as_str(), by);
-        let place = stand.turn(|registry, turn| registry.services_at(turn).locate(turn, "shop/refunds/eu"));
+        let place = stand.turn(|registry, turn| registry.locate(turn, "shop/refunds/eu"));
         let place = place.expect("served").expect("tracked").place;
         assert_eq!(stand.registry.services().outlook(stand.now, place).expect("tracked").by.as_str(), by);
     }

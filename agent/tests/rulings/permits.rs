@@ -5,8 +5,7 @@ use std::time::Duration;
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome::{Cancelled, Failure, Ignored, Success};
 use breaker_agent::core::policy::Verdict;
-use breaker_agent::core::registry::UnknownPermit;
-use breaker_agent::core::services::{Answer, ReportFate};
+use breaker_agent::core::registry::{Answer, ReportFate, UnknownPermit};
 use breaker_agent::core::time::MonoTime;
 
 use crate::stand::{CLIENT, S, Stand, hold, probed, three_in_a_row};

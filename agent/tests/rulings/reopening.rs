@@ -6,7 +6,8 @@ use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome::{Failure, Success};
 use breaker_agent::core::policy::{Policy, Rate, Verdict};
-use breaker_agent::core::services::{Answer, OpenEnds, Settings};
+use breaker_agent::core::registry::{Answer, Settings};
+use breaker_agent::core::services::OpenEnds;
 use breaker_agent::core::time::MonoTime;
 
 use crate::stand::{S, Stand, hold, probed, settings, three_in_a_row};

@@ -13,15 +13,16 @@ use breaker_agent::core::breaker::Refusal;
 use breaker_agent::core::breaker::notice::{Notice, Transition};
 use breaker_agent::core::breaker::state::{Action, Hold, StateKind};
 use breaker_agent::core::calls::counts::Counts;
+use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Outcome};
-use breaker_agent::core::policy::{BackoffPlan, HalfOpen, Jitter, Policy, RampPlan, Ruling, Verdict, WindowShape};
-use breaker_agent::core::registry::{Registry, UnknownPermit};
+use breaker_agent::core::policy::{
+    BackoffPlan, HalfOpen, Jitter, Policy, RampPlan, Ruling, Rulings, Verdict, WindowShape,
+};
+use breaker_agent::core::registry::{Answer, Ask, Effects, Registry, ReportFate, Settings, UnknownPermit};
 use breaker_agent::core::services::permits::{Holder, PermitId};
 use breaker_agent::core::services::users::Caller;
-use breaker_agent::core::services::{
-    Answer, Ask, ClusterSettings, Effects, OpenEnds, ReportFate, Rulings, Settings, Turn,
-};
+use breaker_agent::core::services::{OpenEnds, Turn};
 use breaker_agent::core::time::MonoTime;
 
 use dice::Dice;
@@ -152,7 +153,7 @@ impl Stand {
 
     pub(crate) fn report_unasked(&mut self, service: &str, outcome: Outcome) -> ReportFate {
         let call = Call::of(outcome);
-        let told = self.turn(|registry, turn| registry.report_unasked(turn, service, (&call, 1)));
+        let told = self.turn(|registry, turn| registry.report_unasked(turn, service, &call, 1));
         match told.expect("every name is served") {
             Some(0) => ReportFate::Dropped,
             Some(_) => ReportFate::Counted,
@@ -193,17 +194,17 @@ impl Stand {
     }
 
     pub(crate) fn operate(&mut self, service: &str, action: Action) -> &mut Self {
-        self.turn(|registry, turn| registry.services_at(turn).operate(turn, service, action)).expect("served");
+        self.turn(|registry, turn| registry.operate(turn, service, action)).expect("served");
         self
     }
 
     pub(crate) fn open(&mut self, service: &str) -> &mut Self {
-        self.turn(|registry, turn| registry.services_at(turn).open(turn, service, None)).expect("served");
+        self.turn(|registry, turn| registry.open(turn, service, None)).expect("served");
         self
     }
 
     pub(crate) fn half_open(&mut self, service: &str) -> &mut Self {
-        self.turn(|registry, turn| registry.services_at(turn).half_open(turn, service)).expect("served");
+        self.turn(|registry, turn| registry.half_open(turn, service)).expect("served");
         self
     }
 
@@ -218,7 +219,7 @@ impl Stand {
 
     /// Whether a query says that a call would be let through.
     pub(crate) fn would_allow(&self, service: &str) -> bool {
-        self.registry.query((self.now, self.caller), service, &self.policies).expect("served").is_ok()
+        self.registry.query(self.now, self.caller, service, &self.policies).expect("served").is_ok()
     }
 
     /// The changes of state so far, in order.

@@ -12,8 +12,7 @@ use proptest::prelude::*;
 
 use super::{load, name, policy};
 use crate::config::Fallback;
-use crate::core::policy::{Policy, Verdict, WindowShape};
-use crate::core::services::Rulings;
+use crate::core::policy::{Policy, Rulings, Verdict, WindowShape};
 
 /// What a generated layer writes: three keys that do not depend on one another.
 #[derive(Clone, Copy, Debug, Default)]

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
+use super::backoff::Backoff;
+use super::conditions::{self, Subset};
+use super::notice::{Notice, Transition};
+use super::state::{Action, Blame, Hold, State, StateKind};
 use super::{ANSWERS_DECIDE_AFTER, Breaker};
-use crate::core::breaker::backoff::Backoff;
-use crate::core::breaker::conditions::{self, Subset};
-use crate::core::breaker::notice::{Notice, Transition};
-use crate::core::breaker::state::{Action, Blame, Hold, State, StateKind};
 use crate::core::calls::counts::Tally;
 use crate::core::calls::window::Window;
 use crate::core::policy::{AfterMaxWait, Verdict};
@@ -164,7 +164,7 @@ impl Breaker {
 
     /// Refuses calls together with other hosts, which have done so for a while already. What is out comes back too late.
     /// Open lasts for `whole`, on all of them until the same moment.
-    pub fn join(&mut self, now: MonoTime, reason: Reason, (been, whole): (Duration, Duration)) -> Option<Notice> {
+    pub fn join(&mut self, now: MonoTime, reason: Reason, been: Duration, whole: Duration) -> Option<Notice> {
         self.away_since.get_or_insert(now.before(been));
         if let Some(usual) = &mut self.usual {
             usual.was_right();

@@ -8,6 +8,7 @@
 use crate::core::calls::counts::Tally;
 use crate::core::policy::{DEFAULT_ERROR_RATE, Policy, Rate};
 use crate::core::reason::{RateOf, Reason};
+use crate::core::time::MonoTime;
 
 /// Of which calls conditions are asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,4 +84,46 @@ pub fn first(policy: &Policy, tally: &Tally, row: u64) -> Option<Reason> {
 /// The same of some of the calls.
 pub fn first_of(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> Option<Reason> {
     reasons(policy, of, tally, row).flatten().next()
+}
+
+/// Since when each condition has held without a break, for policies with `sustained`.
+///
+/// A condition is looked at after every outcome, just before one (the window may have rolled), and at the moment its
+/// time would be up; if it does not hold at any of these it starts anew.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Sustained {
+    since: Vec<Option<MonoTime>>,
+}
+
+impl Sustained {
+    /// Looks at every condition now; the first that has held for as long as asked, with why. Where nothing is asked, it is
+    /// answered at once and leaves nothing behind.
+    #[inline]
+    pub fn look(&mut self, now: MonoTime, policy: &Policy, tally: &Tally, run: u64) -> Option<Reason> {
+        let Some(asked) = policy.conditions.sustained else { return first(policy, tally, run) };
+        let mut tripped = None;
+        for (index, reason) in reasons(policy, Subset::All, tally, run).enumerate() {
+            self.since.resize(self.since.len().max(index + 1), None);
+            let since = &mut self.since[index];
+            *since = reason.as_ref().map(|_| since.unwrap_or(now));
+            if since.is_some_and(|since| now.since(since) >= asked) {
+                tripped = tripped.or(reason);
+            }
+        }
+        tripped
+    }
+
+    /// When the first of the conditions that hold now will have held long enough.
+    pub fn deadline(&self, policy: &Policy) -> Option<MonoTime> {
+        let asked = policy.conditions.sustained?;
+        self.since.iter().flatten().min().map(|since| *since + asked)
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.since.iter().all(Option::is_none)
+    }
+
+    pub fn clear(&mut self) {
+        self.since.clear();
+    }
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
+use super::notice::Notice;
+use super::state::State;
 use super::{Breaker, Comeback, Settled};
-use crate::core::breaker::notice::Notice;
-use crate::core::breaker::state::State;
 use crate::core::calls::counts::Classified;
 use crate::core::policy::{RampPlan, Rate};
 use crate::core::reason::Reason;

@@ -30,6 +30,16 @@ pub enum Notice {
     Cluster(ClusterNotice),
 }
 
+impl Notice {
+    /// The transition, if the breaker opens by it.
+    pub fn opening(&self) -> Option<&Transition> {
+        match self {
+            Self::Changed(change) if change.to == StateKind::Open => Some(change),
+            _ => None,
+        }
+    }
+}
+
 /// What there is to tell of an opening. Where it changes what the agent does with calls, a [`Notice::Changed`] follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterNotice {

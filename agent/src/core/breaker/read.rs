@@ -1,11 +1,10 @@
 //! Looking at a breaker. Nothing here changes anything.
 
 use super::Breaker;
-use crate::core::breaker::conditions::{self, Subset};
-use crate::core::breaker::state::{Hold, State};
+use super::conditions::{self, Subset};
+use super::state::{Hold, State};
 use crate::core::calls::contribution::Contribution;
-use crate::core::calls::counts::Tally;
-use crate::core::calls::run::Streak;
+use crate::core::calls::counts::{Streak, Tally};
 use crate::core::policy::Policy;
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;

@@ -15,12 +15,13 @@ mod hours;
 
 use std::time::Duration;
 
-pub use hours::Hour;
-
+use crate::core::calls::spans::Span;
 use crate::core::policy::{Rate, Sensitivity};
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 use hours::Hours;
+
+pub use hours::Hour;
 
 /// What is usual of the calls to a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,7 +71,7 @@ impl Usual {
     pub fn note(
         &mut self,
         now: MonoTime,
-        (calls, failed): (u32, bool),
+        Span { calls, failed }: Span,
         sensitivity: Sensitivity,
         is_deployed: bool,
     ) -> Option<Reason> {
@@ -78,9 +79,9 @@ impl Usual {
             self.hours.add(now, Hour::default());
             self.set_tests(now);
         }
-        self.row.add(Hour { calls: calls.into(), failures: if failed { calls.into() } else { 0 }, highest: 0 });
+        self.row.add(Hour { calls: calls.into(), failures: failed.into(), highest: 0 });
         let tests = [&mut self.more, &mut self.half, &mut self.dead];
-        let score = tests.into_iter().map(|test| test.note(calls, failed)).max().unwrap_or_default();
+        let score = tests.into_iter().map(|test| test.note(calls, failed > 0)).max().unwrap_or_default();
         if score == 0 || !self.is_known() {
             self.learn(now);
             return None;

@@ -6,8 +6,7 @@
 //! row are counted too. A share belongs to one filling of the window and one row; when the ancestor has begun
 //! another, the share begins again with it.
 
-use super::counts::Sample;
-use super::run::Streak;
+use super::counts::{Sample, Streak};
 use super::spans::OwnSpans;
 use super::window::TimeWindow;
 use crate::core::policy::{Policy, WindowShape};

@@ -5,8 +5,10 @@
 
 use std::time::Duration;
 
+use super::spans::Span;
 use crate::core::outcome::{Call, Cause, Origin, Outcome};
 use crate::core::policy::{Policy, SEGMENTS_BELOW_MAX};
+use crate::core::time::MonoTime;
 
 /// One counted call, or several that were alike in all that counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +61,26 @@ pub struct Tally {
     kinds: Box<[u64]>,
 }
 
+/// The failures in a row, and which row it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Streak {
+    /// Changes whenever the row ends.
+    pub serial: u64,
+    pub failures: u64,
+    pub latest: MonoTime,
+    /// Changes whenever the window is emptied.
+    pub window_serial: u64,
+}
+
+impl Streak {
+    pub fn end(&mut self) {
+        if self.failures > 0 {
+            self.failures = 0;
+            self.serial += 1;
+        }
+    }
+}
+
 impl Sample {
     /// What `call` means under `policy`.
     pub fn judge(policy: &Policy, call: &Call) -> Classified {
@@ -94,6 +116,11 @@ impl Sample {
 
     pub fn calls(self) -> u32 {
         self.calls.into()
+    }
+
+    /// Its calls, and how many of them failed.
+    pub fn span(self) -> Span {
+        Span { calls: self.calls(), failed: if self.is_failure() { self.calls() } else { 0 } }
     }
 
     pub fn is_failure(self) -> bool {

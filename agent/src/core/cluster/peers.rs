@@ -78,7 +78,7 @@ impl Peers {
         }
         let is_first = !service.knows(&name);
         let has_room = !is_first || self.testimonies < TESTIMONIES_MAX;
-        let is_news = has_room && service.hear((&name, made), testimony, way);
+        let is_news = has_room && service.hear(&name, made, testimony, way);
         self.testimonies += usize::from(is_first && has_room);
         self.dropped += u64::from(!has_room);
         if !is_news {

@@ -4,10 +4,19 @@
 //! useless. It finds that out by itself: for five seconds it fails on three services at least, and on half of those it
 //! calls, that its peers do not find failing. Slow on purpose: below 30 % such hosts can open nothing anyhow, and a rule
 //! that is quick to disbelieve would disbelieve the first hosts that see a real outage.
+//!
+//! Instances of a service count for the service they are of, or one dead instance with a breaker on three levels would
+//! be three services. What nobody else calls says nothing: perhaps it is down for all.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::Cluster;
+use super::peers::Cutoff;
 use crate::core::breaker::notice::HostNotice;
+use crate::core::calls::spans::{Span, aged, span};
+use crate::core::policy::{DEFAULT_ERROR_RATE, Rate};
+use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,6 +37,43 @@ pub struct Symptoms {
     /// Services it fails on and its peers do not.
     pub alone: usize,
     pub called: usize,
+}
+
+impl Cluster {
+    /// Checks whether this host is sick, if that is due.
+    pub fn examine(&mut self, now: MonoTime, services: &Services) -> Option<HostNotice> {
+        self.examine_at.filter(|at| *at <= now)?;
+        let symptoms = self.symptoms(now, services);
+        let notice = self.health.look(now, symptoms);
+        self.examine_at = (symptoms.alone > 0 || self.health != Health::Well).then(|| now + LOOK_EVERY);
+        notice
+    }
+
+    fn symptoms(&self, now: MonoTime, services: &Services) -> Symptoms {
+        let top = |place| services.at(place).name.top();
+        let ill = self.unwell.iter().filter(|place| {
+            let slot = services.get(**place).filter(|slot| is_called(now, slot) && fails(now, slot));
+            slot.is_some_and(|slot| self.others_are_well(now, slot))
+        });
+        let alone: BTreeSet<&str> = ill.map(|place| top(*place)).collect();
+        if alone.len() < SERVICES_MIN {
+            return Symptoms { alone: alone.len(), called: alone.len() };
+        }
+        let called = services.taken().filter(|(_, slot)| is_called(now, slot)).map(|(place, _)| top(place));
+        Symptoms { alone: alone.len(), called: called.collect::<BTreeSet<&str>>().len() }
+    }
+
+    /// Whether others call a service, and at most a quarter of them find it failing.
+    pub(crate) fn others_are_well(&self, now: MonoTime, slot: &Service) -> bool {
+        let callers = || self.fit_callers(now, &slot.name);
+        let failing = callers().filter(|caller| {
+            let (spans, age) = caller.spans(Cutoff::NONE);
+            let seen = aged(&spans, age)[SEEN_IN];
+            caller.is_standing(Cutoff::NONE) || caller.stay().is_some() || too_many(slot, seen)
+        });
+        let (failing, all) = (failing.count(), callers().count());
+        all > 0 && failing * 4 <= all
+    }
 }
 
 impl Health {
@@ -55,6 +101,35 @@ impl Symptoms {
         self.alone >= SERVICES_MIN && self.alone * 2 >= self.called
     }
 }
+
+/// Whether the service fails here, and is in no opening. On probation after failing, it has shown nothing better yet: a
+/// sick host whose own breakers half-open in turn would seem well each time.
+fn fails(now: MonoTime, slot: &Service) -> bool {
+    let part = &slot.evidence;
+    let seen = || part.spans.counted(now)[SEEN_IN];
+    let is_failing = || part.standing || seen().failed >= FAILURES_MIN && too_many(slot, seen());
+    slot.opening().is_none() && is_failing()
+}
+
+fn too_many(slot: &Service, seen: Span) -> bool {
+    let threshold: Rate = slot.breaker.policy().conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
+    seen.failed > 0 && threshold.is_reached_by(seen.failed.into(), seen.calls.into())
+}
+
+fn is_called(now: MonoTime, slot: &Service) -> bool {
+    let asked = slot.last_asked.is_some_and(|at| now.since(at) < span(CALLED_IN));
+    asked || slot.evidence.spans.counted(now)[CALLED_IN].calls > 0
+}
+
+/// The span of 4 s: what is seen now, and yet some calls of a service called once a second.
+const SEEN_IN: usize = 4;
+
+/// The span of a minute: a service called in it is one the host calls. One that it no longer calls stays Open for an hour,
+/// and would keep it sick for as long.
+const CALLED_IN: usize = 6;
+
+/// Fewest own failures by which a service fails here.
+const FAILURES_MIN: u32 = 2;
 
 /// How long it must have lasted.
 pub const SICK_AFTER: Duration = Duration::from_secs(5);

@@ -21,24 +21,24 @@
 //! The numbers below were found with a model of 20 and 100 hosts that call a cold service, a warm one, and one that loses
 //! half of its capacity, and hold in the simulator with whole agents. They are not sharp.
 
+mod delays;
+mod normal;
+mod outstanding;
+mod signals;
+
 use std::time::Duration;
 
 use crate::core::calls::trailing::Trailing;
 use crate::core::policy::Rate;
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
-
-mod delays;
-mod normal;
-mod outstanding;
-mod signals;
-
 use delays::{BUCKET, BUCKETS, DELAY_NONE, DELAY_SOUGHT};
-pub use delays::{DELAY_CLASSES, Delays, SPAN};
 use normal::Normal;
-pub use outstanding::CallLimits;
 use outstanding::{Outstanding, bearable};
 use signals::SHARE_COLD;
+
+pub use delays::{DELAY_CLASSES, Delays, SPAN};
+pub use outstanding::CallLimits;
 pub use signals::{CallEnd, PeerRamp, RampStart, RampStep, StepCause};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,7 +125,7 @@ impl Ramp {
     /// A call goes, under a number that no other of this ramp has.
     pub fn granted(&mut self, now: MonoTime, number: u64, limits: CallLimits) {
         self.credit = self.credit.saturating_sub(Rate::ALL.ppm());
-        self.out.begin(now, number, (self.normal.time(), limits));
+        self.out.begin(now, number, self.normal.time(), limits);
     }
 
     /// A call of that number has ended. Whether it was one of this ramp.

@@ -7,20 +7,20 @@
 //! What the host testifies about it leaves out the child with the most failures, so that the cluster's judgement keeps to the
 //! same rule though it knows no parts.
 
+use super::service::Service;
 use super::{Services, Turn};
 use crate::core::breaker::notice::Notice;
+use crate::core::calls::contribution::Contribution;
 use crate::core::calls::spans::{SPANS, Span, Spans};
-use crate::core::services::service::Service;
-use crate::core::services::store::{Path, Store};
 use crate::core::time::MonoTime;
 
 impl Services {
     /// Has a breaker trip that would, unless one service below is to blame.
     #[cold]
-    pub(super) fn judge_parts(&mut self, turn: &mut Turn<'_>, place: u32) -> Option<Notice> {
-        let reason = self.store.at_mut(place).breaker.would_trip.take()?;
-        let to_blame = self.store.to_blame(turn.now, place).map(|child| (child, self.store.at(child).serial));
-        let slot = self.store.at_mut(place);
+    pub fn trip_unless_child_to_blame(&mut self, turn: &mut Turn<'_>, place: u32) -> Option<Notice> {
+        let reason = self.at_mut(place).breaker.would_trip.take()?;
+        let to_blame = self.to_blame(turn.now, place).map(|child| (child, self.at(child).serial));
+        let slot = self.at_mut(place);
         if to_blame.is_some() {
             slot.suspect = to_blame;
             slot.breaker.holding.clear();
@@ -28,12 +28,36 @@ impl Services {
         }
         slot.breaker.trip_for(turn.now, *reason, turn.rng)
     }
-}
 
-impl Store {
-    /// A call has failed that came through a child of this level of a path.
-    pub(super) fn suspect(&mut self, now: MonoTime, path: Path, level: usize) {
-        let (place, child) = (path.places()[level], path.places()[level - 1]);
+    /// Takes the outcomes of a service that has opened out of its ancestors.
+    pub fn withdraw(&mut self, now: MonoTime, place: u32) {
+        let path = self.path(place);
+        let serial = self.at(place).serial;
+        for level in 1..path.places().len() {
+            let share = std::mem::take(&mut self.at_mut(place).shares[level - 1]);
+            let above = self.at_mut(path.places()[level]);
+            above.breaker.forget(now, serial, &share);
+            if let Some(spans) = &share.spans {
+                above.evidence.spans.withdraw(now, spans);
+            }
+            // They were within the shares of those between, too.
+            for depth in 1..level {
+                self.at_mut(path.places()[depth]).shares[level - depth - 1].forget(now, &share);
+            }
+            let ancestor = path.places()[level];
+            if self.at(ancestor).suspect.is_some_and(|(suspect, _)| suspect == path.places()[level - 1]) {
+                self.find_suspect(now, ancestor);
+            }
+        }
+        // What came through services below it has gone with its own.
+        for below in self.below(place).collect::<Vec<_>>() {
+            let depth = self.path(below).places().iter().position(|at| *at == place).unwrap_or_default();
+            self.at_mut(below).shares[depth..].fill_with(Contribution::default);
+        }
+    }
+
+    /// A call has failed that came through this child.
+    pub(super) fn suspect(&mut self, now: MonoTime, place: u32, child: u32) {
         let suspect = self.suspect_of(self.at(place));
         let failed = |slot: &Service| slot.part_above(now)[SPANS - 1].failed;
         let (serial, child_failed) = (self.at(child).serial, failed(self.at(child)));
@@ -43,7 +67,7 @@ impl Store {
     }
 
     /// Finds the child with the most failures anew, after the one before took its outcomes along.
-    pub fn find_suspect(&mut self, now: MonoTime, place: u32) {
+    fn find_suspect(&mut self, now: MonoTime, place: u32) {
         let children = self.below(place).filter(|below| self.at(*below).parent == Some(place)).take(LOOKED_AT_MAX);
         let failed = |child: &u32| self.at(*child).part_above(now)[SPANS - 1].failed;
         let worst = children.max_by_key(failed).filter(|child| failed(child) > 0);
@@ -53,7 +77,7 @@ impl Store {
 
     /// What the host has seen of a service, less what came through the child with the most failures.
     pub fn seen(&self, now: MonoTime, slot: &Service) -> Spans {
-        let all = slot.cluster.spans.counted(now);
+        let all = slot.evidence.spans.counted(now);
         let Some(suspect) = self.suspect_of(slot) else { return all };
         let theirs = suspect.part_above(now);
         std::array::from_fn(|index| {

@@ -10,8 +10,9 @@
 
 use std::time::Duration;
 
+use crate::core::breaker::Breaker;
 use crate::core::breaker::notice::WayIn;
-use crate::core::breaker::state::{Blame, State};
+use crate::core::breaker::state::Blame;
 use crate::core::digest::{Phase, Stay};
 use crate::core::judgement::Judgement;
 use crate::core::reason::Reason;
@@ -47,6 +48,19 @@ pub struct Entering {
     pub been: Duration,
 }
 
+/// A host's place in an opening.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpeningView {
+    /// The opening, and how long it has been in its phase.
+    pub stay: Stay,
+    /// Whether the host's own calls said nothing of the sort when it was entered.
+    pub on_hearsay: bool,
+    /// What was judged when it was entered.
+    pub entered_by: Judgement,
+    /// How long until its phase ends, where that is a matter of time.
+    pub ends_in: Option<Duration>,
+}
+
 impl Opening {
     pub fn enter(now: MonoTime, entering: Entering, order: ProbeOrder) -> Self {
         let began = now.before(entering.been);
@@ -71,14 +85,24 @@ impl Opening {
         self.closed.map(|at| at + TOLD_FOR)
     }
 
-    /// What to tell of it, where the breaker is in this state since then.
-    pub fn told(&self, now: MonoTime, (state, since): (&State, MonoTime)) -> Stay {
-        let (phase, since) = match (self.closed, state.refuses_until()) {
+    /// The stay as it is sent to peers.
+    pub fn told(&self, now: MonoTime, breaker: &Breaker) -> Stay {
+        let (phase, since) = match (self.closed, breaker.state().refuses_until()) {
             (Some(closed), _) => (Phase::Closed, closed),
-            (None, Some(_)) => (Phase::Open, since),
-            (None, None) => (Phase::HalfOpen, since),
+            (None, Some(_)) => (Phase::Open, breaker.since()),
+            (None, None) => (Phase::HalfOpen, breaker.since()),
         };
         Stay { number: self.number(), phase, age: now.since(since), probes: self.probes.told() }
+    }
+
+    pub fn view(&self, now: MonoTime, breaker: &Breaker) -> OpeningView {
+        let until = breaker.state().refuses_until().filter(|_| !self.is_closed());
+        OpeningView {
+            stay: self.told(now, breaker),
+            on_hearsay: self.entering.on_hearsay,
+            entered_by: self.entering.judged,
+            ends_in: until.map(|until| until.since(now)),
+        }
     }
 
     pub fn close(&mut self, now: MonoTime) {

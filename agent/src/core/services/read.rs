@@ -1,30 +1,32 @@
 //! Looking at services. Nothing here changes anything.
 
-use super::{Rulings, Services, Unserved, served};
+use std::borrow::Cow;
+use std::time::Duration;
+
+use super::service::Service;
+use super::{OpeningView, Services, Unserved};
+use crate::core::calls::answer_times::AnswerTimes;
 use crate::core::calls::durations::Durations;
 use crate::core::latency::Exceeded;
 use crate::core::name::ServiceName;
-use crate::core::services::service::Service;
+use crate::core::outcome::{Call, Outcome};
+use crate::core::policy::Rulings;
 use crate::core::time::MonoTime;
 
 impl Services {
     pub fn view(&self, service: &str) -> Option<&Service> {
-        self.store.find(service).map(|place| self.store.at(place))
-    }
-
-    pub fn place(&self, service: &str) -> Option<u32> {
-        self.store.find(service)
+        self.find(service).map(|place| self.at(place))
     }
 
     /// Services whose name sorts after `after`, in order.
     pub fn views_after(&self, after: Option<&ServiceName>) -> impl Iterator<Item = &Service> + use<'_> {
-        self.store.after(after).map(|place| self.store.at(place))
+        self.after(after).map(|place| self.at(place))
     }
 
     /// A service, if it is tracked, and all below it.
     pub fn views_from(&self, service: &str) -> impl Iterator<Item = &Service> + use<'_> {
-        let places = self.store.find(service).into_iter();
-        places.flat_map(|own| std::iter::once(own).chain(self.store.below(own))).map(|place| self.store.at(place))
+        let places = self.find(service).into_iter();
+        places.flat_map(|own| std::iter::once(own).chain(self.below(own))).map(|place| self.at(place))
     }
 
     /// How long the calls of the last minute or two to a service and all below it took.
@@ -34,13 +36,9 @@ impl Services {
         sum
     }
 
-    pub fn tracked(&self) -> usize {
-        self.store.len()
-    }
-
     /// Whether the calls of this host to a service take longer than its policy says.
     pub fn exceeded(&self, now: MonoTime, service: &ServiceName) -> Option<Exceeded> {
-        let policy = self.store.at(self.store.find(service.as_str())?).breaker.policy();
+        let policy = self.at(self.find(service.as_str())?).breaker.policy();
         let limits = [(policy.latency_critical, true), (policy.latency_warn, false)];
         let mut limits = limits.into_iter().filter_map(|(limit, is_critical)| Some((limit?, is_critical))).peekable();
         limits.peek()?;
@@ -51,17 +49,33 @@ impl Services {
     }
 
     pub fn name_at(&self, place: u32) -> &ServiceName {
-        &self.store.at(place).name
+        &self.at(place).name
+    }
+
+    /// A call as its service takes it: one that was abandoned was a timeout, or did not happen, and so was one that took longer than
+    /// any may. `out` is how long it was out, where the report does not say.
+    pub fn understood<'c>(&self, now: MonoTime, service: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
+        match self.find(service) {
+            Some(place) => self.at(place).understood(now, call, out),
+            None if call.outcome == Outcome::Abandoned => Cow::Owned(AnswerTimes::default().understood(call, out)),
+            None => Cow::Borrowed(call),
+        }
+    }
+
+    /// The opening that refuses or probes a service; `None` if this host or an operator decides alone.
+    pub fn opening_view(&self, now: MonoTime, service: &str) -> Option<OpeningView> {
+        let slot = self.view(service)?;
+        slot.opening().map(|opening| opening.view(now, &slot.breaker))
     }
 
     /// The place of a service or of its nearest tracked ancestor.
     pub(crate) fn nearest(&self, service: &str, rulings: &dyn Rulings) -> Result<Option<u32>, Unserved> {
-        if let Some(place) = self.store.find(service) {
-            return served(self.store.at(place).is_admitted).map(|()| Some(place));
+        if let Some(place) = self.find(service) {
+            return Unserved::unless(self.at(place).is_admitted).map(|()| Some(place));
         }
         let name = ServiceName::parse(service).map_err(Unserved::Name)?;
-        served(rulings.ruling(&name).is_admitted)?;
+        Unserved::unless(rulings.ruling(&name).is_admitted)?;
         let above = std::iter::successors(name.parent(), ServiceName::parent);
-        Ok(above.into_iter().find_map(|name| self.store.find(name.as_str())))
+        Ok(above.into_iter().find_map(|name| self.find(name.as_str())))
     }
 }

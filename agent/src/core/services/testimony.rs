@@ -9,7 +9,7 @@ use super::opening::Opening;
 use crate::core::breaker::Breaker;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::counts::Sample;
-use crate::core::calls::spans::{OwnSpans, Span};
+use crate::core::calls::spans::{OwnSpans, SPANS, Span};
 use crate::core::reason::{RateOf, Reason};
 use crate::core::time::MonoTime;
 
@@ -35,10 +35,9 @@ impl OwnEvidence {
         if sample.is_host_fault() {
             return None;
         }
-        let (calls, fails) = (sample.calls(), sample.is_failure());
-        let span = Span { calls, failed: if fails { calls } else { 0 } };
+        let span = sample.span();
         self.spans.record(now, span);
-        self.row = if fails { self.row.saturating_add(1) } else { 0 };
+        self.row = if sample.is_failure() { self.row.saturating_add(1) } else { 0 };
         Some(span)
     }
 
@@ -76,7 +75,7 @@ impl OwnEvidence {
             _ => false,
         };
         let own_fault = breaker.tally(now).counts().host_faults;
-        let failed = self.spans.counted(now)[crate::core::calls::spans::SPANS - 1].failed;
+        let failed = self.spans.counted(now)[SPANS - 1].failed;
         failures && failed > 0 && u64::from(failed) >= own_fault
     }
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::learned::{LEAST, Learned, per_mille};
-use super::score::Score;
 use super::{Observation, SCORE_MAX};
 use crate::core::time::MonoTime;
 
@@ -14,6 +13,33 @@ pub(super) struct Link {
     slot: Slot,
     latest: Latest,
     pub(super) last_call: MonoTime,
+}
+
+/// Two sums of evidence, in thousandths of a half second: that a service is slow, and that it fails.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Score {
+    pub(super) slow: i32,
+    pub(super) failing: i32,
+}
+
+impl Score {
+    /// The stronger of both.
+    pub(super) fn strongest(self) -> i32 {
+        self.slow.max(self.failing)
+    }
+
+    pub(super) fn plus(self, other: Self) -> Self {
+        Self { slow: self.slow + other.slow, failing: self.failing + other.failing }
+    }
+
+    pub(super) fn minus(self, other: Self) -> Self {
+        Self { slow: self.slow - other.slow, failing: self.failing - other.failing }
+    }
+
+    /// None below zero, and none above this.
+    pub(super) fn within(self, most: i32) -> Self {
+        Self { slow: self.slow.clamp(0, most), failing: self.failing.clamp(0, most) }
+    }
 }
 
 /// The calls of half a second.

@@ -93,7 +93,7 @@ fn a_promise_that_is_not_kept_is_taken_back_at_once_and_not_with_the_counts_of_t
     let rates = |stand: &Stand| stand.published.borrow().host.rates.len();
     (0..470).for_each(|_| call(&mut stand, &mut client, CallReport::success()));
     let failing_since = stand.now;
-    while stand.driver.registry.services().host_word().rates.len() == 1 {
+    while stand.driver.registry.cluster().status().rates.len() == 1 {
         call(&mut stand, &mut client, CallReport::failure("http_503"));
         assert!(stand.now.since(failing_since) < SECOND);
     }

@@ -5,9 +5,11 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::{HostNotice, Notice};
 
 use breaker_agent::core::breaker::state::StateKind;
+use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::cluster::peers::Channel;
 use breaker_agent::core::digest::{HostView, Testimony};
-use breaker_agent::core::services::{ClusterSettings, OpenEnds, Settings};
+use breaker_agent::core::registry::Settings;
+use breaker_agent::core::services::OpenEnds;
 use proptest::prelude::*;
 
 use super::words::any_testimonies;
@@ -71,11 +73,11 @@ proptest! {
         let cluster = settings(ME);
         let mut together = Run::new(policy, Settings { cluster, ..settings_alone });
         let hosts = (0..5).map(|host| HostView { host: id(host), incarnation: 1, heard: Duration::ZERO, left: false });
-        together.stand.turn(|registry, turn| registry.services_at(turn).hosts_are(turn, hosts.collect()));
+        together.stand.turn(|registry, turn| registry.hosts_are(turn, hosts.collect()));
         for (made, mut testimony) in told {
             testimony.digest.service = breaker_agent::core::name::ServiceName::parse(NAMES[made as usize % 6]).expect("a name");
             together.stand.at_ms(made);
-            together.stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &Testimony { age: Duration::ZERO, ..testimony }, Channel::State));
+            together.stand.turn(|registry, turn| registry.hear(turn, &Testimony { age: Duration::ZERO, ..testimony }, Channel::State));
         }
         for run in [&mut alone, &mut together] {
             run.stand.at_ms(3_000 + gone_for_ms).advance();

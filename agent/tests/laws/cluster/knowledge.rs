@@ -22,7 +22,7 @@ fn host() -> Stand {
 }
 
 fn hear(stand: &mut Stand, testimony: &Testimony) {
-    stand.turn(|registry, turn| registry.services_at(turn).hear(turn, testimony, Channel::State));
+    stand.turn(|registry, turn| registry.hear(turn, testimony, Channel::State));
 }
 
 /// Tells a host at `at`, when so much time has passed since they were made.
@@ -53,9 +53,9 @@ proptest! {
         for stand in [&mut on_time, &mut muddled] {
             stand.at_ms(3_200);
         }
-        prop_assert_eq!(on_time.registry.services().cluster_view(on_time.now, S), muddled.registry.services().cluster_view(muddled.now, S));
+        prop_assert_eq!(on_time.registry.cluster_view(on_time.now, S), muddled.registry.cluster_view(muddled.now, S));
         prop_assert_eq!(on_time.ask(S), muddled.ask(S));
-        let place = |stand: &Stand| stand.registry.services().cluster_place(stand.now, S);
+        let place = |stand: &Stand| stand.registry.services().opening_view(stand.now, S);
         prop_assert_eq!(place(&on_time), place(&muddled));
     }
 
@@ -75,7 +75,7 @@ proptest! {
             hear(&mut without, &bare);
             hear(&mut with, &told);
         }
-        let judged = |stand: &Stand| stand.registry.services().cluster_view(stand.now, S).expect("spoken of").judgement;
+        let judged = |stand: &Stand| stand.registry.cluster_view(stand.now, S).expect("spoken of").judgement;
         prop_assert_eq!(judged(&without).trips, judged(&with).trips);
         prop_assert_eq!(judged(&without).failed, judged(&with).failed);
     }
@@ -90,11 +90,11 @@ proptest! {
         for (sequence, (wait, digest)) in told.into_iter().enumerate() {
             stand.wait_ms(wait);
             for other in 1..=others {
-                stand.turn(|registry, turn| registry.services_at(turn).host_said(&id(other), 1, busy(10_000)));
+                stand.turn(|registry, turn| registry.host_said(turn, &id(other), 1, busy(10_000)));
                 let alive = Testimony { host: id(other), incarnation: 1, age: Duration::ZERO, digest: quiet(sequence) };
                 hear(&mut stand, &alive);
             }
-            stand.turn(|registry, turn| registry.services_at(turn).host_said(&id(0), 1, busy(rate)));
+            stand.turn(|registry, turn| registry.host_said(turn, &id(0), 1, busy(rate)));
             let digest = breaker_agent::core::digest::FailureDigest { sequence: sequence as u64, ..digest };
             hear(&mut stand, &Testimony { host: id(0), incarnation: 1, age: Duration::ZERO, digest });
             prop_assert!(stand.call(S, Outcome::Success), "refused: {:?}", stand.notices);
@@ -143,8 +143,8 @@ fn failing(host: usize, sequence: u64, stay: Option<Stay>) -> Testimony {
 fn what_is_said_about_oneself_is_dropped() {
     let mut stand = host();
     hear(&mut stand, &failing(ME, 9, None));
-    stand.turn(|registry, turn| registry.services_at(turn).host_said(&id(ME), 9, busy(5)));
-    assert_eq!(stand.registry.services().cluster_view(stand.now, S), None);
+    stand.turn(|registry, turn| registry.host_said(turn, &id(ME), 9, busy(5)));
+    assert_eq!(stand.registry.cluster_view(stand.now, S), None);
 }
 
 #[test]
@@ -154,11 +154,11 @@ fn a_service_nobody_asked_for_here_is_known_and_judged_on_its_first_ask() {
         hear(&mut stand, &failing(peer, 1, None));
     }
     assert!(stand.registry.services().view(S).is_none());
-    assert!(stand.registry.services().cluster_view(stand.now, S).expect("spoken of").judgement.trips);
-    assert_eq!(stand.registry.services().peers().services_after(None).collect::<Vec<_>>(), [&service()]);
+    assert!(stand.registry.cluster_view(stand.now, S).expect("spoken of").judgement.trips);
+    assert_eq!(stand.registry.peers().services_after(None).collect::<Vec<_>>(), [&service()]);
     let refusal = stand.refused(S);
     assert_eq!((refusal.state, refusal.reason.code()), (StateKind::Open, "cluster_opened"));
-    let place = stand.registry.services().cluster_place(stand.now, S).expect("in an opening");
+    let place = stand.registry.services().opening_view(stand.now, S).expect("in an opening");
     assert!(place.on_hearsay);
 }
 
@@ -175,9 +175,9 @@ fn what_one_peer_has_closed_is_not_adopted_any_more_and_another_opening_is() {
     stand.call(S, Outcome::Success);
     tell(&mut stand, 1, 4, Phase::Closed);
     (2..=5).for_each(|peer| tell(&mut stand, peer, 4, Phase::Open));
-    assert_eq!(stand.registry.services().cluster_place(stand.now, S), None);
+    assert_eq!(stand.registry.services().opening_view(stand.now, S), None);
     (6..=15).for_each(|peer| tell(&mut stand, peer, 5, Phase::Open));
-    assert_eq!(stand.registry.services().cluster_place(stand.now, S).map(|place| place.stay.number), Some(5));
+    assert_eq!(stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number), Some(5));
 }
 
 // Most are cut off from the service, and the others call so much that this host has no call in the judged span.
@@ -192,7 +192,7 @@ fn who_has_reached_the_service_since_most_entered_an_opening_does_not_adopt_it()
             told.digest.spans = if peer > 3 { Spans::default() } else { [Span { calls: 100, failed: 1 }; 7] };
             hear(&mut stand, &told);
         }
-        let number = stand.registry.services().cluster_place(stand.now, S).map(|place| place.stay.number);
+        let number = stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number);
         assert_eq!(number, adopted, "called at {called_at} ms");
     }
 }
@@ -210,7 +210,7 @@ fn as_many_as_judge_together_are_joined_and_two_where_own_calls_fail() {
             told.digest.spans = Spans::default();
             hear(&mut stand, &told);
         }
-        stand.registry.services().cluster_place(stand.now, S).map(|place| place.stay.number)
+        stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number)
     };
     assert_eq!(joins(3, Outcome::Success), None, "four of eleven are enough");
     assert_eq!(joins(4, Outcome::Success), Some(4));
@@ -236,7 +236,7 @@ fn on_a_service_among_the_least_called_of_many_nobody_is_followed_until_an_own_c
         let mut stand = host_that_calls_more_often(others);
         (1..=3).for_each(|peer| hear(&mut stand, &failing(peer, 1, None)));
         let number =
-            |stand: &Stand| stand.registry.services().cluster_place(stand.now, S).map(|place| place.stay.number);
+            |stand: &Stand| stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number);
         assert_eq!(number(&stand).is_some(), followed, "beside {others}");
         stand.call(S, Outcome::Failure);
         assert_eq!(number(&stand), Some(1), "beside {others}");
@@ -248,7 +248,7 @@ fn in_an_opening_of_such_a_service_a_host_goes_on_with_the_others_when_its_own_f
     let mut stand = host_that_calls_more_often(100);
     stand.call(S, Outcome::Failure);
     (1..=3).for_each(|peer| hear(&mut stand, &failing(peer, 1, None)));
-    let number = |stand: &Stand| stand.registry.services().cluster_place(stand.now, S).map(|place| place.stay.number);
+    let number = |stand: &Stand| stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number);
     assert_eq!(number(&stand), Some(1));
     let stay = Stay { number: 5, phase: Phase::HalfOpen, age: Duration::ZERO, probes: Probes::default() };
     stand.at_ms(70_000);

@@ -7,12 +7,13 @@ use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::calls::spans::Span;
 use breaker_agent::core::cluster::peers::Channel;
+use breaker_agent::core::cluster::{Authority, ClusterSettings};
 use breaker_agent::core::digest::{FailureDigest, Flags, Phase, Stay, Testimony};
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::Policy;
 use breaker_agent::core::recovery::probes::Probes;
-use breaker_agent::core::services::{Authority, ClusterSettings, ReportFate};
+use breaker_agent::core::registry::ReportFate;
 
 use super::world::{id, registry_settings, settings};
 use crate::stand::{S, Stand, hold};
@@ -36,7 +37,7 @@ fn told(service: &str, peer: usize, stay: Option<(u64, Phase)>) -> Testimony {
 fn fail_elsewhere(stand: &mut Stand, service: &str, stay: Option<(u64, Phase)>) {
     for peer in 1..=3 {
         let testimony = told(service, peer, stay);
-        stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Channel::State));
+        stand.turn(|registry, turn| registry.hear(turn, &testimony, Channel::State));
     }
 }
 
@@ -73,19 +74,19 @@ fn after_an_operators_word_one_of_two_hosts_is_in_the_opening_again_unless_that_
     for closed in [false, true] {
         let mut stand = host(|_| {});
         let mut other = told(S, 1, Some((4, Phase::Open)));
-        stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &other, Channel::State));
+        stand.turn(|registry, turn| registry.hear(turn, &other, Channel::State));
         assert!(stand.call(S, Outcome::Failure));
         let until = stand.now + Duration::from_secs(9);
         stand.operate(S, Action::ForceOpen(hold(Some(until)))).wait_ms(8_000);
         assert!(stand.registry.digests(stand.now, 9).is_empty(), "it takes no part");
-        assert_eq!(stand.registry.services().cluster_place(stand.now, S), None, "the refusals are the operator's");
+        assert_eq!(stand.registry.services().opening_view(stand.now, S), None, "the refusals are the operator's");
         if closed {
             (other.digest.sequence, other.digest.spans) = (2, Default::default());
             other.digest.stay = Some(Stay { phase: Phase::Closed, ..other.digest.stay.expect("it was in") });
-            stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &other, Channel::State));
+            stand.turn(|registry, turn| registry.hear(turn, &other, Channel::State));
         }
         stand.wait_ms(1_000).advance();
-        let place = stand.registry.services().cluster_place(stand.now, S);
+        let place = stand.registry.services().opening_view(stand.now, S);
         assert_eq!(place.map(|place| place.stay.number), (!closed).then_some(4));
         assert_eq!(effective(&stand, S), StateKind::HalfOpen, "it may be probed at once");
     }
@@ -109,7 +110,7 @@ fn what_is_learned_from_a_service_in_an_opening_is_a_closed_breaker() {
     fail_elsewhere(&mut stand, S, Some((4, Phase::Open)));
     stand.refused(S);
     let (known, name) = (stand.registry.services(), ServiceName::parse(S).expect("a name"));
-    copy.turn(|registry, turn| registry.services_at(turn).learn_from(turn, (known, &name)));
+    copy.turn(|registry, turn| registry.learn_from(turn, known, &name));
     assert_eq!(effective(&copy, S), StateKind::Closed);
     assert!(copy.call(S, Outcome::Failure) && copy.counts(S).failed == 1);
 }
@@ -120,7 +121,7 @@ fn closing_by_hand_leaves_the_opening_for_good() {
         let mut stand = host(|_| {});
         fail_elsewhere(&mut stand, S, Some((4, Phase::Open)));
         stand.refused(S);
-        assert_eq!(stand.registry.services().cluster_place(stand.now, S).expect("in").stay.number, 4);
+        assert_eq!(stand.registry.services().opening_view(stand.now, S).expect("in").stay.number, 4);
         stand.operate(S, action);
         assert_eq!(effective(&stand, S), StateKind::Closed);
         stand.wait_ms(300).advance();
@@ -141,7 +142,7 @@ fn who_was_closed_by_hand_in_an_outage_goes_back_to_the_others_with_the_first_fa
         assert!(told.iter().all(|digest| digest.stay.is_none()), "an operator's word is none for others: {told:?}");
         assert!(stand.wait_ms(300).call(S, Outcome::Failure), "it was closed");
         assert_eq!(effective(&stand, S), StateKind::Open);
-        assert_eq!(stand.registry.services().cluster_place(stand.now, S).expect("in").stay.number, 4);
+        assert_eq!(stand.registry.services().opening_view(stand.now, S).expect("in").stay.number, 4);
     }
 }
 
@@ -149,13 +150,13 @@ fn who_was_closed_by_hand_in_an_outage_goes_back_to_the_others_with_the_first_fa
 fn one_of_two_hosts_that_was_closed_by_hand_goes_back_too() {
     let mut stand = host(|_| {});
     let other = told(S, 1, Some((4, Phase::Open)));
-    stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &other, Channel::State));
+    stand.turn(|registry, turn| registry.hear(turn, &other, Channel::State));
     assert!(stand.call(S, Outcome::Failure), "the word of one host is not enough");
     assert_eq!(effective(&stand, S), StateKind::Open);
     stand.operate(S, Action::ForceClose(None));
     assert!(stand.wait_ms(300).call(S, Outcome::Failure), "it was closed");
     assert_eq!(effective(&stand, S), StateKind::Open);
-    assert_eq!(stand.registry.services().cluster_place(stand.now, S).expect("in").stay.number, 4);
+    assert_eq!(stand.registry.services().opening_view(stand.now, S).expect("in").stay.number, 4);
 }
 
 #[test]
@@ -168,7 +169,7 @@ fn who_was_closed_by_hand_stays_so_while_calls_go_well_or_the_others_have_left()
     for peer in 1..=3 {
         let mut testimony = told(S, peer, Some((4, Phase::Closed)));
         (testimony.digest.sequence, testimony.digest.spans) = (2, Default::default());
-        stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Channel::State));
+        stand.turn(|registry, turn| registry.hear(turn, &testimony, Channel::State));
     }
     stand.wait_ms(70_000).calls(S, Outcome::Failure, 2);
     assert_eq!((effective(&stand, S), entered(&stand)), (StateKind::Closed, 1));
@@ -204,7 +205,7 @@ fn advisory_testifies_and_enters_nothing() {
     assert_eq!(entered(&stand), 0);
     let digests = stand.registry.digests(stand.now, 9);
     assert!(digests[0].flags.advisory && digests[0].spans[6].failed == 1);
-    assert!(stand.registry.services().cluster_view(stand.now, S).expect("tracked").judgement.trips);
+    assert!(stand.registry.cluster_view(stand.now, S).expect("tracked").judgement.trips);
 }
 
 #[test]
@@ -236,5 +237,5 @@ fn with_its_guard_off_a_number_is_entered_again() {
     stand.refused("a");
     stand.operate("a", Action::ForceClose(None));
     stand.wait_ms(200).advance();
-    assert_eq!(stand.registry.services().cluster_place(stand.now, "a").map(|place| place.stay.number), Some(4));
+    assert_eq!(stand.registry.services().opening_view(stand.now, "a").map(|place| place.stay.number), Some(4));
 }

@@ -12,7 +12,7 @@ use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Origin, Outcome};
 use breaker_agent::core::policy::{Policy, Rate};
 use breaker_agent::core::recovery::probes::Probes;
-use breaker_agent::core::services::Answer;
+use breaker_agent::core::registry::Answer;
 
 use super::world::{id, registry_settings, settings, without_ramp};
 use crate::stand::{S, Stand};
@@ -48,7 +48,7 @@ fn tell_of_failures(stand: &mut Stand, peer: usize, sequence: u64, (stay, demand
     let spans = [Span { calls: 100, failed: 100 }; 7];
     let digest = FailureDigest { sequence, stay, flags, spans, ..FailureDigest::of(service, StateKind::HalfOpen) };
     let testimony = Testimony { host: id(peer), incarnation: 1, age: Duration::ZERO, digest };
-    stand.turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Channel::State));
+    stand.turn(|registry, turn| registry.hear(turn, &testimony, Channel::State));
 }
 
 fn effective(stand: &Stand) -> StateKind {
@@ -176,7 +176,7 @@ fn what_failed_before_an_opening_was_closed_opens_nothing_and_what_fails_after_i
     }
     (4..=6).for_each(|peer| tell_of_failures(&mut stand, peer, 2, (None, Demand::None)));
     assert_eq!(effective(&stand), StateKind::Open);
-    assert_eq!(stand.registry.services().cluster_place(stand.now, S).map(|place| place.stay.number), Some(2));
+    assert_eq!(stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number), Some(2));
 }
 
 #[test]

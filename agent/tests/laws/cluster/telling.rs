@@ -18,7 +18,7 @@ fn urgencies(stand: &mut Stand) -> Vec<Urgency> {
 
 fn rates(stand: &mut Stand) -> Vec<u32> {
     stand.registry.digests(stand.now, 9);
-    stand.registry.services().host_word().rates.iter().map(|(_, rate)| *rate).collect()
+    stand.registry.cluster().status().rates.iter().map(|(_, rate)| *rate).collect()
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_promise_that_is_not_kept_is_withdrawn_and_made_again_when_it_is() {
     for _ in 0..9 {
         stand.wait_ms(100).call(S, Outcome::Failure);
     }
-    assert_eq!(stand.registry.services().host_word().rates.len(), 0, "withdrawn without waiting for the next making");
+    assert_eq!(stand.registry.cluster().status().rates.len(), 0, "withdrawn without waiting for the next making");
     for _ in 0..400 {
         stand.wait_ms(10).call(S, Outcome::Success);
     }

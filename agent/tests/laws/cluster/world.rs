@@ -10,12 +10,14 @@ use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice};
 
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::cluster::peers::{Channel, PeerTimeouts};
+use breaker_agent::core::cluster::{Authority, ClusterSettings};
 use breaker_agent::core::digest::{HostStatus, HostView, Testimony, Urgency};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::core::name::HostId;
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::{Policy, RampPlan};
-use breaker_agent::core::services::{Authority, ClusterSettings, OpenEnds, Settings};
+use breaker_agent::core::registry::Settings;
+use breaker_agent::core::services::OpenEnds;
 use breaker_agent::core::time::MonoTime;
 
 use crate::stand::Stand;
@@ -164,11 +166,11 @@ impl World {
     }
 
     pub(crate) fn number(&self, host: usize, service: &str) -> Option<u64> {
-        self.hosts[host].registry.services().cluster_place(self.now, service).map(|place| place.stay.number)
+        self.hosts[host].registry.services().opening_view(self.now, service).map(|place| place.stay.number)
     }
 
     pub(crate) fn is_sick(&self, host: usize) -> bool {
-        self.hosts[host].registry.services().host_word().sick
+        self.hosts[host].registry.cluster().status().sick
     }
 
     pub(crate) fn was_told(&self, host: usize, notice: HostNotice) -> bool {
@@ -199,7 +201,7 @@ impl World {
         let now = self.now;
         let registry = &mut self.hosts[host].registry;
         let digests = registry.digests(now, 512);
-        let word = registry.services().host_word();
+        let word = registry.cluster().status();
         self.send_to_all(host, &News::Word(word));
         for digest in digests {
             let testimony = Testimony { host: id(host), incarnation: 1, age: Duration::ZERO, digest };
@@ -216,7 +218,7 @@ impl World {
             left: false,
         };
         let views = others.map(view).collect();
-        self.hosts[host].turn(|registry, turn| registry.services_at(turn).hosts_are(turn, views));
+        self.hosts[host].turn(|registry, turn| registry.hosts_are(turn, views));
     }
 
     fn send_to_all(&mut self, from: usize, news: &News) {
@@ -238,10 +240,10 @@ impl World {
         match news {
             News::Testimony(mut testimony) => {
                 testimony.age += Duration::from_millis(2);
-                self.hosts[to].turn(|registry, turn| registry.services_at(turn).hear(turn, &testimony, Channel::State));
+                self.hosts[to].turn(|registry, turn| registry.hear(turn, &testimony, Channel::State));
             }
             News::Word(word) => {
-                self.hosts[to].turn(|registry, turn| registry.services_at(turn).host_said(&id(from), 1, word));
+                self.hosts[to].turn(|registry, turn| registry.host_said(turn, &id(from), 1, word));
             }
         }
     }

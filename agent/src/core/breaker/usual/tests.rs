@@ -36,7 +36,7 @@ impl Service {
     fn dead(&self) -> u64 {
         let mut usual = self.usual.clone();
         (1..200)
-            .find(|_| usual.note(self.now, (1, true), self.sensitivity, self.is_deployed).is_some())
+            .find(|_| usual.note(self.now, Span { calls: 1, failed: 1 }, self.sensitivity, self.is_deployed).is_some())
             .expect("it is dead")
     }
 
@@ -45,7 +45,12 @@ impl Service {
         (0..calls).find_map(|_| {
             self.now = self.now + Duration::from_millis(100);
             let failed = self.rng.random_range(0..1_000) < failing;
-            match self.usual.note(self.now, (1, failed), self.sensitivity, self.is_deployed)? {
+            match self.usual.note(
+                self.now,
+                Span { calls: 1, failed: failed.into() },
+                self.sensitivity,
+                self.is_deployed,
+            )? {
                 Reason::Unusual { failures, .. } => Some(failures),
                 other => panic!("{other}"),
             }
@@ -165,7 +170,7 @@ fn bursts_that_led_to_nothing_are_usual() {
 #[test]
 fn many_successes_at_once_are_many() {
     let mut usual = Usual::default();
-    usual.note(MonoTime::START, (1_000_000, false), Sensitivity::default(), false);
+    usual.note(MonoTime::START, Span { calls: 1_000_000, failed: 0 }, Sensitivity::default(), false);
     assert!(usual.is_known());
     assert_eq!(usual.rate(MonoTime::START).ppm(), RARE_PPM);
 }

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use super::Cutoff;
 use crate::core::breaker::state::StateKind;
-use crate::core::calls::spans::{Span, Spans, span};
+use crate::core::calls::spans::{SPANS, Span, Spans, span};
 use crate::core::digest::{HostStatus, Stay, Testimony};
 use crate::core::name::HostId;
+use crate::core::policy::Rate;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CallingPeer<'a> {
@@ -65,6 +66,18 @@ impl<'a> CallingPeer<'a> {
             Some(stay) => stay.number > past.left_number,
             None => told.digest.age.saturating_add(age) <= past.closed_ago,
         }
+    }
+
+    /// Whether any of its recent calls failed.
+    pub fn fails(self, past: Cutoff) -> bool {
+        let (spans, age) = self.spans(past);
+        age < span(SPANS - 1) && (self.is_standing(past) || spans[SPANS - 1].failed > 0)
+    }
+
+    /// The ramp it is on, with the number of the opening that it followed.
+    pub fn ramp(self) -> Option<(u64, Rate)> {
+        let digest = &self.told?.0.digest;
+        Some((digest.stay?.number, digest.ramp.as_ref()?.share))
     }
 
     /// Whether an operator there lets nothing or everything through.

@@ -88,7 +88,7 @@ impl ServiceReports {
     }
 
     /// Takes in a testimony. Whether it was news.
-    pub(super) fn hear(&mut self, (host, made): (&HostId, Moment), testimony: &Testimony, way: Channel) -> bool {
+    pub(super) fn hear(&mut self, host: &HostId, made: Moment, testimony: &Testimony, way: Channel) -> bool {
         let validity = if way == Channel::Alert { Validity::Alerted } else { Validity::Holds };
         let mut told = LatestTestimony { testimony: testimony.clone(), made, validity };
         match self.spoken.get_mut(host).and_then(|spoken| spoken.told.as_mut()) {

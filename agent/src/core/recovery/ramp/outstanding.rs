@@ -41,7 +41,7 @@ impl Outstanding {
         self.calls.len()
     }
 
-    pub(super) fn begin(&mut self, now: MonoTime, number: u64, (usual, limits): (Duration, CallLimits)) {
+    pub(super) fn begin(&mut self, now: MonoTime, number: u64, usual: Duration, limits: CallLimits) {
         let limit = bearable(usual, limits.timeout);
         let borne = limit.saturating_sub(usual);
         self.limit = if self.calls.is_empty() { limit } else { self.limit.max(limit) };

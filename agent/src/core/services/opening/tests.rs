@@ -1,5 +1,7 @@
 //! What is told of one stay.
 
+use std::sync::Arc;
+
 use super::*;
 use crate::core::name::ServiceName;
 
@@ -19,14 +21,17 @@ fn at(ms: u64) -> MonoTime {
 #[test]
 fn it_tells_the_phase_of_the_breaker_and_closed_its_own_for_ten_seconds() {
     let mut opening = entered();
-    let age = |state, opening: &Opening| {
-        let told = opening.told(at(12_000), (&state, at(9_000)));
+    let mut breaker = Breaker::new(Arc::default(), at(0));
+    breaker.join(at(9_000), opening.entering.reason(), Duration::ZERO, Duration::from_secs(1));
+    let age = |breaker: &Breaker, opening: &Opening| {
+        let told = opening.told(at(12_000), breaker);
         (told.phase, told.age.as_secs())
     };
-    assert_eq!(age(State::Together { open_until: Some(at(13_000)) }, &opening), (Phase::Open, 3));
-    assert_eq!(age(State::Together { open_until: None }, &opening), (Phase::HalfOpen, 3));
+    assert_eq!(age(&breaker, &opening), (Phase::Open, 3));
+    breaker.probe_together(at(10_000));
+    assert_eq!(age(&breaker, &opening), (Phase::HalfOpen, 2));
     assert_eq!(opening.told_until(), None);
     opening.close(at(11_000));
-    assert_eq!(age(State::Closed, &opening), (Phase::Closed, 1));
+    assert_eq!(age(&breaker, &opening), (Phase::Closed, 1));
     assert_eq!(opening.told_until(), Some(at(21_000)));
 }

@@ -6,47 +6,50 @@
 //!   probed at the usual time, because a check can be wrong.
 //! - A good ping closes nothing. It ends the waiting, so that the next real call probes.
 
-use super::{Services, Turn};
+use super::Registry;
 use crate::core::breaker::state::State;
 use crate::core::name::ServiceName;
 use crate::core::reason::Reason;
+use crate::core::services::Turn;
 
-impl Services {
+impl Registry {
     /// All pings of a service fail, and no call of this host has gone well since they do.
     pub fn pings_fail(&mut self, turn: &mut Turn<'_>, service: &ServiceName, reason: Reason) {
+        self.advance(turn);
         let Ok(Some(place)) = self.resolve(turn, service.as_str()) else { return };
-        let slot = self.store.at(place);
+        let slot = self.services.at(place);
         let notice = match slot.breaker.state() {
             State::Closed => {
                 if self.cluster.others_are_well(turn.now, slot) {
                     return;
                 }
-                self.store.at_mut(place).breaker.trip_for(turn.now, reason, turn.rng)
+                self.services.at_mut(place).breaker.trip_for(turn.now, reason, turn.rng)
             }
             State::Open { .. } if slot.last_asked.is_none_or(|at| at < slot.breaker.since()) => {
-                self.store.at_mut(place).breaker.wait_on(turn.now);
+                self.services.at_mut(place).breaker.wait_on(turn.now);
                 None
             }
             State::Open { .. } | State::HalfOpen { .. } | State::Together { .. } | State::Ramping(_) => return,
             State::ForcedOpen(_) | State::Disabled(_) | State::MetricsOnly { .. } => return,
         };
-        self.tell(turn, place, notice);
+        self.own_change(turn, place, notice);
     }
 
     /// A ping of a service was good.
     pub fn ping_succeeded(&mut self, turn: &mut Turn<'_>, service: &ServiceName) {
-        let Some(place) = self.store.find(service.as_str()) else { return };
-        let slot = self.store.at_mut(place);
+        self.advance(turn);
+        let Some(place) = self.services.find(service.as_str()) else { return };
+        let slot = self.services.at_mut(place);
         let is_wanted = slot.is_wanted(turn.now);
         slot.breaker.wait_no_more(turn.now);
         if let Some(opening) = slot.opening_mut() {
             opening.probes.wait_no_more();
-            self.pass_on(turn, place, None);
-            self.expire_opening(turn, place);
+            self.propagate(turn, place, None);
+            self.take_part(turn, place, |part| part.expire());
             return;
         }
         let is_open = slot.breaker.half_open_due().is_some();
         let notice = if is_open && is_wanted { slot.breaker.half_open(turn.now) } else { None };
-        self.tell(turn, place, notice);
+        self.own_change(turn, place, notice);
     }
 }

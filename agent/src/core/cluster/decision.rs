@@ -1,29 +1,33 @@
-//! The callers of one service at one moment, as they are heard: who counts, what they saw, and in which openings they are.
+//! The cluster's judgement on a service: who is in which opening, what was seen, and what follows here.
 //!
-//! Left out are the sick, and those where an operator decides. This host is one of them like any other, unless
-//! it is sick itself.
+//! A judgement is a pure function of what is known now ([`Callers::decide`]); carrying it out is apart from it. There are
+//! three ways into an opening: starting one, joining one that a peer is in, both by one's own judgement; and adopting the
+//! one that enough of the others are in. None is taken by a host that an operator decides for, or whose own calls go well,
+//! and none back into a number that was left. But for one: a host whose opening was closed by hand in the middle of an outage
+//! goes back to the others as soon as a call fails.
+//!
+//! **Invariant:** a host moves to higher numbers only, and leaves the last one only by closing it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::evidence::{Criteria, QUORUM_MIN, Witness, judge, quorum};
+use super::peers::{CallingPeer, Cutoff, OpeningNumbers};
+use super::{Authority, Cluster, ClusterSettings};
 use crate::core::breaker::notice::WayIn;
-
 use crate::core::breaker::state::StateKind;
-use crate::core::calls::spans::{SPANS, Span, Spans, index_of, span};
-use crate::core::cluster::evidence::{Criteria, QUORUM_MIN, Witness, judge, quorum};
-use crate::core::cluster::peers::{CallingPeer, Cutoff, OpeningNumbers};
+use crate::core::calls::spans::{SPANS, Span, index_of, span};
 use crate::core::digest::Phase;
 use crate::core::judgement::{Judgement, Scope};
 use crate::core::name::ServiceName;
 use crate::core::policy::{DEFAULT_ERROR_RATE, Policy, Rate};
+use crate::core::reason::Reason;
 use crate::core::services::opening::{Entering, Opening};
-use crate::core::services::service::Service;
-use crate::core::services::together::Cluster;
-use crate::core::services::together::ramps::{NEWCOMER, SharedRamp, ramp_of};
+use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
 
-/// See the file's head.
-pub(crate) struct Callers<'a> {
+/// The callers of one service that count: those that are not sick or overridden, this host among them.
+pub(super) struct Callers<'a> {
     cluster: &'a Cluster,
     callers: Vec<CallingPeer<'a>>,
     /// What this host knows by itself.
@@ -32,86 +36,136 @@ pub(crate) struct Callers<'a> {
     opening: Option<&'a Opening>,
     /// Whether its own calls count.
     is_fit: bool,
-    pub(super) bar: Criteria,
+    bar: Criteria,
     numbers: OpeningNumbers,
     past: Cutoff,
     /// How many are in each opening, this host included.
     inside: BTreeMap<u64, usize>,
 }
 
-impl Cluster {
+/// What follows from a judgement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decision {
+    /// An opening is entered.
+    Enter(Entering),
+    /// The own breaker trips, by the word of peers.
+    Trip(Reason),
+    /// Most of the others ramp, and this host has only begun to call.
+    Ramp(SharedRamp),
+}
+
+/// A ramp that most of the others are on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SharedRamp {
+    pub number: u64,
+    /// The share in the middle of theirs.
+    pub share: Rate,
+}
+
+impl<'a> Callers<'a> {
     /// The callers of a service now, from where it is tracked or not, with what this host has seen of it.
-    pub(crate) fn look<'a>(
-        &'a self,
-        now: MonoTime,
-        name: &'a ServiceName,
-        here: Option<(&'a Service, Spans)>,
-    ) -> Callers<'a> {
-        let (slot, seen) = here.map_or_else(Default::default, |(slot, seen)| (Some(slot), seen));
-        let numbers = self.peers.of(name).map(|known| known.numbers).unwrap_or_default();
-        let callers: Vec<_> = self.peers.callers(now, name).filter(|caller| self.is_fit(*caller)).collect();
+    pub(super) fn of(cluster: &'a Cluster, now: MonoTime, name: &'a ServiceName, services: &'a Services) -> Self {
+        let slot = services.view(name.as_str());
+        let numbers = cluster.peers.of(name).map(|known| known.numbers).unwrap_or_default();
+        let callers: Vec<_> = cluster.fit_callers(now, name).collect();
         let opening = slot.and_then(Service::opening);
         let own = Witness {
-            spans: seen,
+            spans: slot.map(|slot| services.seen(now, slot)).unwrap_or_default(),
             age: Duration::ZERO,
-            zone: self.settings.zone.as_deref(),
-            rate: slot.map_or(0, |slot| slot.cluster.spans.rate(now)),
-            standing: slot.is_some_and(|slot| slot.cluster.is_standing(&slot.breaker)),
+            zone: cluster.settings.zone.as_deref(),
+            rate: slot.map_or(0, |slot| slot.evidence.spans.rate(now)),
+            standing: slot.is_some_and(|slot| slot.evidence.is_standing(&slot.breaker)),
             in_opening: opening.is_some(),
             myself: true,
         };
         let is_held = slot.is_some_and(|slot| matches!(slot.state(), StateKind::ForcedOpen | StateKind::Disabled));
-        let is_fit = !is_held && !self.is_sick();
+        let is_fit = !is_held && !cluster.is_sick();
         let mut inside = BTreeMap::new();
         let ours = opening.filter(|_| is_fit).map(Opening::number);
         for number in callers.iter().filter_map(|caller| caller.stay()).map(|stay| stay.number).chain(ours) {
             *inside.entry(number).or_default() += 1;
         }
-        let (bar, past) = (self.bar(slot), numbers.past(now));
-        Callers { cluster: self, callers, own, opening, is_fit, bar, numbers, past, inside }
+        let (bar, past) = (criteria(&cluster.settings, slot), numbers.past(now));
+        Self { cluster, callers, own, opening, is_fit, bar, numbers, past, inside }
     }
 
-    /// Whether what a peer says counts.
-    pub(crate) fn is_fit(&self, caller: CallingPeer<'_>) -> bool {
-        !(caller.is_held() || self.settings.guards.sick_host && caller.is_sick())
+    /// What follows from all that is known of a service now.
+    pub(super) fn decide(&self, now: MonoTime, place: u32, slot: &Service) -> Option<Decision> {
+        let enter = |(number, how), judged| Some(Decision::Enter(self.entering(number, how, judged)));
+        let advisory = self.cluster.settings.authority == Authority::Advisory;
+        if advisory || slot.breaker.state().hold().is_some() {
+            return None;
+        }
+        if slot.opening().is_some() {
+            return enter((self.to_adopt()?, WayIn::Adopted), self.judged());
+        }
+        let may_follow = slot.breaker.state().kind() == StateKind::Closed
+            && self.cluster.settings.authority == Authority::Authoritative;
+        if let Some(along) = may_follow.then(|| self.to_ramp_along(now, slot)).flatten() {
+            return Some(Decision::Ramp(along));
+        }
+        // Two broken hosts may be all the callers it knows of, among many that fare well and do not say that they call.
+        if self.cluster.promises.may_be_unknown(place) && !self.fails_here() {
+            return None;
+        }
+        let adopted = self.to_adopt();
+        if !self.may_trip() && adopted.is_none() {
+            return None;
+        }
+        let judged = self.judged();
+        if judged.first_hand_good {
+            return None;
+        }
+        match self.cluster.settings.authority {
+            Authority::Accelerate if judged.trips => self.trip_sooner(&judged),
+            Authority::Accelerate | Authority::Advisory => None,
+            Authority::Authoritative if judged.trips => enter(self.to_enter(), judged),
+            Authority::Authoritative => {
+                let number = adopted?;
+                // What others judged is not believed against own calls that have gone well since.
+                let judged = Some(self.judged_since(number, &judged)).filter(|judged| !judged.first_hand_good)?;
+                enter((number, WayIn::Adopted), judged)
+            }
+        }
     }
 
-    fn bar(&self, slot: Option<&Service>) -> Criteria {
-        let default = Policy::default();
-        let policy = slot.map_or(&default, |slot| slot.breaker.policy());
-        let threshold = policy.conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
-        let (minimum, shortest_span) = (policy.minimum_throughput, self.settings.shortest_span);
-        Criteria { threshold, minimum, shortest_span, guards: self.settings.guards }
+    /// Where peers only lower the own threshold, own calls must fail too: two of them, at the rate.
+    fn trip_sooner(&self, judged: &Judgement) -> Option<Decision> {
+        let own = self.own_calls(judged.span);
+        let fails = self.bar.threshold.is_reached_by(own.failed.into(), own.calls.into());
+        if own.failed < OWN_FAILURES_MIN || !fails {
+            return None;
+        }
+        let Judgement { failing_hosts, callers, .. } = *judged;
+        Some(Decision::Trip(Reason::ClusterHastened { failed: own.failed, calls: own.calls, failing_hosts, callers }))
     }
-}
 
-impl Callers<'_> {
     /// Whether there are enough hosts that can fail at all: most outcomes need no more than this.
-    pub(crate) fn may_trip(&self) -> bool {
+    fn may_trip(&self) -> bool {
         let own = self.is_fit && self.fails_here();
-        let failing = self.callers.iter().filter(|caller| fails(**caller, self.past));
+        let failing = self.callers.iter().filter(|caller| caller.fails(self.past));
         let needed = if self.bar.guards.quorum { QUORUM_MIN } else { 1 };
         failing.take(needed).count() + usize::from(own) >= needed
     }
 
-    pub(crate) fn fails_here(&self) -> bool {
+    fn fails_here(&self) -> bool {
         self.own.standing || self.own.spans[SPANS - 1].failed > 0
     }
 
     /// Whether time alone may lead to another decision.
-    pub(crate) fn may_change(&self) -> bool {
+    pub(super) fn may_change(&self) -> bool {
         self.enterable().next().is_some() || self.opening.is_none() && self.may_trip()
     }
 
     /// What the callers have seen together.
-    pub(crate) fn judged(&self) -> Judgement {
+    pub(super) fn judged(&self) -> Judgement {
         self.judged_by(&self.bar)
     }
 
     /// What they have seen since the first of them entered this opening, and in the judged span at least. In that a busy host
     /// has too few calls now and then: of twelve that call a hundred times a second, and of which eight do not reach the
     /// service, one or two of the other four would refuse it as well.
-    pub(crate) fn judged_since(&self, number: u64, judged: &Judgement) -> Judgement {
+    fn judged_since(&self, number: u64, judged: &Judgement) -> Judgement {
         let been = self.been(number);
         let since = (0..SPANS).rev().find(|index| span(*index) <= been).unwrap_or_default();
         let shortest_span = since.max(index_of(judged.span).into());
@@ -126,13 +180,11 @@ impl Callers<'_> {
 
     /// The ramp that more than half of the callers are on, for one that has only begun to call. How its own calls go says
     /// nothing: they would go well for each alone.
-    pub(crate) fn to_ramp_along(&self, now: MonoTime, slot: &Service) -> Option<SharedRamp> {
-        if slot.cluster.spans.calling_for(now) >= NEWCOMER {
+    fn to_ramp_along(&self, now: MonoTime, slot: &Service) -> Option<SharedRamp> {
+        if slot.evidence.spans.calling_for(now) >= NEWCOMER {
             return None;
         }
-        let ramp_of = |caller: &CallingPeer<'_>| {
-            ramp_of(&caller.told?.0.digest).filter(|(number, _)| *number > self.past.left_number)
-        };
+        let ramp_of = |caller: &CallingPeer<'_>| caller.ramp().filter(|(number, _)| *number > self.past.left_number);
         let (ramping, all) = self.count(|caller| ramp_of(caller).is_some());
         let mut ramps: Vec<(u64, Rate)> = self.callers.iter().filter_map(ramp_of).collect();
         let number = ramps.iter().map(|(number, _)| *number).max().filter(|_| ramping * 2 > all)?;
@@ -143,7 +195,7 @@ impl Callers<'_> {
     /// The highest number that enough of the callers are in, of those this host may enter: as many as would convince it that
     /// the service fails, or two where its own calls have failed since. It counts itself with them where it is in a lower one,
     /// or returns to one that was closed by hand: else the other of two hosts would never be enough.
-    pub(crate) fn to_adopt(&self) -> Option<u64> {
+    fn to_adopt(&self) -> Option<u64> {
         let is_enough = |number: &u64| {
             let (there, all) = self.count(|caller| caller.stay().is_some_and(|stay| stay.number == *number));
             let is_with = self.is_fit && (self.opening.is_some() || *number <= self.numbers.left);
@@ -173,13 +225,13 @@ impl Callers<'_> {
 
     /// The number of the opening to enter where own judgement says so: the highest that anybody is in and this host may enter, or a
     /// new one.
-    pub(crate) fn to_enter(&self) -> (u64, WayIn) {
+    fn to_enter(&self) -> (u64, WayIn) {
         let started = || (self.numbers.highest.saturating_add(1), WayIn::Started);
         self.enterable().next_back().map_or_else(started, |number| (number, WayIn::Joined))
     }
 
     /// What brings this host into an opening.
-    pub(crate) fn entering(&self, number: u64, how: WayIn, judged: Judgement) -> Entering {
+    fn entering(&self, number: u64, how: WayIn, judged: Judgement) -> Entering {
         let own_failed = self.own_calls(judged.span).failed > 0 || self.own.standing;
         let before = self.opening.map(|opening| opening.entering.on_hearsay);
         let on_hearsay = before.unwrap_or(!own_failed);
@@ -188,7 +240,7 @@ impl Callers<'_> {
     }
 
     /// The own calls of a span.
-    pub(crate) fn own_calls(&self, length: Duration) -> Span {
+    fn own_calls(&self, length: Duration) -> Span {
         self.own.spans[usize::from(index_of(length))]
     }
 
@@ -240,8 +292,16 @@ impl Callers<'_> {
     }
 }
 
-/// Whether a peer's own calls speak against the service at all.
-pub(crate) fn fails(caller: CallingPeer<'_>, past: Cutoff) -> bool {
-    let (spans, age) = caller.spans(past);
-    age < span(SPANS - 1) && (caller.is_standing(past) || spans[SPANS - 1].failed > 0)
+fn criteria(settings: &ClusterSettings, slot: Option<&Service>) -> Criteria {
+    let default = Policy::default();
+    let policy = slot.map_or(&default, |slot| slot.breaker.policy());
+    let threshold = policy.conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
+    let (minimum, shortest_span) = (policy.minimum_throughput, settings.shortest_span);
+    Criteria { threshold, minimum, shortest_span, guards: settings.guards }
 }
+
+/// One failed call is no trend, whoever says so.
+const OWN_FAILURES_MIN: u32 = 2;
+
+/// Who has called a service for less than this has only begun to.
+const NEWCOMER: Duration = Duration::from_secs(10);

@@ -6,14 +6,18 @@
 
 use std::time::Duration;
 
-use super::settings::ClusterSettings;
-use super::{ReportFate, Services, Turn, Unserved};
+use super::{Registry, ReportFate};
 use crate::core::breaker::Breaker;
 use crate::core::breaker::notice::Notice;
+use crate::core::breaker::snapshot::Snapshot;
 use crate::core::breaker::state::Action;
+use crate::core::cluster::ClusterSettings;
+use crate::core::name::ServiceName;
+use crate::core::policy::WindowShape;
 use crate::core::reason::Reason;
+use crate::core::services::{Services, Turn, Unserved};
 
-impl Services {
+impl Registry {
     /// Carries out an operator's action. Returns whether there was room to track the service.
     pub fn operate(&mut self, turn: &mut Turn<'_>, service: &str, action: Action) -> Result<ReportFate, Unserved> {
         let closes = match &action {
@@ -22,14 +26,14 @@ impl Services {
         };
         let deploy = if let Action::Deploy(hold) = &action { Some(hold.clone()) } else { None };
         let told = self.transition(turn, service, |breaker, turn| breaker.operate(turn.now, action))?;
-        if let (Some(reason), Some(place)) = (closes, self.store.find(service)) {
-            self.leave_by_hand(turn, place, reason);
+        if let (Some(reason), Some(place)) = (closes, self.services.find(service)) {
+            self.take_part(turn, place, |part| part.leave_by_hand(reason));
         }
         // All below it is deployed with it.
-        if let (Some(hold), Some(place)) = (deploy, self.store.find(service)) {
-            let below: Vec<u32> = self.store.below(place).collect();
+        if let (Some(hold), Some(place)) = (deploy, self.services.find(service)) {
+            let below: Vec<u32> = self.services.below(place).collect();
             for place in below {
-                self.store.at_mut(place).breaker.deploy = Some(Box::new(hold.clone()));
+                self.services.at_mut(place).breaker.deploy = Some(Box::new(hold.clone()));
             }
         }
         Ok(told)
@@ -52,28 +56,62 @@ impl Services {
         service: &str,
         act: impl FnOnce(&mut Breaker, &mut Turn<'_>) -> Option<Notice>,
     ) -> Result<ReportFate, Unserved> {
+        self.advance(turn);
         let Some(place) = self.resolve(turn, service)? else { return Ok(ReportFate::Untracked) };
-        let notice = act(&mut self.store.at_mut(place).breaker, turn);
-        self.tell(turn, place, notice);
-        self.store.touch(place);
+        let notice = act(&mut self.services.at_mut(place).breaker, turn);
+        self.own_change(turn, place, notice);
+        self.services.touch(place);
         Ok(ReportFate::Counted)
     }
 
     /// From now on these rules hold, for services that are tracked too. Returns how many of them begin a new window, because theirs
     /// has another shape or counts other kinds of failure; all others go on where they are.
     pub fn reconfigure(&mut self, turn: &mut Turn<'_>, settings: ClusterSettings) -> usize {
+        self.advance(turn);
         self.cluster.settings = ClusterSettings { guards: self.cluster.settings.guards, ..settings };
-        let places: Vec<u32> = self.store.taken().map(|(place, _)| place).collect();
+        let places: Vec<u32> = self.services.taken().map(|(place, _)| place).collect();
         let mut begun_anew = 0;
         for place in places {
-            let slot = self.store.at_mut(place);
+            let slot = self.services.at_mut(place);
             let ruling = turn.rulings.ruling(&slot.name);
             slot.is_admitted = ruling.is_admitted;
             slot.users.judge_by(&ruling.policy);
             begun_anew += usize::from(slot.breaker.judge_by(&ruling.policy));
             // Its deadlines and what is decided about its calls may be others.
-            self.pass_on(turn, place, None);
+            self.propagate(turn, place, None);
         }
         begun_anew
+    }
+
+    /// Goes on with a service where the last life stopped, so long ago. Nothing comes of one that is not served any more.
+    pub fn restore(&mut self, turn: &mut Turn<'_>, kept: Snapshot, away: Duration) {
+        self.advance(turn);
+        let Ok(Some(place)) = self.resolve(turn, kept.service.as_str()) else { return };
+        let slot = self.services.at_mut(place);
+        let window = match slot.breaker.policy().window {
+            WindowShape::Time { bucket, buckets } => Some(bucket * u32::try_from(buckets).unwrap_or(u32::MAX)),
+            WindowShape::Count { .. } => None,
+        };
+        let kept = kept.after(away, window);
+        slot.totals = kept.totals;
+        slot.breaker.restore(turn.now, &kept, away);
+        self.propagate(turn, place, None);
+        self.cluster.unwell.insert(place);
+    }
+
+    /// Knows of a service and all below it what others know who are told of the same calls.
+    pub fn learn_from(&mut self, turn: &mut Turn<'_>, known: &Services, service: &ServiceName) {
+        self.advance(turn);
+        for theirs in known.views_from(service.as_str()) {
+            let Ok(Some(place)) = self.resolve(turn, theirs.name.as_str()) else { continue };
+            let slot = self.services.at_mut(place);
+            slot.breaker = theirs.breaker.clone();
+            if theirs.opening().is_some() {
+                // Which only the real one is in.
+                slot.breaker.forget_all(turn.now);
+            }
+            (slot.answer_times, slot.latency) = (theirs.answer_times.clone(), theirs.latency.clone());
+            self.propagate(turn, place, None);
+        }
     }
 }

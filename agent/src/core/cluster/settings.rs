@@ -1,23 +1,11 @@
-//! What an agent decides once for all services, and how it judges together with others.
+//! How an agent judges together with others.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::cluster::peers::PeerTimeouts;
+use super::peers::PeerTimeouts;
 use crate::core::guards::Guards;
 use crate::core::name::HostId;
-
-/// What an agent decides once for all services.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Settings {
-    pub services_max: usize,
-    pub permits_max: usize,
-    /// Whether Open ends by itself.
-    pub open_ends: OpenEnds,
-    /// What nobody outside may know, so that names cannot be chosen to collide.
-    pub index_seed: u64,
-    pub cluster: ClusterSettings,
-}
 
 /// How an agent judges together with others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,12 +43,4 @@ pub enum Authority {
     Accelerate,
     /// Nothing: this host testifies and shows, and never joins.
     Advisory,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OpenEnds {
-    /// Only when somebody asks.
-    OnAcquire,
-    /// Also at its time, for a service that was asked for in the last [`DEMAND_SECONDS`](super::DEMAND_SECONDS) seconds.
-    InTime,
 }

@@ -1,0 +1,122 @@
+//! What this host sends to its peers: failure digests, alerts, and its own status.
+//!
+//! A digest holds the state of a service and the host's own calls, never what peers reported. An alert is a digest that
+//! should not wait. A single failure raises one too, and the cluster's budget decides how far it travels.
+
+use std::time::Duration;
+
+use super::sick::LOOK_EVERY;
+use super::{Authority, Cluster};
+use crate::core::breaker::state::StateKind;
+use crate::core::calls::spans::{SPANS, Spans, coarse};
+use crate::core::digest::{Alert, FailureDigest, Flags, HostStatus, RampStatus, Urgency};
+use crate::core::reason::Reason;
+use crate::core::services::{Service, Services};
+use crate::core::time::MonoTime;
+
+impl Cluster {
+    /// What to tell peers: the services that are not plainly healthy, in order of name, `most` of them. Operators'
+    /// states are this host's own affair and are not among them.
+    pub fn digests(&mut self, now: MonoTime, services: &Services, most: usize) -> Vec<FailureDigest> {
+        let (mut unwell, mut digests) = (std::mem::take(&mut self.unwell), Vec::new());
+        unwell.retain(|place| {
+            let told = services.get(*place).and_then(|slot| self.digest(now, slot, services.seen(now, slot)));
+            let ill = told.is_some();
+            digests.extend(told);
+            ill
+        });
+        self.unwell = unwell;
+        digests.sort_by(|a: &FailureDigest, b| (trouble(a), &a.service).cmp(&(trouble(b), &b.service)));
+        digests.truncate(most);
+        digests.iter_mut().for_each(|digest| digest.sequence = self.next_sequence());
+        self.promises.renew(now, services);
+        digests
+    }
+
+    /// Notes a failed call of this host. Returns how urgently peers must learn of it, if they must.
+    pub fn call_failed(&mut self, now: MonoTime, place: u32, slot: &mut Service) -> Option<Urgency> {
+        self.unwell.insert(place);
+        self.promises.check(now, place, slot);
+        // A host can only find itself sick by comparison with others.
+        self.examine_at = self.examine_at.or(self.peers.is_anybody_known().then(|| now + LOOK_EVERY));
+        // An open breaker has already raised its alert.
+        if slot.state() == StateKind::Open || slot.evidence.alerted.is_some_and(|at| now.since(at) < ALERT_EVERY) {
+            return None;
+        }
+        slot.evidence.alerted = Some(now);
+        Some(if slot.evidence.row > 1 { Urgency::Failing } else { Urgency::Lone })
+    }
+
+    /// The alert about a service, unless there is nothing to report.
+    pub fn alert(&mut self, now: MonoTime, services: &Services, place: u32, urgency: Urgency) -> Option<Alert> {
+        self.unwell.insert(place);
+        let slot = services.at(place);
+        let mut digest = self.digest(now, slot, services.seen(now, slot))?;
+        digest.sequence = self.next_sequence();
+        self.settings.guards.alerts.then_some(Alert { urgency, digest })
+    }
+
+    /// This host's status. Its rates are those of the last [`Cluster::digests`].
+    pub fn status(&self) -> HostStatus {
+        let (zone, rates) = (self.settings.zone.clone(), self.promises.rates());
+        HostStatus { zone, rates, sick: self.health.is_sick(), deaf: self.is_deaf }
+    }
+
+    fn next_sequence(&mut self) -> u64 {
+        self.sequence += 1;
+        self.sequence
+    }
+
+    /// What to tell of a service; nothing of one that is plainly healthy or that an operator decides for.
+    fn digest(&self, now: MonoTime, slot: &Service, spans: Spans) -> Option<FailureDigest> {
+        let state = match slot.state() {
+            StateKind::ForcedOpen | StateKind::Disabled => return None,
+            // It lets calls through and its testimony is as good as any; the operator's word is its own affair.
+            StateKind::MetricsOnly | StateKind::Closed => StateKind::Closed,
+            state @ (StateKind::Open | StateKind::HalfOpen | StateKind::Ramping) => state,
+        };
+        let counts = *slot.breaker.tally(now).counts();
+        let failed = counts.failed - counts.host_faults;
+        let since = slot.breaker.since();
+        let stay = slot.told_opening().map(|opening| opening.told(now, &slot.breaker));
+        // What rests on health checks peers know from the pings, and no call of this host says it.
+        let by_checks = state == StateKind::Open && matches!(slot.breaker.reason(), Some(Reason::ChecksFail { .. }));
+        let is_quiet = state == StateKind::Closed || by_checks;
+        if is_quiet && failed == 0 && spans[SPANS - 1].failed == 0 && stay.is_none() {
+            return None;
+        }
+        Some(FailureDigest {
+            age: now.since(since),
+            total: counts.total,
+            failed,
+            flags: Flags {
+                standing: slot.evidence.is_standing(&slot.breaker),
+                sick: self.health.is_sick(),
+                deaf: self.is_deaf,
+                advisory: self.settings.authority == Authority::Advisory,
+                wanted: slot.is_wanted(now),
+            },
+            spans,
+            stay,
+            demand: if state == StateKind::Closed { 0 } else { coarse(slot.breaker.demand.rate(now)) },
+            ramp: slot
+                .breaker
+                .ramp()
+                .map(|ramp| Box::new(RampStatus { share: ramp.share(), seen: ramp.seen(now), usual: ramp.usual() })),
+            ..FailureDigest::of(slot.name.clone(), state)
+        })
+    }
+}
+
+/// Services that stopped calls come first where there is no room for all.
+fn trouble(digest: &FailureDigest) -> u8 {
+    match digest.state {
+        StateKind::Open => 0,
+        StateKind::HalfOpen | StateKind::Ramping => 1,
+        StateKind::Closed | StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => 2,
+    }
+}
+
+/// Least time between two alerts about failures of one service: they are gathered into datagrams for a millisecond or
+/// two, and of one service the newest says all.
+const ALERT_EVERY: Duration = Duration::from_millis(5);

@@ -1,0 +1,261 @@
+//! One service's way through an opening on this host: it enters, stays Open, shares probes, leaves, and ramps.
+//!
+//! Each verb changes that one service only, and leaves a list of [`Change`]s. The registry carries them out, because
+//! they also concern the service's ancestors, its deadline and the peers.
+//!
+//! During a ramp a host reports to a few random peers five times a second, and they do not relay it. So each host hears
+//! about twenty others a second, however large the cluster is. A host that has just begun to call joins the ramp of the
+//! others: after a rolling restart during a recovery, all would otherwise call at once.
+
+use std::time::Duration;
+
+use rand_core::Rng;
+
+use super::decision::SharedRamp;
+use super::{Cluster, Decision};
+use crate::core::breaker::notice::{ClusterNotice, Notice, WayIn};
+use crate::core::breaker::{Fate, Grant};
+use crate::core::calls::counts::{Classified, Sample};
+use crate::core::digest::{Testimony, Urgency};
+use crate::core::reason::Reason;
+use crate::core::recovery::probe_order::ProbeOrder;
+use crate::core::services::Service;
+use crate::core::services::opening::{Entering, Opening};
+use crate::core::services::testimony::OwnEvidence;
+use crate::core::time::MonoTime;
+
+/// A service with the cluster that it takes part in, for the time of one operation.
+pub struct Participant<'a> {
+    pub cluster: &'a mut Cluster,
+    pub service: &'a mut Service,
+    pub now: MonoTime,
+    pub rng: &'a mut dyn Rng,
+    pub changes: Vec<Change>,
+}
+
+/// What is left to carry out.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The breaker moved with the opening. Without a notice only its times changed.
+    Shared(Option<Notice>),
+    /// The breaker moved outside an opening.
+    Own(Option<Notice>),
+    /// A step of the opening, for watchers.
+    Step(ClusterNotice),
+    Alert(Urgency),
+    /// The service has no opening any more, and may be evicted.
+    Released,
+}
+
+impl Participant<'_> {
+    pub fn follow(&mut self, decision: Decision) {
+        match decision {
+            Decision::Enter(entering) => self.enter(entering),
+            Decision::Ramp(along) => self.ramp_along(along),
+            Decision::Trip(reason) => {
+                self.changes.push(Change::Own(self.service.breaker.trip_for(self.now, reason, self.rng)))
+            }
+        }
+    }
+
+    fn enter(&mut self, entering: Entering) {
+        let (now, cluster) = (self.now, &mut self.cluster);
+        let (name, number) = (self.service.name.clone(), entering.number);
+        let mut opening = Opening::enter(now, entering, ProbeOrder::of(cluster.settings.seed, &name, number));
+        for told in cluster.peers.of(&name).into_iter().flat_map(|known| known.testimonies()) {
+            if let Some(stay) = told.testimony.digest.stay.as_ref().filter(|stay| stay.number == number) {
+                opening.probes.learn(now, &stay.probes);
+            }
+        }
+        let numbers = cluster.peers.numbers_mut(&name);
+        numbers.hear(number);
+        let before = self.service.opening().map(Opening::number);
+        before.into_iter().for_each(|left| numbers.leave(left));
+        self.service.users.closed(now);
+        self.service.evidence.opening = Some(Box::new(opening));
+        let notice =
+            self.service.breaker.join(now, entering.reason(), entering.been, cluster.settings.recovery_timeout);
+        let Entering { how, on_hearsay, judged, .. } = entering;
+        let entered = ClusterNotice::Entered { number, from: before, how, on_hearsay, judged };
+        self.changes.push(Change::Step(entered));
+        self.changes.push(Change::Shared(notice));
+        if how != WayIn::Adopted {
+            self.changes.push(Change::Alert(Urgency::Opening));
+        }
+    }
+
+    /// Leaves the opening a service is in, because it is back.
+    fn leave(&mut self, reason: Reason) {
+        let Some(opening) = self.service.opening_mut() else { return };
+        let (number, fastest) = (opening.number(), opening.probes.fastest());
+        opening.close(self.now);
+        self.service.evidence.forget();
+        self.cluster.peers.numbers_mut(&self.service.name).close(self.now, number);
+        let left = ClusterNotice::Left { number, reason: reason.clone() };
+        self.changes.push(Change::Step(left));
+        let back = self.cluster.comeback(self.now, self.service, fastest);
+        let notice = self.service.breaker.come_back(self.now, reason, back, self.rng);
+        self.changes.push(Change::Shared(notice));
+    }
+
+    /// An operator has closed a service, which is no word for others.
+    pub fn leave_by_hand(&mut self, reason: Reason) {
+        self.service.evidence.forget();
+        self.cluster.peers.close_by_hand(self.now, &self.service.name);
+        if let Some(opening) = self.service.evidence.opening.take_if(|opening| !opening.is_closed()) {
+            let left = ClusterNotice::Left { number: opening.number(), reason };
+            self.changes.push(Change::Step(left));
+        }
+        self.changes.push(Change::Released);
+    }
+
+    /// Does what time alone does to a stay.
+    pub fn expire(&mut self) {
+        if self.service.told_until().is_some_and(|until| until <= self.now) {
+            self.service.evidence.opening = None;
+            self.changes.push(Change::Released);
+        } else if self.service.opening().is_some() && self.service.forgotten_at() <= self.now {
+            self.service.breaker.forget_all(self.now);
+            *self.service.evidence = OwnEvidence::default();
+            self.changes.push(Change::Released);
+        } else if self.service.is_wanted(self.now) {
+            self.half_open_if_over();
+        } else {
+            self.decide_by_probes();
+        }
+    }
+
+    /// Where the time of an operator's word is over, the service is in its opening again, unless that is known to be closed.
+    pub fn resume(&mut self) {
+        let held_until = self.service.breaker.state().hold().and_then(|hold| hold.until);
+        let is_over = held_until.is_some_and(|until| until <= self.now);
+        let Some(opening) = self.service.evidence.opening.as_ref().filter(|_| is_over) else { return };
+        let numbers = self.cluster.peers.of(&self.service.name).map(|known| known.numbers).unwrap_or_default();
+        if opening.is_closed() || opening.number() <= numbers.closed.max(numbers.left) {
+            return;
+        }
+        let (been, whole) = (opening.been(self.now), self.cluster.settings.recovery_timeout);
+        let notice = self.service.breaker.join(self.now, opening.entering.reason(), been, whole);
+        self.changes.push(Change::Shared(notice));
+    }
+
+    /// Where the Open of an opening is over, shared probes may go.
+    pub fn half_open_if_over(&mut self) {
+        let Some(change) = self.service.breaker.probe_together(self.now) else { return };
+        let number = self.service.opening().map_or(0, Opening::number);
+        self.changes.push(Change::Step(ClusterNotice::HalfOpen { number }));
+        self.changes.push(Change::Shared(Some(change)));
+        // Others may have probed enough while it was Open here.
+        self.decide_by_probes();
+    }
+
+    /// Claims the next probe for a call that is let through.
+    #[cold]
+    pub fn grant_probe(&mut self) -> Grant {
+        let Some(opening) = self.service.evidence.opening.as_mut() else { return Grant::Unenforced };
+        self.cluster.probes = self.cluster.probes.wrapping_add(1);
+        let serial = self.cluster.probes;
+        let probe = opening.probes.claim(self.now, serial);
+        let notice = ClusterNotice::Probe { number: opening.number(), probe };
+        self.changes.push(Change::Step(notice));
+        self.changes.push(Change::Alert(Urgency::Opening));
+        Grant::Probe(serial)
+    }
+
+    /// A probe has come to an end: what became of it.
+    #[cold]
+    pub fn settle_probe(&mut self, serial: u32, judged: Classified) -> Fate {
+        let judged = match judged {
+            Classified::Vanished(lineage) => Classified::Counts(Sample::lease_over(lineage)),
+            judged => judged,
+        };
+        let returned = self
+            .service
+            .evidence
+            .opening
+            .as_mut()
+            .and_then(|opening| Some((opening.probes.returned(serial)?, opening)));
+        let Some((probe, opening)) = returned else {
+            return if matches!(judged, Classified::Counts(_)) { Fate::Dropped } else { Fate::Nowhere };
+        };
+        let (fate, good, took) = match judged {
+            Classified::Counts(sample) if !sample.is_host_fault() => {
+                (Fate::Probe(sample), !sample.is_failure(), sample.duration())
+            }
+            // Whoever answers is there, though this may not be how long its calls take.
+            Classified::Answered => (Fate::Answered, true, None),
+            Classified::Counts(_) | Classified::Nowhere | Classified::Vanished(_) => return Fate::Nowhere,
+        };
+        if good {
+            opening.probes.succeeded(probe, took);
+        } else if let Fate::Probe(sample) = fate
+            && opening.blame.excuses(sample.lineage)
+        {
+            return Fate::Nowhere;
+        } else {
+            opening.probes.failed(probe);
+        }
+        let notice = ClusterNotice::Probed { number: opening.number(), probe, good };
+        self.changes.push(Change::Step(notice));
+        self.decide_by_probes();
+        self.changes.push(Change::Alert(Urgency::Opening));
+        fate
+    }
+
+    /// Takes in what a peer knows of the opening a service is in here.
+    pub fn learn(&mut self, testimony: &Testimony) {
+        let Some(stay) = &testimony.digest.stay else { return };
+        let opening = self.service.evidence.opening.as_mut();
+        // After closing too: others may still need our successes.
+        if let Some(opening) = opening.filter(|opening| opening.number() == stay.number) {
+            opening.probes.learn(self.now, &stay.probes);
+            self.decide_by_probes();
+        }
+    }
+
+    /// Closes where enough probes have succeeded, whoever sent them, once Open is over here too.
+    fn decide_by_probes(&mut self) {
+        let needed = self.service.breaker.policy().half_open.verdict.in_a_row();
+        let told = self.cluster.peers.of(&self.service.name).into_iter().flat_map(|known| known.testimonies());
+        let Some(opening) = self.service.opening_mut() else { return };
+        let stays = told.filter_map(|told| told.testimony.digest.stay.as_ref());
+        let number = opening.number();
+        let good = opening.probes.pool(stays.filter(|stay| stay.number == number).map(|stay| &stay.probes));
+        if good < needed {
+            return;
+        }
+        match self.service.breaker.state().refuses_until() {
+            Some(until) if self.now < until => {}
+            Some(_) => self.half_open_if_over(),
+            None => self.leave(Reason::ProbesSucceeded { probes: good }),
+        }
+    }
+
+    /// Looks at a ramp, and tells peers of it.
+    pub fn steer(&mut self) -> Option<Notice> {
+        let heard = self.cluster.peer_ramps(self.now, &self.service.name);
+        let notice = self.service.breaker.steer(self.now, &heard, self.rng);
+        let ramps = self.service.breaker.ramp().is_some();
+        if ramps && self.service.evidence.polled.is_none_or(|at| self.now.since(at) >= TELL_EVERY) {
+            self.service.evidence.polled = Some(self.now);
+            self.changes.push(Change::Alert(Urgency::Poll));
+        }
+        notice
+    }
+
+    /// Goes along with the others.
+    fn ramp_along(&mut self, along: SharedRamp) {
+        let name = self.service.name.clone();
+        let told = self.cluster.testified(self.now, &name);
+        let fastest_us = told.filter_map(|(digest, _)| digest.stay?.probes.fastest_us).min();
+        let fastest = fastest_us.map(|took| Duration::from_micros(took.get().into()));
+        let back = self.cluster.comeback(self.now, self.service, fastest);
+        self.cluster.peers.numbers_mut(&name).leave(along.number);
+        let breaker = &mut self.service.breaker;
+        let notice = breaker.follow(self.now, along.number, back, along.share, self.rng);
+        self.changes.push(Change::Own(notice));
+    }
+}
+
+/// How often peers are told of a ramp at most: with every third look, so five or six times a second.
+const TELL_EVERY: Duration = Duration::from_millis(150);

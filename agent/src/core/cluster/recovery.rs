@@ -1,0 +1,81 @@
+//! What peers contribute to a recovery: whose turn it is to probe, their demand, and the delays in their ramps.
+//!
+//! Probes are a budget of the whole cluster. The next one goes to a real call on the host that is first in the order of
+//! probers, among those in the same opening whose callers want it; should that one not take it, twice as many hosts may every
+//! tenth of a second. A sick host probes nothing.
+
+use std::time::Duration;
+
+use super::Cluster;
+use super::peers::{CallingPeer, Cutoff};
+use crate::core::breaker::Comeback;
+use crate::core::digest::{FailureDigest, Flags};
+use crate::core::name::ServiceName;
+use crate::core::recovery::ramp::PeerRamp;
+use crate::core::services::Service;
+use crate::core::services::opening::Opening;
+use crate::core::time::MonoTime;
+
+impl Cluster {
+    /// Whether it is this host's turn to probe; if not, when it will be, where that can be told.
+    pub(crate) fn probe_turn(&self, now: MonoTime, slot: &Service, opening: &Opening) -> Result<(), Option<MonoTime>> {
+        if !self.settings.guards.probe_budget {
+            return Ok(());
+        }
+        if self.is_sick() {
+            return Err(None);
+        }
+        // Where Open is over and nobody has asked since, HalfOpen would begin with this call.
+        let is_open = slot.breaker.state().refuses_until().is_some();
+        let due = if is_open { now } else { opening.probes.due(slot.breaker.since()) };
+        if now < due {
+            return Err(Some(due));
+        }
+        let (order, probe) = (opening.order, opening.probes.next());
+        let mine = (order.rank(probe, &self.settings.me), &self.settings.me);
+        let callers = self.peers.callers(now, &slot.name);
+        let ahead = callers.filter(|caller| {
+            let before = || (order.rank(probe, caller.host), caller.host) < mine;
+            !caller.is_sick() && self.may_probe(*caller, opening) && before()
+        });
+        let at = due + opening.probes.wait_of(ahead.count());
+        if now < at { Err(Some(at)) } else { Ok(()) }
+    }
+
+    /// Whether a peer may take the next probe of this opening: it is in it, or its calls fail and it soon will be; and somebody
+    /// there wants to call.
+    fn may_probe(&self, caller: CallingPeer<'_>, opening: &Opening) -> bool {
+        let Some((told, _)) = caller.told.filter(|_| !caller.is_held()) else { return false };
+        let Flags { wanted, advisory, .. } = told.digest.flags;
+        let number = opening.number();
+        let is_there = match &told.digest.stay {
+            Some(stay) if stay.is_in() => stay.number == number,
+            Some(stay) if stay.number >= number => false,
+            Some(_) | None => caller.fails(Cutoff::NONE),
+        };
+        wanted && !advisory && is_there
+    }
+
+    /// What is known of a service that comes back here, whose fastest probe took so long.
+    pub(crate) fn comeback(&self, now: MonoTime, slot: &Service, fastest: Option<Duration>) -> Comeback {
+        let theirs = self.testified(now, &slot.name).map(|(digest, _)| u64::from(digest.demand));
+        let demand = u64::from(slot.breaker.demand.rate(now)) + theirs.sum::<u64>();
+        Comeback { usual: fastest.unwrap_or_default(), demand, guards: self.settings.guards }
+    }
+
+    /// What peers that ramp have told.
+    pub(super) fn peer_ramps(&self, now: MonoTime, name: &ServiceName) -> Vec<PeerRamp> {
+        let told = self.testified(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
+        told.map(|(word, age)| PeerRamp { seen: word.seen, usual: word.usual, age }).collect()
+    }
+
+    /// What peers that count have told last, and how long ago.
+    pub(super) fn testified(
+        &self,
+        now: MonoTime,
+        name: &ServiceName,
+    ) -> impl Iterator<Item = (&FailureDigest, Duration)> {
+        let callers = self.fit_callers(now, name);
+        callers.filter_map(|caller| caller.told).map(|(told, age)| (&told.digest, age))
+    }
+}

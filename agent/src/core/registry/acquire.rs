@@ -1,0 +1,225 @@
+//! One call asks along the path of its service: every level grants it, or none does.
+
+use std::time::Duration;
+
+use super::{Answer, Ask, Granted, Registry};
+use crate::core::breaker::state::StateKind;
+use crate::core::breaker::{Admission, Grant, Refusal};
+use crate::core::name::SEGMENTS_MAX;
+use crate::core::policy::{Rate, Rulings};
+use crate::core::reason::Reason;
+use crate::core::recovery::ramp::CallLimits;
+use crate::core::services::permits::Permit;
+use crate::core::services::users::Caller;
+use crate::core::services::{Located, Path, Rejected, Turn, Unserved};
+use crate::core::time::MonoTime;
+
+impl Registry {
+    /// May this call go ahead?
+    pub fn acquire(&mut self, turn: &mut Turn<'_>, ask: Ask<'_>) -> Result<Answer, Unserved> {
+        self.advance(turn);
+        self.reclaim(turn.now, HAND_STEPS);
+        let (place, has_room) = match self.resolve(turn, ask.service)? {
+            Some(place) => (Some(place), self.permits.has_room(self.permits_max)),
+            // A service that is not tracked is still refused if an ancestor is.
+            None => (self.services.nearest(ask.service, turn.rulings)?, false),
+        };
+        let answer = place.map_or(Answer::Untracked, |place| self.admit(turn, place, ask, has_room));
+        self.untracked += u64::from(answer == Answer::Untracked);
+        Ok(answer)
+    }
+
+    fn admit(&mut self, turn: &mut Turn<'_>, place: u32, ask: Ask<'_>, has_room: bool) -> Answer {
+        let path = self.services.path(place);
+        self.meet(turn, path);
+        self.note_asked(turn, path, ask.is_picked);
+        let answer = match self.asked_along(turn, path, ask.is_picked, has_room) {
+            Err(rejected) => {
+                self.services.at_mut(place).totals.rejected += 1;
+                Answer::Rejected(rejected)
+            }
+            Ok(how) if has_room => Answer::Granted(self.grant_along(turn, path, how, ask)),
+            Ok(_) => Answer::Untracked,
+        };
+        self.services.touch(place);
+        answer
+    }
+
+    /// Somebody wants a call.
+    fn note_asked(&mut self, turn: &mut Turn<'_>, path: Path, is_picked: bool) {
+        for place in path.places() {
+            let slot = self.services.at_mut(*place);
+            slot.last_asked = Some(turn.now);
+            if slot.state() != StateKind::Closed {
+                slot.breaker.asked(turn.now, is_picked);
+                self.take_part(turn, *place, |part| part.half_open_if_over());
+            }
+        }
+    }
+
+    /// Asks each level, the top first: where it refuses, nobody below need be bothered.
+    fn asked_along(
+        &mut self,
+        turn: &Turn<'_>,
+        path: Path,
+        is_picked: bool,
+        has_room: bool,
+    ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
+        let mut how = [Admission::Allowed; SEGMENTS_MAX];
+        for (level, place) in path.places().iter().enumerate().rev() {
+            if let Err(refusal) = self.admission(*place, turn.now, turn.caller, has_room) {
+                if let Some(by) = path.enforced_by(&self.services, level) {
+                    let breaker = &mut self.services.at_mut(by).breaker;
+                    // Who has picked the call himself has picked it for what is not enforced, too.
+                    let is_unenforced = is_picked && breaker.policy().enforce < Rate::ALL;
+                    if !is_unenforced && breaker.enforce() {
+                        return Err(Rejected { service: self.services.name_at(*place).clone(), refusal });
+                    }
+                }
+                how[level] = Admission::WouldRefuse;
+            }
+        }
+        path.saturation(&self.services).map_or(Ok(how), Err)
+    }
+
+    /// Would a call be let through, and how? Changes nothing; a service nobody has asked for would be.
+    pub fn query(
+        &self,
+        now: MonoTime,
+        caller: Caller,
+        service: &str,
+        rulings: &dyn Rulings,
+    ) -> Result<Result<Admission, Rejected>, Unserved> {
+        let Some(place) = self.services.nearest(service, rulings)? else { return Ok(Ok(Admission::Allowed)) };
+        let has_room = self.permits.has_room(self.permits_max);
+        let (path, mut how) = (self.services.path(place), Admission::Allowed);
+        for (level, place) in path.places().iter().enumerate().rev() {
+            let Err(refusal) = self.admission(*place, now, caller, has_room) else { continue };
+            if path.enforced_by(&self.services, level).is_some_and(|by| self.services.at(by).breaker.would_enforce()) {
+                return Ok(Err(Rejected { service: self.services.name_at(*place).clone(), refusal }));
+            }
+            how = Admission::WouldRefuse;
+        }
+        Ok(path.saturation(&self.services).map_or(Ok(how), Err))
+    }
+
+    /// Finds the place of a service, which is created if need be. `None` if there is no room, or if several limits say which
+    /// calls to it are slow, so that whoever counts them cannot tell.
+    pub fn locate(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<Option<Located>, Unserved> {
+        self.advance(turn);
+        let Some(place) = self.resolve(turn, service)? else { return Ok(None) };
+        self.services.touch(place);
+        let path = self.services.path(place);
+        self.meet(turn, path);
+        let mut limits = path.places().iter().flat_map(|place| self.services.at(*place).breaker.policy().slow_limits());
+        let slow = limits.next();
+        if limits.any(|limit| Some(limit) != slow) {
+            return Ok(None);
+        }
+        let timeout = self.services.at(place).breaker.policy().timeout;
+        Ok(Some(Located { place, timeout, slow }))
+    }
+
+    /// So many calls went, and so many were refused, by the outlook that was told.
+    pub fn used(&mut self, turn: &mut Turn<'_>, service: &str, granted: u32, rejected: u32) -> Result<(), Unserved> {
+        self.advance(turn);
+        let Some(place) = self.resolve(turn, service)? else { return Ok(()) };
+        let path = self.services.path(place);
+        let mut would_refuse = false;
+        for place in path.places() {
+            let slot = self.services.at_mut(*place);
+            slot.last_asked = Some(turn.now);
+            // What went all the same went because the policy enforces only a part, or nothing.
+            would_refuse |= matches!(slot.state(), StateKind::Open | StateKind::ForcedOpen);
+            if slot.state() != StateKind::Closed {
+                slot.breaker.demand.asked(turn.now, granted.saturating_add(rejected).min(WANTED_MAX));
+                self.take_part(turn, *place, |part| part.half_open_if_over());
+            }
+        }
+        let totals = &mut self.services.at_mut(place).totals;
+        totals.granted += u64::from(granted);
+        totals.rejected += u64::from(rejected);
+        totals.would_refuse += if would_refuse { u64::from(granted) } else { 0 };
+        self.services.touch(place);
+        Ok(())
+    }
+
+    /// As the breaker says, and in an opening the order of probes. Without room for one more permit only states that need
+    /// none let a call through.
+    fn admission(&self, place: u32, now: MonoTime, caller: Caller, has_room: bool) -> Result<(), Refusal> {
+        let slot = self.services.at(place);
+        if slot.goes_on_for(caller) {
+            return Ok(());
+        }
+        slot.breaker.admission(now)?;
+        let refused = |reason, until: Option<MonoTime>| {
+            Err(Refusal { state: slot.state(), reason, retry_after: until.map(|until| until.since(now)) })
+        };
+        if let Some(opening) = slot.opening()
+            && let Err(at) = self.cluster.probe_turn(now, slot, opening)
+        {
+            return refused(Reason::NotOurProbe { number: opening.number() }, at);
+        }
+        let lacks_permit = !has_room && matches!(slot.state(), StateKind::Open | StateKind::HalfOpen);
+        if lacks_permit { refused(Reason::PermitsOut, None) } else { Ok(()) }
+    }
+
+    fn grant_along(
+        &mut self,
+        turn: &mut Turn<'_>,
+        path: Path,
+        how: [Admission; SEGMENTS_MAX],
+        ask: Ask<'_>,
+    ) -> Granted {
+        let policy = self.services.at(path.places()[0]).breaker.policy();
+        let timeout = ask.timeout.or(policy.timeout);
+        // A lease never ends before the call may.
+        let lease = policy.half_open.permit_lease.max(timeout.unwrap_or(Duration::ZERO));
+        let known_for = if ask.holder.is_there() { Duration::MAX } else { lease };
+        let limits = CallLimits { timeout, lease: known_for };
+        let mut grants = [Grant::Unenforced; SEGMENTS_MAX];
+        let mut is_probe = false;
+        for (level, place) in path.places().iter().enumerate() {
+            let slot = self.services.at_mut(*place);
+            // The calls of whoever goes on are none of those that the state lets through.
+            if how[level] == Admission::WouldRefuse || slot.goes_on_for(turn.caller) {
+                continue;
+            }
+            if slot.opening().is_some() {
+                is_probe = true;
+                grants[level] = self.take_part(turn, *place, |part| part.grant_probe());
+                continue;
+            }
+            let (grant, notice) = slot.breaker.grant(turn.now, limits);
+            is_probe |= slot.state() == StateKind::HalfOpen;
+            grants[level] = grant;
+            if notice.is_some() {
+                self.own_change(turn, *place, notice);
+            }
+        }
+        let place = path.places()[0];
+        let slot = self.services.at_mut(place);
+        let refused = how.contains(&Admission::WouldRefuse);
+        slot.totals.granted += 1;
+        slot.totals.would_refuse += u64::from(refused);
+        path.call_began(&mut self.services);
+        let until = turn.now + lease;
+        let permit =
+            self.permits.issue(Permit { holder: ask.holder, since: turn.now, until, service: place, grants, is_probe });
+        let how = if refused { Admission::WouldRefuse } else { Admission::Allowed };
+        Granted {
+            permit,
+            how,
+            lease,
+            timeout,
+            slow: path.slow(&self.services, timeout),
+            may_retry: path.may_retry(&self.services, turn.caller),
+        }
+    }
+}
+
+/// Most calls that one word of a client adds to the demand: two million a second, as often as clients speak.
+const WANTED_MAX: u32 = 10_000;
+
+/// Two steps for each grant: the hand comes round before the table can have doubled.
+const HAND_STEPS: usize = 2;

@@ -1,0 +1,101 @@
+//! What follows from a change of state: for the ancestors, for testimony, for the deadline, and for who looks on.
+//!
+//! All changes pass through here, those of own breakers and those of openings, so that a service is always withdrawn
+//! from its ancestors when it opens and always entered under the deadline it has.
+
+use super::Registry;
+use crate::core::breaker::notice::Notice;
+use crate::core::breaker::state::StateKind;
+use crate::core::cluster::{Change, Participant};
+use crate::core::digest::Urgency;
+use crate::core::services::Turn;
+
+impl Registry {
+    /// Passes on what the breaker has to tell of the judgement of this host alone, or of its operator.
+    #[inline(never)]
+    pub(super) fn own_change(&mut self, turn: &mut Turn<'_>, place: u32, notice: Option<Notice>) {
+        let slot = self.services.at_mut(place);
+        let mut stands = false;
+        if let Some(Notice::Changed(change)) = &notice {
+            slot.users.follow(turn.now, turn.caller, change);
+            stands = slot.follow(turn.now, change);
+        }
+        self.propagate(turn, place, notice);
+        if stands {
+            self.alert(turn, place, Urgency::Opening);
+        }
+    }
+
+    /// Passes on a change, and what follows from it for its ancestors and its deadline.
+    #[inline(never)]
+    pub(super) fn propagate(&mut self, turn: &mut Turn<'_>, place: u32, notice: Option<Notice>) {
+        if let Some(change) = notice.as_ref().and_then(Notice::opening) {
+            self.services.withdraw(turn.now, place);
+            if change.from == StateKind::Closed {
+                // Latency is kept for a minute or two, and the outage may last longer.
+                let slot = self.services.at_mut(place);
+                slot.breaker.took_before = slot.latency.third(turn.now).unwrap_or_default();
+            }
+        }
+        if let Some(notice) = notice {
+            self.cluster.unwell.insert(place);
+            self.services.touch(place);
+            self.effects.notices.push((self.services.at(place).name.clone(), notice));
+        }
+        self.services.arm(place, self.services.at(place).deadline(turn.now, self.open_ends));
+        // Looked at after every outcome where a condition must hold for a while, and all below it with it.
+        let slot = self.services.at_mut(place);
+        let level = slot.level(turn.now, slot.breaker.policy().enforce);
+        if slot.decided.replace(level) != Some(level) {
+            self.effects.decided.push(place);
+        }
+    }
+
+    /// Lets a service take a step with the cluster, and carries out what follows.
+    #[inline(never)]
+    pub(super) fn take_part<T>(
+        &mut self,
+        turn: &mut Turn<'_>,
+        place: u32,
+        step: impl FnOnce(&mut Participant<'_>) -> T,
+    ) -> T {
+        let (cluster, service) = (&mut self.cluster, self.services.at_mut(place));
+        let mut part = Participant { cluster, service, now: turn.now, rng: turn.rng, changes: Vec::new() };
+        let result = step(&mut part);
+        for change in part.changes {
+            match change {
+                Change::Shared(notice) => self.propagate(turn, place, notice),
+                Change::Own(notice) => self.own_change(turn, place, notice),
+                Change::Step(step) => {
+                    self.effects.notices.push((self.services.name_at(place).clone(), Notice::Cluster(step)))
+                }
+                Change::Alert(urgency) => self.alert(turn, place, urgency),
+                Change::Released => self.services.touch(place),
+            }
+        }
+        result
+    }
+
+    pub(super) fn alert(&mut self, turn: &Turn<'_>, place: u32, urgency: Urgency) {
+        self.effects.alerts.extend(self.cluster.alert(turn.now, &self.services, place, urgency));
+    }
+
+    /// Does the first thing that is due: for one service, or else for the cluster.
+    pub(super) fn expire(&mut self, turn: &mut Turn<'_>) {
+        let Some((_, place)) = self.services.deadline().filter(|(at, _)| *at <= turn.now) else {
+            for place in self.cluster.take_due(turn.now, &self.services) {
+                self.consider(turn, place);
+            }
+            return self.effects.host.extend(self.cluster.examine(turn.now, &self.services));
+        };
+        self.take_part(turn, place, |part| part.resume());
+        let notice = match self.services.at(place).breaker.ramp() {
+            Some(_) => self.take_part(turn, place, |part| part.steer()),
+            None => self.services.at_mut(place).expire(turn.now, turn.rng),
+        };
+        let notice = notice.or_else(|| self.services.trip_unless_child_to_blame(turn, place));
+        self.own_change(turn, place, notice);
+        self.take_part(turn, place, |part| part.expire());
+        self.propagate(turn, place, None);
+    }
+}

@@ -1,0 +1,255 @@
+//! How a call went is told along the path of its service, the deepest first.
+
+use std::time::Duration;
+
+use super::{Registry, ReportFate, UnknownPermit};
+use crate::core::breaker::notice::Notice;
+use crate::core::breaker::state::{State, StateKind};
+use crate::core::breaker::{Fate, Grant, Settled};
+use crate::core::calls::counts::{Classified, Lineage, Sample};
+use crate::core::outcome::{Call, Outcome};
+use crate::core::policy::Policy;
+use crate::core::services::permits::{Holder, Permit, PermitId};
+use crate::core::services::users::Caller;
+use crate::core::services::{Path, Turn, Unserved};
+use crate::core::time::MonoTime;
+
+/// Calls that have ended: one with a permit, or several that were made without asking, all alike.
+#[derive(Clone, Copy, Debug)]
+struct Ended<'a> {
+    permit: Option<&'a Permit>,
+    calls: u16,
+    said: Said<'a>,
+}
+
+/// What is known of how they went.
+#[derive(Clone, Copy, Debug)]
+enum Said<'a> {
+    By(&'a Call),
+    /// The lease is over, and nobody is there who could say it.
+    Nobody,
+    /// A service below is out of order, by this outcome or since before.
+    CountsNowhere,
+}
+
+impl Registry {
+    /// How a permitted call went. Uses the permit up.
+    pub fn report(&mut self, turn: &mut Turn<'_>, permit: PermitId, call: &Call) -> Result<ReportFate, UnknownPermit> {
+        self.advance(turn);
+        let permit = self.permits.take_valid(permit, turn.now).ok_or(UnknownPermit)?;
+        // Root may report for others.
+        if let Holder::User(uid) = permit.holder {
+            turn.caller = Caller::User(uid);
+        }
+        let slot = self.services.at_mut(permit.service);
+        let call = slot.understood(turn.now, call, turn.now.since(permit.since));
+        slot.note_end(turn.now, &call, 1);
+        Ok(self.settle_permit(turn, &permit, Said::By(&call)))
+    }
+
+    /// How calls went that were made without asking: so many, all alike, one after the other. How many were taken in; the
+    /// others were dropped. `None` where the service is not tracked.
+    pub fn report_unasked(
+        &mut self,
+        turn: &mut Turn<'_>,
+        service: &str,
+        call: &Call,
+        calls: u32,
+    ) -> Result<Option<u32>, Unserved> {
+        self.advance(turn);
+        let Some(place) = self.resolve(turn, service)? else {
+            self.untracked += u64::from(calls);
+            return Ok(None);
+        };
+        let path = self.services.path(place);
+        let understood = self.services.at(place).understood(turn.now, call, Duration::ZERO);
+        self.meet(turn, path);
+        let slot = self.services.at_mut(place);
+        slot.note_end(turn.now, &understood, calls);
+        slot.totals.unasked += u64::from(calls);
+        // Successes come by the million, and all others are taken in one by one.
+        let is_good = understood.outcome == Outcome::Success;
+        let taken = if is_good { calls } else { calls.min(ONE_BY_ONE_MAX) };
+        slot.totals.dropped += u64::from(calls - taken);
+        let (mut left, mut counted) = (taken, 0);
+        while left > 0 {
+            let some = if is_good { path.at_once(&self.services, turn.now, left) } else { 1 };
+            match self.settle_along(turn, path, Ended { permit: None, calls: some, said: Said::By(&understood) }) {
+                ReportFate::Counted => counted += u32::from(some),
+                // What drops one success drops all.
+                ReportFate::Dropped | ReportFate::Untracked if is_good => break,
+                ReportFate::Dropped | ReportFate::Untracked => {}
+            }
+            left -= u32::from(some);
+        }
+        self.services.touch(place);
+        Ok(Some(counted))
+    }
+
+    /// The lease of a probe is over. A caller that is still connected keeps its permit, and another probe may go.
+    pub(super) fn end_lease(&mut self, turn: &mut Turn<'_>, id: PermitId) {
+        let Some(mut permit) = self.permits.peek(id).copied() else { return };
+        match permit.holder {
+            Holder::Connection(_) => {
+                for (grant, place) in permit.grants.iter_mut().zip(self.services.path(permit.service).places()) {
+                    *grant = self.services.at_mut(*place).breaker.make_room(*grant);
+                }
+                self.permits.outlive_lease(id, permit.grants);
+            }
+            Holder::User(uid) => {
+                self.permits.take(id);
+                turn.caller = Caller::User(uid);
+                self.settle_permit(turn, &permit, Said::Nobody);
+            }
+        }
+    }
+
+    /// Looks at so many places where permits are kept, the next ones in turn, and takes back those whose lease has run
+    /// out without a verdict.
+    pub fn reclaim(&mut self, now: MonoTime, places: usize) {
+        for _ in 0..places {
+            if let Some(permit) = self.permits.take_stale(now, self.permits_max) {
+                let path = self.services.path(permit.service);
+                for (grant, place) in permit.grants.iter().zip(path.places()) {
+                    self.services.at_mut(*place).breaker.give_back(*grant);
+                }
+                path.call_ended(&mut self.services);
+                self.services.touch(permit.service);
+            }
+        }
+    }
+
+    fn settle_permit(&mut self, turn: &mut Turn<'_>, permit: &Permit, said: Said<'_>) -> ReportFate {
+        let path = self.services.path(permit.service);
+        path.call_ended(&mut self.services);
+        let told = self.settle_along(turn, path, Ended { permit: Some(permit), calls: 1, said });
+        self.services.touch(permit.service);
+        told
+    }
+
+    /// Tells every level of a path, the deepest first. Once one opens by this outcome, or has dropped it while it was Open,
+    /// HalfOpen, Ramping or Disabled, the outcome counts at none above.
+    fn settle_along(&mut self, turn: &mut Turn<'_>, path: Path, mut ended: Ended<'_>) -> ReportFate {
+        let mut told = ReportFate::Counted;
+        for level in 0..path.places().len() {
+            let (fate, has_opened) = self.settle_at(turn, path, level, ended);
+            let slot = self.services.at_mut(path.places()[level]);
+            if has_opened || slot.withholds(fate) {
+                ended.said = Said::CountsNowhere;
+            }
+            if fate == Fate::Dropped {
+                slot.totals.dropped += u64::from(ended.calls);
+                if level == 0 {
+                    told = ReportFate::Dropped;
+                }
+            }
+        }
+        told
+    }
+
+    /// Tells one level of a path. Whether it has opened by this.
+    #[inline]
+    fn settle_at(&mut self, turn: &mut Turn<'_>, path: Path, level: usize, ended: Ended<'_>) -> (Fate, bool) {
+        let place = path.places()[level];
+        let judged = ended.judged(self.services.at(place).breaker.policy(), path.lineage(&self.services, level));
+        let grant = ended.permit.map(|permit| permit.grants[level]);
+        if let Some(Grant::Probe(serial)) = grant {
+            let fate = self.take_part(turn, place, |part| part.settle_probe(serial, judged));
+            return (fate, matches!(fate, Fate::Probe(sample) if sample.is_failure()));
+        }
+        if matches!(self.services.at(place).breaker.state(), State::HalfOpen { .. }) {
+            let back = self.cluster.comeback(turn.now, self.services.at(place), None);
+            self.services.at_mut(place).breaker.back = back;
+        }
+        let goes_on = self.services.at(place).goes_on_for(turn.caller);
+        let breaker = &mut self.services.at_mut(place).breaker;
+        let Settled { fate, mut notice } = match grant {
+            _ if goes_on => self.settle_aside(turn, place, judged),
+            Some(grant) => breaker.settle(turn.now, grant, judged, turn.rng),
+            None => breaker.settle_unasked(turn.now, judged, turn.rng),
+        };
+        if let Fate::InWindow(sample) = fate
+            && !goes_on
+        {
+            if sample.is_failure() {
+                self.cluster.unwell.insert(place);
+            }
+            path.note_in_window(&mut self.services, turn.now, level, sample);
+            notice = self.services.at_mut(place).count_for_user(turn, sample, notice);
+        }
+        if notice.is_none() && self.services.at(place).breaker.would_trip.is_some() {
+            notice = self.services.trip_unless_child_to_blame(turn, place);
+        }
+        let opens = notice.as_ref().and_then(Notice::opening).is_some();
+        let testified = match fate {
+            Fate::InWindow(sample) | Fate::Probe(sample) => path.testify(&mut self.services, turn.now, level, sample),
+            Fate::Answered | Fate::Nowhere | Fate::Dropped => None,
+        };
+        // Without a notice only what holds for a while can have moved the deadline.
+        if notice.is_some() || self.services.at(place).breaker.policy().conditions.sustained.is_some() {
+            self.own_change(turn, place, notice);
+        }
+        let fails = testified.is_some_and(|calls| calls.failed > 0);
+        (fate, fails && self.judge_failure(turn, place) || opens)
+    }
+
+    /// An own call failed: what is judged now, and what is told. Whether the service has opened by this.
+    #[cold]
+    fn judge_failure(&mut self, turn: &mut Turn<'_>, place: u32) -> bool {
+        let before = self.services.at(place).state();
+        self.consider(turn, place);
+        if let Some(urgency) = self.cluster.call_failed(turn.now, place, self.services.at_mut(place)) {
+            self.alert(turn, place, urgency);
+        }
+        before != StateKind::Open && self.services.at(place).state() == StateKind::Open
+    }
+
+    /// Somebody calls a service, and so all above it.
+    #[inline]
+    pub(super) fn meet(&mut self, turn: &mut Turn<'_>, path: Path) {
+        for place in path.places() {
+            let slot = self.services.at_mut(*place);
+            if slot.users.meet(turn.now, turn.caller, &slot.breaker) && slot.goes_on_for_some() {
+                self.propagate(turn, *place, None);
+            }
+        }
+    }
+
+    /// Takes in how a call went of a user whose calls go on while the service is refused to others.
+    #[cold]
+    fn settle_aside(&mut self, turn: &mut Turn<'_>, place: u32, judged: Classified) -> Settled {
+        let sample = match judged {
+            Classified::Counts(sample) => sample,
+            Classified::Answered => return Settled::quietly(Fate::Answered),
+            Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Fate::Nowhere),
+        };
+        let slot = self.services.at_mut(place);
+        slot.users.note(turn.now, turn.caller, sample, turn.rng);
+        let good = slot.users.good_calls(turn.now, turn.caller);
+        let notice = slot.breaker.close_unprobed(turn.now, good);
+        if notice.is_none() && !slot.goes_on_for(turn.caller) {
+            self.propagate(turn, place, None);
+        }
+        Settled { fate: Fate::InWindow(sample), notice }
+    }
+}
+
+impl Ended<'_> {
+    fn judged(self, policy: &Policy, lineage: Lineage) -> Classified {
+        match self.said {
+            Said::CountsNowhere => Classified::Nowhere,
+            Said::Nobody => Classified::Vanished(lineage),
+            Said::By(call) => match Sample::judge(policy, call) {
+                Classified::Counts(mut sample) => {
+                    sample.lineage = lineage;
+                    Classified::Counts(sample.times(self.calls))
+                }
+                judged => judged,
+            },
+        }
+    }
+}
+
+/// Most calls of one report that are taken in one by one; what is beyond that is dropped. No client may report more that were no
+/// successes, but a million successes may have taken too long, and would hold up everybody else.
+const ONE_BY_ONE_MAX: u32 = 16_384;

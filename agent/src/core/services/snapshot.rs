@@ -1,0 +1,57 @@
+//! Snapshots of services, taken page by page to be saved across a restart.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Service, Services};
+use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
+use crate::core::breaker::state::{Hold, StateKind};
+use crate::core::calls::counts::Counts;
+use crate::core::calls::totals::Totals;
+use crate::core::name::ServiceName;
+use crate::core::time::MonoTime;
+
+impl Services {
+    /// What there is to keep of the next services after this one, and the last that was looked at; none at the end.
+    pub fn kept(
+        &self,
+        now: MonoTime,
+        after: Option<&ServiceName>,
+        most: usize,
+    ) -> (Vec<Snapshot>, Option<ServiceName>) {
+        let places: Vec<u32> = self.after(after).take(most).collect();
+        let last = places.last().map(|place| self.at(*place).name.clone());
+        (places.into_iter().filter_map(|place| kept(now, self.at(place))).collect(), last)
+    }
+}
+
+/// What there is to keep; nothing of a service nobody has called.
+fn kept(now: MonoTime, slot: &Service) -> Option<Snapshot> {
+    let breaker = &slot.breaker;
+    let state = slot.state();
+    let place = match breaker.state().hold() {
+        Some(Hold { uid, reason, until }) => {
+            let left = until.map(|until| until.since(now));
+            SnapshotState::Held { state, uid: *uid, said: reason.clone(), left }
+        }
+        None if state == StateKind::Closed => SnapshotState::Closed,
+        None => {
+            let until = breaker.state().refuses_until();
+            SnapshotState::Away { left: until.map_or(Duration::ZERO, |until| until.since(now)) }
+        }
+    };
+    if place == SnapshotState::Closed && slot.totals == Totals::default() {
+        return None;
+    }
+    let is_shared = slot.children > 0;
+    Some(Snapshot {
+        service: slot.name.clone(),
+        place,
+        reason: breaker.reason().map(|reason| Arc::from(reason.to_string())),
+        openings: breaker.openings(),
+        row: if is_shared { 0 } else { breaker.row(now) },
+        window: if is_shared { Counts::default() } else { *breaker.tally(now).counts() },
+        totals: slot.totals,
+        usual: breaker.usual.as_ref().map(|usual| usual.kept(now)),
+    })
+}
