@@ -26,14 +26,14 @@ use crate::checks::{self, Pinger};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::core::guards::Guards;
+use crate::counters::Counters;
 use crate::datagram::Datagrams;
 use crate::driver::{self, Driver, Identity, LogFilter, Outlets};
-use crate::gossip::{self, AlertSource, GossipCounters, GossipSetup, Membership, Notices, QuestionSource};
+use crate::gossip::{self, AlertSource, GossipSetup, Membership, Notices, QuestionSource};
 use crate::mail::{ALERTS_MAX, GossipNews, MAILBOX_MAX, Mail, PINGS_MAX, Published, QUESTIONS_MAX};
 use crate::observe::Observer;
 use crate::page::Page;
 use crate::seal::keyring::Ring;
-use crate::socket::counters::ServerCounters;
 use crate::socket::listener::Listener;
 use crate::socket::server;
 use crate::socket::session::Links;
@@ -150,24 +150,12 @@ pub async fn run<L: Listener>(
         log,
         config: config_to,
     };
-    let server_counters = Arc::new(ServerCounters::default());
-    let gossip_counters = Arc::new(GossipCounters::default());
+    let counters = Arc::new(Counters::default());
     let notices = Arc::new(Notices::default());
 
     let health = if gossip.is_some() { GossipHealth::Running } else { GossipHealth::Off };
     let state = Driver::new(config.clone(), identity.clone(), health, guards, outlets)
-        .with_counters({
-            let counters = server_counters.clone();
-            Box::new(move || counters.iter().collect())
-        })
-        .with_counters({
-            let counters = gossip_counters.clone();
-            Box::new(move || counters.iter().collect())
-        })
-        .with_counters({
-            let datagrams = gossip.as_ref().map(|seam| seam.datagrams.clone());
-            Box::new(move || vec![("gossip_overflowed", datagrams.as_ref().map_or(0, |socket| socket.overflowed()))])
-        })
+        .with_counters(counters.clone(), gossip.as_ref().map(|seam| seam.datagrams.clone()))
         .with_notices({
             let notices = notices.clone();
             Box::new(move || notices.list())
@@ -179,7 +167,7 @@ pub async fn run<L: Listener>(
         None => state,
     };
     let mut driver = alone(driver::run(state, clock, received));
-    let links = Links { mailbox: mailbox.clone(), counters: server_counters, shutdown: stop.clone(), page: shared };
+    let links = Links { mailbox: mailbox.clone(), counters: counters.clone(), shutdown: stop.clone(), page: shared };
     let mut server = alone(server::run(listener, links));
     let _tuning = alone(tune(shown.clone(), mailbox.clone(), stop.clone()));
     let web = http::Links { mailbox: mailbox.clone(), happened, config: shown, uid: identity.uid };
@@ -199,7 +187,7 @@ pub async fn run<L: Listener>(
             config,
             seam,
             identity,
-            counters: gossip_counters,
+            counters,
             notices,
             published,
             alerts: Arc::new(Mutex::new(alerts)),
@@ -235,7 +223,7 @@ struct Gossip {
     config: Arc<Config>,
     seam: GossipSeam,
     identity: Identity,
-    counters: Arc<GossipCounters>,
+    counters: Arc<Counters>,
     notices: Arc<Notices>,
     published: watch::Receiver<Published>,
     alerts: AlertSource,

@@ -14,7 +14,6 @@
 pub mod answers;
 mod checks;
 mod cluster;
-mod counters;
 mod decisions;
 mod details;
 mod drills;
@@ -59,12 +58,12 @@ use crate::core::services::users::Caller;
 use crate::core::services::{OpenEnds, SERVICES_MAX, Turn};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
-use crate::mail::{ConnectionId, Mail, PastKind, PeerQuestion, PingOrder, Published, RaisedAlert, SavedPage};
+use crate::counters::Counters;
+use crate::datagram::Datagrams;
+use crate::mail::{ConnectionId, Mail, PastKind, PeerQuestion, PingOrder, Published, RaisedAlert};
 use crate::observe::Observer;
 use crate::page::Page;
 use checks::HealthChecks;
-use counters::Counts;
-pub use details::NoticeSource;
 use drills::Drills;
 use events::Events;
 use failures::Failures;
@@ -77,6 +76,8 @@ use publish::PUBLISH_EVERY;
 use reload::ReplyTo;
 use under_way::UnderWay;
 use waiting::WaitingCalls;
+
+pub use details::NoticeSource;
 
 /// Who this agent is, in one life.
 #[derive(Clone, Debug)]
@@ -133,9 +134,6 @@ pub struct Outlets {
 /// Takes the words of `RUST_LOG`; what is wrong with them.
 pub type LogFilter = Box<dyn Fn(&str) -> Result<(), String> + Send>;
 
-/// Reads counters that something else keeps.
-pub type CounterSource = Box<dyn Fn() -> Vec<(&'static str, u64)> + Send>;
-
 /// The agent's state and everything that happens to it.
 pub struct Driver {
     config: Arc<Config>,
@@ -153,8 +151,8 @@ pub struct Driver {
     outlets: Outlets,
     published_at: MonoTime,
     publish_at: MonoTime,
-    counts: Counts,
-    sources: Vec<CounterSource>,
+    counters: Arc<Counters>,
+    datagrams: Option<Arc<dyn Datagrams>>,
     notice_sources: Vec<NoticeSource>,
     failures: Failures,
     warnings: Warnings,
@@ -216,7 +214,7 @@ pub async fn run(mut driver: Driver, clock: Clock, mut mailbox: mpsc::Receiver<M
                 }
                 let now = clock.now();
                 mails.drain(..).for_each(|mail| driver.apply(now, mail));
-                driver.counts.busy += clock.now().since(now);
+                driver.counters.requests_ns.add(clock.now().as_nanos().saturating_sub(now.as_nanos()));
             }
             () = tokio::time::sleep_until(wake) => driver.wake(clock.now()),
         }
@@ -250,8 +248,8 @@ impl Driver {
             checking: HealthChecks::new(&identity.node, cluster::seed(&config)),
             published_at: MonoTime::START,
             publish_at: MonoTime::START + PUBLISH_EVERY,
-            counts: Counts::default(),
-            sources: Vec::new(),
+            counters: Arc::default(),
+            datagrams: None,
             notice_sources: Vec::new(),
             failures: Failures::default(),
             warnings: Warnings::default(),
@@ -276,9 +274,9 @@ impl Driver {
         driver
     }
 
-    /// Adds counters that status shows.
-    pub fn with_counters(mut self, source: CounterSource) -> Self {
-        self.sources.push(source);
+    /// Counts into the set that the edges share. The kernel counts what overflows gossip's socket.
+    pub fn with_counters(mut self, counters: Arc<Counters>, datagrams: Option<Arc<dyn Datagrams>>) -> Self {
+        (self.counters, self.datagrams) = (counters, datagrams);
         self
     }
 
@@ -292,13 +290,13 @@ impl Driver {
                 self.connections.insert(connection, Connection { uid, version, service: None, outbox, watch: None });
             }
             Mail::Asked { connection, frames } => {
-                self.counts.requests += frames.len() as u64;
+                self.counters.requests.add(frames.len() as u64);
                 let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
                 let answers: Vec<_> = frames.into_iter().filter_map(|frame| self.answer(now, asker, frame)).collect();
                 self.send(connection, answers);
             }
             Mail::Question { uid, service, request, answer } => {
-                self.counts.requests += 1;
+                self.counters.requests.one();
                 let asker = Asker { connection: None, uid, service: service.as_ref().map(ServiceName::top) };
                 match request {
                     Request::Reload => self.reload(asker, ReplyTo::Question(answer)),
@@ -399,7 +397,7 @@ impl Driver {
     fn send(&mut self, to: ConnectionId, answers: Vec<ResponseFrame>) {
         let Some(connection) = self.connections.get(&to) else { return };
         if connection.outbox.try_send(answers).is_err() {
-            self.counts.answers_lost += 1;
+            self.counters.answers_lost.one();
             self.connections.remove(&to);
         }
     }

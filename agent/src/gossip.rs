@@ -15,7 +15,6 @@ mod alerts;
 mod asking;
 mod coarse;
 mod compact;
-mod counters;
 mod digest_wire;
 mod dispatch;
 mod drill;
@@ -39,13 +38,11 @@ mod setup;
 mod socket;
 mod wires;
 
-pub use counters::GossipCounters;
 pub use digest_wire::WORD_MAX;
 pub use notices::Notices;
 pub use setup::{AlertSource, GivenPeer, GossipSetup, Membership, QuestionSource};
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use breaker_client::wire::GossipHealth;
@@ -57,7 +54,6 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use self::alerts::ClusterTag;
-use self::counters::count;
 use self::driver_news::{DriverNews, Waited};
 use self::former::Former;
 use self::life::{Beginning, DIGEST_BYTES_MAX, Life, Observed};
@@ -140,7 +136,7 @@ impl Gossip {
         rng.fill_bytes(&mut seal_seed);
         let interval = setup.interval.max(INTERVAL_MIN) * permille / 1_000;
         let counters = Arc::clone(&setup.counters);
-        let transport = SealedTransport::new(datagrams, setup.keyring.clone(), seal_seed, Arc::clone(&counters.seal));
+        let transport = SealedTransport::new(datagrams, setup.keyring.clone(), seal_seed, Arc::clone(&setup.counters));
         let seeds = Seeds::of(&setup.seeds);
         let me = Identity { node: HostId::new(&setup.node), incarnation: setup.incarnation, address: setup.advertise };
         Self {
@@ -186,7 +182,7 @@ impl Gossip {
                     Duration::ZERO
                 }
                 End::Died { why } => {
-                    count(&self.setup.counters.deaths);
+                    self.setup.counters.gossip_deaths.one();
                     let pause = self.restarts.after_death(self.transport.now().since(began));
                     tracing::error!(%why, again_in = ?pause, "gossip died; the breakers work on without it");
                     self.told.health_is(GossipHealth::Degraded, self.incarnation);
@@ -279,7 +275,7 @@ impl Gossip {
         if !self.restarts.outnumber(now) {
             return None;
         }
-        count(&self.setup.counters.name_clashes);
+        self.setup.counters.gossip_name_clashes.one();
         let (node, ours) = (&self.setup.node, self.incarnation);
         // Should it go on, the notice says so.
         if !self.restarts.is_clashing(now) {
@@ -301,11 +297,11 @@ impl Gossip {
                 self.transport.use_keys(keys.ring.keyring());
             }
             let left_out = self.publisher.want(&published, now);
-            self.setup.counters.unpublished.fetch_add(left_out as u64, Ordering::Relaxed);
+            self.setup.counters.gossip_unpublished.add(left_out as u64);
         }
         let writes: Vec<_> = std::iter::from_fn(|| self.publisher.next(now)).collect();
         if !writes.is_empty() {
-            writes.iter().for_each(|_| count(&self.setup.counters.writes));
+            writes.iter().for_each(|_| self.setup.counters.gossip_writes.one());
             life.write(&writes, &self.pulse, now).await;
         }
         if writes.iter().any(Write::is_pressing) {
@@ -328,7 +324,7 @@ impl Gossip {
     fn watch_size(&mut self, digest_bytes: usize) {
         let is_near = digest_bytes * 10 >= DIGEST_BYTES_MAX * 7;
         if is_near && !self.is_near_size_limit {
-            count(&self.setup.counters.size_alarms);
+            self.setup.counters.gossip_size_alarms.one();
             tracing::warn!(digest_bytes, limit = DIGEST_BYTES_MAX, "this cluster is too large for one pool of gossip");
         }
         self.is_near_size_limit = is_near;

@@ -11,6 +11,7 @@ pub mod clock;
 pub mod commands;
 pub mod config;
 pub mod core;
+pub mod counters;
 pub mod daemon;
 pub mod datagram;
 pub mod driver;

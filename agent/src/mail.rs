@@ -19,7 +19,7 @@ use crate::config::{Config, HealthCheck};
 use crate::core::checks::{Mark, Pings};
 use crate::core::cluster::orders::{Order, Subject};
 use crate::core::cluster::peers::Channel;
-use crate::core::digest::{Alert, FailureDigest, HostStatus, Testimony};
+use crate::core::digest::{Alert, FailureDigest, HostStatus, HostView, Liveness, Testimony};
 use crate::core::drill::DrillStatus;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
@@ -262,7 +262,7 @@ pub struct MemberView {
     /// The incarnation last heard.
     pub incarnation: u64,
     /// Whether it is heard.
-    pub standing: Standing,
+    pub liveness: Liveness,
     /// How long ago, when this was told, something from it was last processed; if nothing ever was, how long it has
     /// been known of.
     pub heard: Duration,
@@ -270,15 +270,11 @@ pub struct MemberView {
     pub digests: usize,
 }
 
-/// Whether a peer is heard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// Something from it was processed lately.
-    Live,
-    /// Nothing was, for a while.
-    Silent,
-    /// It said goodbye.
-    Left,
+impl MemberView {
+    /// The part that the core needs.
+    pub fn host(&self) -> HostView {
+        HostView { host: self.node.clone(), incarnation: self.incarnation, heard: self.heard, liveness: self.liveness }
+    }
 }
 
 /// What this host publishes. The newest replaces all before.

@@ -20,7 +20,6 @@
 //! else: no reply, no parser, no memory of them.
 
 mod contacts;
-mod counters;
 mod envelope;
 mod header;
 pub mod keyring;
@@ -29,7 +28,6 @@ mod refusals;
 mod replay;
 mod transport;
 
-pub use counters::SealCounters;
 pub use parts::MESSAGE_MAX;
 pub use refusals::Refusal;
 pub use transport::{Received, SealedTransport};
@@ -37,7 +35,6 @@ pub use transport::{Received, SealedTransport};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use rand_core::CryptoRng;
 
@@ -48,6 +45,7 @@ use self::parts::{Partials, Rejoined};
 use self::refusals::Refusals;
 use self::replay::Window;
 use crate::core::time::MonoTime;
+use crate::counters::{Count, Counters};
 use keyring::Keyring;
 
 /// What a message is about: it decides who reads it.
@@ -77,7 +75,7 @@ pub struct Seal {
     contacts: Contacts,
     partials: Partials,
     refusals: Refusals,
-    counters: Arc<SealCounters>,
+    counters: Arc<Counters>,
 }
 
 /// A datagram and where it goes.
@@ -132,7 +130,7 @@ impl Plane {
 
 impl Seal {
     /// A new life. Without a keyring it speaks with loopback addresses only.
-    pub fn new(keyring: Option<Keyring>, counters: Arc<SealCounters>, rng: &mut impl CryptoRng) -> Self {
+    pub fn new(keyring: Option<Keyring>, counters: Arc<Counters>, rng: &mut impl CryptoRng) -> Self {
         Self {
             keyring,
             boot: BootId::draw(rng),
@@ -180,11 +178,11 @@ impl Seal {
         rng: &mut impl CryptoRng,
     ) -> Result<Vec<Outgoing>, SealError> {
         if message.len() > MESSAGE_MAX {
-            count(&self.counters.oversized_messages);
+            self.counters.seal_oversized_messages.one();
             return Err(SealError::Oversized { bytes: message.len() });
         }
         if self.is_beyond(to) {
-            count(&self.counters.non_loopback);
+            self.counters.seal_non_loopback.one();
             return Err(SealError::NonLoopback { to });
         }
         let sent = self.seal_parts(plane, to, message, rng);
@@ -194,24 +192,24 @@ impl Seal {
 
     /// Opens a datagram.
     pub fn open(&mut self, from: SocketAddr, datagram: &[u8], now: MonoTime, rng: &mut impl CryptoRng) -> Opened {
-        add(&self.counters.parts_lost, self.partials.give_up(now));
+        self.counters.seal_parts_lost.add(self.partials.give_up(now));
         let Some(text) = self.text_of(from, datagram, now) else { return Opened::Nothing };
         let Some((header, unread)) = header::read(&text) else {
             self.refuse(from, Refusal::NotUnderstood, now);
-            return self.refused(|c| &c.malformed);
+            return self.refused(|c| &c.seal_malformed);
         };
         if header.sender == self.boot {
-            return self.refused(|c| &c.replayed);
+            return self.refused(|c| &c.seal_replayed);
         }
         if header.receiver == Some(self.boot) && !self.senders.contains_key(&header.sender) && self.is_full() {
             self.renew(rng);
         }
         let is_meant = header.receiver == Some(self.boot);
         if !self.is_new(header, is_meant) {
-            return self.refused(|c| &c.replayed);
+            return self.refused(|c| &c.seal_replayed);
         }
         if !is_meant {
-            count(&self.counters.stale_boot);
+            self.counters.seal_stale_boot.one();
             let key = envelope::key_of(datagram)
                 .filter(|id| self.keyring.as_ref().is_some_and(|it| it.sealing().id() != *id));
             self.refuse(from, key.map_or(Refusal::Unheard, Refusal::OtherChoice), now);
@@ -241,21 +239,21 @@ impl Seal {
     fn text_of(&mut self, from: SocketAddr, datagram: &[u8], now: MonoTime) -> Option<Vec<u8>> {
         let counters = &self.counters;
         let (counter, why) = if self.is_beyond(from) {
-            (&counters.non_loopback, None)
+            (&counters.seal_non_loopback, None)
         } else if datagram.len() > DATAGRAM_MAX {
-            (&counters.oversized, None)
+            (&counters.seal_oversized, None)
         } else {
             match envelope::open(self.keyring.as_ref(), datagram) {
                 Ok(text) => return Some(text),
-                Err(Unopened::Truncated) => (&counters.truncated, None),
-                Err(Unopened::WrongKey(id)) => (&counters.wrong_key, Some(Refusal::UnknownKey(id))),
-                Err(Unopened::Forged) => (&counters.forged, Some(Refusal::OtherSecret)),
-                Err(Unopened::Sealed) => (&counters.forged, Some(Refusal::Sealed)),
-                Err(Unopened::Unsealed) => (&counters.forged, Some(Refusal::Unsealed)),
-                Err(Unopened::Foreign) => (&counters.forged, None),
+                Err(Unopened::Truncated) => (&counters.seal_truncated, None),
+                Err(Unopened::WrongKey(id)) => (&counters.seal_wrong_key, Some(Refusal::UnknownKey(id))),
+                Err(Unopened::Forged) => (&counters.seal_forged, Some(Refusal::OtherSecret)),
+                Err(Unopened::Sealed) => (&counters.seal_forged, Some(Refusal::Sealed)),
+                Err(Unopened::Unsealed) => (&counters.seal_forged, Some(Refusal::Unsealed)),
+                Err(Unopened::Foreign) => (&counters.seal_forged, None),
             }
         };
-        count(counter);
+        counter.one();
         if let Some(why) = why {
             self.refuse(from, why, now);
         }
@@ -275,19 +273,19 @@ impl Seal {
             Err(error) => {
                 self.refuse(from, Refusal::NotUnderstood, now);
                 match error {
-                    BodyError::Malformed => self.refused(|c| &c.malformed),
-                    BodyError::UnknownPlane => self.refused(|c| &c.unknown_plane),
+                    BodyError::Malformed => self.refused(|c| &c.seal_malformed),
+                    BodyError::UnknownPlane => self.refused(|c| &c.seal_unknown_plane),
                 }
             }
             Ok(Body::Hello { answers }) => {
-                count(&self.counters.accepted);
+                self.counters.seal_accepted.one();
                 self.greeted(header.sender, answers, now, rng)
             }
             Ok(Body::Part { plane, place, bytes }) => match self.partials.add(header.sender, place, bytes, now) {
-                Rejoined::Malformed => self.refused(|c| &c.malformed),
-                Rejoined::Waiting => self.refused(|c| &c.accepted),
+                Rejoined::Malformed => self.refused(|c| &c.seal_malformed),
+                Rejoined::Waiting => self.refused(|c| &c.seal_accepted),
                 Rejoined::Whole(message) => {
-                    count(&self.counters.accepted);
+                    self.counters.seal_accepted.one();
                     Opened::Message { plane, message }
                 }
             },
@@ -297,9 +295,9 @@ impl Seal {
     /// Tells a sender that names another life which one this is.
     fn hello(&mut self, to: SocketAddr, header: Header, now: MonoTime, rng: &mut impl CryptoRng) -> Opened {
         if !self.contacts.may_greet(now) {
-            return self.refused(|c| &c.hellos_withheld);
+            return self.refused(|c| &c.seal_hellos_withheld);
         }
-        count(&self.counters.hellos_sent);
+        self.counters.seal_hellos_sent.one();
         let body = Body::Hello { answers: header.counter };
         Opened::Send(vec![self.close(to, Some(header.sender), body, rng)])
     }
@@ -341,7 +339,7 @@ impl Seal {
 
     /// Takes a new boot id: what named the old one is stale from now on, so the senders' numbers are no longer needed.
     fn renew(&mut self, rng: &mut impl CryptoRng) {
-        count(&self.counters.renewals);
+        self.counters.seal_renewals.one();
         self.boot = BootId::draw(rng);
         self.senders.clear();
         self.partials = Partials::default();
@@ -355,18 +353,10 @@ impl Seal {
         self.keyring.is_none() && !address.ip().to_canonical().is_loopback()
     }
 
-    fn refused(&self, counter: impl Fn(&SealCounters) -> &AtomicU64) -> Opened {
-        count(counter(&self.counters));
+    fn refused(&self, counter: impl Fn(&Counters) -> &Count) -> Opened {
+        counter(&self.counters).one();
         Opened::Nothing
     }
-}
-
-fn count(counter: &AtomicU64) {
-    add(counter, 1);
-}
-
-fn add(counter: &AtomicU64, more: u64) {
-    counter.fetch_add(more, Ordering::Relaxed);
 }
 
 /// Bytes a datagram is longer than the message it carries whole.

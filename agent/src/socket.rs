@@ -4,7 +4,6 @@
 
 pub mod access;
 pub mod accounts;
-pub mod counters;
 pub mod listener;
 pub mod path;
 pub mod server;

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
+use super::cluster::peers::Peers;
 use super::fnv::Fnv;
 use super::name::{HostId, ServiceName};
 use super::reason::Reason;
@@ -27,12 +28,6 @@ pub struct Checks {
     seed: u64,
     checked: BTreeMap<ServiceName, Checked>,
     due: BTreeSet<(MonoTime, ServiceName)>,
-    live: BTreeSet<HostId>,
-    /// Peers that were heard and are not.
-    silent: BTreeSet<HostId>,
-    /// Peers that were not heard for a while, and since when they are again. They may have been cut off from the services too,
-    /// and what they found then does not count.
-    returned: BTreeMap<HostId, MonoTime>,
     marks: BTreeMap<HostId, BTreeSet<Mark>>,
     told: BTreeMap<(ServiceName, HostId), Pings>,
 }
@@ -96,11 +91,11 @@ impl Checks {
         self.due.first().map(|(at, _)| *at)
     }
 
-    pub fn due(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Vec<ServiceName> {
+    pub fn due(&mut self, now: MonoTime, peers: &Peers, rng: &mut dyn Rng) -> Vec<ServiceName> {
         let mut pinged = Vec::new();
         while self.due.first().is_some_and(|(at, _)| *at <= now) {
             let Some((_, service)) = self.due.pop_first() else { break };
-            let is_mine = self.pingers(&service).contains(&&self.me);
+            let is_mine = self.pingers(peers, &service).contains(&&self.me);
             let Some(checked) = self.checked.get_mut(&service) else { continue };
             let interval = checked.plan.interval;
             let was_others = std::mem::replace(&mut checked.was_others, !is_mine);
@@ -153,19 +148,10 @@ impl Checks {
         self.checked.keys().map(Mark::of).collect()
     }
 
-    /// These peers are known, and whether each lives. What a silent one said counts again when it is heard, for it will not
-    /// say it again.
-    pub fn hosts_are(&mut self, now: MonoTime, hosts: &BTreeMap<HostId, bool>) {
-        self.marks.retain(|host, _| hosts.contains_key(host));
-        self.told.retain(|(_, host), _| hosts.contains_key(host));
-        let live = hosts.iter().filter(|(_, lives)| **lives).map(|(host, _)| host.clone()).collect();
-        let mut before = std::mem::replace(&mut self.live, live);
-        let back = self.silent.intersection(&self.live);
-        self.returned.extend(back.map(|host| (host.clone(), now)));
-        self.returned.retain(|host, _| hosts.contains_key(host));
-        // One that was never heard is new, and will not be back.
-        self.silent.append(&mut before);
-        self.silent.retain(|host| hosts.get(host) == Some(&false));
+    /// Forgets former members. A silent member's reports are kept, because it will not send them again.
+    pub fn retain_members(&mut self, peers: &Peers) {
+        self.marks.retain(|host, _| peers.is_member(host));
+        self.told.retain(|(_, host), _| peers.is_member(host));
     }
 
     /// A peer tells what it checks.
@@ -183,23 +169,23 @@ impl Checks {
     }
 
     /// The services of which a ping has failed.
-    pub fn complained_of(&self) -> BTreeSet<ServiceName> {
+    pub fn complained_of(&self, peers: &Peers) -> BTreeSet<ServiceName> {
         let own = self.checked.iter().filter(|(_, checked)| checked.told.is_some_and(|told| told.failed > 0));
-        let theirs = self.told.iter().filter(|((_, host), told)| told.failed > 0 && self.live.contains(host));
+        let theirs = self.told.iter().filter(|((_, host), told)| told.failed > 0 && peers.is_live(host));
         own.map(|(service, _)| service).chain(theirs.map(|((service, _), _)| service)).cloned().collect()
     }
 
     /// How many hosts ping a service, and how many of them in vain.
-    pub fn pinged_by(&self, now: MonoTime, service: &ServiceName) -> (u32, u32) {
+    pub fn pinged_by(&self, now: MonoTime, peers: &Peers, service: &ServiceName) -> (u32, u32) {
         let count = |hosts: usize| u32::try_from(hosts).unwrap_or(u32::MAX);
-        let pingers = self.pingers(service);
-        (count(pingers.len()), count(self.failing(now, service, &pingers).count()))
+        let pingers = self.pingers(peers, service);
+        (count(pingers.len()), count(self.failing(now, peers, service, &pingers).count()))
     }
 
     /// Why a service is ill, if it is: so many pings in a row have failed, of all hosts that ping it.
-    pub fn illness(&self, now: MonoTime, service: &ServiceName) -> Option<Reason> {
-        let pingers = self.pingers(service);
-        let failing: Vec<Pings> = self.failing(now, service, &pingers).collect();
+    pub fn illness(&self, now: MonoTime, peers: &Peers, service: &ServiceName) -> Option<Reason> {
+        let pingers = self.pingers(peers, service);
+        let failing: Vec<Pings> = self.failing(now, peers, service, &pingers).collect();
         let hosts = u32::try_from(failing.len()).unwrap_or(u32::MAX);
         let needed = failing.iter().map(|pings| pings.needed).max()?;
         // One whose network is broken has failed for long, and counts no more than the other.
@@ -209,23 +195,30 @@ impl Checks {
     }
 
     /// What those of these hosts say whose pings fail.
-    fn failing(&self, now: MonoTime, service: &ServiceName, hosts: &[&HostId]) -> impl Iterator<Item = Pings> {
+    fn failing(
+        &self,
+        now: MonoTime,
+        peers: &Peers,
+        service: &ServiceName,
+        hosts: &[&HostId],
+    ) -> impl Iterator<Item = Pings> {
         let told = move |host: &&HostId| match **host == self.me {
             true => self.checked.get(service)?.told,
             false => {
-                let back = self.returned.get(*host);
+                // A peer that was silent may have been cut off from the service too.
+                let back = peers.returned(host);
                 let pings = self.told.get(&(service.clone(), (*host).clone()));
                 // However long a ping takes, it has made another by then.
-                pings.filter(|pings| back.is_none_or(|since| now.since(*since) >= pings.interval * 2)).copied()
+                pings.filter(|pings| back.is_none_or(|since| now.since(since) >= pings.interval * 2)).copied()
             }
         };
         hosts.iter().filter_map(told).filter(|pings| pings.failed > 0)
     }
 
     /// The hosts whose turn it is to ping a service.
-    fn pingers(&self, service: &ServiceName) -> Vec<&HostId> {
+    fn pingers<'a>(&'a self, peers: &'a Peers, service: &ServiceName) -> Vec<&'a HostId> {
         let mark = Mark::of(service);
-        let others = self.live.iter().filter(|host| self.marks.get(*host).is_some_and(|marks| marks.contains(&mark)));
+        let others = peers.live().filter(|host| self.marks.get(*host).is_some_and(|marks| marks.contains(&mark)));
         let me = self.checked.contains_key(service).then_some(&self.me);
         let rank = Fnv::of(&self.seed.to_le_bytes()).with(service.as_str().as_bytes());
         let mut first: Vec<(u64, &HostId)> =

@@ -123,7 +123,18 @@ pub struct HostView {
     pub incarnation: u64,
     /// How long ago something from it was processed, or since when it is known.
     pub heard: Duration,
-    pub left: bool,
+    pub liveness: Liveness,
+}
+
+/// Whether a peer is heard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Liveness {
+    /// Something from it was processed lately.
+    Live,
+    /// Nothing was, for a while.
+    Silent,
+    /// It said goodbye.
+    Left,
 }
 
 /// News for peers, to go out beside the publishing of states.

@@ -14,6 +14,7 @@ mod link;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::cluster::peers::Peers;
 use super::latency::Exceeded;
 use super::name::HostId;
 use super::time::MonoTime;
@@ -177,8 +178,8 @@ impl Warnings {
         }
     }
 
-    pub fn hosts_are(&mut self, hosts: &BTreeMap<HostId, bool>) {
-        self.heard.retain(|host, _| hosts.contains_key(host));
+    pub fn retain_members(&mut self, peers: &Peers) {
+        self.heard.retain(|host, _| peers.is_member(host));
     }
 
     fn begin(&mut self, now: MonoTime, name: &str, failing: bool, exceeded: Option<Exceeded>) -> WarningChange {

@@ -53,7 +53,7 @@ impl Driver {
         if self.checking.checks.deadline().is_none_or(|due| now < due) {
             return;
         }
-        for service in self.checking.checks.due(now, &mut self.rng) {
+        for service in self.checking.checks.due(now, self.registry.peers(), &mut self.rng) {
             let check = self.checking.written.get(&service).cloned();
             let sent = check.is_some_and(|check| {
                 let order = PingOrder { service: service.clone(), check };
@@ -78,8 +78,8 @@ impl Driver {
                 }
             }
         }
-        self.counts.pings += 1;
-        self.counts.pings_failed += u64::from(ended.is_err());
+        self.counters.health_checks.one();
+        self.counters.health_checks_failed.add(u64::from(ended.is_err()));
         self.checking.checks.ended(service, ended.is_ok(), is_in_trouble);
         if ended.is_ok() && is_in_trouble {
             let (registry, mut turn) = self.turn(now);
@@ -100,12 +100,12 @@ impl Driver {
 
     /// What follows from all pings that fail.
     pub(super) fn judge_pings(&mut self, now: MonoTime) {
-        let complained_of = self.checking.checks.complained_of();
+        let complained_of = self.checking.checks.complained_of(self.registry.peers());
         self.checking.went_well.retain(|service, _| complained_of.contains(service));
         for service in complained_of {
             let well = self.ended(&service).good;
             let before = *self.checking.went_well.entry(service.clone()).or_insert(well);
-            if let Some(reason) = self.checking.checks.illness(now, &service)
+            if let Some(reason) = self.checking.checks.illness(now, self.registry.peers(), &service)
                 && well == before
             {
                 let (registry, mut turn) = self.turn(now);

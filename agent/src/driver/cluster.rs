@@ -9,12 +9,11 @@ use super::{Driver, Identity};
 use crate::config::Config;
 use crate::core::cluster::ClusterSettings;
 use crate::core::cluster::peers::{Channel, PeerTimeouts};
-use crate::core::digest::HostView;
 use crate::core::fnv::Fnv;
 use crate::core::guards::Guards;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::mail::{GossipNews, MemberView, Standing};
+use crate::mail::{GossipNews, MemberView};
 use crate::observe::Observed;
 
 /// How an agent of this configuration judges together with others.
@@ -36,10 +35,10 @@ impl Driver {
     /// Takes in what gossip says.
     pub(super) fn hear(&mut self, now: MonoTime, news: GossipNews) {
         if let GossipNews::Heard { testimony, way } = &news {
-            self.counts.testimonies_heard += 1;
+            self.counters.testimonies_heard.one();
             if *way == Channel::Alert {
-                self.counts.alerts_heard += 1;
-                self.counts.alert_delay += testimony.age;
+                self.counters.alerts_heard.one();
+                self.counters.alerts_heard_age_us.add(super::words::micros(testimony.age));
             }
             self.observe(now, Observed::Heard(testimony));
         }
@@ -58,27 +57,18 @@ impl Driver {
             GossipNews::Checks { host, marks } => self.checking.checks.has(host, marks),
             GossipNews::Pings { host, service, pings } => self.hear_pings(now, host, &service, pings),
             GossipNews::Members(members) => {
-                registry.hosts_are(&mut turn, members.iter().map(host).collect());
+                registry.hosts_are(&mut turn, members.iter().map(MemberView::host).collect());
+                let peers = self.registry.peers();
                 if let Some(keys) = &mut self.keys {
-                    keys.hosts_are(members.iter().map(|member| &member.node));
+                    keys.retain_members(peers);
                 }
                 self.peers.are(now, members);
-                let hosts = self.peers.lives().collect();
-                self.checking.checks.hosts_are(now, &hosts);
-                self.proxies.hosts_are(&hosts);
-                self.warnings.hosts_are(&hosts);
+                self.checking.checks.retain_members(peers);
+                self.proxies.retain_members(peers);
+                self.warnings.retain_members(peers);
             }
             GossipNews::Health { health, incarnation } => self.peers.fares(health, incarnation),
         }
-    }
-}
-
-pub(super) fn host(member: &MemberView) -> HostView {
-    HostView {
-        host: member.node.clone(),
-        incarnation: member.incarnation,
-        heard: member.heard,
-        left: member.standing == Standing::Left,
     }
 }
 

@@ -67,8 +67,8 @@ impl Driver {
             if let Some(view) = self.registry.services().view(service) {
                 self.under_way.tell(connection, &view.name, *under_way);
             }
-            self.counts.granted += u64::from(*granted);
-            self.counts.rejected += u64::from(*rejected);
+            self.counters.calls_granted.add(u64::from(*granted));
+            self.counters.calls_rejected.add(u64::from(*rejected));
         }
         Ok(Response::Done)
     }

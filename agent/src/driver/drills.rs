@@ -14,7 +14,7 @@ use super::words::{millis, page};
 use super::{Asker, Driver, answers, cluster};
 use crate::config::Drills as Allowed;
 use crate::core::cluster::carriers::is_carrier;
-use crate::core::digest::{FailureDigest, Testimony};
+use crate::core::digest::{FailureDigest, Liveness, Testimony};
 use crate::core::drill::{
     DELAY_MAX, DRILLED_NAME_MAX, Drill, DrillCounts, DrillPlan, DrillStage, DrillStatus, Injected, LASTING_MAX,
     RECOVERING_MAX, is_alias, mark, trouble,
@@ -28,7 +28,7 @@ use crate::core::services::Turn;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::time::{Moment, MonoTime};
-use crate::mail::{GossipNews, RaisedAlert, Standing};
+use crate::mail::{GossipNews, MemberView, RaisedAlert};
 
 /// The drill that is going on, and those that are over.
 #[derive(Debug, Default)]
@@ -188,7 +188,7 @@ impl Driver {
             .words()
             .for_each(|(host, incarnation, word)| services.host_said(turn, host, incarnation, word.clone()));
         self.registry.decide_anew(drill.plan.service.as_str());
-        let present = self.peers.live().cloned().collect();
+        let present = self.registry.peers().live().cloned().collect();
         self.drills.ongoing = Some(Ongoing { drill, started, present, told: BTreeMap::new() });
     }
 
@@ -352,7 +352,7 @@ impl Driver {
         tell(&mut turn, drill, &news);
         if let GossipNews::Members(members) = &news {
             let is_live = |host: &&HostId| {
-                members.iter().any(|member| member.node == **host && member.standing == Standing::Live)
+                members.iter().any(|member| member.node == **host && member.liveness == Liveness::Live)
             };
             if let Some(gone) = present.iter().find(|host| !is_live(host)) {
                 let why = format!("{gone} is not heard any more");
@@ -493,7 +493,7 @@ fn tell(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
             drill.engine.host_said(turn, host, *incarnation, word.clone());
         }
         GossipNews::Members(members) => {
-            drill.engine.hosts_are(turn, members.iter().map(cluster::host).collect());
+            drill.engine.hosts_are(turn, members.iter().map(MemberView::host).collect());
         }
         _ => {}
     }

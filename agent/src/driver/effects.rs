@@ -41,7 +41,7 @@ impl Driver {
 
     pub(super) fn tell_watchers(&mut self, events: &[Event]) {
         for connection in self.connections.values_mut() {
-            self.counts.events_missed += connection.tell(events);
+            self.counters.events_missed.add(connection.tell(events));
         }
     }
 
@@ -57,8 +57,8 @@ impl Driver {
         }
         for alert in self.registry.effects().alerts.drain(..) {
             match self.outlets.alerts.try_send(RaisedAlert { alert, at }) {
-                Ok(()) => self.counts.alerts += 1,
-                Err(_no_room) => self.counts.alerts_lost += 1,
+                Ok(()) => self.counters.alerts_raised.one(),
+                Err(_no_room) => self.counters.alerts_lost.one(),
             }
         }
     }
@@ -67,12 +67,12 @@ impl Driver {
         self.publish_soon();
         match notice {
             HostNotice::Deaf(true) => {
-                self.counts.became_deaf += 1;
+                self.counters.became_deaf.one();
                 tracing::warn!("deaf: fewer than half of the peers are heard");
             }
             HostNotice::Deaf(false) => tracing::warn!("no longer deaf"),
             HostNotice::Sick(true) => {
-                self.counts.became_sick += 1;
+                self.counters.became_sick.one();
                 tracing::warn!("sick: services fail here that peers find well; what this host says counts nowhere");
             }
             HostNotice::Sick(false) => tracing::warn!("no longer sick"),
@@ -83,16 +83,16 @@ impl Driver {
         match notice {
             Notice::Changed(change) => {
                 self.publish_soon();
-                self.counts.transitions += 1;
+                self.counters.transitions.one();
                 let (from, to) = (change.from.as_str(), change.to.as_str());
                 tracing::info!(%service, from, to, reason = %change.reason, "transition");
             }
             Notice::Share { share, why } => {
-                self.counts.shares_changed += 1;
+                self.counters.shares_changed.one();
                 tracing::info!(%service, %share, why = why.as_str(), "ramping");
             }
             Notice::Exceeded(reason) => {
-                self.counts.exceeded += 1;
+                self.counters.conditions_exceeded.one();
                 tracing::info!(%service, %reason, "would have tripped");
             }
             Notice::Cluster(step) => self.tell_of_opening(service, step),
@@ -103,16 +103,17 @@ impl Driver {
         self.publish_soon();
         match step {
             ClusterNotice::Entered { number, from, how, on_hearsay, .. } => {
-                *match how {
-                    WayIn::Started => &mut self.counts.openings_started,
-                    WayIn::Joined => &mut self.counts.openings_joined,
-                    WayIn::Adopted => &mut self.counts.openings_adopted,
-                } += 1;
+                let counter = match how {
+                    WayIn::Started => &self.counters.openings_started,
+                    WayIn::Joined => &self.counters.openings_joined,
+                    WayIn::Adopted => &self.counters.openings_adopted,
+                };
+                counter.one();
                 tracing::info!(%service, number, from, ?how, on_hearsay, "opening entered");
             }
             ClusterNotice::HalfOpen { number } => tracing::info!(%service, number, "opening half-open"),
             ClusterNotice::Probe { number, probe } => {
-                self.counts.probes_claimed += 1;
+                self.counters.probes_claimed.one();
                 tracing::debug!(%service, number, probe, "probe claimed");
             }
             ClusterNotice::Probed { number, probe, good } => {

@@ -8,6 +8,7 @@ use breaker_client::wire::{Failure, FailureCode, KeyChange, KeyStatus, KeysPage,
 
 use super::{Asker, Driver, answers};
 use crate::core::cluster::carriers::is_carrier;
+use crate::core::cluster::peers::Peers;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::mail::PublishedKeys;
@@ -35,10 +36,8 @@ impl Keys {
         PublishedKeys { ring: Arc::clone(&self.ring), passes_on }
     }
 
-    /// Forgets hosts that nobody knows any more.
-    pub(super) fn hosts_are<'a>(&mut self, hosts: impl Iterator<Item = &'a HostId>) {
-        let hosts: BTreeSet<_> = hosts.collect();
-        self.heard.retain(|host, _| hosts.contains(host));
+    pub(super) fn retain_members(&mut self, peers: &Peers) {
+        self.heard.retain(|host, _| peers.is_member(host));
     }
 
     fn said(&self, member: &Member) -> Option<&KeysWord> {

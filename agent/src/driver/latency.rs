@@ -70,7 +70,7 @@ impl Driver {
             if *over {
                 tracing::info!(%service, "as usual again");
             } else {
-                self.counts.warnings += 1;
+                self.counters.warnings.one();
                 let what = if *failing { "fails more than usual" } else { "slower than usual" };
                 let what = exceeded.as_ref().map_or(what.to_owned(), ToString::to_string);
                 tracing::warn!(%service, %first_cause, "{what}");

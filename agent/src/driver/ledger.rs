@@ -125,7 +125,7 @@ impl Driver {
         let spared_ppm = account.unsure.spared(failed_ppm * calls, failed + probes_failed, since);
         account.troubles.refused[cause] += calls;
         account.troubles.prevented_ppm += spared_ppm;
-        self.counts.spared_ppm += spared_ppm;
+        self.counters.failures_spared_ppm.add(spared_ppm);
         let account = self.ledger.account(&by.name);
         account.refused = account.refused.and(Cost { failed: 0, refused: calls, spared_ppm });
     }

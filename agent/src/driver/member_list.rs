@@ -5,12 +5,10 @@
 
 use breaker_client::wire::{GossipHealth, Member, Presence};
 
-use super::cluster;
 use super::words::millis;
-use crate::core::digest::HostView;
-use crate::core::name::HostId;
+use crate::core::digest::{HostView, Liveness};
 use crate::core::time::MonoTime;
-use crate::mail::{MemberView, Standing};
+use crate::mail::MemberView;
 
 /// Everybody known, and how hearing fares.
 #[derive(Clone, Debug, PartialEq)]
@@ -56,29 +54,19 @@ impl MemberList {
             zone: member.zone.as_deref().map(str::to_owned),
             address: member.address.to_string(),
             incarnation: member.incarnation,
-            presence: match member.standing {
-                Standing::Live => Presence::Live,
-                Standing::Silent => Presence::Silent,
-                Standing::Left => Presence::Left,
+            presence: match member.liveness {
+                Liveness::Live => Presence::Live,
+                Liveness::Silent => Presence::Silent,
+                Liveness::Left => Presence::Left,
             },
             heard_ms: Some(millis(member.heard + since)),
             digests: member.digests as u64,
         })
     }
 
-    /// Those that are heard.
-    pub(super) fn live(&self) -> impl Iterator<Item = &HostId> {
-        self.members.iter().filter(|member| member.standing == Standing::Live).map(|member| &member.node)
-    }
-
-    /// All of them, and whether each is heard.
-    pub(super) fn lives(&self) -> impl Iterator<Item = (HostId, bool)> + '_ {
-        self.members.iter().map(|member| (member.node.clone(), member.standing == Standing::Live))
-    }
-
     /// All of them, as they are judged by.
     pub(super) fn views(&self) -> Vec<HostView> {
-        self.members.iter().map(cluster::host).collect()
+        self.members.iter().map(MemberView::host).collect()
     }
 
     /// The zone of a peer, where known.

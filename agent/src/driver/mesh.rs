@@ -18,10 +18,10 @@ impl Driver {
         proxies.truncate(SHOWN_MAX);
         let checked: Vec<ServiceName> = match service {
             Some(service) => vec![answers::name(service)?],
-            None => self.checking.checks.complained_of().into_iter().take(SHOWN_MAX).collect(),
+            None => self.checking.checks.complained_of(self.registry.peers()).into_iter().take(SHOWN_MAX).collect(),
         };
         let check = |service: ServiceName| {
-            let (hosts, failing) = self.checking.checks.pinged_by(now, &service);
+            let (hosts, failing) = self.checking.checks.pinged_by(now, self.registry.peers(), &service);
             let wrong = self.checking.wrong.get(&service).cloned();
             (hosts > 0).then(|| CheckedService { service: service.to_string(), hosts, failing, wrong })
         };

@@ -43,7 +43,7 @@ impl Driver {
             self.gatherings.first_entry().filter(|first| now.since(first.get().since) > GATHERED_WITHIN)
         {
             let number = *lost.key();
-            let silent = PastAnswer::nothing(lost.get().own.what(), self.peers.live().count() as u64);
+            let silent = PastAnswer::nothing(lost.get().own.what(), self.registry.peers().live().count() as u64);
             self.gathered(number, vec![silent]);
         }
         let clock = self.unix_ms(now);
@@ -121,7 +121,7 @@ impl Driver {
         self.pasts.asked += 1;
         let number = self.pasts.asked;
         let is_asked = cluster
-            && self.peers.live().next().is_some()
+            && self.registry.peers().live().next().is_some()
             && self.gatherings.len() < GATHERINGS_MAX
             && self.outlets.questions.try_send(PeerQuestion { number, what, service }).is_ok();
         if is_asked {

@@ -19,6 +19,7 @@ use breaker_client::wire::{BatchEntry, Hold, Outcome, Permit, Pick, ProxyState, 
 use super::{Asker, Driver, answers};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::totals::OutcomeCounts;
+use crate::core::cluster::peers::Peers;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::services::permits::PermitId;
 use crate::core::services::{SERVICES_MAX, Service};
@@ -235,8 +236,8 @@ impl Proxies {
     }
 
     /// These peers are known.
-    pub(super) fn hosts_are(&mut self, hosts: &BTreeMap<HostId, bool>) {
-        self.theirs.retain(|host, _| hosts.contains_key(host));
+    pub(super) fn retain_members(&mut self, peers: &Peers) {
+        self.theirs.retain(|host, _| peers.is_member(host));
     }
 
     /// How those of all peers fare, in order of host.

@@ -44,7 +44,7 @@ impl Driver {
         let digests = self.registry.digests(now, DIGESTS_MAX);
         let digests =
             digests.into_iter().chain(self.drill_digests(now)).map(|digest| (digest.service.clone(), digest)).collect();
-        let live: Vec<HostId> = self.peers.live().cloned().collect();
+        let live: Vec<HostId> = self.registry.peers().live().cloned().collect();
         let me = HostId::new(&self.identity.node);
         let orders = self.orders.passed_on(now, &me, &live);
         let keys = self.keys.as_ref().map(|keys| keys.published(now, &me, &live));

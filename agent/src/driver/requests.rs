@@ -121,16 +121,16 @@ impl Driver {
         let answer = registry.acquire(&mut turn, Ask { service, holder, timeout, is_picked });
         Ok(match answer {
             Ok(Answer::Granted(granted)) => {
-                self.counts.granted += 1;
+                self.counters.calls_granted.one();
                 Response::Granted(answers::permit(&granted, self.retry(service, granted.may_retry)))
             }
             Ok(Answer::Rejected(rejected)) => {
-                self.counts.rejected += 1;
+                self.counters.calls_rejected.one();
                 self.enter_refused(now, service, 1);
                 Response::Rejected(self.rejection(now, &rejected))
             }
             Ok(Answer::Untracked) => {
-                self.counts.granted += 1;
+                self.counters.calls_granted.one();
                 Response::Granted(answers::UNTRACKED)
             }
             Err(unserved) => Response::Failed(answers::failed(unserved)),
@@ -148,7 +148,7 @@ impl Driver {
         let theirs = self.registry.permits().peek(permit).is_some_and(|permit| asker.may_use(permit.holder));
         let told = if theirs { self.end_call(now, asker, permit, call) } else { None };
         let Some(told) = told else {
-            self.counts.unknown_permits += 1;
+            self.counters.permits_unknown.one();
             return Err(answers::failure(
                 FailureCode::UnknownPermit,
                 "no such permit: never granted to this client, already used, or its lease has run out".to_owned(),
@@ -293,12 +293,12 @@ impl Driver {
     }
 
     fn count(&mut self, receipt: &mut Receipt, told: ReportFate, calls: u64) {
-        self.counts.reports += calls;
+        self.counters.outcomes_reported.add(calls);
         match told {
             ReportFate::Counted => receipt.counted += calls,
             ReportFate::Dropped => {
                 receipt.dropped += calls;
-                self.counts.reports_dropped += calls;
+                self.counters.outcomes_dropped.add(calls);
             }
             ReportFate::Untracked => receipt.untracked += calls,
         }

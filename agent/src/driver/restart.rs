@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use super::{Driver, SavedPage};
+use super::Driver;
 use crate::core::breaker::snapshot::Snapshot;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 use crate::history::past::Past;
+use crate::mail::SavedPage;
 use crate::storage::saved::{Saved, SavedOrder, SavedService};
 
 impl Driver {

@@ -1,7 +1,7 @@
 //! Pages of status: the agent itself, and services in order of name, as many as fit in a frame.
 
 use breaker_client::wire::{
-    AgentStatus, FRAME_MAX, Failure, GossipHealth, Response, ServiceStatus, StatusPage, WithPeers,
+    AgentStatus, Counter, FRAME_MAX, Failure, GossipHealth, Response, ServiceStatus, StatusPage, WithPeers,
 };
 
 use super::words::{encoded_len, millis};
@@ -117,8 +117,21 @@ impl Driver {
             authority: evidence::authority(self.config.cluster.authority.value),
             services: self.registry.services().tracked() as u64,
             connections: self.connections.len() as u64,
-            counters: self.counters(),
+            counters: self.counted(),
         }
+    }
+
+    /// Everything that is counted, in order of name.
+    fn counted(&self) -> Vec<Counter> {
+        let mut counted = vec![
+            ("calls_untracked", self.registry.untracked()),
+            ("permits_out", self.registry.permits().len() as u64),
+            ("testimonies_dropped", self.registry.peers().dropped()),
+            ("gossip_overflowed", self.datagrams.as_ref().map_or(0, |socket| socket.overflowed())),
+        ];
+        counted.extend(self.counters.iter());
+        counted.sort_unstable();
+        counted.into_iter().map(|(name, count)| Counter { name: name.to_owned(), count }).collect()
     }
 }
 

@@ -35,7 +35,6 @@ mod wire;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::{Rng, RngExt};
@@ -48,10 +47,10 @@ use self::kind::{FAN_OUT, Kind};
 use self::memory::{Memory, News};
 use self::queue::{Queue, Turn, Waiting};
 use self::wire::{AlertEntry, Message, To};
-use super::counters::{GossipCounters, count, measure_digest};
 use crate::core::digest::{Alert, FailureDigest, Testimony, Urgency};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
+use crate::counters::Counters;
 use crate::mail::Published;
 use crate::storage::incarnation::INCARNATION_MAX;
 
@@ -70,7 +69,7 @@ pub(super) struct Alerts {
     /// Until when to gather what came since something was last sent.
     gathering: Gather,
     outnumbered_by: Option<u64>,
-    counters: Arc<GossipCounters>,
+    counters: Arc<Counters>,
 }
 
 /// Who speaks, in which life and cluster.
@@ -98,7 +97,7 @@ pub(super) struct Parcel {
 }
 
 impl Alerts {
-    pub(super) fn new(me: Speaker, view: View, counters: Arc<GossipCounters>) -> Self {
+    pub(super) fn new(me: Speaker, view: View, counters: Arc<Counters>) -> Self {
         Self {
             me,
             view,
@@ -131,7 +130,7 @@ impl Alerts {
     /// Takes in our own news, which has waited for so long.
     pub(super) fn push(&mut self, alert: Alert, waited: Duration, now: MonoTime) {
         if waited > WAIT_MAX {
-            return count(&self.counters.alerts_late);
+            return self.counters.gossip_alerts_late.one();
         }
         let Alert { urgency, digest } = alert;
         let service = digest.service.clone();
@@ -150,7 +149,7 @@ impl Alerts {
             Urgency::Poll => true,
         };
         if !is_told {
-            return count(&self.counters.alerts_suppressed);
+            return self.counters.gossip_alerts_suppressed.one();
         }
         let is_short = self.datagrams.tokens(now, DATAGRAMS) < KEPT_FOR_PLACES + FAN_OUT as u32;
         let kind = match urgency {
@@ -159,7 +158,7 @@ impl Alerts {
             Urgency::Failing => Kind::Failing,
             Urgency::Lone if self.lone.take(budget::lone(self.view.hosts()), now) => Kind::Lone,
             Urgency::Lone if self.aside.take(ASIDE, now) => Kind::Aside,
-            Urgency::Lone => return count(&self.counters.alerts_dropped),
+            Urgency::Lone => return self.counters.gossip_alerts_dropped.one(),
             Urgency::Poll => Kind::Poll,
         };
         self.add(kind, testimony, None, now);
@@ -170,10 +169,10 @@ impl Alerts {
         let mut news = Vec::new();
         for told in wire::read(self.me.cluster, came.message) {
             let Ok(AlertEntry { to, testimony }) = told else {
-                count(&self.counters.alerts_malformed);
+                self.counters.gossip_alerts_malformed.one();
                 continue;
             };
-            count(&self.counters.alerts_received);
+            self.counters.gossip_alerts_received.one();
             if testimony.host == self.me.host {
                 self.hear_of_ourselves(testimony.incarnation);
                 continue;
@@ -206,7 +205,7 @@ impl Alerts {
         let spent = u32::try_from(parcels.len()).unwrap_or(u32::MAX);
         self.datagrams.spend(spent, DATAGRAMS);
         self.gathering.go_on(Left { tokens: tokens.saturating_sub(spent), places: places_left }, now, rng);
-        self.counters.alert_datagrams_sent.fetch_add(spent.into(), Ordering::Relaxed);
+        self.counters.gossip_alert_datagrams_sent.add(spent.into());
         parcels
     }
 
@@ -242,7 +241,7 @@ impl Alerts {
         if is_passed_on {
             self.add(kind, told.testimony, Some(from), now);
         } else {
-            count(&self.counters.alerts_suppressed);
+            self.counters.gossip_alerts_suppressed.one();
         }
         Some(testimony)
     }
@@ -252,7 +251,7 @@ impl Alerts {
             return;
         }
         if self.queue.add(kind, Waiting { testimony, since: now, from }).is_some() {
-            count(&self.counters.alerts_dropped);
+            self.counters.gossip_alerts_dropped.one();
         }
     }
 
@@ -283,16 +282,16 @@ impl Alerts {
             let testimony = &waiting.testimony;
             let held = now.since(waiting.since);
             if held > WAIT_MAX {
-                count(&self.counters.alerts_late);
+                self.counters.gossip_alerts_late.one();
                 sent.push(turn);
                 continue;
             }
             let Some(entry) = wire::entry(turn.kind.to(), testimony, held) else {
-                count(&self.counters.alerts_dropped);
+                self.counters.gossip_alerts_dropped.one();
                 sent.push(turn);
                 continue;
             };
-            measure_digest(&self.counters, entry.len());
+            self.counters.gossip_digest_bytes_max.raise_to(entry.len());
             let needs_it = |peer: &Neighbour| waiting.from != Some(peer.address) && testimony.host != peer.host;
             let mut targets: Vec<_> = match turn.kind.to() {
                 To::All => mail[..drawn.len()].iter_mut().filter(|(peer, _)| needs_it(peer)).collect(),
@@ -316,7 +315,12 @@ impl Alerts {
                 }
                 messages.iter_mut().last().into_iter().for_each(|message| message.add(&entry));
             }
-            count(if waiting.from.is_none() { &self.counters.alerts_sent } else { &self.counters.alerts_relayed });
+            let counter = if waiting.from.is_none() {
+                &self.counters.gossip_alerts_sent
+            } else {
+                &self.counters.gossip_alerts_relayed
+            };
+            counter.one();
             sent.push(turn);
         }
         let parcel = |(peer, messages): (&Neighbour, Vec<Message>)| {

@@ -18,12 +18,12 @@ use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 
 use super::AlertSource;
 use super::alerts::{Alerts, Came, Neighbour};
-use super::counters::{GossipCounters, count};
 use super::own_pause::{Belief, OwnPause};
 use super::socket::Inbound;
 use crate::clock::Clock;
 use crate::core::cluster::peers::Channel;
 use crate::core::time::MonoTime;
+use crate::counters::Counters;
 use crate::mail::{GossipNews, Mail, Published, RaisedAlert};
 use crate::seal::{Plane, SealedTransport};
 
@@ -39,7 +39,7 @@ pub(super) struct Dispatch {
     pub(super) outnumbered: watch::Sender<Option<u64>>,
     pub(super) news: mpsc::Sender<Mail>,
     pub(super) own_pause: Arc<OwnPause>,
-    pub(super) counters: Arc<GossipCounters>,
+    pub(super) counters: Arc<Counters>,
     pub(super) seed: [u8; 32],
 }
 
@@ -102,7 +102,7 @@ impl Dispatch {
 
     fn hear(&mut self, inbound: Inbound, now: MonoTime) {
         if self.own_pause.look(now) == Belief::Stale {
-            return count(&self.counters.away_dropped);
+            return self.counters.gossip_away_dropped.one();
         }
         let Inbound { received, at } = inbound;
         let came = Came { from: received.from, message: &received.message, waited: now.since(at) };
@@ -112,7 +112,7 @@ impl Dispatch {
                 .try_send(Mail::Gossip(GossipNews::Heard { testimony: Box::new(testimony), way: Channel::Alert }))
                 .is_err()
             {
-                count(&self.counters.alerts_dropped);
+                self.counters.gossip_alerts_dropped.one();
             }
         }
         let by = self.alerts.outnumbered_by();
@@ -129,7 +129,7 @@ impl Dispatch {
             // Who is known at an address may be the former life of who is there now.
             let is_met = if former.is_some() { former == Some(incarnation) } else { self.transport.knows(address) };
             if !is_met {
-                count(&self.counters.greetings);
+                self.counters.gossip_greetings.one();
                 let _ = self.transport.send(Plane::Alert, address, &self.alerts.greeting()).await;
                 return true;
             }

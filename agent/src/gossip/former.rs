@@ -13,9 +13,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::core::digest::Liveness;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::mail::{MemberView, Standing};
+use crate::mail::MemberView;
 
 /// Where peers were last.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,17 +45,17 @@ pub(super) struct Missing {
 impl Former {
     /// These are known to gossip now.
     pub(super) fn note(&mut self, members: &[MemberView], now: MonoTime) {
-        let is_alone = members.iter().all(|member| member.standing != Standing::Live);
+        let is_alone = members.iter().all(|member| member.liveness != Liveness::Live);
         self.alone = is_alone.then(|| self.alone.unwrap_or(now));
         for member in members {
-            match member.standing {
-                Standing::Live => {
+            match member.liveness {
+                Liveness::Live => {
                     self.peers.insert(member.node.clone(), Last { address: member.address, heard: now });
                 }
-                Standing::Left => {
+                Liveness::Left => {
                     self.peers.remove(&member.node);
                 }
-                Standing::Silent => {}
+                Liveness::Silent => {}
             }
         }
         self.peers.retain(|_, last| now.since(last.heard) < KEPT_FOR);
@@ -112,20 +113,20 @@ mod tests {
         SocketAddr::from(([10, 0, 0, 1], u16::try_from(number).unwrap()))
     }
 
-    fn member(number: usize, standing: Standing) -> MemberView {
+    fn member(number: usize, liveness: Liveness) -> MemberView {
         MemberView {
             node: HostId::new(&format!("n{number:04}")),
             zone: None,
             address: address(number),
             incarnation: 1,
-            standing,
+            liveness,
             heard: Duration::ZERO,
             digests: 0,
         }
     }
 
     fn live(numbers: impl IntoIterator<Item = usize>) -> Vec<MemberView> {
-        numbers.into_iter().map(|number| member(number, Standing::Live)).collect()
+        numbers.into_iter().map(|number| member(number, Liveness::Live)).collect()
     }
 
     #[test]
@@ -142,7 +143,7 @@ mod tests {
     fn who_said_goodbye_is_not_tried_nor_who_is_silent_for_a_week() {
         let mut former = Former::default();
         former.note(&live(1..=3), at(0));
-        former.note(&[member(1, Standing::Left), member(2, Standing::Silent), member(3, Standing::Live)], at(9));
+        former.note(&[member(1, Liveness::Left), member(2, Liveness::Silent), member(3, Liveness::Live)], at(9));
         assert_eq!(former.latest().collect::<Vec<_>>(), [address(3), address(2)]);
         former.note(&[], MonoTime::START + KEPT_FOR);
         assert_eq!(former.latest().collect::<Vec<_>>(), [address(3)]);
@@ -168,7 +169,7 @@ mod tests {
     fn a_peer_that_comes_back_elsewhere_is_sought_where_it_was_last() {
         let mut former = Former::default();
         former.note(&live([1]), at(0));
-        former.note(&[MemberView { address: address(9), ..member(1, Standing::Live) }], at(1));
+        former.note(&[MemberView { address: address(9), ..member(1, Liveness::Live) }], at(1));
         assert_eq!(former.latest().collect::<Vec<_>>(), [address(9)]);
     }
 

@@ -10,20 +10,19 @@ use breaker_client::wire::GossipHealth;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::counters::count;
 use super::own_pause::Belief;
 use super::peers::PEERS_MAX;
 use super::wires::{StatePlane, Wires};
 use super::{End, GivenPeer, Gossip, TURN_MAX};
-use crate::core::digest::ANY_LIFE;
+use crate::core::digest::{ANY_LIFE, Liveness};
 use crate::core::name::HostId;
-use crate::mail::{MemberView, Standing};
+use crate::mail::MemberView;
 
 impl Gossip {
     /// One life without chitchat.
     pub(super) async fn given(&mut self, peers: &[GivenPeer], shutdown: &CancellationToken) -> End {
         self.members = peers.iter().take(PEERS_MAX).map(member).collect();
-        peers.iter().skip(PEERS_MAX).for_each(|_| count(&self.setup.counters.beyond_limits));
+        peers.iter().skip(PEERS_MAX).for_each(|_| self.setup.counters.gossip_beyond_limits.one());
         let mut wires = Wires::lay(self.fittings(), StatePlane::Absent);
         wires.members_are(&self.members);
         self.told.members_changed();
@@ -58,7 +57,7 @@ fn member(peer: &GivenPeer) -> MemberView {
         zone: zone.as_deref().map(Arc::from),
         address: *address,
         incarnation: ANY_LIFE,
-        standing: Standing::Live,
+        liveness: Liveness::Live,
         heard: Duration::ZERO,
         digests: 0,
     }

@@ -15,7 +15,6 @@ use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::counters::{GossipCounters, measure_digest};
 use super::entry::{
     BYE, DRILL, HOST, KEYS, PROXIES, SETTINGS, WAITS, checks_key, checks_value, digest_key, digest_value, drill_value,
     host_value, keys_value, order_key, order_value, pings_key, pings_value, proxies_value, value_bytes, waits_value,
@@ -27,6 +26,7 @@ use super::pulse::{Mark, Pulse};
 use super::seeds::{Seed, Seeds, resolve};
 use super::socket::{Doorway, SealedSocket};
 use crate::core::time::MonoTime;
+use crate::counters::Counters;
 use crate::seal::{Received, SealedTransport};
 
 /// What a life begins with.
@@ -38,7 +38,7 @@ pub(super) struct Beginning {
     pub(super) transport: Arc<SealedTransport>,
     pub(super) inbox: mpsc::Receiver<Received>,
     pub(super) own_pause: Arc<OwnPause>,
-    pub(super) counters: Arc<GossipCounters>,
+    pub(super) counters: Arc<Counters>,
 }
 
 /// What a look at chitchat's state came to.
@@ -56,7 +56,7 @@ pub(super) struct Life {
     exchanges: watch::Receiver<u64>,
     wakes: Arc<Notify>,
     resolved: watch::Receiver<Vec<Seed>>,
-    counters: Arc<GossipCounters>,
+    counters: Arc<Counters>,
 }
 
 impl Life {
@@ -124,7 +124,9 @@ impl Life {
                     match write {
                         Write::Digest { digest, held } => {
                             let value = digest_value(digest, pulse.stamp(mark, *held));
-                            measure_digest(&self.counters, digest.service.as_str().len() + value_bytes(&value));
+                            self.counters
+                                .gossip_digest_bytes_max
+                                .raise_to(digest.service.as_str().len() + value_bytes(&value));
                             state.set(digest_key(&digest.service), value);
                         }
                         Write::Host(word) => state.set(HOST, host_value(word)),

@@ -7,13 +7,13 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::counters::{GossipCounters, count};
 use crate::core::time::MonoTime;
+use crate::counters::Counters;
 
 /// Shared by all tasks of gossip.
 #[derive(Debug)]
 pub(super) struct OwnPause {
-    counters: Arc<GossipCounters>,
+    counters: Arc<Counters>,
     seen: Mutex<Seen>,
 }
 
@@ -37,7 +37,7 @@ struct Seen {
 }
 
 impl OwnPause {
-    pub(super) fn new(counters: Arc<GossipCounters>) -> Self {
+    pub(super) fn new(counters: Arc<Counters>) -> Self {
         Self { counters, seen: Mutex::default() }
     }
 
@@ -62,7 +62,7 @@ impl OwnPause {
     pub(super) fn look(&self, now: MonoTime) -> Belief {
         let mut seen = self.lock();
         if let Some(late) = seen.notice(now) {
-            count(&self.counters.away);
+            self.counters.gossip_away.one();
             tracing::warn!(?late, "this agent was away; what came meanwhile is dropped");
         }
         seen.belief(now)

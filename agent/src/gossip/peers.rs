@@ -20,12 +20,13 @@ use std::time::Duration;
 
 use self::peer::{Change, Peer, Reading};
 use self::roll::{Found, Roll};
-use super::counters::{GossipCounters, count};
 use super::digest_wire::is_word;
 use super::publisher::is_entry;
+use crate::core::digest::Liveness;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::mail::{GossipNews, MemberView, Standing};
+use crate::counters::Counters;
+use crate::mail::{GossipNews, MemberView};
 use crate::storage::incarnation::INCARNATION_MAX;
 
 /// The cluster without ourselves.
@@ -38,7 +39,7 @@ pub(super) struct Peers {
     outnumbered_by: Option<u64>,
     /// Where somebody else under our name was last.
     namesake: Option<SocketAddr>,
-    counters: Arc<GossipCounters>,
+    counters: Arc<Counters>,
 }
 
 /// Who somebody is. Compares by life: the newer is greater.
@@ -76,7 +77,7 @@ pub(super) struct Value<'a> {
 }
 
 impl Peers {
-    pub(super) fn new(me: Identity, interval: Duration, counters: Arc<GossipCounters>) -> Self {
+    pub(super) fn new(me: Identity, interval: Duration, counters: Arc<Counters>) -> Self {
         let (peers, changed) = Default::default();
         Self { me, interval, peers, changed, outnumbered_by: None, namesake: None, counters }
     }
@@ -208,12 +209,12 @@ impl Peers {
 
     /// Addresses of live peers.
     pub(super) fn live(&self) -> impl Iterator<Item = SocketAddr> {
-        self.peers.iter().filter(|(_, peer)| peer.standing == Standing::Live).map(|(_, peer)| peer.address)
+        self.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::Live).map(|(_, peer)| peer.address)
     }
 
     /// Live peers that have other settings than these, where those should be the same; with what they have.
     pub(super) fn set_otherwise(&self, ours: &str) -> Vec<(HostId, Arc<str>)> {
-        let live = self.peers.iter().filter(|(_, peer)| peer.standing == Standing::Live);
+        let live = self.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::Live);
         let theirs = live.filter_map(|(node, peer)| Some((node.clone(), peer.settings.clone()?)));
         theirs.filter(|(_, theirs)| **theirs != *ours).collect()
     }
@@ -241,7 +242,7 @@ impl Peers {
                 place
             }
             Found::Missing(_) => {
-                count(&self.counters.beyond_limits);
+                self.counters.gossip_beyond_limits.one();
                 return None;
             }
         };

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use super::counters::GossipCounters;
 use super::notices::Notices;
 use crate::clock::Clock;
+use crate::counters::Counters;
 use crate::mail::{PeerQuestion, RaisedAlert};
 use crate::seal::keyring::Keyring;
 
@@ -35,7 +35,7 @@ pub struct GossipSetup {
     /// Told when gossip had to take a higher incarnation, before it is used; it is to outlive the agent.
     pub on_incarnation: Box<dyn Fn(u64) + Send + Sync>,
     /// Where everything is counted.
-    pub counters: Arc<GossipCounters>,
+    pub counters: Arc<Counters>,
     /// Where it says what is amiss.
     pub notices: Arc<Notices>,
     /// News that goes out at once.

@@ -13,9 +13,9 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 
 use super::compact::{grow, shrink};
-use super::counters::{GossipCounters, count};
 use super::own_pause::{Belief, OwnPause};
 use crate::core::time::MonoTime;
+use crate::counters::Counters;
 use crate::seal::{Plane, Received, Refusal, SealedTransport};
 
 /// Hands one socket to chitchat, once.
@@ -31,7 +31,7 @@ pub(super) struct SealedSocket {
     /// How many exchanges we ended: the peer then has what we have.
     pub(super) exchanges: watch::Sender<u64>,
     pub(super) own_pause: Arc<OwnPause>,
-    pub(super) counters: Arc<GossipCounters>,
+    pub(super) counters: Arc<Counters>,
 }
 
 /// A message of the alert plane, and when it came.
@@ -49,7 +49,7 @@ pub(super) struct Pump {
     pub(super) alert: mpsc::Sender<Inbound>,
     pub(super) question: mpsc::Sender<Inbound>,
     pub(super) own_pause: Arc<OwnPause>,
-    pub(super) counters: Arc<GossipCounters>,
+    pub(super) counters: Arc<Counters>,
 }
 
 impl Pump {
@@ -59,7 +59,7 @@ impl Pump {
             let received = self.transport.receive().await;
             let now = self.transport.now();
             if self.own_pause.look(now) == Belief::Stale {
-                count(&self.counters.away_dropped);
+                self.counters.gossip_away_dropped.one();
             } else if self.hand_on(received, now).is_err() {
                 return;
             }
@@ -72,7 +72,7 @@ impl Pump {
             (Plane::Question, _) => self.handed(&self.question.try_send(Inbound { received, at })),
             (Plane::State, Some(state)) => self.handed(&state.try_send(received)),
             (Plane::State, None) => {
-                count(&self.counters.unreadable);
+                self.counters.gossip_unreadable.one();
                 Ok(())
             }
         }
@@ -82,7 +82,7 @@ impl Pump {
         match result {
             Ok(()) => Ok(()),
             Err(TrySendError::Full(_)) => {
-                count(&self.counters.inbox_full);
+                self.counters.gossip_inbox_full.one();
                 Ok(())
             }
             Err(TrySendError::Closed(_)) => Err(Unread),
@@ -114,7 +114,7 @@ impl Socket for SealedSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         // After a pause chitchat makes up for the turns it missed, all in a moment.
         if self.own_pause.look(self.transport.now()) == Belief::Stale {
-            count(&self.counters.away_unsent);
+            self.counters.gossip_away_unsent.one();
             return Ok(());
         }
         let ends_exchange = matches!(message, ChitchatMessage::Ack { .. });
@@ -129,7 +129,7 @@ impl Socket for SealedSocket {
         loop {
             let received = self.inbox.recv().await.ok_or_else(|| anyhow::anyhow!("the transport is no longer read"))?;
             let Some(message) = read(&received.message) else {
-                count(&self.counters.unreadable);
+                self.counters.gossip_unreadable.one();
                 self.transport.refuse(received.from, Refusal::NotUnderstood);
                 continue;
             };

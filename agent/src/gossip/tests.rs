@@ -14,7 +14,7 @@ use breaker_client::wire::GossipHealth;
 use self::cluster::{Agent, INTERVAL, digest, key};
 use self::fabric::Fabric;
 use crate::core::breaker::state::StateKind;
-use crate::mail::Standing;
+use crate::core::digest::Liveness;
 
 #[tokio::test(start_paused = true)]
 async fn three_agents_see_each_others_digests_zones_and_withdrawals() {
@@ -28,7 +28,7 @@ async fn three_agents_see_each_others_digests_zones_and_withdrawals() {
         assert_eq!((told.state, told.total, told.failed), (StateKind::Open, 20, 12));
         assert!(told.age >= Duration::from_secs(3) && told.age < Duration::from_secs(13), "{:?}", told.age);
     }
-    let member = b.until(|seen| seen.member("a").filter(|a| a.standing == Standing::Live && a.digests == 1)).await;
+    let member = b.until(|seen| seen.member("a").filter(|a| a.liveness == Liveness::Live && a.digests == 1)).await;
     assert_eq!((member.zone.as_deref(), member.address), (Some("zone-a"), a.address));
     a.publish([]);
     for peer in [&mut b, &mut c] {
@@ -52,7 +52,7 @@ async fn after_a_kill_and_a_restart_all_is_right_within_ten_intervals_and_the_ol
         peer.until(|seen| seen.heard("a", "new").filter(|heard| heard.incarnation == 2)).await;
         peer.until(|seen| seen.heard("a", "old").is_none().then_some(())).await;
         let is_new = |seen: &cluster::Seen| {
-            seen.member("a").filter(|a| a.standing == Standing::Live && a.incarnation == 2 && a.digests == 1)
+            seen.member("a").filter(|a| a.liveness == Liveness::Live && a.incarnation == 2 && a.digests == 1)
         };
         peer.until(is_new).await;
     }
@@ -81,12 +81,12 @@ async fn an_agent_that_shuts_down_is_seen_to_leave_and_one_that_is_killed_to_fal
     let asked = tokio::time::Instant::now();
     b.shut_down().await;
     assert!(asked.elapsed() <= Duration::from_millis(500), "{:?}", asked.elapsed());
-    a.until(|seen| seen.member("b").filter(|b| b.standing == Standing::Left)).await;
+    a.until(|seen| seen.member("b").filter(|b| b.liveness == Liveness::Left)).await;
     a.until(|seen| seen.heard("b", "payments").is_none().then_some(())).await;
     assert!(asked.elapsed() <= INTERVAL * 2, "a goodbye is told at once: {:?}", asked.elapsed());
     c.kill().await;
     assert!(a.until(|seen| seen.member("c")).await.heard < Duration::from_secs(2), "ages are told every second");
-    let silent = a.until(|seen| seen.member("c").filter(|c| c.standing == Standing::Silent)).await;
+    let silent = a.until(|seen| seen.member("c").filter(|c| c.liveness == Liveness::Silent)).await;
     assert_eq!(silent.incarnation, 1);
     assert!(silent.heard >= Duration::from_secs(3), "{:?}", silent.heard);
 }
@@ -114,7 +114,7 @@ async fn a_panic_while_receiving_is_survived_too() {
     b.until(|seen| seen.live(["a", "c"])).await;
     fabric.panic_once_in_receive_of(a.address);
     a.until(|seen| (seen.health == Some((GossipHealth::Running, 2))).then_some(())).await;
-    b.until(|seen| seen.member("a").filter(|a| a.incarnation == 2 && a.standing == Standing::Live)).await;
+    b.until(|seen| seen.member("a").filter(|a| a.incarnation == 2 && a.liveness == Liveness::Live)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -297,7 +297,7 @@ async fn gossip_ends_with_its_driver() {
     let [a, mut b, _c] = Agent::three(&fabric, Some(&key(1)));
     b.until(|seen| seen.live(["a", "c"])).await;
     a.lose_driver().await;
-    b.until(|seen| seen.member("a").filter(|a| a.standing == Standing::Silent)).await;
+    b.until(|seen| seen.member("a").filter(|a| a.liveness == Liveness::Silent)).await;
 }
 
 #[tokio::test]

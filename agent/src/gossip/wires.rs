@@ -11,14 +11,15 @@ use tokio::task::JoinSet;
 
 use super::alerts::{Alerts, ClusterTag, Neighbour, Speaker, View};
 use super::asking::Asking;
-use super::counters::GossipCounters;
 use super::dispatch::Dispatch;
 use super::own_pause::OwnPause;
 use super::socket::{ALERT_INBOX_MAX, INBOX_MAX, Pump, QUESTION_INBOX_MAX};
 use super::{AlertSource, QuestionSource};
 use crate::clock::Clock;
+use crate::core::digest::Liveness;
 use crate::core::name::HostId;
-use crate::mail::{Mail, MemberView, Published, Standing};
+use crate::counters::Counters;
+use crate::mail::{Mail, MemberView, Published};
 use crate::seal::{Received, SealedTransport};
 
 /// What the wires of a life are made of.
@@ -33,7 +34,7 @@ pub(super) struct Fittings {
     pub(super) published: watch::Receiver<Published>,
     pub(super) news: mpsc::Sender<Mail>,
     pub(super) own_pause: Arc<OwnPause>,
-    pub(super) counters: Arc<GossipCounters>,
+    pub(super) counters: Arc<Counters>,
     pub(super) seed: [u8; 32],
 }
 
@@ -125,7 +126,7 @@ impl Wires {
 
     /// Alerts go to the live ones among these.
     pub(super) fn members_are(&self, members: &[MemberView]) {
-        let live: Vec<_> = members.iter().filter(|member| member.standing == Standing::Live).collect();
+        let live: Vec<_> = members.iter().filter(|member| member.liveness == Liveness::Live).collect();
         self.live.send_if_modified(|known| {
             let is_same = known.len() == live.len() && known.iter().zip(&live).all(|(known, live)| known.is(live));
             if !is_same {

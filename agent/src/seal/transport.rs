@@ -4,7 +4,6 @@
 //! in the order in which datagrams are sealed.
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -12,9 +11,10 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::keyring::Keyring;
-use super::{DATAGRAM_MAX, Opened, Outgoing, Plane, Refusal, Seal, SealCounters, SealError};
+use super::{DATAGRAM_MAX, Opened, Outgoing, Plane, Refusal, Seal, SealError};
 use crate::clock::Clock;
 use crate::core::time::MonoTime;
+use crate::counters::Counters;
 use crate::datagram::Datagrams;
 
 /// A sealed transport on a bound socket.
@@ -22,7 +22,7 @@ pub struct SealedTransport {
     datagrams: Arc<dyn Datagrams>,
     clock: Clock,
     inner: Mutex<Inner>,
-    counters: Arc<SealCounters>,
+    counters: Arc<Counters>,
 }
 
 struct Inner {
@@ -48,7 +48,7 @@ impl SealedTransport {
         datagrams: Arc<dyn Datagrams>,
         keyring: Option<Keyring>,
         seed: [u8; 32],
-        counters: Arc<SealCounters>,
+        counters: Arc<Counters>,
     ) -> Self {
         let mut rng = StdRng::from_seed(seed);
         let seal = Seal::new(keyring, Arc::clone(&counters), &mut rng);
@@ -106,15 +106,15 @@ impl SealedTransport {
             let (len, from) = match self.datagrams.recv_from(&mut buffer).await {
                 Ok(received) => received,
                 Err(_) => {
-                    self.counters.receive_errors.fetch_add(1, Ordering::Relaxed);
+                    self.counters.seal_receive_errors.one();
                     errors_in_a_row += 1;
                     tokio::time::sleep(pause_after(errors_in_a_row)).await;
                     continue;
                 }
             };
             errors_in_a_row = 0;
-            self.counters.received.fetch_add(1, Ordering::Relaxed);
-            self.counters.received_bytes.fetch_add(len as u64, Ordering::Relaxed);
+            self.counters.seal_received.one();
+            self.counters.seal_received_bytes.add(len as u64);
             match self.open(from, buffer.get(..len).unwrap_or(&buffer)) {
                 Opened::Nothing => {}
                 Opened::Message { plane, message } => return Received { from, plane, message },
@@ -139,10 +139,10 @@ impl SealedTransport {
         for (position, Outgoing { to, datagram }) in (1..).zip(outgoing) {
             match self.datagrams.send_to(datagram, *to).await {
                 Ok(()) => {
-                    self.counters.sent.fetch_add(1, Ordering::Relaxed);
-                    self.counters.sent_bytes.fetch_add(datagram.len() as u64, Ordering::Relaxed);
+                    self.counters.seal_sent.one();
+                    self.counters.seal_sent_bytes.add(datagram.len() as u64);
                 }
-                Err(_) => drop(self.counters.send_errors.fetch_add(1, Ordering::Relaxed)),
+                Err(_) => self.counters.seal_send_errors.one(),
             }
             if position % BURST == 0 {
                 tokio::task::yield_now().await;

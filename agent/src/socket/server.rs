@@ -17,9 +17,9 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::counters::ServerCounters;
 use super::listener::{Listener, Stream};
 use super::session::{self, Caller, Links};
+use crate::counters::Counters;
 use crate::mail::{ConnectionId, MAILBOX_MAX};
 
 /// Serves every connection that the listener hands out, until `links.shutdown` says stop.
@@ -56,7 +56,7 @@ impl Server {
                         self.admit(stream, uid);
                     }
                     Err(error) => {
-                        self.links.counters.accept_errors.one();
+                        self.links.counters.server_accept_errors.one();
                         if pause_until.is_none() {
                             tracing::warn!(%error, "cannot accept connections; trying again");
                         }
@@ -68,10 +68,10 @@ impl Server {
     }
 
     fn admit<S: Stream>(&mut self, stream: S, uid: Option<u32>) {
-        self.links.counters.accepted.one();
+        self.links.counters.connections_accepted.one();
         let places = if uid == Some(0) { CONNECTIONS_MAX + KEPT_FOR_ROOT } else { CONNECTIONS_MAX };
         if self.sessions.len() >= places {
-            self.links.counters.refused_full.one();
+            self.links.counters.connections_refused_full.one();
             return refuse(stream);
         }
         let caller = Caller { connection: ConnectionId(self.arrivals), uid };
@@ -109,11 +109,11 @@ fn refuse<S: Stream>(mut stream: S) {
     stream.write_all(&Greeting::Full.to_hello()).now_or_never();
 }
 
-fn notice(ended: Result<(), JoinError>, counters: &ServerCounters) {
+fn notice(ended: Result<(), JoinError>, counters: &Counters) {
     if let Err(error) = ended
         && error.is_panic()
     {
-        counters.panicked.one();
+        counters.server_sessions_panicked.one();
         tracing::error!(%error, "a session died of a bug; its connection was closed, the agent goes on");
     }
 }

@@ -20,8 +20,8 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::counters::ServerCounters;
 use super::listener::Stream;
+use crate::counters::Counters;
 use crate::mail::{ConnectionId, Mail, OUTBOX_MAX};
 
 pub use conversation::{IDLE_MAX, WRITE_STALL_MAX};
@@ -33,7 +33,7 @@ use conversation::Conversation;
 pub struct Links {
     pub mailbox: mpsc::Sender<Mail>,
     /// What the edge counts.
-    pub counters: Arc<ServerCounters>,
+    pub counters: Arc<Counters>,
     /// Says that the agent stops: nothing more is read, what was read is answered.
     pub shutdown: CancellationToken,
     /// The memory with the agent's decisions, which every client is handed that can take it.
@@ -72,25 +72,25 @@ pub async fn serve<S: Stream>(mut stream: S, caller: Caller, links: Links, cut: 
 }
 
 /// Reads the client's hello. Returns the version that both sides will speak, or nothing if there is no more to say.
-async fn greet<S: Stream>(stream: &mut S, counters: &ServerCounters) -> Option<u16> {
+async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<u16> {
     let mut bytes = [0; HELLO_LEN];
     match timeout(HELLO_MAX, stream.read_exact(&mut bytes)).await {
         Ok(Ok(_)) => {}
         // Whoever leaves without a word only looked whether an agent is live.
         Ok(Err(_)) => return None,
         Err(_) => {
-            counters.hello_timeouts.one();
+            counters.connections_hello_timeout.one();
             return None;
         }
     }
     let Ok(theirs) = VersionRange::from_hello(bytes) else {
-        counters.bad_hello.one();
+        counters.connections_bad_hello.one();
         return None;
     };
     if let Some(version) = VERSIONS.common(theirs) {
         return Some(version);
     }
-    counters.no_common_version.one();
+    counters.connections_no_common_version.one();
     let regret = Greeting::NoCommonVersion { agent_max: VERSIONS.max }.to_hello();
     // It is closed next, whether it heard why or not.
     timeout(HELLO_MAX, stream.write_all(&regret)).await.ok();

@@ -6,6 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
+use crate::core::digest::{HostView, Liveness};
 
 const INTERVAL: Duration = Duration::from_secs(30);
 
@@ -14,9 +15,20 @@ fn plans(services: usize) -> BTreeMap<ServiceName, CheckPlan> {
     (0..services).map(|number| (ServiceName::parse(&format!("s{number}")).unwrap(), plan)).collect()
 }
 
+/// Membership lists these hosts, live or silent.
+fn list(peers: &mut Peers, now: MonoTime, hosts: impl IntoIterator<Item = (HostId, bool)>) {
+    let view = |(host, lives)| HostView {
+        host,
+        incarnation: 1,
+        heard: Duration::ZERO,
+        liveness: if lives { Liveness::Live } else { Liveness::Silent },
+    };
+    peers.are(now, hosts.into_iter().map(view).collect());
+}
+
 /// Hosts in groups that hear each other, with a clock.
 struct Cluster {
-    hosts: Vec<(Checks, usize)>,
+    hosts: Vec<(Checks, usize, Peers)>,
     now: MonoTime,
     rng: StdRng,
     /// Who pinged what, and when.
@@ -29,7 +41,7 @@ impl Cluster {
         let new = |host: usize| {
             let mut checks = Checks::new(HostId::new(&format!("h{host}")), 1);
             checks.plan(plans(services), MonoTime::START, &mut rng);
-            (checks, 0)
+            (checks, 0, Peers::default())
         };
         let hosts = (0..hosts).map(new).collect();
         let mut cluster = Self { hosts, now: MonoTime::START, rng, pings: Vec::new() };
@@ -41,12 +53,12 @@ impl Cluster {
     fn meet(&mut self) {
         let is_first = self.now == MonoTime::START;
         let known: Vec<(HostId, usize, BTreeSet<Mark>)> =
-            self.hosts.iter().map(|(checks, group)| (checks.me.clone(), *group, checks.marks())).collect();
-        for (checks, group) in &mut self.hosts {
+            self.hosts.iter().map(|(checks, group, _)| (checks.me.clone(), *group, checks.marks())).collect();
+        for (checks, group, peers) in &mut self.hosts {
             let me = checks.me.clone();
             let heard = known.iter().filter(|(host, of, _)| of == group && *host != me);
             let others = known.iter().filter(|(host, ..)| *host != me);
-            checks.hosts_are(self.now, &others.map(|(host, of, _)| (host.clone(), of == group)).collect());
+            list(peers, self.now, others.map(|(host, of, _)| (host.clone(), of == group)));
             // Told once.
             if is_first {
                 heard.for_each(|(host, _, marks)| checks.has(host.clone(), marks.clone()));
@@ -60,12 +72,13 @@ impl Cluster {
         while self.now < until {
             self.now = self.now + Duration::from_millis(100);
             for host in 0..self.hosts.len() {
-                for service in self.hosts[host].0.due(self.now, &mut self.rng) {
+                let (checks, _, peers) = &mut self.hosts[host];
+                for service in checks.due(self.now, peers, &mut self.rng) {
                     self.hosts[host].0.ended(&service, is_good(&service), false);
                     self.pings.push((self.now, host, service.clone()));
                     let (me, group) = (self.hosts[host].0.me.clone(), self.hosts[host].1);
                     let told = self.hosts[host].0.told().get(&service).copied();
-                    for (peer, _) in self.hosts.iter_mut().filter(|(peer, of)| *of == group && peer.me != me) {
+                    for (peer, ..) in self.hosts.iter_mut().filter(|(peer, of, _)| *of == group && peer.me != me) {
                         peer.heard(me.clone(), service.clone(), told);
                     }
                 }
@@ -118,25 +131,25 @@ fn a_service_is_ill_for_all_when_all_who_ping_it_find_it_so() {
     let dead = ServiceName::parse("s3").unwrap();
     let mut cluster = Cluster::of(10, 5);
     cluster.pass(INTERVAL * 2, |_| true);
-    assert!(cluster.hosts.iter().all(|(checks, _)| checks.complained_of().is_empty()));
+    assert!(cluster.hosts.iter().all(|(checks, _, peers)| checks.complained_of(peers).is_empty()));
     let since = cluster.now;
-    while cluster.hosts[0].0.illness(cluster.now, &dead).is_none() {
+    while cluster.hosts[0].0.illness(cluster.now, &cluster.hosts[0].2, &dead).is_none() {
         cluster.pass(Duration::from_millis(100), |service| *service != dead);
         assert!(cluster.now.since(since) < INTERVAL * 3);
     }
     let failed = cluster.pings.iter().filter(|(at, _, service)| *at > since && *service == dead).count();
     assert_eq!(failed, 4, "two hosts find out together, after two pings each");
-    for (checks, _) in &cluster.hosts {
+    for (checks, _, peers) in &cluster.hosts {
         assert_eq!(
-            checks.illness(cluster.now, &dead),
+            checks.illness(cluster.now, peers, &dead),
             Some(Reason::ChecksFail { failed: 4, hosts: 2 }),
             "{}",
             checks.me
         );
-        assert_eq!(checks.complained_of(), BTreeSet::from([dead.clone()]));
+        assert_eq!(checks.complained_of(peers), BTreeSet::from([dead.clone()]));
     }
     cluster.pass(INTERVAL * 2, |_| true);
-    assert!(cluster.hosts.iter().all(|(checks, _)| checks.complained_of().is_empty()));
+    assert!(cluster.hosts.iter().all(|(checks, _, peers)| checks.complained_of(peers).is_empty()));
 }
 
 /// One of the two who ping cannot reach the service: its network is broken, not the service.
@@ -149,12 +162,12 @@ fn one_host_alone_makes_no_service_ill() {
     for _ in 0..5 {
         cluster.hosts[broken].0.ended(&service, false, false);
     }
-    assert_eq!(cluster.hosts[broken].0.illness(cluster.now, &service), None);
+    assert_eq!(cluster.hosts[broken].0.illness(cluster.now, &cluster.hosts[broken].2, &service), None);
     assert_eq!(cluster.hosts[broken].0.told()[&service].failed, 3, "no more than are needed");
     // Nor with one lost ping of the other.
     let other = HostId::new("other");
-    let checks = &mut cluster.hosts[broken].0;
-    checks.hosts_are(MonoTime::START, &BTreeMap::from([(other.clone(), true)]));
+    let (checks, _, peers) = &mut cluster.hosts[broken];
+    list(peers, MonoTime::START, BTreeMap::from([(other.clone(), true)]));
     checks.has(other.clone(), BTreeSet::from([Mark::of(&service)]));
     for (failed, condition) in [(1, None), (2, Some(Reason::ChecksFail { failed: 5, hosts: 2 }))] {
         checks.heard(
@@ -162,7 +175,7 @@ fn one_host_alone_makes_no_service_ill() {
             service.clone(),
             Some(Pings { failed, needed: 3, interval: INTERVAL, number: failed }),
         );
-        assert_eq!(checks.illness(MonoTime::START, &service), condition);
+        assert_eq!(checks.illness(MonoTime::START, peers, &service), condition);
     }
 }
 
@@ -183,19 +196,19 @@ fn hosts_without_the_check_are_passed_over() {
 #[test]
 fn pings_of_hosts_that_were_cut_off_count_only_once_they_are_made_anew() {
     let (me, service) = (HostId::new("me"), ServiceName::parse("s0").unwrap());
-    let mut checks = Checks::new(me, 1);
+    let (mut checks, peers) = (Checks::new(me, 1), &mut Peers::default());
     let hosts = |lives| BTreeMap::from(["a", "b"].map(|host| (HostId::new(host), lives)));
-    checks.hosts_are(MonoTime::START, &hosts(true));
+    list(peers, MonoTime::START, hosts(true));
     for host in ["a", "b"].map(HostId::new) {
         checks.has(host.clone(), BTreeSet::from([Mark::of(&service)]));
         checks.heard(host, service.clone(), Some(Pings { failed: 3, needed: 3, interval: INTERVAL, number: 3 }));
     }
-    assert_eq!(checks.illness(MonoTime::START, &service), Some(Reason::ChecksFail { failed: 6, hosts: 2 }));
-    checks.hosts_are(MonoTime::START, &hosts(false));
-    checks.hosts_are(MonoTime::START, &hosts(true));
-    assert_eq!(checks.illness(MonoTime::START, &service), None);
+    assert_eq!(checks.illness(MonoTime::START, peers, &service), Some(Reason::ChecksFail { failed: 6, hosts: 2 }));
+    list(peers, MonoTime::START, hosts(false));
+    list(peers, MonoTime::START, hosts(true));
+    assert_eq!(checks.illness(MonoTime::START, peers, &service), None);
     assert_eq!(
-        checks.illness(MonoTime::START + INTERVAL * 2, &service),
+        checks.illness(MonoTime::START + INTERVAL * 2, peers, &service),
         Some(Reason::ChecksFail { failed: 6, hosts: 2 })
     );
 }

@@ -147,6 +147,24 @@ impl Peers {
         !self.hosts.is_empty()
     }
 
+    pub fn is_member(&self, host: &HostId) -> bool {
+        self.hosts.get(host).is_some_and(|host| host.is_listed)
+    }
+
+    pub fn is_live(&self, host: &HostId) -> bool {
+        self.hosts.get(host).is_some_and(Host::is_live)
+    }
+
+    /// The live members, in order of id.
+    pub fn live(&self) -> impl Iterator<Item = &HostId> {
+        self.hosts.iter().filter(|(_, host)| host.is_live()).map(|(name, _)| name)
+    }
+
+    /// When a peer became live again, if it was silent before.
+    pub fn returned(&self, host: &HostId) -> Option<MonoTime> {
+        self.hosts.get(host)?.returned
+    }
+
     /// Whether fewer than half of the cluster are heard, this host among them.
     pub fn hears_few(&self, now: MonoTime) -> bool {
         let known = self.hosts.values().filter(|host| host.is_heard(now, self.reach.known_for));
@@ -224,8 +242,9 @@ impl Peers {
             }
             None => {}
         }
-        self.hosts.insert(name.clone(), Host::of(incarnation));
-        self.hosts.get_mut(name)
+        let host = self.hosts.entry(name.clone()).or_default();
+        host.restart(incarnation);
+        Some(host)
     }
 
     /// Takes away all a host has said.

@@ -4,8 +4,9 @@ use breaker_client::wire::Outcome;
 
 use super::*;
 use crate::core::checks::{Mark, Pings};
+use crate::core::digest::Liveness;
 use crate::core::name::HostId;
-use crate::mail::{GossipNews, MemberView, Standing};
+use crate::mail::{GossipNews, MemberView};
 
 const CHECKED: &str = "services: {payments: {circuit_breaker: {
     health_check: {tcp: \"10.0.0.5:1\", interval: 10s}, recovery_timeout: 30s, ramp: off, backoff: {jitter: none}}}}";
@@ -103,7 +104,7 @@ fn what_peers_ping_is_known_to_a_host_without_the_check() {
         zone: None,
         address: ([127, 0, 0, 1], 1).into(),
         incarnation: 1,
-        standing: Standing::Live,
+        liveness: Liveness::Live,
         heard: Duration::ZERO,
         digests: 0,
     };

@@ -3,11 +3,11 @@
 use breaker_client::wire::{DRILL, DrillReport, DrillState, Faults};
 
 use super::*;
-use crate::core::digest::HostStatus;
+use crate::core::digest::{HostStatus, Liveness};
 use crate::core::drill::{DrillCounts, DrillPlan, DrillStage, DrillStatus, mark};
 use crate::core::name::HostId;
 use crate::core::policy::Rate;
-use crate::mail::{GossipNews, MemberView, Standing};
+use crate::mail::{GossipNews, MemberView};
 
 const ALL: Faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 1_000_000, for_ms: 10_000 };
 
@@ -47,13 +47,13 @@ fn reason(response: &Response) -> Option<&str> {
     }
 }
 
-fn peer(node: &str, standing: Standing) -> MemberView {
+fn peer(node: &str, liveness: Liveness) -> MemberView {
     MemberView {
         node: HostId::new(node),
         zone: None,
         address: "127.0.0.1:9".parse().unwrap(),
         incarnation: 1,
-        standing,
+        liveness,
         heard: Duration::ZERO,
         digests: 0,
     }
@@ -148,10 +148,10 @@ fn it_ends_when_calls_really_fail_when_a_host_is_gone_and_on_a_word() {
     assert_eq!(refused(&stand.ask(&mut operator, drill(ALL))), FailureCode::InvalidArgument, "they still do");
 
     let (mut stand, mut app, mut operator) = self::stand(POLICY);
-    stand.hear(GossipNews::Members(vec![peer("a", Standing::Live)]));
+    stand.hear(GossipNews::Members(vec![peer("a", Liveness::Live)]));
     stand.ask(&mut operator, drill(ALL));
     assert_eq!(reason(&stand.acquire(&mut app, S)), Some(DRILL));
-    stand.hear(GossipNews::Members(vec![peer("a", Standing::Silent)]));
+    stand.hear(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
     assert_eq!(why(newest(stand.ask(&mut operator, Request::Drills))), "a is not heard any more");
     assert_eq!(reason(&stand.acquire(&mut app, S)), None, "calls go as before");
 
@@ -185,7 +185,7 @@ fn a_host_takes_part_in_the_drill_of_a_peer_and_ends_with_it() {
     };
     for (yaml, hosts, is_drilled) in [(POLICY, ["me"], true), (POLICY, ["b"], false), ("", ["me"], false)] {
         let (mut stand, mut app, _) = stand(yaml);
-        stand.hear(GossipNews::Members(vec![peer("a", Standing::Live)]));
+        stand.hear(GossipNews::Members(vec![peer("a", Liveness::Live)]));
         let said = HostStatus { rates: vec![(ServiceName::parse(S).unwrap(), 9)], ..HostStatus::default() };
         stand.hear(GossipNews::Said { host: HostId::new("a"), incarnation: 1, word: said });
         hear(&mut stand, word(DrillStage::Failing, &hosts));

@@ -10,7 +10,7 @@ use crate::core::breaker::Refusal;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::cluster::ClusterView;
-use crate::core::digest::{FailureDigest, Flags, Phase, Stay, Testimony};
+use crate::core::digest::{FailureDigest, Flags, Liveness, Phase, Stay, Testimony};
 use crate::core::judgement::{Judgement, Scope};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
@@ -18,7 +18,7 @@ use crate::core::recovery::probes::Probes;
 use crate::core::services::{OpeningView, Rejected};
 use crate::driver::evidence::{PEERS_BYTES_MAX, cluster, peers};
 use crate::driver::words::encoded_len;
-use crate::mail::{MemberView, Standing};
+use crate::mail::MemberView;
 
 const JUDGED: Judgement = Judgement {
     trips: true,
@@ -72,7 +72,7 @@ fn member(node: &str, zone: Option<&str>) -> MemberView {
         zone: zone.map(Arc::from),
         address: "127.0.0.1:1".parse().unwrap(),
         incarnation: 1,
-        standing: Standing::Live,
+        liveness: Liveness::Live,
         heard: SECOND,
         digests: 0,
     }

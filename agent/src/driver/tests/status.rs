@@ -7,9 +7,10 @@ use bytes::BytesMut;
 use tokio_util::codec::Encoder;
 
 use super::*;
+use crate::core::digest::Liveness;
 use crate::core::name::{HostId, ServiceName};
 use crate::driver::status::merged;
-use crate::mail::{GossipNews, MemberView, Standing};
+use crate::mail::{GossipNews, MemberView};
 
 /// The largest answers there are: the bytes of a frame with the highest number.
 fn frame_len(response: Response) -> usize {
@@ -143,7 +144,7 @@ fn view(number: usize, zone: Option<&str>) -> MemberView {
         zone: zone.map(Arc::from),
         address: SocketAddr::from(([0xffff; 8], u16::MAX)),
         incarnation: u64::MAX,
-        standing: Standing::Silent,
+        liveness: Liveness::Silent,
         heard: SECOND,
         digests: usize::MAX,
     }

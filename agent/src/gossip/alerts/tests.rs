@@ -18,7 +18,7 @@ use crate::core::recovery::probes::Probes;
 /// One host and its clock.
 struct Host {
     alerts: Alerts,
-    counters: Arc<GossipCounters>,
+    counters: Arc<Counters>,
     rng: StdRng,
     now: MonoTime,
 }
@@ -26,7 +26,7 @@ struct Host {
 impl Host {
     /// Host 0 in its fifth life, with so many live peers.
     fn with_peers(peers: u16) -> Self {
-        let counters = Arc::<GossipCounters>::default();
+        let counters = Arc::<Counters>::default();
         let mut alerts = Alerts::new(speaker(0), View::new(host(0), 1), Arc::clone(&counters));
         alerts.neighbours_are(&(1..=peers).map(neighbour).collect::<Vec<_>>());
         Self { alerts, counters, rng: StdRng::seed_from_u64(7), now: MonoTime::from_millis(10_000) }

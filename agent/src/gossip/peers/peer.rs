@@ -13,16 +13,16 @@ use crate::core::calls::spans::aged;
 use crate::core::checks::{CHECKS_MAX, Mark, Pings};
 use crate::core::cluster::orders::{ORDERS_MAX, Order, Subject};
 use crate::core::cluster::peers::Channel;
-use crate::core::digest::{FailureDigest, HostStatus, Testimony};
+use crate::core::digest::{FailureDigest, HostStatus, Liveness, Testimony};
 use crate::core::drill::DrillStatus;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
-use crate::gossip::counters::{GossipCounters, count};
+use crate::counters::Counters;
 use crate::gossip::digest_wire::Malformed;
 use crate::gossip::entry::{KeyValue, pinged_of, service_of};
 use crate::gossip::publisher::PUBLISHED_MAX;
-use crate::mail::{GossipNews, MemberView, ProxyKind, Standing};
+use crate::mail::{GossipNews, MemberView, ProxyKind};
 use crate::seal::keyring::KeysWord;
 
 /// See the file's head.
@@ -34,7 +34,7 @@ pub(super) struct Peer {
     /// When its heartbeat last moved.
     pub(super) heard: Option<MonoTime>,
     pub(super) first_seen: MonoTime,
-    pub(super) standing: Standing,
+    pub(super) liveness: Liveness,
     pub(super) word: Option<HostStatus>,
     /// The services that it speaks of. What it says the driver remembers.
     pub(super) digests: BTreeMap<ServiceName, Newest>,
@@ -120,7 +120,7 @@ impl Peer {
             progress: Progress::default(),
             heard: None,
             first_seen: now,
-            standing: Standing::Silent,
+            liveness: Liveness::Silent,
             word: None,
             digests: BTreeMap::new(),
             orders: BTreeMap::new(),
@@ -141,7 +141,7 @@ impl Peer {
         &mut self,
         values: impl Iterator<Item = Value<'a>>,
         reading: Reading,
-        counters: &GossipCounters,
+        counters: &Counters,
     ) -> BTreeSet<Change> {
         let mut changed = BTreeSet::new();
         let mut spoken_of = BTreeSet::new();
@@ -166,7 +166,7 @@ impl Peer {
                     changed.insert(Change::Order(order.subject()));
                     self.orders.insert(order.subject(), (order, reading.now));
                 }
-                Ok(KeyValue::Order { .. }) => count(&counters.beyond_limits),
+                Ok(KeyValue::Order { .. }) => counters.gossip_beyond_limits.one(),
                 Ok(KeyValue::Host(word)) => {
                     self.word = Some(word);
                     changed.insert(Change::Host);
@@ -182,7 +182,7 @@ impl Peer {
                     changed.insert(Change::Pings(service.clone()));
                     self.pings.insert(service, pings);
                 }
-                Ok(KeyValue::Pings { .. }) => count(&counters.beyond_limits),
+                Ok(KeyValue::Pings { .. }) => counters.gossip_beyond_limits.one(),
                 Ok(KeyValue::Proxies(proxies)) => {
                     self.proxies = proxies;
                     changed.insert(Change::Proxies);
@@ -199,9 +199,9 @@ impl Peer {
                     changed.insert(Change::Checks);
                     self.checks.insert(list, marks);
                 }
-                Ok(KeyValue::Bye) => self.standing = Standing::Left,
+                Ok(KeyValue::Bye) => self.liveness = Liveness::Left,
                 Ok(KeyValue::Unknown) => {}
-                Err(Malformed) => count(&counters.malformed_values),
+                Err(Malformed) => counters.gossip_malformed_values.one(),
             }
         }
         let gone: Vec<_> = self.digests.keys().filter(|service| !spoken_of.contains(*service)).cloned().collect();
@@ -215,16 +215,16 @@ impl Peer {
 
     /// Takes a digest in if it is the newest; what that changed. A later version of a value with the same number is the
     /// same digest, written anew.
-    fn take(&mut self, new: Untold, counters: &GossipCounters) -> Option<Change> {
+    fn take(&mut self, new: Untold, counters: &Counters) -> Option<Change> {
         let (service, sequence) = (new.digest.service.clone(), new.digest.sequence);
         match self.digests.get(&service).map(|known| known.sequence.cmp(&sequence)) {
             Some(Ordering::Greater) => {
-                count(&counters.stale_values);
+                counters.gossip_stale_values.one();
                 return None;
             }
             Some(Ordering::Equal) => return None,
             None if self.digests.len() >= DIGESTS_MAX => {
-                count(&counters.beyond_limits);
+                counters.gossip_beyond_limits.one();
                 return None;
             }
             Some(Ordering::Less) | None => {}
@@ -239,7 +239,7 @@ impl Peer {
             zone: self.zone().cloned(),
             address: self.address,
             incarnation: self.incarnation,
-            standing: self.standing,
+            liveness: self.liveness,
             heard: self.silence(now),
             digests: self.digests.len(),
         }
@@ -248,7 +248,7 @@ impl Peer {
     /// Whether a view of it is right, but for its age.
     pub(super) fn is_as_in(&self, view: &MemberView) -> bool {
         (self.zone(), self.address, self.incarnation) == (view.zone.as_ref(), view.address, view.incarnation)
-            && (self.standing, self.digests.len()) == (view.standing, view.digests)
+            && (self.liveness, self.digests.len()) == (view.liveness, view.digests)
     }
 
     fn zone(&self) -> Option<&Arc<str>> {
@@ -299,10 +299,10 @@ impl Peer {
     /// Whether it is heard. Who said goodbye does not come back in the same life.
     pub(super) fn judge(&mut self, now: MonoTime, silent_after: Duration) {
         let is_heard = self.heard.is_some_and(|heard| now.since(heard) < silent_after);
-        self.standing = match self.standing {
-            Standing::Left => Standing::Left,
-            Standing::Live | Standing::Silent if is_heard => Standing::Live,
-            Standing::Live | Standing::Silent => Standing::Silent,
+        self.liveness = match self.liveness {
+            Liveness::Left => Liveness::Left,
+            Liveness::Live | Liveness::Silent if is_heard => Liveness::Live,
+            Liveness::Live | Liveness::Silent => Liveness::Silent,
         };
     }
 
@@ -313,7 +313,7 @@ impl Peer {
 
     /// Whether what it says of services no longer counts.
     pub(super) fn is_mute(&self, now: MonoTime) -> bool {
-        self.standing == Standing::Left || self.silence(now) >= MUTE_AFTER
+        self.liveness == Liveness::Left || self.silence(now) >= MUTE_AFTER
     }
 }
 

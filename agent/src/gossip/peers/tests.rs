@@ -23,7 +23,7 @@ use crate::mail::ProxyKind;
 
 struct Cluster {
     peers: Peers,
-    counters: Arc<GossipCounters>,
+    counters: Arc<Counters>,
     now: MonoTime,
     /// Of all digests told.
     ages: Vec<Duration>,
@@ -42,7 +42,7 @@ struct Somebody {
 impl Cluster {
     /// Known to itself as "me", in its fifth life.
     fn new() -> Self {
-        let counters = Arc::<GossipCounters>::default();
+        let counters = Arc::<Counters>::default();
         let me = Identity { node: HostId::new("me"), incarnation: 5, address: ADDRESS };
         let peers = Peers::new(me, INTERVAL, Arc::clone(&counters));
         Self { peers, counters, now: MonoTime::START, ages: Vec::new() }
@@ -91,9 +91,9 @@ impl Cluster {
         members
     }
 
-    fn standing(&self, node: &str) -> Option<(u64, Standing)> {
+    fn standing(&self, node: &str) -> Option<(u64, Liveness)> {
         let members = self.members();
-        members.iter().find(|member| member.node.as_str() == node).map(|member| (member.incarnation, member.standing))
+        members.iter().find(|member| member.node.as_str() == node).map(|member| (member.incarnation, member.liveness))
     }
 
     fn counted(&self, name: &str) -> u64 {
@@ -218,15 +218,15 @@ fn a_peer_is_live_when_its_heartbeat_moves_and_silent_when_it_has_not_for_long_e
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
     for _ in 0..20 {
         cluster.turn(&[&b]);
-        assert_eq!(cluster.standing("b"), Some((1, Standing::Silent)), "it may long be dead");
+        assert_eq!(cluster.standing("b"), Some((1, Liveness::Silent)), "it may long be dead");
     }
     cluster.turn(&[b.beat()]);
     for turns in 0..6 {
-        assert_eq!(cluster.standing("b"), Some((1, Standing::Live)));
+        assert_eq!(cluster.standing("b"), Some((1, Liveness::Live)));
         assert_eq!(cluster.members()[0].heard, Duration::from_millis(500) * turns);
         cluster.turn(&[&b]);
     }
-    assert_eq!(cluster.standing("b"), Some((1, Standing::Silent)));
+    assert_eq!(cluster.standing("b"), Some((1, Liveness::Silent)));
     cluster.turn(&[]);
     assert_eq!(cluster.standing("b"), None);
 }
@@ -245,7 +245,7 @@ fn of_a_restarted_peer_only_the_new_life_is_left_in_whatever_order_they_are_seen
         new.beat();
         old.beat();
         cluster.turn(&order.map(|at| [&old, &new][at]));
-        assert_eq!(cluster.standing("b"), Some((2, Standing::Live)));
+        assert_eq!(cluster.standing("b"), Some((2, Liveness::Live)));
         assert_eq!(cluster.members().len(), 1);
     }
 }
@@ -273,7 +273,7 @@ fn who_says_goodbye_has_left_and_speaks_of_nothing() {
     b.fails("pay", 2, 8);
     for _ in 0..3 {
         assert_eq!(cluster.turn(&[b.beat()]), [""; 0]);
-        assert_eq!(cluster.standing("b"), Some((1, Standing::Left)));
+        assert_eq!(cluster.standing("b"), Some((1, Liveness::Left)));
     }
 }
 

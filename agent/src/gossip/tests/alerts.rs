@@ -9,9 +9,9 @@ use super::cluster::{Agent, INTERVAL, digest, key, service};
 use super::fabric::Fabric;
 use super::hostile::Insider;
 use crate::core::breaker::state::StateKind;
-use crate::core::digest::{FailureDigest, HostStatus, Phase, Stay, Urgency};
+use crate::core::digest::{FailureDigest, HostStatus, Liveness, Phase, Stay, Urgency};
 use crate::core::recovery::probes::Probes;
-use crate::mail::{GossipNews, Standing};
+use crate::mail::GossipNews;
 use crate::seal::Plane;
 
 fn failing(sequence: u64) -> FailureDigest {
@@ -71,7 +71,7 @@ async fn where_membership_is_given_alerts_go_and_nothing_else_does() {
     let mut agents = Agent::given(&fabric, 9, Some(&key(1)));
     for agent in &mut agents {
         let members = agent.until(|seen| (seen.members.len() == 8).then(|| seen.members.clone())).await;
-        assert!(members.iter().all(|peer| peer.standing == Standing::Live && peer.heard == Duration::ZERO));
+        assert!(members.iter().all(|peer| peer.liveness == Liveness::Live && peer.heard == Duration::ZERO));
         assert_eq!(members[0].zone.as_deref(), Some("eu"));
     }
     tokio::time::sleep(Duration::from_secs(5)).await;

@@ -15,11 +15,12 @@ use tokio_util::sync::CancellationToken;
 use super::fabric::Fabric;
 use crate::clock::Clock;
 use crate::core::breaker::state::StateKind;
-use crate::core::digest::{Alert, FailureDigest, HostStatus, Testimony, Urgency};
+use crate::core::digest::{Alert, FailureDigest, HostStatus, Liveness, Testimony, Urgency};
 use crate::core::name::ServiceName;
+use crate::counters::Counters;
 use crate::datagram::{Datagrams, Udp};
-use crate::gossip::{GivenPeer, GossipCounters, GossipSetup, Membership, Notices, run};
-use crate::mail::{ALERTS_MAX, GossipNews, Mail, MemberView, Published, RaisedAlert, Standing};
+use crate::gossip::{GivenPeer, GossipSetup, Membership, Notices, run};
+use crate::mail::{ALERTS_MAX, GossipNews, Mail, MemberView, Published, RaisedAlert};
 use crate::seal::keyring::Keyring;
 
 pub(super) struct Agent {
@@ -31,7 +32,7 @@ pub(super) struct Agent {
     seen: Seen,
     shutdown: CancellationToken,
     task: JoinHandle<()>,
-    counters: Arc<GossipCounters>,
+    counters: Arc<Counters>,
     notices: Arc<Notices>,
     raised: Arc<Mutex<Vec<u64>>>,
 }
@@ -230,7 +231,7 @@ impl Seen {
     }
 
     pub(super) fn live<const N: usize>(&self, nodes: [&str; N]) -> Option<()> {
-        let is_live = |node: &&str| self.member(node).is_some_and(|member| member.standing == Standing::Live);
+        let is_live = |node: &&str| self.member(node).is_some_and(|member| member.liveness == Liveness::Live);
         nodes.iter().all(is_live).then_some(())
     }
 

@@ -5,6 +5,7 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
 use super::super::*;
+use crate::counters::Counters;
 
 pub(super) struct End {
     pub(super) seal: Seal,
@@ -12,7 +13,7 @@ pub(super) struct End {
     pub(super) address: SocketAddr,
     pub(super) now: MonoTime,
     keyring: Option<Keyring>,
-    counters: Arc<SealCounters>,
+    counters: Arc<Counters>,
     life: u64,
 }
 
@@ -48,7 +49,7 @@ impl End {
 
     fn in_life(port: u16, keyring: Option<Keyring>, life: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(u64::from(port) << 32 | life);
-        let counters = Arc::<SealCounters>::default();
+        let counters = Arc::<Counters>::default();
         let seal = Seal::new(keyring.clone(), Arc::clone(&counters), &mut rng);
         Self { seal, rng, address: address(port), now: MonoTime::START, keyring, counters, life }
     }

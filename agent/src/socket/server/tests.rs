@@ -86,7 +86,7 @@ async fn connections_are_numbered_in_order_and_no_number_is_used_twice() {
         expected.extend([Seen::Connected(number, Some(1_000)), Seen::Gone(number)]);
         seen(&mut diary, &expected).await;
     }
-    assert_eq!(running.links.counters.accepted.value(), 3);
+    assert_eq!(running.links.counters.connections_accepted.value(), 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -98,7 +98,7 @@ async fn as_many_connections_as_allowed_are_welcome_and_one_more_is_told_that_th
         clients.push(Client::welcome(running.connect()).await);
     }
     assert_eq!(greeted(running.connect()).await, Greeting::Full);
-    assert_eq!(running.links.counters.refused_full.value(), 1);
+    assert_eq!(running.links.counters.connections_refused_full.value(), 1);
 
     // Whoever is in goes on undisturbed, and whoever leaves makes room.
     clients[CONNECTIONS_MAX / 2].send(1, acquire()).await;
@@ -107,7 +107,7 @@ async fn as_many_connections_as_allowed_are_welcome_and_one_more_is_told_that_th
     tokio::time::sleep(Duration::from_millis(1)).await;
     clients.push(Client::welcome(running.connect()).await);
     assert_eq!(greeted(running.connect()).await, Greeting::Full);
-    assert_eq!(running.links.counters.accepted.value(), CONNECTIONS_MAX as u64 + 3);
+    assert_eq!(running.links.counters.connections_accepted.value(), CONNECTIONS_MAX as u64 + 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -120,7 +120,7 @@ async fn a_listener_that_fails_is_tried_again_but_not_in_a_spin() {
     }
     let _client = Client::welcome(running.connect()).await;
     assert_eq!(begun.elapsed().as_millis().div_ceil(ACCEPT_PAUSE.as_millis()), 10);
-    assert_eq!(running.links.counters.accept_errors.value(), 10);
+    assert_eq!(running.links.counters.server_accept_errors.value(), 10);
 
     // Once it works again it works at once.
     let healed = Instant::now();
@@ -172,7 +172,7 @@ async fn a_session_that_dies_of_a_bug_is_counted_and_disturbs_nobody() {
     let _after = Client::welcome(running.connect()).await;
     client.send(1, acquire()).await;
     assert_eq!(client.ids(1).await, [1]);
-    assert_eq!(running.links.counters.panicked.value(), 1);
+    assert_eq!(running.links.counters.server_sessions_panicked.value(), 1);
 }
 
 /// Under paused time a wait for the stuck client would show as time passed.
@@ -192,7 +192,7 @@ async fn a_client_that_takes_no_answers_slows_no_other() {
         assert_eq!(asked.elapsed(), Duration::ZERO);
     }
     tokio::time::sleep(WRITE_STALL_MAX + Duration::from_millis(2)).await;
-    assert_eq!(running.links.counters.cut_off_slow.value(), 1);
+    assert_eq!(running.links.counters.connections_cut_off_slow.value(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -289,9 +289,9 @@ async fn a_well_formed_client_is_answered_throughout_ten_thousand_malformed_ones
     }
     drop(client);
     soon(diary.wait_for(|pages| gone(pages) == welcomed)).await.unwrap();
-    assert_eq!(links.counters.accepted.value(), 10_001);
-    assert_eq!(links.counters.bad_hello.value(), 3_334);
-    assert_eq!(links.counters.malformed.value(), 3_333);
+    assert_eq!(links.counters.connections_accepted.value(), 10_001);
+    assert_eq!(links.counters.connections_bad_hello.value(), 3_334);
+    assert_eq!(links.counters.connections_malformed.value(), 3_333);
     links.shutdown.cancel();
     soon(server).await.unwrap();
     assert!(!path.exists());

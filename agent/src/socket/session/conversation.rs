@@ -160,7 +160,7 @@ impl<S: Stream> Conversation<S> {
                 // The requests before it are answered first; the bytes stay, and are found again after that.
                 Err(_) if !frames.is_empty() => break,
                 Err(_) => {
-                    self.links.counters.malformed.one();
+                    self.links.counters.connections_malformed.one();
                     self.incoming.clear();
                     self.intake = Intake::Ended;
                     break;
@@ -173,7 +173,7 @@ impl<S: Stream> Conversation<S> {
     /// The driver is behind: says so, and reads no more until it has caught up.
     fn answer_busy(&mut self, refused: &Mail) {
         let Mail::Asked { frames, .. } = refused else { return };
-        self.links.counters.busy.many(frames.len());
+        self.links.counters.server_answers_busy.add(frames.len() as u64);
         for frame in frames {
             self.take_answer(&ResponseFrame { id: frame.id, response: failed(FailureCode::Busy, BUSY) });
         }
@@ -198,7 +198,7 @@ impl<S: Stream> Conversation<S> {
                 ControlFlow::Continue(())
             }
             Err(_) => {
-                self.links.counters.cut_off_slow.one();
+                self.links.counters.connections_cut_off_slow.one();
                 ControlFlow::Break(())
             }
         }
@@ -265,7 +265,7 @@ impl<S: Stream> Conversation<S> {
     fn encode(&mut self, frame: &ResponseFrame) {
         let mut codec = AgentCodec::default();
         let Err(error) = codec.encode(frame, &mut self.outgoing) else { return };
-        self.links.counters.answers_too_large.one();
+        self.links.counters.server_answers_too_large.one();
         let text = format!("the answer cannot be sent, ask for less: {error}");
         let excuse = ResponseFrame { id: frame.id, response: failed(FailureCode::InvalidArgument, &text) };
         let sent: Result<(), WireError> = codec.encode(&excuse, &mut self.outgoing);
@@ -279,7 +279,7 @@ impl<S: Stream> Conversation<S> {
             Patience::Endless => now + IDLE_MAX,
         };
         if until <= now {
-            self.links.counters.closed_idle.one();
+            self.links.counters.connections_closed_idle.one();
             return ControlFlow::Break(());
         }
         self.alarm.as_mut().reset(until);

@@ -56,7 +56,7 @@ async fn welcomed() -> (Client<End>, Served) {
 }
 
 impl Served {
-    fn counters(&self) -> Arc<ServerCounters> {
+    fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.links.counters)
     }
 

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{HostNotice, Notice};
+use breaker_agent::core::digest::{HostView, Liveness, Testimony};
 
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::cluster::peers::Channel;
-use breaker_agent::core::digest::{HostView, Testimony};
 use breaker_agent::core::registry::Settings;
 use breaker_agent::core::services::OpenEnds;
 use proptest::prelude::*;
@@ -72,7 +72,7 @@ proptest! {
         let mut alone = Run::new(policy.clone(), settings_alone.clone());
         let cluster = settings(ME);
         let mut together = Run::new(policy, Settings { cluster, ..settings_alone });
-        let hosts = (0..5).map(|host| HostView { host: id(host), incarnation: 1, heard: Duration::ZERO, left: false });
+        let hosts = (0..5).map(|host| HostView { host: id(host), incarnation: 1, heard: Duration::ZERO, liveness: Liveness::Live });
         together.stand.turn(|registry, turn| registry.hosts_are(turn, hosts.collect()));
         for (made, mut testimony) in told {
             testimony.digest.service = breaker_agent::core::name::ServiceName::parse(NAMES[made as usize % 6]).expect("a name");

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice};
+use breaker_agent::core::digest::{HostStatus, HostView, Liveness, Testimony, Urgency};
 
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::cluster::peers::{Channel, PeerTimeouts};
 use breaker_agent::core::cluster::{Authority, ClusterSettings};
-use breaker_agent::core::digest::{HostStatus, HostView, Testimony, Urgency};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::core::name::HostId;
 use breaker_agent::core::outcome::Outcome;
@@ -215,7 +215,7 @@ impl World {
             host: id(other),
             incarnation: 1,
             heard: now.since(self.heard.get(&(other, host)).copied().unwrap_or(MonoTime::START)),
-            left: false,
+            liveness: Liveness::Live,
         };
         let views = others.map(view).collect();
         self.hosts[host].turn(|registry, turn| registry.hosts_are(turn, views));

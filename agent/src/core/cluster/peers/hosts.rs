@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::core::digest::{ANY_LIFE, HostStatus, HostView};
+use crate::core::digest::{ANY_LIFE, HostStatus, HostView, Liveness};
 use crate::core::time::{Moment, MonoTime};
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Host {
     pub(super) incarnation: u64,
     heard: Option<Moment>,
@@ -13,12 +13,17 @@ pub struct Host {
     has_left: bool,
     /// Whether membership knows it.
     pub(super) is_listed: bool,
+    /// Whether membership finds it live; `None` until it first does.
+    is_live: Option<bool>,
+    /// When it became live again after a silence.
+    pub(super) returned: Option<MonoTime>,
     pub(super) word: HostStatus,
 }
 
 impl Host {
-    pub(super) fn of(incarnation: u64) -> Self {
-        Self { incarnation, heard: None, has_left: false, is_listed: false, word: HostStatus::default() }
+    /// Begins another incarnation. What membership says of the host stays.
+    pub(super) fn restart(&mut self, incarnation: u64) {
+        (self.incarnation, self.heard, self.has_left, self.word) = (incarnation, None, false, HostStatus::default());
     }
 
     pub(super) fn heard_at(&mut self, moment: Moment) {
@@ -27,10 +32,19 @@ impl Host {
 
     pub(super) fn view(&mut self, now: MonoTime, view: &HostView) {
         self.is_listed = true;
+        if view.liveness != Liveness::Live {
+            self.is_live = self.is_live.map(|_| false);
+        } else if self.is_live.replace(true) == Some(false) {
+            self.returned = Some(now);
+        }
         if self.incarnation == view.incarnation || view.incarnation == ANY_LIFE {
             self.heard_at(Moment::before(now, view.heard));
-            self.has_left |= view.left;
+            self.has_left |= view.liveness == Liveness::Left;
         }
+    }
+
+    pub(super) fn is_live(&self) -> bool {
+        self.is_listed && self.is_live == Some(true)
     }
 
     pub(super) fn is_forgotten(&self, now: MonoTime, known_for: Duration) -> bool {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
-use crate::core::digest::{FailureDigest, Phase, Stay};
+use crate::core::digest::{FailureDigest, Liveness, Phase, Stay};
 use crate::core::recovery::probes::Probes;
 
 const BY_STATE: Channel = Channel::State;
@@ -115,7 +115,12 @@ fn half_of_the_cluster_is_enough_and_one_that_knows_nobody_hears_all() {
 fn who_said_goodbye_counts_nowhere_until_its_next_life() {
     let mut peers = no_peers();
     let host = HostId::new("a");
-    let view = |incarnation, left| HostView { host: host.clone(), incarnation, heard: Duration::ZERO, left };
+    let view = |incarnation, left| HostView {
+        host: host.clone(),
+        incarnation,
+        heard: Duration::ZERO,
+        liveness: if left { Liveness::Left } else { Liveness::Live },
+    };
     peers.are(at(0), vec![view(1, true)]);
     peers.hear(at(1), &testimony("a", (1, 1), 1), BY_STATE);
     assert_eq!((company(&peers, at(1)), failed(&peers, at(1))), ((0, 0), vec![]));
@@ -253,7 +258,7 @@ fn who_gossips_slowly_is_heard_for_longer() {
 fn one_given_by_name_is_alive_in_whatever_life_it_speaks() {
     let mut peers = no_peers();
     peers.hear(at(0), &testimony("a", (7, 1), 1), BY_STATE);
-    let view = HostView { host: HostId::new("a"), incarnation: 0, heard: Duration::ZERO, left: false };
+    let view = HostView { host: HostId::new("a"), incarnation: 0, heard: Duration::ZERO, liveness: Liveness::Live };
     peers.are(at(9_000), vec![view]);
     assert_eq!(company(&peers, at(9_000)), (1, 1));
 }

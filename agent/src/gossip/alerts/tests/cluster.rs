@@ -9,6 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::super::*;
 use super::{address, neighbour, speaker};
+use crate::counters::Counters;
 
 /// A cluster in which everybody is live.
 pub(super) struct Cluster {
@@ -35,7 +36,7 @@ pub(super) struct Links {
 
 impl Cluster {
     pub(super) fn new(hosts: u16, links: Links, seed: u64) -> Self {
-        let counters = Arc::<GossipCounters>::default();
+        let counters = Arc::<Counters>::default();
         let all: Vec<_> = (0..hosts).map(neighbour).collect();
         let alerts = |number: u16| {
             let mut alerts = Alerts::new(

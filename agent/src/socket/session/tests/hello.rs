@@ -50,7 +50,7 @@ async fn a_client_of_only_newer_versions_is_told_ours_and_closed() {
     stream.write_all(&VersionRange { min: newer, max: newer + 3 }.to_hello()).await.unwrap();
     let regret = Greeting::NoCommonVersion { agent_max: VERSIONS.max }.to_hello();
     assert_eq!(rest(&mut stream).await, regret);
-    assert_eq!(served.counters().no_common_version.value(), 1);
+    assert_eq!(served.counters().connections_no_common_version.value(), 1);
     served.ended_unheard_of().await;
 }
 
@@ -61,7 +61,7 @@ async fn whatever_is_not_a_hello_is_closed_without_a_word() {
         let (mut stream, served) = serve_with_room(ROOM);
         stream.write_all(&odd).await.unwrap();
         assert_eq!(rest(&mut stream).await, [0; 0], "{odd:?}");
-        assert_eq!(served.counters().bad_hello.value(), 1);
+        assert_eq!(served.counters().connections_bad_hello.value(), 1);
         served.ended_unheard_of().await;
     }
 }
@@ -99,7 +99,7 @@ async fn a_hello_that_is_not_finished_at_its_deadline_ends_the_connection() {
     assert_eq!(rest(&mut stream).await, [0; 0]);
     let took = begun.elapsed();
     assert!(took >= HELLO_MAX && took < HELLO_MAX + Duration::from_millis(3), "{took:?}");
-    assert_eq!(served.counters().hello_timeouts.value(), 1);
+    assert_eq!(served.counters().connections_hello_timeout.value(), 1);
     served.ended_unheard_of().await;
 }
 

@@ -22,7 +22,7 @@ async fn a_client_that_asks_just_within_the_idle_limit_stays() {
         client.send(id, acquire()).await;
         assert_eq!(client.ids(1).await, [id]);
     }
-    assert_eq!(served.counters().closed_idle.value(), 0);
+    assert_eq!(served.counters().connections_closed_idle.value(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -35,7 +35,7 @@ async fn a_client_that_asks_nothing_for_too_long_is_closed() {
     assert_eq!(client.next_frame().await, None);
     let took = asked.elapsed();
     assert!(took >= IDLE_MAX && took <= IDLE_MAX + 2 * MS, "{took:?}");
-    assert_eq!(served.counters().closed_idle.value(), 1);
+    assert_eq!(served.counters().connections_closed_idle.value(), 1);
     served.ended(&[Seen::Asked(1, 1)]).await;
 }
 
@@ -48,7 +48,7 @@ async fn bytes_that_never_make_a_request_do_not_keep_a_connection_alive() {
         sleep(IDLE_MAX / 100).await;
     }
     assert!(closed);
-    assert_eq!(served.counters().closed_idle.value(), 1);
+    assert_eq!(served.counters().connections_closed_idle.value(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -59,7 +59,7 @@ async fn a_watcher_is_never_idle() {
     sleep(IDLE_MAX * 5).await;
     client.send(2, acquire()).await;
     assert_eq!(client.ids(1).await, [2]);
-    assert_eq!(served.counters().closed_idle.value(), 0);
+    assert_eq!(served.counters().connections_closed_idle.value(), 0);
 }
 
 /// The stream holds 16 bytes, so that the answers do not fit.
@@ -73,7 +73,7 @@ async fn a_client_that_does_not_take_its_answers_is_cut_off() {
     served.ended(&[Seen::Asked(1, 2)]).await;
     let took = asked.elapsed();
     assert!(took >= WRITE_STALL_MAX && took <= WRITE_STALL_MAX + 2 * MS, "{took:?}");
-    assert_eq!(counters.cut_off_slow.value(), 1);
+    assert_eq!(counters.connections_cut_off_slow.value(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -85,7 +85,7 @@ async fn a_client_that_takes_its_answers_just_in_time_stays() {
         sleep(WRITE_STALL_MAX - 2 * MS).await;
         assert_eq!(client.ids(2).await, [id, id]);
     }
-    assert_eq!(served.counters().cut_off_slow.value(), 0);
+    assert_eq!(served.counters().connections_cut_off_slow.value(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,7 +99,7 @@ async fn taking_a_byte_now_and_then_is_not_taking_the_answers() {
         }
     };
     soon(dribble).await;
-    assert_eq!(served.counters().cut_off_slow.value(), 1);
+    assert_eq!(served.counters().connections_cut_off_slow.value(), 1);
 }
 
 /// The client does not read, so that nothing leaves the outbox but what the session takes out to write.

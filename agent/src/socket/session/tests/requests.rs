@@ -101,7 +101,7 @@ async fn a_frame_of_the_largest_size_is_read_and_one_byte_more_ends_the_connecti
     let announced = u32::try_from(FRAME_MAX + 1).unwrap().to_le_bytes();
     client.write(&announced).await;
     client.closed().await;
-    assert_eq!(served.counters().malformed.value(), 1);
+    assert_eq!(served.counters().connections_malformed.value(), 1);
     served.ended(&[Seen::Asked(1, 1)]).await;
 }
 
@@ -118,7 +118,7 @@ async fn requests_before_a_malformed_one_are_answered_before_the_connection_ends
         client.write(&[bytes(1, acquire()), bytes(2, acquire()), malformed, bytes(3, acquire())].concat()).await;
         assert_eq!(client.ids(2).await, [1, 2]);
         client.closed().await;
-        assert_eq!(served.counters().malformed.value(), 1);
+        assert_eq!(served.counters().connections_malformed.value(), 1);
         served.ended(&[Seen::Asked(1, 2)]).await;
     }
 }
@@ -131,7 +131,7 @@ async fn an_answer_too_large_for_a_frame_is_replaced_by_a_failure() {
     assert_eq!(failure.code, FailureCode::InvalidArgument);
     client.send(2, acquire()).await;
     assert_eq!(client.ids(1).await, [2]);
-    assert_eq!(served.counters().answers_too_large.value(), 1);
+    assert_eq!(served.counters().server_answers_too_large.value(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,7 +162,11 @@ async fn a_full_mailbox_is_answered_busy_and_nothing_more_is_read_until_it_has_r
     for _ in 0..100 {
         tokio::task::yield_now().await;
     }
-    assert_eq!(served.counters().busy.value(), 2, "the third request was read although the mailbox is full");
+    assert_eq!(
+        served.counters().server_answers_busy.value(),
+        2,
+        "the third request was read although the mailbox is full"
+    );
 
     mails.recv().await.unwrap();
     let Some(Mail::Asked { frames, .. }) = soon(mails.recv()).await else { panic!() };

@@ -1,0 +1,211 @@
+//! Everything that the agent counts. One set is shared by the driver, the socket, gossip and the seal.
+//!
+//! A field's name is the name that status and Prometheus show. Counts only grow until the agent restarts. They are
+//! relaxed atomics, because nothing is ordered by them.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+#[derive(Debug, Default)]
+pub struct Count(AtomicU64);
+
+impl Count {
+    pub fn one(&self) {
+        self.add(1);
+    }
+
+    pub fn add(&self, more: u64) {
+        self.0.fetch_add(more, Ordering::Relaxed);
+    }
+
+    /// For a count that is a maximum.
+    pub fn raise_to(&self, size: usize) {
+        self.0.fetch_max(size as u64, Ordering::Relaxed);
+    }
+
+    pub fn value(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Declares the counters. `fine / n => name` is added up in a finer unit than it is shown in.
+macro_rules! counters {
+    ($($(#[$meaning:meta])* $name:ident,)* ; $($(#[$doc:meta])* $fine:ident / $by:literal => $shown:ident,)*) => {
+        #[derive(Debug, Default)]
+        pub struct Counters {
+            $($(#[$meaning])* pub $name: Count,)*
+            $($(#[$doc])* pub $fine: Count,)*
+        }
+
+        impl Counters {
+            /// Every count with its name.
+            pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
+                [$((stringify!($name), self.$name.value()),)* $((stringify!($shown), self.$fine.value() / $by),)*].into_iter()
+            }
+        }
+    };
+}
+
+counters! {
+    requests,
+    alerts_heard,
+    calls_granted,
+    calls_rejected,
+    outcomes_reported,
+    outcomes_dropped,
+    permits_unknown,
+    transitions,
+    conditions_exceeded,
+    shares_changed,
+    events_missed,
+    answers_lost,
+    alerts_raised,
+    /// Alerts that found gossip's queue full.
+    alerts_lost,
+    testimonies_heard,
+    became_deaf,
+    became_sick,
+    openings_started,
+    openings_joined,
+    openings_adopted,
+    probes_claimed,
+    health_checks,
+    health_checks_failed,
+    warnings,
+    /// The sum of the ages of the alerts heard.
+    alerts_heard_age_us,
+
+    /// Connections accepted, those refused as one too many included.
+    connections_accepted,
+    /// Connections refused because there were as many as the agent allows.
+    connections_refused_full,
+    /// Times that accepting a connection failed (out of file descriptors, mostly).
+    server_accept_errors,
+    /// Connections that did not open with the bytes of our hello.
+    connections_bad_hello,
+    /// Connections that did not finish their hello in time.
+    connections_hello_timeout,
+    /// Connections that share no version of the protocol with us.
+    connections_no_common_version,
+    /// Connections closed for a frame that was too large or no request.
+    connections_malformed,
+    /// Connections closed because nothing was asked for too long.
+    connections_closed_idle,
+    /// Connections cut off because their client did not take its answers.
+    connections_cut_off_slow,
+    /// Requests answered `busy` because the driver was behind.
+    server_answers_busy,
+    /// Answers replaced by a failure because they did not fit in a frame.
+    server_answers_too_large,
+    /// Sessions that died of a bug of ours.
+    server_sessions_panicked,
+
+    /// Bytes of the largest failure digest told, its service's name included, and in an alert its host's; on the state
+    /// plane before base64.
+    gossip_digest_bytes_max,
+    /// Times gossip died and was started again.
+    gossip_deaths,
+    /// Times another agent was heard under our node id with a number not below ours.
+    gossip_name_clashes,
+    /// Values written for peers to read, and deleted.
+    gossip_writes,
+    /// Services left out because more are in trouble than may be published.
+    gossip_unpublished,
+    /// Genuine messages that chitchat does not understand.
+    gossip_unreadable,
+    /// Genuine messages dropped because chitchat was behind.
+    gossip_inbox_full,
+    /// Values of peers that are not what their key promises.
+    gossip_malformed_values,
+    /// Values of peers older than what was heard before.
+    gossip_stale_values,
+    /// Peers, or digests of one, beyond what is kept.
+    gossip_beyond_limits,
+    /// Testimonies of ours, and what they were judged by, pushed to peers.
+    gossip_alerts_sent,
+    /// Testimonies that peers pushed here, new or not.
+    gossip_alerts_received,
+    /// Of these, passed on.
+    gossip_alerts_relayed,
+    /// Not pushed or passed on because nobody needs them: a service known to be refused, one more host that joined.
+    gossip_alerts_suppressed,
+    /// Lost to a limit: the queue, the budget of lone failures, the length of an entry, the driver's mailbox.
+    gossip_alerts_dropped,
+    /// Ours, not pushed because they had waited for too long, and theirs, not passed on for the same reason.
+    gossip_alerts_late,
+    /// Testimonies that cannot be, or are another cluster's.
+    gossip_alerts_malformed,
+    /// Datagrams of alerts sent.
+    gossip_alert_datagrams_sent,
+    /// Peers greeted, so that the first alert to them is used when it arrives.
+    gossip_greetings,
+    /// Times this agent itself was away, and all that came meanwhile was dropped.
+    gossip_away,
+    /// Messages dropped because this agent was away when they came.
+    gossip_away_dropped,
+    /// Messages not sent because this agent had just been away, and chitchat made up for the turns it missed.
+    gossip_away_unsent,
+    /// Times the list of known incarnations grew to where chitchat will soon fail.
+    gossip_size_alarms,
+
+    /// Datagrams handed to the socket.
+    seal_sent,
+    /// Bytes of these.
+    seal_sent_bytes,
+    /// Datagrams the socket would not take.
+    seal_send_errors,
+    /// Messages not sent because they are longer than allowed.
+    seal_oversized_messages,
+    /// Datagrams that came, whatever became of them.
+    seal_received,
+    /// Bytes of these.
+    seal_received_bytes,
+    /// Errors of the socket while receiving.
+    seal_receive_errors,
+    /// Genuine, new and meant for this life: they were used.
+    seal_accepted,
+    /// Too short to hold anything.
+    seal_truncated,
+    /// Longer than any of ours.
+    seal_oversized,
+    /// Not sealed with the key they name, or not of our format at all.
+    seal_forged,
+    /// Sealed with a key that is not in the keyring.
+    seal_wrong_key,
+    /// Genuine but not understood: another version's, or a part that cannot be.
+    seal_malformed,
+    /// Seen before, too old to tell, or our own come back.
+    seal_replayed,
+    /// Meant for another life of this agent, or for nobody yet.
+    seal_stale_boot,
+    /// For a plane this agent does not know.
+    seal_unknown_plane,
+    /// From or to an address beyond loopback, without a key.
+    seal_non_loopback,
+    /// Parts that never came, of messages given up.
+    seal_parts_lost,
+    /// Answers to a stale boot id, so that its sender learns the present one.
+    seal_hellos_sent,
+    /// Stale boot ids left unanswered because there were too many.
+    seal_hellos_withheld,
+    /// New boot ids taken because the table of senders was full.
+    seal_renewals,
+    ;
+    /// Time that the driver spent on its mail.
+    requests_ns / 1_000 => requests_us,
+    /// Refused calls that would have failed.
+    failures_spared_ppm / 1_000_000 => failures_spared,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fractions_add_up_before_they_are_rounded() {
+        let counters = Counters::default();
+        (0..5).for_each(|_| counters.failures_spared_ppm.add(500_000));
+        counters.server_answers_busy.one();
+        let counted: Vec<_> = counters.iter().filter(|(_, count)| *count > 0).collect();
+        assert_eq!(counted, [("server_answers_busy", 1), ("failures_spared", 2)]);
+    }
+}
