@@ -15,35 +15,32 @@ pub mod answers;
 mod checks;
 mod cluster;
 mod decisions;
-mod details;
 mod drills;
 mod effects;
+mod engine;
 mod events;
 mod evidence;
 mod failures;
 mod keys;
 mod latency;
 mod ledger;
-mod listed;
 mod member_list;
-mod mesh;
 mod orders;
 mod past;
 mod proxies;
 mod publish;
+mod queries;
 mod reload;
 mod requests;
 mod restart;
-mod status;
 mod under_way;
-mod usual;
 mod waiting;
 pub mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use breaker_client::wire::{GossipHealth, Permit, Request, RequestFrame, Response, ResponseFrame};
+use breaker_client::wire::{GossipHealth, Permit, Reason, Request, RequestFrame, Response, ResponseFrame};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::{Notify, mpsc, watch};
@@ -54,8 +51,7 @@ use crate::core::cluster::orders::Orders;
 use crate::core::guards::Guards;
 use crate::core::name::ServiceName;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
-use crate::core::services::users::Caller;
-use crate::core::services::{OpenEnds, SERVICES_MAX, Turn};
+use crate::core::services::{OpenEnds, SERVICES_MAX};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
 use crate::counters::Counters;
@@ -65,6 +61,7 @@ use crate::observe::Observer;
 use crate::page::Page;
 use checks::HealthChecks;
 use drills::Drills;
+use engine::Engine;
 use events::Events;
 use failures::Failures;
 use keys::Keys;
@@ -76,8 +73,6 @@ use publish::PUBLISH_EVERY;
 use reload::ReplyTo;
 use under_way::UnderWay;
 use waiting::WaitingCalls;
-
-pub use details::NoticeSource;
 
 /// Who this agent is, in one life.
 #[derive(Clone, Debug)]
@@ -134,24 +129,19 @@ pub struct Outlets {
 /// Takes the words of `RUST_LOG`; what is wrong with them.
 pub type LogFilter = Box<dyn Fn(&str) -> Result<(), String> + Send>;
 
+/// Reads what another part of the agent finds amiss.
+pub type NoticeSource = Box<dyn Fn() -> Vec<Reason> + Send>;
+
 /// The agent's state and everything that happens to it.
 pub struct Driver {
-    config: Arc<Config>,
+    engine: Engine,
     /// What held when the agent started.
     started_with: Arc<Config>,
-    identity: Identity,
-    registry: Registry,
-    rng: StdRng,
     connections: BTreeMap<ConnectionId, Connection>,
     under_way: UnderWay,
     waiting: WaitingCalls,
-    peers: MemberList,
     proxies: Proxies,
-    checking: HealthChecks,
-    outlets: Outlets,
-    published_at: MonoTime,
-    publish_at: MonoTime,
-    counters: Arc<Counters>,
+    health_checks: HealthChecks,
     datagrams: Option<Arc<dyn Datagrams>>,
     notice_sources: Vec<NoticeSource>,
     failures: Failures,
@@ -214,7 +204,7 @@ pub async fn run(mut driver: Driver, clock: Clock, mut mailbox: mpsc::Receiver<M
                 }
                 let now = clock.now();
                 mails.drain(..).for_each(|mail| driver.apply(now, mail));
-                driver.counters.requests_ns.add(clock.now().as_nanos().saturating_sub(now.as_nanos()));
+                driver.engine.counters.requests_ns.add(clock.now().as_nanos().saturating_sub(now.as_nanos()));
             }
             () = tokio::time::sleep_until(wake) => driver.wake(clock.now()),
         }
@@ -236,19 +226,14 @@ impl Driver {
             permits_max: PERMITS_MAX,
             open_ends: OpenEnds::InTime,
             index_seed: rng.next_u64(),
-            cluster: cluster::settings(&config, &identity, gossip, guards),
+            cluster: engine::settings(&config, &identity, gossip, guards),
         };
         let mut driver = Self {
-            registry: Registry::new(settings),
-            peers: MemberList::new(gossip, identity.incarnation),
             connections: BTreeMap::new(),
             under_way: UnderWay::default(),
             waiting: WaitingCalls::default(),
             proxies: Proxies::default(),
-            checking: HealthChecks::new(&identity.node, cluster::seed(&config)),
-            published_at: MonoTime::START,
-            publish_at: MonoTime::START + PUBLISH_EVERY,
-            counters: Arc::default(),
+            health_checks: HealthChecks::new(&identity.node, engine::seed(&config)),
             datagrams: None,
             notice_sources: Vec::new(),
             failures: Failures::default(),
@@ -264,19 +249,31 @@ impl Driver {
             reloading: Vec::new(),
             told_next: Vec::new(),
             started_with: Arc::clone(&config),
-            config,
-            identity,
-            rng,
-            outlets,
+            engine: Engine {
+                registry: Registry::new(settings),
+                members: MemberList::new(gossip, identity.incarnation),
+                counters: Arc::default(),
+                published_at: MonoTime::START,
+                publish_at: MonoTime::START + PUBLISH_EVERY,
+                config,
+                identity,
+                rng,
+                outlets,
+            },
         };
-        let config = Arc::clone(&driver.config);
-        driver.plan_checks(MonoTime::START, &config);
+        driver.health_checks.plan(&mut driver.engine, MonoTime::START);
         driver
     }
 
     /// Counts into the set that the edges share. The kernel counts what overflows gossip's socket.
     pub fn with_counters(mut self, counters: Arc<Counters>, datagrams: Option<Arc<dyn Datagrams>>) -> Self {
-        (self.counters, self.datagrams) = (counters, datagrams);
+        (self.engine.counters, self.datagrams) = (counters, datagrams);
+        self
+    }
+
+    /// Adds notices that details show.
+    pub fn with_notices(mut self, source: NoticeSource) -> Self {
+        self.notice_sources.push(source);
         self
     }
 
@@ -290,21 +287,21 @@ impl Driver {
                 self.connections.insert(connection, Connection { uid, version, service: None, outbox, watch: None });
             }
             Mail::Asked { connection, frames } => {
-                self.counters.requests.add(frames.len() as u64);
+                self.engine.counters.requests.add(frames.len() as u64);
                 let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
                 let answers: Vec<_> = frames.into_iter().filter_map(|frame| self.answer(now, asker, frame)).collect();
                 self.send(connection, answers);
             }
             Mail::Question { uid, service, request, answer } => {
-                self.counters.requests.one();
+                self.engine.counters.requests.one();
                 let asker = Asker { connection: None, uid, service: service.as_ref().map(ServiceName::top) };
                 match request {
                     Request::Reload => self.reload(asker, ReplyTo::Question(answer)),
                     Request::Past { service, cluster } => {
-                        self.past(now, PastKind::Figures, (service.as_deref(), cluster), ReplyTo::Question(answer));
+                        self.past(now, PastKind::Figures, service.as_deref(), cluster, ReplyTo::Question(answer));
                     }
                     Request::Incidents { service, cluster } => {
-                        self.past(now, PastKind::Incidents, (service.as_deref(), cluster), ReplyTo::Question(answer));
+                        self.past(now, PastKind::Incidents, service.as_deref(), cluster, ReplyTo::Question(answer));
                     }
                     request => {
                         let told = self.answer(now, asker, RequestFrame { id: 0, request });
@@ -333,10 +330,12 @@ impl Driver {
                 self.abandon_permitted(now, connection, asker);
                 self.connections.remove(&connection);
             }
-            Mail::Measure { after, answer } => drop(answer.send(self.measures(now, after.as_ref()))),
+            Mail::Measure { after, answer } => drop(answer.send(self.queries().measures(now, after.as_ref()))),
             Mail::Save { after, answer } => drop(answer.send(self.saved(now, after.as_ref()))),
-            Mail::Pinged { service, ended } => self.pinged(now, &service, &ended),
-            Mail::Guide { proxy, service, answer } => drop(answer.send(self.guide(now, proxy, &service))),
+            Mail::Pinged { service, ended } => self.health_checks.pinged(&mut self.engine, now, &service, &ended),
+            Mail::Guide { proxy, service, answer } => {
+                drop(answer.send(self.proxies.guide(&mut self.engine, now, proxy, &service)))
+            }
             Mail::Proxied { proxy, calls } => self.take_proxied(now, proxy, calls),
             Mail::Permitted(call) => self.take_permitted(now, &call),
             Mail::Gossip(news) => self.hear(now, news),
@@ -353,39 +352,28 @@ impl Driver {
 
     /// When to be woken, if nothing arrives before.
     pub fn next_wake(&self) -> MonoTime {
-        let beat = self.outlets.page.as_ref().map(Page::next_beat);
-        [self.registry.deadline(), self.checking.checks.deadline(), self.drill_deadline(), beat]
+        let beat = self.engine.outlets.page.as_ref().map(Page::next_beat);
+        [self.engine.registry.deadline(), self.health_checks.checks.deadline(), self.drills.deadline(), beat]
             .into_iter()
             .flatten()
-            .fold(self.publish_at, MonoTime::min)
+            .fold(self.engine.publish_at, MonoTime::min)
     }
 
     fn advance(&mut self, now: MonoTime) {
-        let (registry, mut turn) = self.turn(now);
+        let (registry, mut turn) = self.engine.turn(now);
         registry.advance(&mut turn);
-        self.advance_drill(now);
+        self.drills.advance(&mut self.engine, now);
     }
 
     fn carry_out(&mut self, now: MonoTime) {
-        self.ping_due(now);
+        self.health_checks.ping_due(&mut self.engine, now);
         self.tell(now);
-        if let Some(page) = &mut self.outlets.page {
+        if let Some(page) = &mut self.engine.outlets.page {
             page.beat(now);
         }
-        if now >= self.publish_at {
+        if now >= self.engine.publish_at {
             self.publish(now);
         }
-    }
-
-    /// What an operation of the registry needs that nobody asked for.
-    fn turn(&mut self, now: MonoTime) -> (&mut Registry, Turn<'_>) {
-        self.turn_of(now, Caller::Nobody)
-    }
-
-    /// What an operation of the registry needs that is on somebody's behalf.
-    fn turn_of(&mut self, now: MonoTime, caller: Caller) -> (&mut Registry, Turn<'_>) {
-        let Self { registry, rng, config, .. } = self;
-        (registry, Turn { now, caller, rng, rulings: &**config })
     }
 
     fn uid(&self, connection: ConnectionId) -> Option<u32> {
@@ -397,7 +385,7 @@ impl Driver {
     fn send(&mut self, to: ConnectionId, answers: Vec<ResponseFrame>) {
         let Some(connection) = self.connections.get(&to) else { return };
         if connection.outbox.try_send(answers).is_err() {
-            self.counters.answers_lost.one();
+            self.engine.counters.answers_lost.one();
             self.connections.remove(&to);
         }
     }

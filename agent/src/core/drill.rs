@@ -1,9 +1,9 @@
 //! Drills: calls of some hosts fail or take longer on purpose, so that people see what their breakers do before a real trouble
 //! shows them.
 //!
-//! What a drill makes of calls is judged by an engine of its own: a second [`Registry`], which is told of the real calls too, and
+//! What a drill makes of calls is judged by a registry of its own: a second [`Registry`], which is told of the real calls too, and
 //! hears what those of other hosts say. So the verdict is the one that would be, and nothing that was made up reaches a real
-//! window, peer or figure. On the drilled hosts calls are refused as that engine says. On others it shows what they would do.
+//! window, peer or figure. On the drilled hosts calls are refused as that registry says. On others it shows what they would do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub struct Drill {
     pub since: MonoTime,
     pub seen: DrillCounts,
     /// What judges its calls.
-    pub engine: Registry,
+    pub registry: Registry,
     refusing: BTreeSet<ServiceName>,
     /// Since when all calls go again, where they come back step by step.
     full_since: Option<MonoTime>,
@@ -82,7 +82,7 @@ pub enum Injected {
 
 #[derive(Clone, Copy, Debug)]
 struct Twin {
-    /// The permit of the drill's own engine, if it gave one.
+    /// The permit of the drill's own registry, if it gave one.
     permit: Option<PermitId>,
     /// How much longer the call takes.
     delay: Duration,
@@ -145,7 +145,7 @@ impl Drill {
             stage: DrillStage::Failing,
             since: now,
             seen: DrillCounts::default(),
-            engine: Registry::new(Settings { services_max, permits_max, open_ends, index_seed, cluster }),
+            registry: Registry::new(Settings { services_max, permits_max, open_ends, index_seed, cluster }),
             refusing: BTreeSet::new(),
             full_since: None,
             twins: BTreeMap::new(),
@@ -169,7 +169,7 @@ impl Drill {
         if !self.asks(ask.service) {
             return Injected::Goes(Duration::ZERO);
         }
-        let permit = match self.engine.acquire(turn, ask) {
+        let permit = match self.registry.acquire(turn, ask) {
             Ok(Answer::Rejected(rejected)) => {
                 self.seen.refused += 1;
                 return Injected::Refused(rejected);
@@ -211,10 +211,10 @@ impl Drill {
             return (call.clone(), out);
         };
         if let Some(permit) = permit.filter(|_| self.is_on()) {
-            let understood = self.engine.services().understood(turn.now, service, call, out);
+            let understood = self.registry.services().understood(turn.now, service, call, out);
             self.note_end(&understood);
             // Its lease may be over.
-            self.engine.report(turn, permit, &understood).ok();
+            self.registry.report(turn, permit, &understood).ok();
         }
         let waited_for_drill = call.outcome == Outcome::Abandoned && out <= delay;
         let outcome = if waited_for_drill { Outcome::Cancelled } else { call.outcome };
@@ -229,7 +229,7 @@ impl Drill {
         }
         self.seen.calls += u64::from(calls);
         // A name that is none was refused before.
-        self.engine.report_unasked(turn, service, call, calls).ok();
+        self.registry.report_unasked(turn, service, call, calls).ok();
     }
 
     pub fn advance(&mut self, turn: &mut Turn<'_>) {
@@ -238,9 +238,9 @@ impl Drill {
         }
         while let Some(first) = self.coming.first_entry().filter(|first| first.key().0 <= turn.now) {
             let ((at, permit), call) = first.remove_entry();
-            self.engine.report(&mut turn.of(at, Caller::Nobody), permit, &call).ok();
+            self.registry.report(&mut turn.of(at, Caller::Nobody), permit, &call).ok();
         }
-        self.engine.advance(turn);
+        self.registry.advance(turn);
         self.look(turn.now);
     }
 
@@ -251,7 +251,7 @@ impl Drill {
             DrillStage::Over | DrillStage::Broken(_) => return None,
         };
         let first = self.coming.first_key_value().map(|((at, _), _)| *at);
-        [Some(stage), first, self.engine.deadline()].into_iter().flatten().min()
+        [Some(stage), first, self.registry.deadline()].into_iter().flatten().min()
     }
 
     /// Ends it early, here and where it still goes on.
@@ -275,12 +275,12 @@ impl Drill {
         if !self.is_on() {
             return Vec::new();
         }
-        let Self { engine, plan, .. } = self;
-        engine.digests(now, most).into_iter().filter_map(|digest| told(plan, digest)).collect()
+        let Self { registry, plan, .. } = self;
+        registry.digests(now, most).into_iter().filter_map(|digest| told(plan, digest)).collect()
     }
 
     pub fn alerts(&mut self) -> Vec<Alert> {
-        let Effects { alerts, host, decided, .. } = self.engine.effects();
+        let Effects { alerts, host, decided, .. } = self.registry.effects();
         host.clear();
         decided.clear();
         let told = |alert: Alert| Some(Alert { digest: told(&self.plan, alert.digest)?, ..alert });
@@ -293,7 +293,7 @@ impl Drill {
 
     /// Follows what has happened, and goes on to the next stage when it is time.
     fn look(&mut self, now: MonoTime) {
-        for (service, notice) in std::mem::take(&mut self.engine.effects().notices) {
+        for (service, notice) in std::mem::take(&mut self.registry.effects().notices) {
             let change = match notice {
                 Notice::Changed(change) => change,
                 // All go again before the breaker is sure of it.

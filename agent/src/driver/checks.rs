@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use tokio::sync::mpsc;
 
-use super::Driver;
-use crate::config::{Config, HealthCheck};
+use super::engine::Engine;
+use super::proxies::reported_calls;
+use crate::config::HealthCheck;
 use crate::core::breaker::state::StateKind;
 use crate::core::checks::{Checks, Pings};
 use crate::core::name::{HostId, ServiceName};
@@ -31,96 +32,107 @@ impl HealthChecks {
         let checks = Checks::new(HostId::new(me), cluster);
         Self { checks, written: BTreeMap::new(), wrong: BTreeMap::new(), went_well: BTreeMap::new() }
     }
-}
 
-impl Driver {
     /// Checks what the configuration says from now on.
-    pub(super) fn plan_checks(&mut self, now: MonoTime, config: &Config) {
-        let written = config.health_checks();
-        for (service, before) in &self.checking.written {
+    pub(super) fn plan(&mut self, engine: &mut Engine, now: MonoTime) {
+        let written = engine.config.health_checks();
+        for (service, before) in &self.written {
             if written.get(service) != Some(before) {
-                self.checking.checks.begin_anew(service);
-                self.checking.wrong.remove(service);
+                self.checks.begin_anew(service);
+                self.wrong.remove(service);
             }
         }
         let plans = written.iter().map(|(service, check)| (service.clone(), check.plan())).collect();
-        self.checking.checks.plan(plans, now.max(SETTLED), &mut self.rng);
-        self.checking.written = written;
+        self.checks.plan(plans, now.max(SETTLED), &mut engine.rng);
+        self.written = written;
     }
 
     /// Has the services pinged that are due.
-    pub(super) fn ping_due(&mut self, now: MonoTime) {
-        if self.checking.checks.deadline().is_none_or(|due| now < due) {
+    pub(super) fn ping_due(&mut self, engine: &mut Engine, now: MonoTime) {
+        if self.checks.deadline().is_none_or(|due| now < due) {
             return;
         }
-        for service in self.checking.checks.due(now, self.registry.peers(), &mut self.rng) {
-            let check = self.checking.written.get(&service).cloned();
+        for service in self.checks.due(now, engine.registry.peers(), &mut engine.rng) {
+            let check = self.written.get(&service).cloned();
             let sent = check.is_some_and(|check| {
                 let order = PingOrder { service: service.clone(), check };
-                self.outlets.pings.as_ref().is_some_and(|pings: &mpsc::Sender<_>| pings.try_send(order).is_ok())
+                engine.outlets.pings.as_ref().is_some_and(|pings: &mpsc::Sender<_>| pings.try_send(order).is_ok())
             });
             if !sent {
-                self.checking.checks.not_made(&service);
+                self.checks.not_made(&service);
             }
         }
     }
 
     /// A ping of this host has ended; what was wrong, if it failed.
-    pub(super) fn pinged(&mut self, now: MonoTime, service: &ServiceName, ended: &Result<(), String>) {
-        let is_in_trouble = self.is_in_trouble(service);
+    pub(super) fn pinged(
+        &mut self,
+        engine: &mut Engine,
+        now: MonoTime,
+        service: &ServiceName,
+        ended: &Result<(), String>,
+    ) {
+        let is_in_trouble = is_in_trouble(engine, service);
         match ended {
-            Ok(()) => drop(self.checking.wrong.remove(service)),
+            Ok(()) => drop(self.wrong.remove(service)),
             Err(why) => {
                 let why: String = why.chars().take(WRONG_MAX).collect();
-                if self.checking.wrong.get(service) != Some(&why) {
+                if self.wrong.get(service) != Some(&why) {
                     tracing::info!(%service, why, "a health check fails");
-                    self.checking.wrong.insert(service.clone(), why);
+                    self.wrong.insert(service.clone(), why);
                 }
             }
         }
-        self.counters.health_checks.one();
-        self.counters.health_checks_failed.add(u64::from(ended.is_err()));
-        self.checking.checks.ended(service, ended.is_ok(), is_in_trouble);
+        engine.counters.health_checks.one();
+        engine.counters.health_checks_failed.add(u64::from(ended.is_err()));
+        self.checks.ended(service, ended.is_ok(), is_in_trouble);
         if ended.is_ok() && is_in_trouble {
-            let (registry, mut turn) = self.turn(now);
+            let (registry, mut turn) = engine.turn(now);
             registry.ping_succeeded(&mut turn, service);
         }
-        self.judge_pings(now);
-        self.publish_soon();
+        self.judge(engine, now);
+        engine.publish_soon();
     }
 
     /// A peer tells of its pings of a service.
-    pub(super) fn hear_pings(&mut self, now: MonoTime, host: HostId, service: &ServiceName, pings: Option<Pings>) {
-        if self.checking.checks.heard(host, service.clone(), pings) {
-            let (registry, mut turn) = self.turn(now);
+    pub(super) fn hear(
+        &mut self,
+        engine: &mut Engine,
+        now: MonoTime,
+        host: HostId,
+        service: &ServiceName,
+        pings: Option<Pings>,
+    ) {
+        if self.checks.heard(host, service.clone(), pings) {
+            let (registry, mut turn) = engine.turn(now);
             registry.ping_succeeded(&mut turn, service);
         }
-        self.judge_pings(now);
+        self.judge(engine, now);
     }
 
     /// What follows from all pings that fail.
-    pub(super) fn judge_pings(&mut self, now: MonoTime) {
-        let complained_of = self.checking.checks.complained_of(self.registry.peers());
-        self.checking.went_well.retain(|service, _| complained_of.contains(service));
+    pub(super) fn judge(&mut self, engine: &mut Engine, now: MonoTime) {
+        let complained_of = self.checks.complained_of(engine.registry.peers());
+        self.went_well.retain(|service, _| complained_of.contains(service));
         for service in complained_of {
-            let well = self.ended(&service).good;
-            let before = *self.checking.went_well.entry(service.clone()).or_insert(well);
-            if let Some(reason) = self.checking.checks.illness(now, self.registry.peers(), &service)
+            let well = reported_calls(engine, &service).good;
+            let before = *self.went_well.entry(service.clone()).or_insert(well);
+            if let Some(reason) = self.checks.illness(now, engine.registry.peers(), &service)
                 && well == before
             {
-                let (registry, mut turn) = self.turn(now);
+                let (registry, mut turn) = engine.turn(now);
                 registry.pings_fail(&mut turn, &service, reason);
             }
         }
     }
+}
 
-    /// Whether a good ping of a service would be news.
-    fn is_in_trouble(&self, service: &ServiceName) -> bool {
-        let is_away = |view: &crate::core::services::Service| {
-            view.state() != StateKind::Closed && view.breaker.state().hold().is_none()
-        };
-        self.registry.services().view(service.as_str()).is_some_and(is_away) || self.registry.peers().speak_of(service)
-    }
+/// Whether a good ping of a service would be news.
+fn is_in_trouble(engine: &Engine, service: &ServiceName) -> bool {
+    let is_away = |view: &crate::core::services::Service| {
+        view.state() != StateKind::Closed && view.breaker.state().hold().is_none()
+    };
+    engine.services().view(service.as_str()).is_some_and(is_away) || engine.registry.peers().speak_of(service)
 }
 
 /// Most characters kept of what was wrong.

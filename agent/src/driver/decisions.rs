@@ -17,13 +17,13 @@ use crate::mail::ConnectionId;
 impl Driver {
     /// Where a client finds what is decided about a service.
     pub(super) fn locate(&mut self, now: MonoTime, caller: Caller, service: &str) -> Result<Response, Failure> {
-        let (registry, mut turn) = self.turn_of(now, caller);
+        let (registry, mut turn) = self.engine.turn_of(now, caller);
         let located = registry.locate(&mut turn, service).map_err(answers::failed)?;
         let none = || {
             let text = "this agent has no page, or cannot keep the service there: ask for each call".to_owned();
             answers::failure(FailureCode::Busy, text)
         };
-        let located = located.filter(|_| self.outlets.page.is_some()).ok_or_else(none)?;
+        let located = located.filter(|_| self.engine.outlets.page.is_some()).ok_or_else(none)?;
         self.write_decisions(now);
         let tenant = self.write_decision(now, located.place).ok_or_else(none)?;
         Ok(Response::Located(Located {
@@ -52,39 +52,43 @@ impl Driver {
         }
         // All are looked at before one is taken in, so that nothing is if anything is wrong.
         for Used { service, .. } in services {
-            self.registry.query(now, Caller::Nobody, service, &*self.config).map_err(answers::failed)?.ok();
+            self.engine
+                .registry
+                .query(now, Caller::Nobody, service, &*self.engine.config)
+                .map_err(answers::failed)?
+                .ok();
         }
         for Used { service, granted, rejected, under_way } in services {
             // That calls have ended is no demand for others.
             if (*granted, *rejected) != (0, 0) {
-                let (registry, mut turn) = self.turn(now);
+                let (registry, mut turn) = self.engine.turn(now);
                 let used = registry.used(&mut turn, service, *granted, *rejected);
                 used.map_err(answers::failed)?;
             }
             if *rejected > 0 {
-                self.enter_refused(now, service, *rejected);
+                self.ledger.record_refused(&self.engine, &self.failures, now, service, *rejected);
             }
-            if let Some(view) = self.registry.services().view(service) {
+            if let Some(view) = self.engine.services().view(service) {
                 self.under_way.tell(connection, &view.name, *under_way);
             }
-            self.counters.calls_granted.add(u64::from(*granted));
-            self.counters.calls_rejected.add(u64::from(*rejected));
+            self.engine.counters.calls_granted.add(u64::from(*granted));
+            self.engine.counters.calls_rejected.add(u64::from(*rejected));
         }
         Ok(Response::Done)
     }
 
     /// Writes anew what has changed since the last time.
     pub(super) fn write_decisions(&mut self, now: MonoTime) {
-        let mut decided = std::mem::take(&mut self.registry.effects().decided);
-        if self.outlets.page.is_none() || decided.is_empty() {
+        let mut decided = std::mem::take(&mut self.engine.registry.effects().decided);
+        if self.engine.outlets.page.is_none() || decided.is_empty() {
             return;
         }
         decided.sort_unstable();
         decided.dedup();
         for place in decided {
-            let below: Vec<u32> = self.registry.services().below(place).collect();
+            let below: Vec<u32> = self.engine.services().below(place).collect();
             for place in std::iter::once(place).chain(below) {
-                if self.outlets.page.as_ref().is_some_and(|page| page.is_taken(place)) {
+                if self.engine.outlets.page.as_ref().is_some_and(|page| page.is_taken(place)) {
                     self.write_decision(now, place);
                 }
             }
@@ -93,14 +97,14 @@ impl Driver {
 
     /// The number of the service whose decision was written; `None` if none is there.
     fn write_decision(&mut self, now: MonoTime, place: u32) -> Option<u32> {
-        let outlook = self.registry.services().outlook(now, place);
+        let outlook = self.engine.services().outlook(now, place);
         let mut decision = outlook.as_ref().map(|outlook| self.decision(now, outlook));
         if let Some(decision) = &mut decision
-            && self.is_drilled(self.registry.services().name_at(place).as_str())
+            && self.drills.is_drilled(self.engine.services().name_at(place).as_str())
         {
             decision.permits = Permits::Needed;
         }
-        let page = self.outlets.page.as_mut()?;
+        let page = self.engine.outlets.page.as_mut()?;
         let Some(decision) = decision else {
             page.clear(place);
             return None;
@@ -110,7 +114,7 @@ impl Driver {
     }
 
     fn decision(&self, now: MonoTime, outlook: &Outlook) -> Decision {
-        let place = self.registry.services().opening_view(now, outlook.by.as_str());
+        let place = self.engine.services().opening_view(now, outlook.by.as_str());
         let evidence = evidence::whose(outlook.state, place.as_ref());
         Decision {
             share_ppm: outlook.share.ppm(),
@@ -131,7 +135,7 @@ impl Driver {
     /// The number by which clients know a service. In each life they begin elsewhere, so that who still holds one of the life
     /// before does not take another's decisions for his own.
     fn tenant(&self, serial: u32) -> u32 {
-        let [a, b, c, d, ..] = self.identity.seed;
+        let [a, b, c, d, ..] = self.engine.identity.seed;
         let from = u64::from(u32::from_le_bytes([a, b, c, d]));
         u32::try_from((from + u64::from(serial)) % u64::from(TENANT_MAX)).unwrap_or_default() + 1
     }

@@ -9,9 +9,10 @@ use breaker_client::wire::{
 };
 use rand::Rng;
 
-use super::status::PAGE_RESERVE;
-use super::words::{millis, page};
-use super::{Asker, Driver, answers, cluster};
+use super::engine::Engine;
+use super::past::Pasts;
+use super::words::{PAGE_RESERVE, millis, page};
+use super::{Asker, answers};
 use crate::config::Drills as Allowed;
 use crate::core::cluster::carriers::is_carrier;
 use crate::core::digest::{FailureDigest, Liveness, Testimony};
@@ -19,7 +20,6 @@ use crate::core::drill::{
     DELAY_MAX, DRILLED_NAME_MAX, Drill, DrillCounts, DrillPlan, DrillStage, DrillStatus, Injected, LASTING_MAX,
     RECOVERING_MAX, is_alias, mark, trouble,
 };
-use crate::core::guards::Guards;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
@@ -50,80 +50,116 @@ struct Ongoing {
     told: BTreeMap<HostId, DrillStatus>,
 }
 
-impl Driver {
+/// So many of the hosts that call a service, one at least.
+fn draw_hosts(engine: &mut Engine, now: MonoTime, service: &ServiceName, part: Rate) -> BTreeSet<u32> {
+    let callers = engine.registry.peers().callers(now, service);
+    let mut hosts: Vec<u32> = callers.filter(|caller| caller.rate > 0).map(|caller| mark(caller.host)).collect();
+    hosts.push(mark(&engine.me()));
+    let wanted = (hosts.len() as u64 * u64::from(part.ppm())).div_ceil(1_000_000);
+    let wanted = usize::try_from(wanted).unwrap_or(DRILLED_MAX).min(DRILLED_MAX);
+    let mut drawn = BTreeSet::new();
+    while drawn.len() < wanted && !hosts.is_empty() {
+        drawn.insert(hosts.swap_remove(engine.rng.next_u32() as usize % hosts.len()));
+    }
+    drawn
+}
+
+impl Drills {
+    /// Whether a service had no drill for a week. One that was ended early is made up for a day later.
+    fn is_due(&self, now: MonoTime, service: &ServiceName) -> bool {
+        let last = self.past.iter().rev().find(|(_, report)| report.service == service.as_str());
+        last.is_none_or(|(began, report)| match report.state {
+            DrillState::Broken { .. } => began.age(now) >= DAY / 2,
+            DrillState::Failing | DrillState::Recovering | DrillState::Over => began.age(now) >= DAY * 13 / 2,
+        })
+    }
+
+    pub(super) fn ongoing(&mut self) -> Option<&mut Drill> {
+        self.ongoing.as_mut().map(|ongoing| &mut ongoing.drill)
+    }
+
+    /// Hands the drill's alerts to gossip. The state plane repairs those that find no room.
+    pub(super) fn push_alerts(&mut self, engine: &Engine, at: MonoTime) {
+        for alert in self.ongoing().map(Drill::alerts).unwrap_or_default() {
+            engine.outlets.alerts.try_send(RaisedAlert { alert, at }).ok();
+        }
+    }
+
     /// Has calls fail on purpose.
-    pub(super) fn start_drill(
+    pub(super) fn start(
         &mut self,
+        engine: &mut Engine,
         now: MonoTime,
         asker: Asker<'_>,
         service: &str,
         faults: Faults,
     ) -> Result<Response, Failure> {
-        let uid = self.operator(asker)?;
+        let uid = engine.operator(asker)?;
         let service = answers::name(service)?;
-        self.plan_drill(now, service, faults, Some(uid)).map_err(|text| {
+        self.plan(engine, now, service, faults, Some(uid)).map_err(|text| {
             let text = format!("no drill: {text}");
             answers::failure(FailureCode::InvalidArgument, text)
         })?;
-        self.publish_soon();
-        Ok(self.drills(now))
+        engine.publish_soon();
+        Ok(self.list(engine, now))
     }
 
     /// Ends the drill that is going on, on all hosts.
-    pub(super) fn end_drill(&mut self, now: MonoTime, asker: Asker<'_>) -> Result<Response, Failure> {
-        let uid = self.operator(asker)?;
-        self.break_off(now, format!("user {uid} ended it on {}", self.identity.node));
-        Ok(self.drills(now))
+    pub(super) fn end(&mut self, engine: &mut Engine, now: MonoTime, asker: Asker<'_>) -> Result<Response, Failure> {
+        let uid = engine.operator(asker)?;
+        self.break_off(engine, now, format!("user {uid} ended it on {}", engine.identity.node));
+        Ok(self.list(engine, now))
     }
 
     /// Starts the drill that is due where the configuration wants one a week: after the quietest hour of a service's day, by one of
     /// the hosts that call it.
-    pub(super) fn start_weekly_drill(&mut self, now: MonoTime) {
-        let is_busy = self.drills.ongoing.is_some();
-        if self.config.drills.value != Allowed::Weekly || is_busy || now < self.drills.looked + LOOK_EVERY {
+    pub(super) fn start_weekly(&mut self, engine: &mut Engine, now: MonoTime, pasts: &Pasts) {
+        let is_busy = self.ongoing.is_some();
+        if engine.config.drills.value != Allowed::Weekly || is_busy || now < self.looked + LOOK_EVERY {
             return;
         }
-        self.drills.looked = now;
-        let me = HostId::new(&self.identity.node);
+        self.looked = now;
+        let me = engine.me();
         let is_due = |service: &ServiceName| {
-            let callers = self.registry.peers().callers(now, service);
+            let callers = engine.registry.peers().callers(now, service);
             let others: Vec<HostId> =
                 callers.filter(|caller| caller.rate > 0).map(|caller| caller.host.clone()).collect();
-            self.drills.is_due(now, service)
-                && self.was_quiet(now, service)
+            self.is_due(now, service)
+                && pasts.was_quiet(engine, now, service)
                 && is_carrier(1, service.as_str(), &me, &others)
         };
-        let due = self.config.names().filter_map(|name| ServiceName::parse(name).ok()).find(is_due);
+        let due = engine.config.names().filter_map(|name| ServiceName::parse(name).ok()).find(is_due);
         let Some(service) = due else { return };
         let faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 100_000, for_ms: 30_000 };
-        if let Err(why) = self.plan_drill(now, service.clone(), faults, None) {
+        if let Err(why) = self.plan(engine, now, service.clone(), faults, None) {
             tracing::warn!(%service, why, "no weekly drill");
         }
     }
 
     /// The last drills, the newest first.
-    pub(super) fn drills(&self, now: MonoTime) -> Response {
-        let past = self.past_drills(now);
-        let me = HostId::new(&self.identity.node);
-        let ongoing = self.drills.ongoing.iter().map(|ongoing| ongoing.report(now, &me));
+    pub(super) fn list(&self, engine: &Engine, now: MonoTime) -> Response {
+        let past = self.finished(now);
+        let me = engine.me();
+        let ongoing = self.ongoing.iter().map(|ongoing| ongoing.report(now, &me));
         Response::Drills(page(ongoing.chain(past), FRAME_MAX - PAGE_RESERVE, SHOWN_MAX).0)
     }
 
     /// Those that are over, to be remembered.
-    pub(super) fn past_drills(&self, now: MonoTime) -> Vec<DrillReport> {
-        let past = self.drills.past.iter().rev();
+    pub(super) fn finished(&self, now: MonoTime) -> Vec<DrillReport> {
+        let past = self.past.iter().rev();
         past.map(|(began, report)| DrillReport { ago_ms: millis(began.age(now)), ..report.clone() }).collect()
     }
 
     /// Knows again what a former life has seen, which ended so long ago.
-    pub(super) fn restore_drills(&mut self, drills: Vec<DrillReport>, away: Duration) {
+    pub(super) fn restore(&mut self, drills: Vec<DrillReport>, away: Duration) {
         let began = |drill: &DrillReport| Moment::before(MonoTime::START, away + Duration::from_millis(drill.ago_ms));
-        self.drills.past = drills.into_iter().take(PAST_MAX).rev().map(|drill| (began(&drill), drill)).collect();
+        self.past = drills.into_iter().take(PAST_MAX).rev().map(|drill| (began(&drill), drill)).collect();
     }
 
     /// Begins a drill as it is asked for; why not, if it may not be.
-    fn plan_drill(
+    fn plan(
         &mut self,
+        engine: &mut Engine,
         now: MonoTime,
         service: ServiceName,
         faults: Faults,
@@ -133,7 +169,7 @@ impl Driver {
         let (delay, lasting) = (Duration::from_millis(delay_ms), Duration::from_millis(for_ms));
         let rate = |ppm| Rate::from_ppm(ppm).ok_or("a part of the calls or hosts is at most 100 %");
         let (fail, hosts) = (rate(fail_ppm)?, rate(hosts_ppm)?);
-        if self.config.drills.value == Allowed::Off {
+        if engine.config.drills.value == Allowed::Off {
             return Err("this agent's configuration has to allow them (drills: on)".to_owned());
         }
         if (fail.ppm(), delay) == (0, Duration::ZERO) || hosts.ppm() == 0 {
@@ -145,130 +181,117 @@ impl Driver {
         if service.as_str().len() > DRILLED_NAME_MAX {
             return Err(format!("the service's name has more than {DRILLED_NAME_MAX} bytes"));
         }
-        if let Some(Ongoing { drill, .. }) = self.drills.ongoing.as_ref().filter(|ongoing| ongoing.drill.is_on()) {
+        if let Some(Ongoing { drill, .. }) = self.ongoing.as_ref().filter(|ongoing| ongoing.drill.is_on()) {
             return Err(format!("one of {} is going on", drill.plan.service));
         }
-        let view = self.registry.services().view(service.as_str());
+        let view = engine.services().view(service.as_str());
         let view = view.ok_or_else(|| format!("nobody on this host has called {service} yet"))?;
         if let Some(why) = trouble(now, view) {
             return Err(why);
         }
-        let hosts = self.draw_hosts(now, &service, hosts);
-        let plan = DrillPlan { number: self.rng.next_u32(), service, fail, delay, lasting, hosts };
-        self.begin_drill(now, plan, (HostId::new(&self.identity.node), uid));
+        let hosts = draw_hosts(engine, now, &service, hosts);
+        let plan = DrillPlan { number: engine.rng.next_u32(), service, fail, delay, lasting, hosts };
+        self.begin(engine, now, plan, engine.me(), uid);
         Ok(())
     }
 
-    /// So many of the hosts that call a service, one at least.
-    fn draw_hosts(&mut self, now: MonoTime, service: &ServiceName, part: Rate) -> BTreeSet<u32> {
-        let callers = self.registry.peers().callers(now, service);
-        let mut hosts: Vec<u32> = callers.filter(|caller| caller.rate > 0).map(|caller| mark(caller.host)).collect();
-        hosts.push(mark(&HostId::new(&self.identity.node)));
-        let wanted = (hosts.len() as u64 * u64::from(part.ppm())).div_ceil(1_000_000);
-        let wanted = usize::try_from(wanted).unwrap_or(DRILLED_MAX).min(DRILLED_MAX);
-        let mut drawn = BTreeSet::new();
-        while drawn.len() < wanted && !hosts.is_empty() {
-            drawn.insert(hosts.swap_remove(self.rng.next_u32() as usize % hosts.len()));
-        }
-        drawn
-    }
-
-    fn begin_drill(&mut self, now: MonoTime, plan: DrillPlan, started: (HostId, Option<u32>)) {
-        self.forget_drill(now);
-        let settings = cluster::settings(&self.config, &self.identity, self.peers.health(), Guards::ON);
-        tracing::warn!(service = %plan.service, by = %started.0, hosts = plan.hosts.len(), "a drill begins");
-        let mut drill = Drill::begin(now, plan, self.rng.next_u64(), settings);
-        let (members, real, config) = (self.peers.views(), &self.registry, &self.config);
+    fn begin(&mut self, engine: &mut Engine, now: MonoTime, plan: DrillPlan, host: HostId, uid: Option<u32>) {
+        self.archive(engine, now);
+        let settings = engine.cluster_settings();
+        tracing::warn!(service = %plan.service, by = %host, hosts = plan.hosts.len(), "a drill begins");
+        let mut drill = Drill::begin(now, plan, engine.rng.next_u64(), settings);
+        let (members, real, config) = (engine.members.views(), &engine.registry, &engine.config);
         let service = drill.plan.service.clone();
-        let turn = &mut Turn { now, caller: Caller::Nobody, rng: &mut self.rng, rulings: &**config };
-        let services = &mut drill.engine;
+        let turn = &mut Turn { now, caller: Caller::Nobody, rng: &mut engine.rng, rulings: &**config };
+        let services = &mut drill.registry;
         services.hosts_are(turn, members);
         services.learn_from(turn, real.services(), &service);
         real.peers()
             .words()
             .for_each(|(host, incarnation, word)| services.host_said(turn, host, incarnation, word.clone()));
-        self.registry.decide_anew(drill.plan.service.as_str());
-        let present = self.registry.peers().live().cloned().collect();
-        self.drills.ongoing = Some(Ongoing { drill, started, present, told: BTreeMap::new() });
+        engine.registry.decide_anew(drill.plan.service.as_str());
+        let present = engine.registry.peers().live().cloned().collect();
+        self.ongoing = Some(Ongoing { drill, started: (host, uid), present, told: BTreeMap::new() });
     }
 
     /// Does what is due of a drill, and ends it when anything real happens.
-    pub(super) fn advance_drill(&mut self, now: MonoTime) {
-        let Some((Ongoing { drill, .. }, mut turn)) = self.drill_turn(now, Caller::Nobody) else { return };
+    pub(super) fn advance(&mut self, engine: &mut Engine, now: MonoTime) {
+        let Some(drill) = self.ongoing() else { return };
         if !drill.is_on() {
             return;
         }
-        drill.advance(&mut turn);
+        drill.advance(&mut engine.turn(now).1);
         let (is_over, service) = (!drill.is_on(), drill.plan.service.clone());
-        let real = self.registry.services().view(service.as_str()).and_then(|view| trouble(now, view));
+        let real = engine.services().view(service.as_str()).and_then(|view| trouble(now, view));
         match real {
-            Some(why) => self.break_off(now, why),
-            None if is_over => self.drill_over(),
+            Some(why) => self.break_off(engine, now, why),
+            None if is_over => self.over(engine),
             None => {}
         }
     }
 
-    /// The drill that is going on, and what it needs for whatever happens to it.
-    fn drill_turn(&mut self, now: MonoTime, caller: Caller) -> Option<(&mut Ongoing, Turn<'_>)> {
-        let Self { drills, rng, config, .. } = self;
-        Some((drills.ongoing.as_mut()?, Turn { now, caller, rng, rulings: &**config }))
-    }
-
-    fn break_off(&mut self, now: MonoTime, why: String) {
+    fn break_off(&mut self, engine: &mut Engine, now: MonoTime, why: String) {
         let ends = |ongoing: &&mut Ongoing| match ongoing.drill.stage {
             DrillStage::Failing | DrillStage::Recovering => true,
             DrillStage::Over => ongoing.waits_for_others(),
             DrillStage::Broken(_) => false,
         };
-        let Some(Ongoing { drill, .. }) = self.drills.ongoing.as_mut().filter(ends) else { return };
+        let Some(Ongoing { drill, .. }) = self.ongoing.as_mut().filter(ends) else { return };
         tracing::warn!(service = %drill.plan.service, why, "the drill is ended early");
         drill.break_off(now, why);
-        self.drill_over();
+        self.over(engine);
     }
 
     /// Calls are dealt with as before.
-    fn drill_over(&mut self) {
-        if let Some(Ongoing { drill, .. }) = &self.drills.ongoing {
+    fn over(&mut self, engine: &mut Engine) {
+        if let Some(Ongoing { drill, .. }) = &self.ongoing {
             tracing::info!(service = %drill.plan.service, seen = ?drill.seen, "the drill is over");
-            self.registry.decide_anew(drill.plan.service.as_str());
-            self.publish_soon();
+            engine.registry.decide_anew(drill.plan.service.as_str());
+            engine.publish_soon();
         }
     }
 
     /// When a drill has something to do next.
-    pub(super) fn drill_deadline(&self) -> Option<MonoTime> {
-        self.drills.ongoing.as_ref().and_then(|ongoing| ongoing.drill.deadline())
+    pub(super) fn deadline(&self) -> Option<MonoTime> {
+        self.ongoing.as_ref().and_then(|ongoing| ongoing.drill.deadline())
     }
 
     /// Puts a drill that is over among those of the past, once others have had time to tell of it.
-    pub(super) fn file_drill(&mut self, now: MonoTime) {
-        let ongoing = self.drills.ongoing.as_ref();
+    pub(super) fn archive_if_due(&mut self, engine: &Engine, now: MonoTime) {
+        let ongoing = self.ongoing.as_ref();
         let ended = ongoing.filter(|ongoing| !ongoing.drill.is_on()).map(|ongoing| ongoing.drill.since);
         let waits = ongoing.is_some_and(|ongoing| ongoing.waits_for_others());
         let told_for = if waits { RECOVERING_MAX + TOLD_FOR } else { TOLD_FOR };
         if ended.is_some_and(|ended| now.since(ended) >= told_for) {
-            self.forget_drill(now);
+            self.archive(engine, now);
         }
     }
 
-    fn forget_drill(&mut self, now: MonoTime) {
-        let Some(ongoing) = self.drills.ongoing.take() else { return };
+    fn archive(&mut self, engine: &Engine, now: MonoTime) {
+        let Some(ongoing) = self.ongoing.take() else { return };
         let began = Moment::before(now, now.since(ongoing.drill.began));
-        let mut report = ongoing.report(now, &HostId::new(&self.identity.node));
+        let mut report = ongoing.report(now, &engine.me());
         if !matches!(report.state, DrillState::Broken { .. }) {
             report.state = DrillState::Over;
         }
-        self.drills.past.push_back((began, report));
-        while self.drills.past.len() > PAST_MAX {
-            self.drills.past.pop_front();
+        self.past.push_back((began, report));
+        while self.past.len() > PAST_MAX {
+            self.past.pop_front();
         }
     }
 
     /// What the drill makes of the answer to an acquire.
-    pub(super) fn drilled(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, response: Response) -> Response {
-        let Self { drills, rng, config, connections, .. } = self;
+    pub(super) fn intercept(
+        &mut self,
+        engine: &mut Engine,
+        now: MonoTime,
+        asker: Asker<'_>,
+        version: Option<u16>,
+        service: &str,
+        response: Response,
+    ) -> Response {
         let (Response::Granted(Permit { id: Some(id), timeout_us: given, .. }), Some(Ongoing { drill, .. })) =
-            (&response, &mut drills.ongoing)
+            (&response, &mut self.ongoing)
         else {
             return response;
         };
@@ -282,16 +305,15 @@ impl Driver {
         let timeout = given.map(Duration::from_micros);
         // A client that picks has done so by the share that really goes.
         let ask = Ask { service, holder, timeout, is_picked: false };
-        let connection = asker.connection.and_then(|connection| connections.get(&connection));
-        let can_wait = connection.is_some_and(|connection| connection.version >= DELAYED_SINCE);
+        let can_wait = version.is_some_and(|version| version >= DELAYED_SINCE);
         let permit = PermitId::from_u64(*id);
-        let turn = &mut Turn { now, caller: asker.caller(), rng, rulings: &**config };
+        let turn = &mut engine.turn_of(now, asker.caller()).1;
         let met = drill.meet(turn, ask, can_wait, permit);
         let (wait, rejection) = match met {
             Injected::Goes(wait) => (wait, None),
             Injected::Fails(wait) => (wait, Some(failed(service))),
             Injected::Refused(rejected) => {
-                let place = drill.engine.services().opening_view(now, rejected.service.as_str());
+                let place = drill.registry.services().opening_view(now, rejected.service.as_str());
                 let rejection = answers::rejection(&rejected, place.as_ref());
                 let text = format!("a drill is going on, and so {}", rejection.reason.text);
                 let reason = Reason { code: DRILL.to_owned(), text };
@@ -299,7 +321,7 @@ impl Driver {
             }
         };
         if rejection.is_some() {
-            let (registry, mut turn) = self.turn_of(now, asker.caller());
+            let (registry, mut turn) = engine.turn_of(now, asker.caller());
             registry.report(&mut turn, permit, &Call::of(Outcome::Cancelled)).ok();
         }
         match (rejection, response) {
@@ -310,34 +332,16 @@ impl Driver {
         }
     }
 
-    /// Tells the drill of a call that had a permit; what it was without the drill.
-    pub(super) fn ended_in_drill(
-        &mut self,
-        (now, asker): (MonoTime, Asker<'_>),
-        (permit, service): (PermitId, &str),
-        (call, out): (&Call, Duration),
-    ) -> Option<(Call, Duration)> {
-        let (ongoing, mut turn) = self.drill_turn(now, asker.caller())?;
-        Some(ongoing.drill.ended(&mut turn, permit, service, call, out))
-    }
-
-    /// Tells the drill of calls without a permit.
-    pub(super) fn unasked_in_drill(&mut self, now: MonoTime, asker: Asker<'_>, told: (&str, &Call, u32)) {
-        if let Some((ongoing, mut turn)) = self.drill_turn(now, asker.caller()) {
-            ongoing.drill.unasked(&mut turn, told.0, told.1, told.2);
-        }
-    }
-
     /// Whether calls to a service have to ask, because a drill is to have its way with them.
     pub(super) fn is_drilled(&self, service: &str) -> bool {
-        self.drills.ongoing.as_ref().is_some_and(|ongoing| ongoing.drill.asks(service))
+        self.ongoing.as_ref().is_some_and(|ongoing| ongoing.drill.asks(service))
     }
 
     /// News that are about drills alone do not come back. Others also concern the engine of a drill.
-    pub(super) fn hear_of_drills(&mut self, now: MonoTime, news: GossipNews) -> Option<GossipNews> {
+    pub(super) fn hear(&mut self, engine: &mut Engine, now: MonoTime, news: GossipNews) -> Option<GossipNews> {
         if let GossipNews::Drill { host, word } = news {
             if let Some(word) = word {
-                self.hear_drill(now, host, *word);
+                self.hear_status(engine, now, host, *word);
             }
             return None;
         }
@@ -346,37 +350,37 @@ impl Driver {
             GossipNews::Withdrawn { service, .. } => is_alias(service),
             _ => false,
         };
-        let Some((Ongoing { drill, present, .. }, mut turn)) = self.drill_turn(now, Caller::Nobody) else {
+        let Some(Ongoing { drill, present, .. }) = &mut self.ongoing else {
             return (!is_of_drill).then_some(news);
         };
-        tell(&mut turn, drill, &news);
+        tell(&mut engine.turn(now).1, drill, &news);
         if let GossipNews::Members(members) = &news {
             let is_live = |host: &&HostId| {
                 members.iter().any(|member| member.node == **host && member.liveness == Liveness::Live)
             };
             if let Some(gone) = present.iter().find(|host| !is_live(host)) {
                 let why = format!("{gone} is not heard any more");
-                self.break_off(now, why);
+                self.break_off(engine, now, why);
             }
         }
         (!is_of_drill).then_some(news)
     }
 
-    fn hear_drill(&mut self, now: MonoTime, host: HostId, word: DrillStatus) {
+    fn hear_status(&mut self, engine: &mut Engine, now: MonoTime, host: HostId, word: DrillStatus) {
         let number = |ongoing: &Ongoing| ongoing.drill.plan.number;
-        let is_known = self.drills.ongoing.as_ref().is_some_and(|ongoing| number(ongoing) == word.number)
-            || self.drills.past.iter().any(|(_, report)| report.number == word.number);
-        let is_busy = self.drills.ongoing.as_ref().is_some_and(|ongoing| ongoing.drill.is_on());
+        let is_known = self.ongoing.as_ref().is_some_and(|ongoing| number(ongoing) == word.number)
+            || self.past.iter().any(|(_, report)| report.number == word.number);
+        let is_busy = self.ongoing.as_ref().is_some_and(|ongoing| ongoing.drill.is_on());
         if let Some((plan, uid)) = word.plan.clone()
             && word.stage == DrillStage::Failing
             && !is_known
             && !is_busy
-            && self.config.drills.value != Allowed::Off
+            && engine.config.drills.value != Allowed::Off
         {
-            self.begin_drill(now, plan, (host.clone(), uid));
-            self.publish_soon();
+            self.begin(engine, now, plan, host.clone(), uid);
+            engine.publish_soon();
         }
-        let Some(ongoing) = self.drills.ongoing.as_mut().filter(|ongoing| number(ongoing) == word.number) else {
+        let Some(ongoing) = self.ongoing.as_mut().filter(|ongoing| number(ongoing) == word.number) else {
             return;
         };
         let broken = match &word.stage {
@@ -385,39 +389,19 @@ impl Driver {
         };
         ongoing.told.insert(host, word);
         if let Some(why) = broken {
-            self.break_off(now, why);
+            self.break_off(engine, now, why);
         }
     }
 
     /// What others are told of a drill.
-    pub(super) fn drill_word(&self) -> Option<DrillStatus> {
-        let Ongoing { drill, started, .. } = self.drills.ongoing.as_ref()?;
-        drill.word((started.0.as_str() == self.identity.node).then_some(started.1))
+    pub(super) fn status(&self, engine: &Engine) -> Option<DrillStatus> {
+        let Ongoing { drill, started, .. } = self.ongoing.as_ref()?;
+        drill.word((started.0.as_str() == engine.identity.node).then_some(started.1))
     }
 
     /// What is to be told to peers of the services as a drill has them.
-    pub(super) fn drill_digests(&mut self, now: MonoTime) -> Vec<FailureDigest> {
-        self.drills.ongoing.as_mut().map(|ongoing| ongoing.drill.digests(now, DIGESTS_MAX)).unwrap_or_default()
-    }
-
-    /// News for peers from the engine of a drill.
-    pub(super) fn push_drill_alerts(&mut self, at: MonoTime) {
-        let Some(Ongoing { drill, .. }) = &mut self.drills.ongoing else { return };
-        for alert in drill.alerts() {
-            // What finds no room is repaired by the state plane.
-            self.outlets.alerts.try_send(RaisedAlert { alert, at }).ok();
-        }
-    }
-}
-
-impl Drills {
-    /// Whether a service had no drill for a week. One that was ended early is made up for a day later.
-    fn is_due(&self, now: MonoTime, service: &ServiceName) -> bool {
-        let last = self.past.iter().rev().find(|(_, report)| report.service == service.as_str());
-        last.is_none_or(|(began, report)| match report.state {
-            DrillState::Broken { .. } => began.age(now) >= DAY / 2,
-            DrillState::Failing | DrillState::Recovering | DrillState::Over => began.age(now) >= DAY * 13 / 2,
-        })
+    pub(super) fn digests(&mut self, now: MonoTime) -> Vec<FailureDigest> {
+        self.ongoing.as_mut().map(|ongoing| ongoing.drill.digests(now, DIGESTS_MAX)).unwrap_or_default()
     }
 }
 
@@ -481,19 +465,19 @@ fn tell(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
             if let Some(service) = meant(&testimony.digest.service) {
                 let mut testimony: Testimony = (**testimony).clone();
                 testimony.digest.service = service;
-                drill.engine.hear(turn, &testimony, *way);
+                drill.registry.hear(turn, &testimony, *way);
             }
         }
         GossipNews::Withdrawn { host, service } => {
             if let Some(service) = meant(service) {
-                drill.engine.withdrawn(turn, host, &service);
+                drill.registry.withdrawn(turn, host, &service);
             }
         }
         GossipNews::Said { host, incarnation, word } => {
-            drill.engine.host_said(turn, host, *incarnation, word.clone());
+            drill.registry.host_said(turn, host, *incarnation, word.clone());
         }
         GossipNews::Members(members) => {
-            drill.engine.hosts_are(turn, members.iter().map(MemberView::host).collect());
+            drill.registry.hosts_are(turn, members.iter().map(MemberView::host).collect());
         }
         _ => {}
     }

@@ -6,6 +6,7 @@
 
 use breaker_client::wire::{Event, Response, ResponseFrame, ShareChange};
 
+use super::engine::{Engine, PUBLISH_PAUSE};
 use super::{Connection, Driver, evidence, words};
 use crate::core::breaker::notice::{ClusterNotice, HostNotice, Notice, WayIn};
 use crate::core::name::ServiceName;
@@ -19,38 +20,43 @@ impl Driver {
     pub(super) fn tell(&mut self, now: MonoTime) {
         // First of all, because calls are made meanwhile.
         self.write_decisions(now);
-        self.push_alerts(now);
-        self.push_drill_alerts(now);
-        for notice in std::mem::take(&mut self.registry.effects().host) {
-            self.observe(now, Observed::Host(&notice));
-            self.tell_of_host(notice);
+        self.engine.push_alerts(now);
+        self.drills.push_alerts(&self.engine, now);
+        for notice in std::mem::take(&mut self.engine.registry.effects().host) {
+            self.engine.observe(now, Observed::Host(&notice));
+            self.engine.tell_of_host(notice);
         }
-        if self.registry.effects().notices.is_empty() {
+        if self.engine.registry.effects().notices.is_empty() {
             return;
         }
-        let notices = std::mem::take(&mut self.registry.effects().notices);
+        let notices = std::mem::take(&mut self.engine.registry.effects().notices);
         for (service, notice) in &notices {
-            self.observe(now, Observed::Service(service, notice));
-            self.enter(service, notice);
-            self.tell_of_service(service, notice);
+            self.engine.observe(now, Observed::Service(service, notice));
+            self.ledger.record(&self.engine, &self.failures, &self.warnings, service, notice);
+            self.engine.tell_of_service(service, notice);
         }
         let events: Vec<Event> = notices.iter().map(|(service, notice)| event(service, notice)).collect();
-        self.keep(now, &events);
-        self.tell_watchers(&events);
+        self.announce(now, &events);
+    }
+
+    /// Keeps events for later questions, and sends them to watchers.
+    pub(super) fn announce(&mut self, now: MonoTime, events: &[Event]) {
+        let before = self.events.told;
+        events.iter().for_each(|event| self.events.keep(now, event));
+        if self.events.told > before {
+            self.engine.outlets.happened.send_replace(self.events.told);
+        }
+        self.tell_watchers(events);
     }
 
     pub(super) fn tell_watchers(&mut self, events: &[Event]) {
         for connection in self.connections.values_mut() {
-            self.counters.events_missed.add(connection.tell(events));
+            self.engine.counters.events_missed.add(connection.tell(events));
         }
     }
+}
 
-    pub(super) fn observe(&mut self, now: MonoTime, what: Observed<'_>) {
-        if let Some(observer) = &mut self.outlets.observer {
-            observer(now, what);
-        }
-    }
-
+impl Engine {
     fn push_alerts(&mut self, at: MonoTime) {
         if !self.registry.effects().alerts.is_empty() {
             self.take_back_soon();
@@ -120,6 +126,20 @@ impl Driver {
                 tracing::debug!(%service, number, probe, good, "probe over");
             }
             ClusterNotice::Left { number, reason } => tracing::info!(%service, number, %reason, "opening left"),
+        }
+    }
+
+    /// After a failed call: a rate told to peers is a promise of good calls, and one that is not kept is taken back
+    /// within a moment.
+    fn take_back_soon(&mut self) {
+        if self.publish_at <= self.published_at + PUBLISH_PAUSE {
+            return;
+        }
+        let kept = self.registry.cluster().status().rates;
+        let is_kept = |service: &ServiceName| kept.binary_search_by(|(kept, _)| kept.cmp(service)).is_ok();
+        let all_are_kept = self.outlets.published.borrow().host.rates.iter().all(|(service, _)| is_kept(service));
+        if !all_are_kept {
+            self.publish_soon();
         }
     }
 }

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, Failure, OpeningStep, PastEvent, Response};
 
-use super::status::PAGE_RESERVE;
-use super::words::{encoded_len, millis};
-use super::{Driver, answers};
+use super::answers;
+use super::words::{PAGE_RESERVE, encoded_len, millis};
 use crate::core::time::{Moment, MonoTime};
 
 /// The last events, the oldest first, without a gap in their numbers.
@@ -18,7 +17,7 @@ use crate::core::time::{Moment, MonoTime};
 pub(super) struct Events {
     last: VecDeque<(Moment, Event)>,
     /// Events so far.
-    told: u64,
+    pub(super) told: u64,
     /// The life of the agent that they are numbered by.
     life: u64,
 }
@@ -30,50 +29,6 @@ pub(super) struct EventFilter<'a> {
     pub(super) after: Option<EventId>,
     pub(super) within_ms: Option<u64>,
     pub(super) limit: u32,
-}
-
-impl Driver {
-    /// Keeps what has just happened, and wakes who waits for it.
-    pub(super) fn keep(&mut self, now: MonoTime, events: &[Event]) {
-        let before = self.events.told;
-        events.iter().for_each(|event| self.events.keep(now, event));
-        if self.events.told > before {
-            self.outlets.happened.send_replace(self.events.told);
-        }
-    }
-
-    pub(super) fn events(&self, now: MonoTime, wanted: EventFilter<'_>) -> Result<Response, Failure> {
-        let service = wanted.service.map(answers::name).transpose()?;
-        let limit = answers::page_limit(wanted.limit)?;
-        let (life, known) = (self.events.life, &self.events);
-        // What comes after an event of another life is all that happened in this one.
-        let after = wanted.after.filter(|after| after.life == life).map_or(0, |after| after.number.min(known.told));
-        let oldest = known.told - known.last.len() as u64;
-        let is_wanted = |at: &Moment| wanted.within_ms.is_none_or(|within| millis(at.age(now)) < within);
-        // What is gone is missed if even the oldest that is left was wanted.
-        let missed =
-            if known.last.front().is_some_and(|(at, _)| is_wanted(at)) { oldest.saturating_sub(after) } else { 0 };
-        let mut page =
-            EventsPage { events: Vec::new(), missed, upto: EventId { life, number: known.told }, more: false };
-        let mut room = FRAME_MAX - PAGE_RESERVE;
-        let skipped = usize::try_from(after.saturating_sub(oldest)).unwrap_or(usize::MAX);
-        for (number, (at, event)) in (after.max(oldest) + 1..).zip(known.last.iter().skip(skipped)) {
-            let is_of_it = service.as_ref().is_none_or(|service| service_of(event) == Some(service.as_str()));
-            if !is_of_it || !is_wanted(at) {
-                continue;
-            }
-            let event = PastEvent { id: EventId { life, number }, ago_ms: millis(at.age(now)), event: event.clone() };
-            let len = encoded_len(&event);
-            if len > room || page.events.len() == limit {
-                page.more = true;
-                page.upto.number = number - 1;
-                break;
-            }
-            room -= len;
-            page.events.push(event);
-        }
-        Ok(Response::Events(page))
-    }
 }
 
 impl Events {
@@ -104,7 +59,7 @@ impl Events {
         self.last = events.into_iter().map(past).collect();
     }
 
-    fn keep(&mut self, now: MonoTime, event: &Event) {
+    pub(super) fn keep(&mut self, now: MonoTime, event: &Event) {
         if let Event::Opening { step: OpeningStep::ProbeClaimed { .. } | OpeningStep::ProbeOver { .. }, .. } = event {
             return;
         }
@@ -113,6 +68,39 @@ impl Events {
         }
         self.last.push_back((Moment::before(now, Duration::ZERO), event.clone()));
         self.told += 1;
+    }
+
+    pub(super) fn page(&self, now: MonoTime, wanted: EventFilter<'_>) -> Result<Response, Failure> {
+        let service = wanted.service.map(answers::name).transpose()?;
+        let limit = answers::page_limit(wanted.limit)?;
+        let (life, known) = (self.life, self);
+        // What comes after an event of another life is all that happened in this one.
+        let after = wanted.after.filter(|after| after.life == life).map_or(0, |after| after.number.min(known.told));
+        let oldest = known.told - known.last.len() as u64;
+        let is_wanted = |at: &Moment| wanted.within_ms.is_none_or(|within| millis(at.age(now)) < within);
+        // What is gone is missed if even the oldest that is left was wanted.
+        let missed =
+            if known.last.front().is_some_and(|(at, _)| is_wanted(at)) { oldest.saturating_sub(after) } else { 0 };
+        let mut page =
+            EventsPage { events: Vec::new(), missed, upto: EventId { life, number: known.told }, more: false };
+        let mut room = FRAME_MAX - PAGE_RESERVE;
+        let skipped = usize::try_from(after.saturating_sub(oldest)).unwrap_or(usize::MAX);
+        for (number, (at, event)) in (after.max(oldest) + 1..).zip(known.last.iter().skip(skipped)) {
+            let is_of_it = service.as_ref().is_none_or(|service| service_of(event) == Some(service.as_str()));
+            if !is_of_it || !is_wanted(at) {
+                continue;
+            }
+            let event = PastEvent { id: EventId { life, number }, ago_ms: millis(at.age(now)), event: event.clone() };
+            let len = encoded_len(&event);
+            if len > room || page.events.len() == limit {
+                page.more = true;
+                page.upto.number = number - 1;
+                break;
+            }
+            room -= len;
+            page.events.push(event);
+        }
+        Ok(Response::Events(page))
     }
 }
 

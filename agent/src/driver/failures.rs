@@ -13,14 +13,15 @@ use std::time::Duration;
 
 use breaker_client::wire::{FirstFailure, KindCount};
 
-use super::{Driver, words};
+use super::engine::Engine;
+use super::words;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::digest::Testimony;
 use crate::core::name::{SEGMENTS_MAX, ServiceName};
 use crate::core::outcome::{Call, Cause, Kind, Outcome};
 use crate::core::policy::Policy;
-use crate::core::services::{SERVICES_MAX, Service};
+use crate::core::services::Service;
 use crate::core::time::MonoTime;
 
 /// Failed calls of this host, by service.
@@ -70,69 +71,16 @@ pub(super) struct Failing {
     well: [bool; SEGMENTS_MAX],
 }
 
-impl Driver {
-    /// What is to be remembered of a call until its service has heard of it; nothing if it did not fail.
-    pub(super) fn failing(&self, now: MonoTime, service: &str, call: &Call) -> Option<Failing> {
-        word(call)?;
-        let name = self.registry.services().view(service).map(|view| view.name.clone());
-        let service = name.or_else(|| ServiceName::parse(service).ok())?;
-        let mut well = [true; SEGMENTS_MAX];
-        for (well, path) in well.iter_mut().zip(levels(service.as_str())) {
-            *well = self.registry.services().view(path).is_none_or(|view| is_well(now, view));
-        }
-        Some(Failing { service, well })
+/// What is to be remembered of a call until its service has heard of it; nothing if it did not fail.
+pub(super) fn failing(engine: &Engine, now: MonoTime, service: &str, call: &Call) -> Option<Failing> {
+    word(call)?;
+    let name = engine.services().view(service).map(|view| view.name.clone());
+    let service = name.or_else(|| ServiceName::parse(service).ok())?;
+    let mut well = [true; SEGMENTS_MAX];
+    for (well, path) in well.iter_mut().zip(levels(service.as_str())) {
+        *well = engine.services().view(path).is_none_or(|view| is_well(now, view));
     }
-
-    /// Notes failed calls, all alike, at every level of their path.
-    pub(super) fn note_failures(&mut self, now: MonoTime, failing: &Failing, call: &Call, calls: u32) {
-        let Self { registry, failures, .. } = self;
-        if failures.services.len() >= 2 * SERVICES_MAX {
-            failures.services.retain(|name, _| registry.services().view(name.as_str()).is_some());
-        }
-        for (path, was_well) in levels(failing.service.as_str()).zip(failing.well) {
-            // One that the agent has no room to track has nothing to show either.
-            let Some(view) = registry.services().view(path) else { continue };
-            let of_service = failures.services.entry(view.name.clone()).or_default();
-            let ended_before = view.totals.ended.all().saturating_sub(calls.into());
-            of_service.note(now, view.breaker.policy(), (was_well, ended_before), (call, calls));
-        }
-    }
-
-    /// The failures of this host's calls to a service, most frequent first.
-    pub(super) fn failures_of(&self, now: MonoTime, name: &ServiceName) -> Vec<KindCount> {
-        let mut kinds: Vec<&KindFailures> =
-            self.failures.services.get(name).into_iter().flat_map(|of| &of.kinds).collect();
-        kinds.sort_by_key(|kind| std::cmp::Reverse(kind.calls));
-        let told = |kind: &KindFailures| KindCount {
-            kind: kind.kind.clone(),
-            calls: kind.calls,
-            last_ms: words::millis(now.since(kind.last)),
-            counts: kind.counts,
-        };
-        kinds.into_iter().map(told).collect()
-    }
-
-    /// Where the present trouble of a service began: here, or on the peer that has been failing for longest.
-    pub(super) fn first_failure_of(&self, now: MonoTime, name: &ServiceName) -> Option<FirstFailure> {
-        let in_trouble = self.registry.services().view(name.as_str()).is_some_and(|view| !is_well(now, view));
-        let own = self.failures.services.get(name).filter(|_| in_trouble).and_then(|of| of.first.as_ref());
-        let own = own.map(|first| (now.since(first.at), self.identity.node.clone(), Some(first.kind.clone())));
-        let heard =
-            self.registry.peers().speak_of(name).then(|| self.registry.cluster_view(now, name.as_str())).flatten();
-        let peers = heard.into_iter().flat_map(|view| view.peers);
-        let peers = peers.filter_map(|peer| Some((failing_for(&peer)?, peer.host.to_string(), None)));
-        let (ago, node, kind) = own.into_iter().chain(peers).max_by_key(|(ago, ..)| *ago)?;
-        Some(FirstFailure { node, kind, ago_ms: words::millis(ago) })
-    }
-
-    /// Kinds that the policy of a service names and that never came, while other failures did.
-    pub(super) fn unseen_of(&self, name: &ServiceName) -> Vec<String> {
-        let Some(of_service) = self.failures.services.get(name) else { return Vec::new() };
-        let policy = self.config.policy_of(name);
-        let unseen = named(&policy).enumerate().filter(|(place, _)| !of_service.seen.contains(place));
-        let unseen: BTreeSet<&str> = unseen.map(|(_, kind)| kind.as_str()).collect();
-        unseen.into_iter().map(str::to_owned).collect()
-    }
+    Some(Failing { service, well })
 }
 
 impl Failures {
@@ -154,16 +102,57 @@ impl Failures {
         let first = first.filter(|first| now.since(first.at) <= LATELY);
         first.map_or((self.ever(name), ended), |first| (first.before, first.ended_before))
     }
+
+    /// Notes failed calls, all alike, at every level of their path.
+    pub(super) fn note(&mut self, engine: &Engine, now: MonoTime, failing: &Failing, call: &Call, calls: u32) {
+        engine.prune(&mut self.services);
+        for (path, was_well) in levels(failing.service.as_str()).zip(failing.well) {
+            // One that the agent has no room to track has nothing to show either.
+            let Some(view) = engine.services().view(path) else { continue };
+            let of_service = self.services.entry(view.name.clone()).or_default();
+            let ended_before = view.totals.ended.all().saturating_sub(calls.into());
+            of_service.note(now, view.breaker.policy(), was_well, ended_before, call, calls);
+        }
+    }
+
+    /// The failures of this host's calls to a service, most frequent first.
+    pub(super) fn by_kind(&self, now: MonoTime, name: &ServiceName) -> Vec<KindCount> {
+        let mut kinds: Vec<&KindFailures> = self.services.get(name).into_iter().flat_map(|of| &of.kinds).collect();
+        kinds.sort_by_key(|kind| std::cmp::Reverse(kind.calls));
+        let told = |kind: &KindFailures| KindCount {
+            kind: kind.kind.clone(),
+            calls: kind.calls,
+            last_ms: words::millis(now.since(kind.last)),
+            counts: kind.counts,
+        };
+        kinds.into_iter().map(told).collect()
+    }
+
+    /// Where the present trouble of a service began: here, or on the peer that has been failing for longest.
+    pub(super) fn first(&self, engine: &Engine, now: MonoTime, name: &ServiceName) -> Option<FirstFailure> {
+        let in_trouble = engine.services().view(name.as_str()).is_some_and(|view| !is_well(now, view));
+        let own = self.services.get(name).filter(|_| in_trouble).and_then(|of| of.first.as_ref());
+        let own = own.map(|first| (now.since(first.at), engine.identity.node.clone(), Some(first.kind.clone())));
+        let heard =
+            engine.registry.peers().speak_of(name).then(|| engine.registry.cluster_view(now, name.as_str())).flatten();
+        let peers = heard.into_iter().flat_map(|view| view.peers);
+        let peers = peers.filter_map(|peer| Some((failing_for(&peer)?, peer.host.to_string(), None)));
+        let (ago, node, kind) = own.into_iter().chain(peers).max_by_key(|(ago, ..)| *ago)?;
+        Some(FirstFailure { node, kind, ago_ms: words::millis(ago) })
+    }
+
+    /// Kinds that the policy of a service names and that never came, while other failures did.
+    pub(super) fn unseen(&self, engine: &Engine, name: &ServiceName) -> Vec<String> {
+        let Some(of_service) = self.services.get(name) else { return Vec::new() };
+        let policy = engine.config.policy_of(name);
+        let unseen = named(&policy).enumerate().filter(|(place, _)| !of_service.seen.contains(place));
+        let unseen: BTreeSet<&str> = unseen.map(|(_, kind)| kind.as_str()).collect();
+        unseen.into_iter().map(str::to_owned).collect()
+    }
 }
 
 impl ServiceFailures {
-    fn note(
-        &mut self,
-        now: MonoTime,
-        policy: &Policy,
-        (was_well, ended_before): (bool, u64),
-        (call, calls): (&Call, u32),
-    ) {
+    fn note(&mut self, now: MonoTime, policy: &Policy, was_well: bool, ended_before: u64, call: &Call, calls: u32) {
         let Some(word) = word(call) else { return };
         if was_well || self.first.is_none() {
             self.first = Some(First { at: now, kind: word.to_owned(), before: self.failed, ended_before });

@@ -78,9 +78,9 @@ impl Driver {
 
     /// Which hosts have which keys.
     pub(super) fn keys(&self, now: MonoTime, asker: Asker<'_>) -> Result<Response, Failure> {
-        self.operator(asker)?;
+        self.engine.operator(asker)?;
         let keys = self.keys.as_ref().ok_or_else(no_keys)?;
-        Ok(Response::Keys(keys.page(&self.peers.members(now).collect::<Vec<_>>())))
+        Ok(Response::Keys(keys.page(&self.engine.members.members(now).collect::<Vec<_>>())))
     }
 
     /// Changes the keys of the cluster.
@@ -91,8 +91,8 @@ impl Driver {
         change: &KeyChange,
         force: bool,
     ) -> Result<Response, Failure> {
-        let uid = self.operator(asker)?;
-        let members: Vec<Member> = self.peers.members(now).collect();
+        let uid = self.engine.operator(asker)?;
+        let members: Vec<Member> = self.engine.members.members(now).collect();
         let keys = self.keys.as_mut().ok_or_else(no_keys)?;
         let mut ring = Ring::clone(&keys.ring);
         match change {
@@ -116,7 +116,7 @@ impl Driver {
             keys.ring = Arc::new(ring);
         }
         keys.has_changed = true;
-        self.publish_soon();
+        self.engine.publish_soon();
         self.keys(now, asker)
     }
 
@@ -127,7 +127,7 @@ impl Driver {
         if ring.hear(&word) {
             tracing::info!(%host, seals = %ring.seals(), "a peer passed on a change of the keys of gossip");
             keys.ring = Arc::new(ring);
-            self.publish_soon();
+            self.engine.publish_soon();
         }
         if let Some(keys) = self.keys.as_mut() {
             keys.heard.insert(host, word);

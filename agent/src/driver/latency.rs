@@ -1,16 +1,12 @@
 //! How long calls take, which services are slower than usual, and which of them began it.
 
-use breaker_client::wire::{
-    Event, Failure, LatencyPage, LimitExceeded, Quantile as WireQuantile, Quantiles, Response, ServiceLatency,
-    WarningStatus,
-};
+use breaker_client::wire::{Event, Failure, LimitExceeded, Quantile as WireQuantile, Response};
 
-use super::listed::Selection;
-use super::words::{micros, millis};
+use super::engine::Engine;
+use super::words::micros;
 use super::{Asker, Driver, answers};
-use crate::core::calls::durations::Durations;
 use crate::core::latency::{Exceeded, LatencyLimit, Quantile};
-use crate::core::name::{ServiceName, top_of};
+use crate::core::name::top_of;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::time::MonoTime;
 use crate::core::warnings::{Observation, Warning, WarningChange};
@@ -18,7 +14,7 @@ use crate::core::warnings::{Observation, Warning, WarningChange};
 impl Driver {
     /// Learns from calls, all alike, what is usual, and tells where they are not.
     pub(super) fn watch_latency(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, call: &Call, calls: u32) {
-        let failed = match self.classified(service, call) {
+        let failed = match classified(&self.engine, service, call) {
             Outcome::Success | Outcome::Ignored => false,
             Outcome::Failure | Outcome::Timeout => true,
             Outcome::Throttled | Outcome::Cancelled | Outcome::Abandoned => return,
@@ -30,10 +26,10 @@ impl Driver {
         let ended = Observation { caller, service: top_of(service), took: call.duration, failed, calls };
         let mut changes = Vec::from_iter(warnings.ended(now, &ended));
         if let Some(took) = call.duration
-            && let Some(view) = self.registry.services().view(top_of(service))
+            && let Some(view) = self.engine.services().view(top_of(service))
             && view.breaker.policy().is_long(took)
         {
-            let exceeded = self.registry.services().exceeded(now, &view.name);
+            let exceeded = self.engine.services().exceeded(now, &view.name);
             changes.extend(self.warnings.limit(now, view.name.as_str(), exceeded));
         }
         if !changes.is_empty() {
@@ -45,22 +41,13 @@ impl Driver {
     pub(super) fn end_warnings(&mut self, now: MonoTime) {
         let mut changes = self.warnings.silenced(now);
         for name in self.warnings.limited() {
-            let view = self.registry.services().view(&name);
-            let exceeded = view.and_then(|view| self.registry.services().exceeded(now, &view.name));
+            let view = self.engine.services().view(&name);
+            let exceeded = view.and_then(|view| self.engine.services().exceeded(now, &view.name));
             changes.extend(self.warnings.limit(now, &name, exceeded));
         }
         if !changes.is_empty() {
             self.tell_of_warnings(now, &changes);
         }
-    }
-
-    /// How its service's policy has a call.
-    fn classified(&self, service: &str, call: &Call) -> Outcome {
-        if call.outcome == Outcome::Success {
-            return Outcome::Success;
-        }
-        let view = self.registry.services().view(service);
-        view.map_or(call.outcome, |view| view.breaker.policy().classify(call))
     }
 
     fn tell_of_warnings(&mut self, now: MonoTime, changes: &[WarningChange]) {
@@ -70,22 +57,21 @@ impl Driver {
             if *over {
                 tracing::info!(%service, "as usual again");
             } else {
-                self.counters.warnings.one();
+                self.engine.counters.warnings.one();
                 let what = if *failing { "fails more than usual" } else { "slower than usual" };
                 let what = exceeded.as_ref().map_or(what.to_owned(), ToString::to_string);
                 tracing::warn!(%service, %first_cause, "{what}");
             }
             // Whether calls may be tried again is another matter now.
-            self.registry.decide_anew(service);
+            self.engine.registry.decide_anew(service);
             let (service, first_cause) = (service.to_string(), first_cause.to_string());
             events.push(match exceeded {
                 Some(exceeded) => Event::TooSlow { service, first_cause, exceeded },
                 None => Event::Warning { service, first_cause, failing: *failing, over: *over },
             });
         }
-        self.publish_soon();
-        self.keep(now, &events);
-        self.tell_watchers(&events);
+        self.engine.publish_soon();
+        self.announce(now, &events);
     }
 
     /// A connection says which service is at its other end.
@@ -97,23 +83,15 @@ impl Driver {
         }
         Ok(Response::Done)
     }
+}
 
-    pub(super) fn latency(&self, now: MonoTime, which: Selection<'_>) -> Result<Response, Failure> {
-        let (services, next) = self.known_of(which, |name| self.latency_of(now, name), |latency| &latency.service)?;
-        Ok(Response::Latency(LatencyPage { services, next }))
+/// How its service's policy has a call.
+fn classified(engine: &Engine, service: &str, call: &Call) -> Outcome {
+    if call.outcome == Outcome::Success {
+        return Outcome::Success;
     }
-
-    /// How long calls to a service take, if anything is known.
-    pub(super) fn latency_of(&self, now: MonoTime, name: &ServiceName) -> Option<ServiceLatency> {
-        let quantiles = quantiles(&self.registry.services().latency_of(now, name));
-        let warning = self.warnings.warning(now, name.as_str()).map(|warning| WarningStatus {
-            ago_ms: millis(now.since(warning.since)),
-            failing: warning.failing,
-            first_cause: warning.first_cause.into(),
-        });
-        let is_known = quantiles.is_some() || warning.is_some();
-        is_known.then(|| ServiceLatency { service: name.to_string(), quantiles, warning })
-    }
+    let view = engine.services().view(service);
+    view.map_or(call.outcome, |view| view.breaker.policy().classify(call))
 }
 
 /// As clients read it.
@@ -129,9 +107,4 @@ pub(super) fn told(exceeded: Exceeded) -> LimitExceeded {
         took_us: micros(found),
         is_critical,
     }
-}
-
-fn quantiles(durations: &Durations) -> Option<Quantiles> {
-    let quantile = |per_mille| durations.quantile(per_mille).map(micros);
-    Some(Quantiles { p50_us: quantile(500)?, p95_us: quantile(950)?, p99_us: quantile(990)? })
 }

@@ -6,17 +6,19 @@ use std::time::Duration;
 
 use breaker_client::wire::{Cost, Evidence, FallbackKind, FirstFailure, Incident, IncidentReport};
 
+use super::engine::Engine;
+use super::evidence;
 use super::failures::{Failures, levels};
 use super::words::millis;
-use super::{Driver, answers, evidence};
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
 use crate::core::reason::Reason;
-use crate::core::services::{SERVICES_MAX, Service};
+use crate::core::services::Service;
 use crate::core::time::{Moment, MonoTime};
+use crate::core::warnings::Warnings;
 use crate::history::incidents::INCIDENTS_MAX;
-use crate::history::measures::{Measures, MeasuresPage, STATES, Troubles};
+use crate::history::measures::{STATES, Troubles};
 
 /// The accounts of all services that have one.
 #[derive(Debug, Default)]
@@ -65,107 +67,6 @@ struct IncidentRecord {
     first_cause: Option<String>,
     /// What it has cost; while it is not over, what had been refused before.
     cost: Cost,
-}
-
-impl Driver {
-    /// Takes down what has happened to a service.
-    pub(super) fn enter(&mut self, service: &ServiceName, notice: &Notice) {
-        let began = match notice {
-            Notice::Changed(change) if change.to == StateKind::Open => {
-                let first_cause = self.warnings.cause(change.at, service.as_str()).map(str::to_owned);
-                (self.first_failure_of(change.at, service), first_cause)
-            }
-            _ => (None, None),
-        };
-        let Self { registry, ledger, failures, .. } = self;
-        if ledger.accounts.len() >= 2 * SERVICES_MAX {
-            ledger.accounts.retain(|name, _| registry.services().view(name.as_str()).is_some());
-        }
-        match notice {
-            Notice::Changed(change) => {
-                let account = ledger.account(service);
-                if change.to == StateKind::Open && account.since.is_none() {
-                    let ended = registry.services().view(service.as_str()).map_or(0, |view| view.totals.ended.all());
-                    account.before = Some(failures.before_opening(change.at, service, ended));
-                }
-                account.changed(change, began, failures.in_trouble(service));
-            }
-            Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
-                ledger.account(service).failed_ppm = share(judged.failed, judged.calls);
-            }
-            Notice::Cluster(_) | Notice::Share { .. } | Notice::Exceeded(_) => {}
-        }
-    }
-
-    /// Takes down calls to a service that were refused.
-    pub(super) fn enter_refused(&mut self, now: MonoTime, service: &str, calls: u32) {
-        let refuses = |view: &&Service| !matches!(view.state(), StateKind::Closed | StateKind::Disabled);
-        let by = levels(service).filter_map(|path| self.registry.services().view(path)).find(refuses);
-        let (Some(asked), Some(by)) = (self.registry.services().view(service), by) else { return };
-        let place = self.registry.services().opening_view(now, by.name.as_str());
-        let state = by.state();
-        let cause = match evidence::whose(state, place.as_ref()) {
-            Evidence::Own => 0,
-            Evidence::Cluster => 1,
-            Evidence::Hearsay => 2,
-            Evidence::Operator => 3,
-        };
-        let failed = self.failures.ever(&by.name);
-        let failed_ppm = match state {
-            StateKind::Open | StateKind::HalfOpen => {
-                let ended = by.totals.ended.all();
-                self.ledger.accounts.get(&by.name).map_or(0, |by| by.failing(failed, ended))
-            }
-            _ => 0,
-        };
-        let calls = u64::from(calls);
-        let probes_failed = place.map_or(0, |place| u64::from(place.stay.probes.failures));
-        let since = self.ledger.accounts.get(&by.name).and_then(|by| by.since);
-        let account = self.ledger.account(&asked.name);
-        let spared_ppm = account.unsure.spared(failed_ppm * calls, failed + probes_failed, since);
-        account.troubles.refused[cause] += calls;
-        account.troubles.prevented_ppm += spared_ppm;
-        self.counters.failures_spared_ppm.add(spared_ppm);
-        let account = self.ledger.account(&by.name);
-        account.refused = account.refused.and(Cost { failed: 0, refused: calls, spared_ppm });
-    }
-
-    /// The figures of the next services after this one.
-    pub(super) fn measures(&self, now: MonoTime, after: Option<&ServiceName>) -> MeasuresPage {
-        let mut page = MeasuresPage::default();
-        for (place, view) in self.registry.services().views_after(after).enumerate() {
-            if place == MEASURED {
-                return page;
-            }
-            page.next = Some(view.name.clone());
-            page.services.push(self.measures_of(now, view));
-        }
-        page.next = None;
-        page
-    }
-
-    fn measures_of(&self, now: MonoTime, view: &Service) -> Measures {
-        let (state, ramp) = (view.breaker.state(), view.breaker.ramp());
-        let held_until = state.hold().and_then(|hold| hold.until);
-        let next = ramp.map(|ramp| ramp.next_step()).or(state.refuses_until()).or(held_until);
-        let window = answers::window(now, &view.breaker);
-        let latency = self.latency_of(now, &view.name);
-        Measures {
-            service: view.name.clone(),
-            state: view.state(),
-            since: now.since(view.breaker.since()),
-            next: next.map(|next| next.since(now)),
-            share_ppm: ramp.map(|ramp| ramp.share().ppm()),
-            failed_ppm: window.failure_rate_ppm,
-            slow_ppm: window.slow_rate_ppm,
-            latency: latency.as_ref().and_then(|latency| latency.quantiles),
-            warning: latency.and_then(|latency| latency.warning),
-            in_flight: view.in_flight.saturating_add(self.under_way.of(&view.name)),
-            totals: view.totals,
-            troubles: self.ledger.accounts.get(&view.name).map(|account| account.troubles).unwrap_or_default(),
-            monitoring: self.config.monitoring_for(&view.name),
-        }
-    }
 }
 
 impl Ledger {
@@ -222,7 +123,8 @@ impl Ledger {
     /// Goes on from when a service was opened, in a life that ended so long ago and in which so many of its calls had ended.
     pub(super) fn restore_incidents(
         &mut self,
-        (service, ended): (&ServiceName, u64),
+        service: &ServiceName,
+        ended: u64,
         incidents: Vec<IncidentReport>,
         away: Duration,
     ) {
@@ -244,13 +146,86 @@ impl Ledger {
     }
 
     /// A client has tried a fallback so often, and had so many answers.
-    pub(super) fn fell_back(&mut self, service: &ServiceName, kind: FallbackKind, (tried, answered): (u64, u64)) {
+    pub(super) fn fell_back(&mut self, service: &ServiceName, kind: FallbackKind, tried: u64, answered: u64) {
         let counts = &mut self.account(service).troubles.fallbacks[kind as usize];
         *counts = [counts[0].saturating_add(tried), counts[1].saturating_add(answered)];
     }
 
     fn account(&mut self, service: &ServiceName) -> &mut Account {
         self.accounts.entry(service.clone()).or_default()
+    }
+
+    /// Takes down what has happened to a service.
+    pub(super) fn record(
+        &mut self,
+        engine: &Engine,
+        failures: &Failures,
+        warnings: &Warnings,
+        service: &ServiceName,
+        notice: &Notice,
+    ) {
+        let (first, first_cause) = match notice {
+            Notice::Changed(change) if change.to == StateKind::Open => {
+                let first_cause = warnings.cause(change.at, service.as_str()).map(str::to_owned);
+                (failures.first(engine, change.at, service), first_cause)
+            }
+            _ => (None, None),
+        };
+        engine.prune(&mut self.accounts);
+        match notice {
+            Notice::Changed(change) => {
+                let account = self.account(service);
+                if change.to == StateKind::Open && account.since.is_none() {
+                    let ended = engine.services().view(service.as_str()).map_or(0, |view| view.totals.ended.all());
+                    account.before = Some(failures.before_opening(change.at, service, ended));
+                }
+                account.changed(change, first, first_cause, failures.in_trouble(service));
+            }
+            Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
+                self.account(service).failed_ppm = share(judged.failed, judged.calls);
+            }
+            Notice::Cluster(_) | Notice::Share { .. } | Notice::Exceeded(_) => {}
+        }
+    }
+
+    /// Takes down calls to a service that were refused.
+    pub(super) fn record_refused(
+        &mut self,
+        engine: &Engine,
+        failures: &Failures,
+        now: MonoTime,
+        service: &str,
+        calls: u32,
+    ) {
+        let refuses = |view: &&Service| !matches!(view.state(), StateKind::Closed | StateKind::Disabled);
+        let by = levels(service).filter_map(|path| engine.services().view(path)).find(refuses);
+        let (Some(asked), Some(by)) = (engine.services().view(service), by) else { return };
+        let place = engine.services().opening_view(now, by.name.as_str());
+        let state = by.state();
+        let cause = match evidence::whose(state, place.as_ref()) {
+            Evidence::Own => 0,
+            Evidence::Cluster => 1,
+            Evidence::Hearsay => 2,
+            Evidence::Operator => 3,
+        };
+        let failed = failures.ever(&by.name);
+        let failed_ppm = match state {
+            StateKind::Open | StateKind::HalfOpen => {
+                let ended = by.totals.ended.all();
+                self.accounts.get(&by.name).map_or(0, |by| by.failing(failed, ended))
+            }
+            _ => 0,
+        };
+        let calls = u64::from(calls);
+        let probes_failed = place.map_or(0, |place| u64::from(place.stay.probes.failures));
+        let since = self.accounts.get(&by.name).and_then(|by| by.since);
+        let account = self.account(&asked.name);
+        let spared_ppm = account.unsure.spared(failed_ppm * calls, failed + probes_failed, since);
+        account.troubles.refused[cause] += calls;
+        account.troubles.prevented_ppm += spared_ppm;
+        engine.counters.failures_spared_ppm.add(spared_ppm);
+        let account = self.account(&by.name);
+        account.refused = account.refused.and(Cost { failed: 0, refused: calls, spared_ppm });
     }
 }
 
@@ -306,12 +281,7 @@ impl Account {
         self.incidents.push_back(opened);
     }
 
-    fn changed(
-        &mut self,
-        change: &Transition,
-        (first, first_cause): (Option<FirstFailure>, Option<String>),
-        failed: u64,
-    ) {
+    fn changed(&mut self, change: &Transition, first: Option<FirstFailure>, first_cause: Option<String>, failed: u64) {
         if let Some(place) = STATES.iter().position(|state| *state == change.to) {
             self.troubles.entered[place] += 1;
         }
@@ -358,6 +328,3 @@ fn share(part: u64, of: u64) -> u64 {
 
 /// Most openings kept for a service: 1 KB.
 const INCIDENTS_KEPT: usize = 8;
-
-/// Services looked at with each question: a fraction of a millisecond.
-const MEASURED: usize = 256;

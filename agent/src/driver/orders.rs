@@ -4,37 +4,33 @@ use std::time::Duration;
 
 use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Response};
 
+use super::engine::Engine;
 use super::words::millis;
 use super::{Asker, Driver, answers};
 use crate::commands;
 use crate::core::breaker::state::{Action, Hold};
 use crate::core::cluster::Authority;
 use crate::core::cluster::orders::{Command, ORDERS_MAX, Order, TooMany};
-use crate::core::name::HostId;
 use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
-
-/// What is to be done, for how many milliseconds, and why.
-type Said<'a> = (WireAction, Option<u64>, Option<&'a str>);
 
 impl Driver {
     /// Says a word for the whole cluster, and follows it here.
     pub(super) fn order(
         &mut self,
         now: MonoTime,
-        asker: Asker<'_>,
         service: &str,
-        said: Said<'_>,
+        command: Command,
+        hold: Hold,
     ) -> Result<Response, Failure> {
-        let (command, hold) = self.command(now, asker, said)?;
         let service = answers::name(service)?;
-        if !self.config.admits(&service) {
+        if !self.engine.config.admits(&service) {
             return Err(answers::failed(Unserved::Unknown));
         }
         let order = Order {
             service: service.clone(),
             number: 0,
-            host: HostId::new(&self.identity.node),
+            host: self.engine.me(),
             uid: hold.uid,
             command,
             reason: hold.reason,
@@ -46,7 +42,7 @@ impl Driver {
                 format!("operators have overridden {ORDERS_MAX} services in the whole cluster: that is the most");
             answers::failure(FailureCode::Busy, text)
         })?;
-        self.publish_soon();
+        self.engine.publish_soon();
         self.act(now, service.as_str(), said)
     }
 
@@ -55,8 +51,8 @@ impl Driver {
         let service = order.service.clone();
         let (host, number) = (order.host.clone(), order.number);
         let Some(action) = self.orders.hear(now, order) else { return };
-        self.publish_soon();
-        if self.config.cluster.authority.value != Authority::Authoritative {
+        self.engine.publish_soon();
+        if self.engine.config.cluster.authority.value != Authority::Authoritative {
             return;
         }
         tracing::info!(%service, %host, number, "an operator's word for the whole cluster");
@@ -65,49 +61,42 @@ impl Driver {
         }
     }
 
-    /// Does on this host what an operator says.
-    pub(super) fn operate(
-        &mut self,
-        now: MonoTime,
-        asker: Asker<'_>,
-        service: &str,
-        said: Said<'_>,
-    ) -> Result<Response, Failure> {
-        let (command, hold) = self.command(now, asker, said)?;
-        self.act(now, service, command.action(hold))
-    }
-
-    /// What is said, and for how long and why it holds; an error if the asker may not say it.
-    fn command(&self, now: MonoTime, asker: Asker<'_>, said: Said<'_>) -> Result<(Command, Hold), Failure> {
-        let (action, for_ms, reason) = said;
-        let hold = answers::hold(now, self.operator(asker)?, for_ms, reason)?;
-        let command = commands::read(action);
-        if for_ms.is_some() && !command.holds() {
-            return Err(answers::endless());
-        }
-        if command == Command::Deploy && for_ms.is_none_or(|ms| ms > millis(DEPLOY_MAX)) {
-            return Err(answers::failure(
-                FailureCode::InvalidArgument,
-                "a deploy lasts a day at most, and for_ms says how long".to_owned(),
-            ));
-        }
-        Ok((command, hold))
-    }
-
-    fn act(&mut self, now: MonoTime, service: &str, action: Action) -> Result<Response, Failure> {
+    pub(super) fn act(&mut self, now: MonoTime, service: &str, action: Action) -> Result<Response, Failure> {
         let deploy = match &action {
             Action::Deploy(hold) => told(now, hold),
             _ => None,
         };
-        let (registry, mut turn) = self.turn(now);
+        let (registry, mut turn) = self.engine.turn(now);
         let done = answers::operated(registry.operate(&mut turn, service, action))?;
         if let Some(deploy) = deploy {
             let event = [Event::Deploy { service: service.to_owned(), deploy }];
-            self.keep(now, &event);
-            self.tell_watchers(&event);
+            self.announce(now, &event);
         }
         Ok(done)
     }
+}
+
+/// What is said, and for how long and why it holds; an error if the asker may not say it.
+pub(super) fn command(
+    engine: &Engine,
+    now: MonoTime,
+    asker: Asker<'_>,
+    action: WireAction,
+    for_ms: Option<u64>,
+    reason: Option<&str>,
+) -> Result<(Command, Hold), Failure> {
+    let hold = answers::hold(now, engine.operator(asker)?, for_ms, reason)?;
+    let command = commands::read(action);
+    if for_ms.is_some() && !command.holds() {
+        return Err(answers::endless());
+    }
+    if command == Command::Deploy && for_ms.is_none_or(|ms| ms > millis(DEPLOY_MAX)) {
+        return Err(answers::failure(
+            FailureCode::InvalidArgument,
+            "a deploy lasts a day at most, and for_ms says how long".to_owned(),
+        ));
+    }
+    Ok((command, hold))
 }
 
 /// A deploy as clients read it, if it is not over.

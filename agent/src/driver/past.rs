@@ -8,10 +8,11 @@ use breaker_client::wire::{
     Failure, FallbackUse, Figures, Incident, IncidentsPage, PastPage, Response, STRETCHES, Stretch,
 };
 
+use super::engine::Engine;
 use super::reload::ReplyTo;
 use super::{Driver, answers, words};
 use crate::core::name::ServiceName;
-use crate::core::services::{SERVICES_MAX, Service};
+use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::history::incidents;
 use crate::history::measures::Troubles;
@@ -43,16 +44,14 @@ impl Driver {
             self.gatherings.first_entry().filter(|first| now.since(first.get().since) > GATHERED_WITHIN)
         {
             let number = *lost.key();
-            let silent = PastAnswer::nothing(lost.get().own.what(), self.registry.peers().live().count() as u64);
+            let silent = PastAnswer::nothing(lost.get().own.what(), self.engine.registry.peers().live().count() as u64);
             self.gathered(number, vec![silent]);
         }
-        let clock = self.unix_ms(now);
-        let Self { registry, ledger, pasts, .. } = self;
-        if pasts.of.len() >= 2 * SERVICES_MAX {
-            pasts.of.retain(|name, _| registry.services().view(name.as_str()).is_some());
-        }
+        let clock = self.engine.unix_ms(now);
+        let Self { engine, ledger, pasts, .. } = self;
+        engine.prune(&mut pasts.of);
         let after = pasts.looked_at.take();
-        for (place, view) in registry.services().views_after(after.as_ref()).enumerate() {
+        for (place, view) in engine.services().views_after(after.as_ref()).enumerate() {
             if place == LOOKED_AT {
                 return;
             }
@@ -69,12 +68,12 @@ impl Driver {
             return PastAnswer::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents: reports });
         }
         let incidents: Vec<Incident> = reports.into_iter().map(|report| report.incident).collect();
-        let clock = self.unix_ms(now);
-        let Self { registry, ledger, pasts, .. } = self;
+        let clock = self.engine.unix_ms(now);
+        let Self { engine, ledger, pasts, .. } = self;
         // The figures fit those of each service that is asked for next.
         let asked = service.map(ServiceName::as_str);
         let opened = incidents.iter().map(|incident| incident.service.as_str());
-        for view in asked.into_iter().chain(opened).filter_map(|name| registry.services().view(name)) {
+        for view in asked.into_iter().chain(opened).filter_map(|name| engine.services().view(name)) {
             pasts.note(clock, view, ledger.troubles_of(&view.name));
         }
         // Of a service with instances their calls are the most.
@@ -87,30 +86,13 @@ impl Driver {
         PastAnswer::Figures(PastPage { hosts: 1, answered: 1, stretches, incidents })
     }
 
-    /// Whether a service was called less in the last hour than in any other of its day, and all of that is known.
-    pub(super) fn was_quiet(&self, now: MonoTime, service: &ServiceName) -> bool {
-        let Some(past) = self.pasts.of.get(service) else { return false };
-        let stretches: Vec<Stretch> = past.stretches(self.unix_ms(now)).collect();
-        let calls = |lasting: u64, ago: u64| {
-            let of = |stretch: &&Stretch| (stretch.lasting_ms, stretch.ago) == (lasting, ago);
-            stretches.iter().find(of).map_or(0, |stretch| stretch.figures.calls)
-        };
-        let [_, (hour, hours), (day, _), _] = STRETCHES;
-        let last = calls(hour, 1);
-        // Hours without any call are quiet, but nobody would notice a drill.
-        last > 0 && calls(day, 1) > 0 && (2..hours).map(|ago| calls(hour, ago)).all(|calls| calls == 0 || calls >= last)
-    }
-
-    fn unix_ms(&self, now: MonoTime) -> u64 {
-        self.identity.born_ms + words::millis(now.since(MonoTime::START))
-    }
-
     /// Tells what this host knows, or, once they have answered, what all know together.
     pub(super) fn past(
         &mut self,
         now: MonoTime,
         what: PastKind,
-        (service, cluster): (Option<&str>, bool),
+        service: Option<&str>,
+        cluster: bool,
         waiting: ReplyTo,
     ) {
         let service = match service.map(answers::name).transpose() {
@@ -121,9 +103,9 @@ impl Driver {
         self.pasts.asked += 1;
         let number = self.pasts.asked;
         let is_asked = cluster
-            && self.registry.peers().live().next().is_some()
+            && self.engine.registry.peers().live().next().is_some()
             && self.gatherings.len() < GATHERINGS_MAX
-            && self.outlets.questions.try_send(PeerQuestion { number, what, service }).is_ok();
+            && self.engine.outlets.questions.try_send(PeerQuestion { number, what, service }).is_ok();
         if is_asked {
             self.gatherings.insert(number, Gathering { waiting, since: now, own });
         } else {
@@ -143,8 +125,8 @@ impl Driver {
         for FallbackUse { service, kind, tried, answered } in uses.iter().take(FALLBACKS_MAX) {
             let service = answers::name(service)?;
             // One that nobody tracks has no past either.
-            if self.registry.services().view(service.as_str()).is_some() {
-                self.ledger.fell_back(&service, *kind, (*tried, (*answered).min(*tried)));
+            if self.engine.services().view(service.as_str()).is_some() {
+                self.ledger.fell_back(&service, *kind, *tried, (*answered).min(*tried));
             }
         }
         Ok(Response::Done)
@@ -167,6 +149,20 @@ impl Pasts {
         } else if figures != Figures::default() {
             self.of.entry(view.name.clone()).or_default().note(now, figures);
         }
+    }
+
+    /// Whether a service was called less in the last hour than in any other of its day, and all of that is known.
+    pub(super) fn was_quiet(&self, engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
+        let Some(past) = self.of.get(service) else { return false };
+        let stretches: Vec<Stretch> = past.stretches(engine.unix_ms(now)).collect();
+        let calls = |lasting: u64, ago: u64| {
+            let of = |stretch: &&Stretch| (stretch.lasting_ms, stretch.ago) == (lasting, ago);
+            stretches.iter().find(of).map_or(0, |stretch| stretch.figures.calls)
+        };
+        let [_, (hour, hours), (day, _), _] = STRETCHES;
+        let last = calls(hour, 1);
+        // Hours without any call are quiet, but nobody would notice a drill.
+        last > 0 && calls(day, 1) > 0 && (2..hours).map(|ago| calls(hour, ago)).all(|calls| calls == 0 || calls >= last)
     }
 }
 

@@ -16,13 +16,14 @@ use std::collections::BTreeMap;
 
 use breaker_client::wire::{BatchEntry, Hold, Outcome, Permit, Pick, ProxyState, Response};
 
+use super::engine::Engine;
 use super::{Asker, Driver, answers};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::totals::OutcomeCounts;
 use crate::core::cluster::peers::Peers;
 use crate::core::name::{HostId, ServiceName};
+use crate::core::services::Service;
 use crate::core::services::permits::PermitId;
-use crate::core::services::{SERVICES_MAX, Service};
 use crate::core::time::MonoTime;
 use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyKind, ProxyRefusal};
 use compliance::{Compliance, KNOWN_AFTER};
@@ -76,34 +77,11 @@ pub(super) struct CallCounts {
 }
 
 impl Driver {
-    /// What a proxy should do with calls to a service. `None` for one that nobody has called, spoken of, or written down.
-    pub(super) fn guide(&mut self, now: MonoTime, proxy: ProxyKind, service: &str) -> Option<Guidance> {
-        self.proxies.compliance.entry(proxy).or_default().asked(now);
-        let name = ServiceName::parse(service).ok()?;
-        let is_known = self.registry.services().view(service).is_some()
-            || self.registry.peers().speak_of(&name)
-            || self.config.lists(&name);
-        if !is_known {
-            return None;
-        }
-        let caller = self.as_proxy().caller();
-        let (registry, mut turn) = self.turn_of(now, caller);
-        // Whoever asks wants calls: a refused service is probed for him.
-        registry.used(&mut turn, service, 0, 0).ok()?;
-        let outlook = registry.services().outlook_of(now, service)?;
-        let refused = registry.query(now, caller, service, turn.rulings).ok()?.err();
-        let refusal = refused.map(|refused| ProxyRefusal {
-            reason: refused.refusal.reason.to_string(),
-            retry_after: refused.refusal.retry_after,
-        });
-        Some(Guidance { state: outlook.state, share: outlook.share, enforced: outlook.enforced, refusal })
-    }
-
     /// Takes in the calls that have passed a proxy since it last told.
     pub(super) fn take_proxied(&mut self, now: MonoTime, proxy: ProxyKind, calls: Vec<ProxiedCalls>) {
         let mut told: BTreeMap<ServiceName, Vec<ProxiedCalls>> = self.proxies.waiting(proxy);
         for calls in calls {
-            let is_refused = self.has_long_refused(now, &calls.service);
+            let is_refused = has_long_refused(&self.engine, now, &calls.service);
             self.proxies.compliance.entry(proxy).or_default().called(now, is_refused);
             // What is no service's name is not judged.
             if let Ok(name) = ServiceName::parse(&calls.service) {
@@ -111,38 +89,26 @@ impl Driver {
             }
         }
         for (service, calls) in told {
-            let ended = self.ended(&service);
+            let ended = reported_calls(&self.engine, &service);
             let passed = self.proxies.services.entry(service.clone()).or_default();
             let ready = passed.tell(now, proxy, ended, calls);
             // Where each call has to be asked for, one without a permit is from before.
             let asks = matches!(proxy, ProxyKind::Envoy | ProxyKind::Nginx);
-            let permits = if asks && self.needs_permits(now, service.as_str()) {
+            let permits = if asks && needs_permits(&self.engine, now, service.as_str()) {
                 PermitTiming::Asked
             } else {
                 PermitTiming::Later
             };
-            let is_lost = self.is_lost(now, &service);
+            let is_lost = is_lost(&self.engine, now, &service);
             for mut calls in ready {
-                if is_lost && self.registry.services().view(&calls.service).is_some_and(|view| refuses(now, view)) {
+                if is_lost && self.engine.services().view(&calls.service).is_some_and(|view| refuses(now, view)) {
                     service.as_str().clone_into(&mut calls.service);
                 }
                 self.take_calls(now, &calls, permits);
             }
-            self.note_taken(&service, ended);
+            self.proxies.note_taken(&self.engine, &service, ended);
         }
-        if self.proxies.services.len() > SERVICES_MAX {
-            self.proxies.services.retain(|service, _| self.registry.services().view(service.as_str()).is_some());
-        }
-    }
-
-    /// Whether calls to a service have been refused for so long that every proxy knows.
-    fn has_long_refused(&self, now: MonoTime, service: &str) -> bool {
-        let view = self.registry.services().view(service);
-        view.is_some_and(|view| match view.state() {
-            StateKind::Open | StateKind::ForcedOpen => now.since(view.breaker.since()) >= KNOWN_AFTER,
-            StateKind::HalfOpen | StateKind::Ramping => false,
-            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => false,
-        })
+        self.engine.prune(&mut self.proxies.services);
     }
 
     /// Takes in how a call went that a proxy had a permit for. It does not wait for what applications report: a service that
@@ -150,28 +116,21 @@ impl Driver {
     pub(super) fn take_permitted(&mut self, now: MonoTime, told: &PermittedCall) {
         let PermittedCall { service, permit, call } = told;
         // The number came by way of a log. It must not end a call to another service.
-        let of = self.registry.service_of(PermitId::from_u64(*permit)).filter(|of| of.as_str() == service);
+        let of = self.engine.registry.service_of(PermitId::from_u64(*permit)).filter(|of| of.as_str() == service);
         let (Some(service), Ok(call)) = (of.cloned().map(top), answers::call(call)) else { return };
-        let ended = self.ended(&service);
-        self.report(now, self.as_proxy(), *permit, &call).ok();
+        let ended = reported_calls(&self.engine, &service);
+        self.report(now, as_proxy(&self.engine), *permit, &call).ok();
+        self.engine.prune(&mut self.proxies.services);
         self.proxies.services.entry(service.clone()).or_default();
-        self.note_taken(&service, ended);
-    }
-
-    /// What has ended since then at a service was told by a proxy.
-    fn note_taken(&mut self, service: &ServiceName, before: CallCounts) {
-        let taken = self.ended(service).less(before);
-        if let Some(passed) = self.proxies.services.get_mut(service) {
-            passed.taken = passed.taken.plus(taken);
-        }
+        self.proxies.note_taken(&self.engine, &service, ended);
     }
 
     fn take_calls(&mut self, now: MonoTime, told: &ProxiedCalls, permits: PermitTiming) {
         let ProxiedCalls { service, call, calls } = told;
-        let (asker, mut left) = (self.as_proxy(), *calls);
+        let (asker, mut left) = (as_proxy(&self.engine), *calls);
         let Ok(ended) = answers::call(call) else { return };
-        while left > 0 && permits == PermitTiming::Later && self.needs_permits(now, service) {
-            let asked = self.acquire(now, asker, service, (None, Hold::Detached, Pick::Client));
+        while left > 0 && permits == PermitTiming::Later && needs_permits(&self.engine, now, service) {
+            let asked = self.acquire(now, asker, service, None, Hold::Detached, Pick::Client);
             let Ok(Response::Granted(Permit { id: Some(permit), .. })) = asked else { break };
             self.report(now, asker, permit, &ended).ok();
             left -= 1;
@@ -181,44 +140,51 @@ impl Driver {
             self.report_batch(now, asker, &[entry]).ok();
         }
     }
+}
 
-    /// Whether calls to a service count only with a permit, and the next one would be given one.
-    fn needs_permits(&self, now: MonoTime, service: &str) -> bool {
-        let mut names = std::iter::successors(ServiceName::parse(service).ok(), ServiceName::parent);
-        // An instance that nobody has called yet goes by its service.
-        let outlook = names.find_map(|name| self.registry.services().outlook_of(now, name.as_str()));
-        match outlook.map(|outlook| outlook.state) {
-            Some(StateKind::Open | StateKind::HalfOpen) => {
-                matches!(self.registry.query(now, self.as_proxy().caller(), service, &*self.config), Ok(Ok(_)))
-            }
-            // What passes is the share that goes, and the ramp has saved up nothing for it yet.
-            Some(StateKind::Ramping) => true,
-            Some(StateKind::Closed | StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly) | None => {
-                false
-            }
+/// Whether calls to a service have been refused for so long that every proxy knows.
+fn has_long_refused(engine: &Engine, now: MonoTime, service: &str) -> bool {
+    let view = engine.services().view(service);
+    view.is_some_and(|view| match view.state() {
+        StateKind::Open | StateKind::ForcedOpen => now.since(view.breaker.since()) >= KNOWN_AFTER,
+        StateKind::HalfOpen | StateKind::Ramping => false,
+        StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => false,
+    })
+}
+
+/// Whether calls to a service count only with a permit, and the next one would be given one.
+fn needs_permits(engine: &Engine, now: MonoTime, service: &str) -> bool {
+    let mut names = std::iter::successors(ServiceName::parse(service).ok(), ServiceName::parent);
+    // An instance that nobody has called yet goes by its service.
+    let outlook = names.find_map(|name| engine.services().outlook_of(now, name.as_str()));
+    match outlook.map(|outlook| outlook.state) {
+        Some(StateKind::Open | StateKind::HalfOpen) => {
+            matches!(engine.registry.query(now, as_proxy(engine).caller(), service, &*engine.config), Ok(Ok(_)))
         }
+        // What passes is the share that goes, and the ramp has saved up nothing for it yet.
+        Some(StateKind::Ramping) => true,
+        Some(StateKind::Closed | StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly) | None => false,
     }
+}
 
-    /// Whether every instance of a service that is called is refused. Each of them is its own affair, and the service would stay
-    /// Closed; but a proxy that asks for the service has none left to call.
-    fn is_lost(&self, now: MonoTime, service: &ServiceName) -> bool {
-        let is_called =
-            |view: &&Service| view.state() != StateKind::Closed || view.breaker.tally(now).counts().total > 0;
-        let instances = self.registry.services().views_from(service.as_str()).skip(1);
-        let mut called = instances.filter(is_called).peekable();
-        called.peek().is_some() && called.all(|view| refuses(now, view))
-    }
+/// Whether every instance of a service that is called is refused. Each of them is its own affair, and the service would stay
+/// Closed; but a proxy that asks for the service has none left to call.
+fn is_lost(engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
+    let is_called = |view: &&Service| view.state() != StateKind::Closed || view.breaker.tally(now).counts().total > 0;
+    let instances = engine.services().views_from(service.as_str()).skip(1);
+    let mut called = instances.filter(is_called).peekable();
+    called.peek().is_some() && called.all(|view| refuses(now, view))
+}
 
-    /// The calls to a service and its instances that were reported, by whomever.
-    pub(super) fn ended(&self, service: &ServiceName) -> CallCounts {
-        let all = self.registry.services().views_from(service.as_str());
-        all.map(|view| CallCounts::of(view.totals.ended)).fold(CallCounts::default(), CallCounts::plus)
-    }
+/// The calls to a service and its instances that were reported, by whomever.
+pub(super) fn reported_calls(engine: &Engine, service: &ServiceName) -> CallCounts {
+    let all = engine.services().views_from(service.as_str());
+    all.map(|view| CallCounts::of(view.totals.ended)).fold(CallCounts::default(), CallCounts::plus)
+}
 
-    /// A proxy speaks for the agent's own user: nobody knows whose calls pass it.
-    fn as_proxy(&self) -> Asker<'static> {
-        Asker { connection: None, uid: Some(self.identity.uid.unwrap_or(0)), service: None }
-    }
+/// A proxy speaks for the agent's own user: nobody knows whose calls pass it.
+fn as_proxy(engine: &Engine) -> Asker<'static> {
+    Asker { connection: None, uid: Some(engine.identity.uid.unwrap_or(0)), service: None }
 }
 
 impl Proxies {
@@ -250,6 +216,43 @@ impl Proxies {
         let waits = |passed: &ServiceBalance| passed.proxies.get(&proxy).is_some_and(|told| !told.waiting.is_empty());
         let services = self.services.iter().filter(|(_, passed)| waits(passed));
         services.map(|(service, _)| (service.clone(), Vec::new())).collect()
+    }
+
+    /// What a proxy should do with calls to a service. `None` for one that nobody has called, spoken of, or written down.
+    pub(super) fn guide(
+        &mut self,
+        engine: &mut Engine,
+        now: MonoTime,
+        proxy: ProxyKind,
+        service: &str,
+    ) -> Option<Guidance> {
+        self.compliance.entry(proxy).or_default().asked(now);
+        let name = ServiceName::parse(service).ok()?;
+        let is_known = engine.services().view(service).is_some()
+            || engine.registry.peers().speak_of(&name)
+            || engine.config.lists(&name);
+        if !is_known {
+            return None;
+        }
+        let caller = as_proxy(engine).caller();
+        let (registry, mut turn) = engine.turn_of(now, caller);
+        // Whoever asks wants calls: a refused service is probed for him.
+        registry.used(&mut turn, service, 0, 0).ok()?;
+        let outlook = registry.services().outlook_of(now, service)?;
+        let refused = registry.query(now, caller, service, turn.rulings).ok()?.err();
+        let refusal = refused.map(|refused| ProxyRefusal {
+            reason: refused.refusal.reason.to_string(),
+            retry_after: refused.refusal.retry_after,
+        });
+        Some(Guidance { state: outlook.state, share: outlook.share, enforced: outlook.enforced, refusal })
+    }
+
+    /// What has ended since then at a service was told by a proxy.
+    fn note_taken(&mut self, engine: &Engine, service: &ServiceName, before: CallCounts) {
+        let taken = reported_calls(engine, service).less(before);
+        if let Some(passed) = self.services.get_mut(service) {
+            passed.taken = passed.taken.plus(taken);
+        }
     }
 }
 

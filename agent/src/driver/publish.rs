@@ -10,62 +10,46 @@ use super::Driver;
 use crate::core::calls::spans::span;
 use crate::core::cluster::orders::{Order, Subject};
 use crate::core::digest::{FailureDigest, Stay};
-use crate::core::name::{HostId, ServiceName};
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::mail::Published;
 
 impl Driver {
-    /// Makes the digests anew within a moment.
-    pub(super) fn publish_soon(&mut self) {
-        self.publish_at = self.publish_at.min(self.published_at + PUBLISH_PAUSE);
-    }
-
-    /// After a failed call: a rate told to peers is a promise of good calls, and one that is not kept is taken back
-    /// within a moment.
-    pub(super) fn take_back_soon(&mut self) {
-        if self.publish_at <= self.published_at + PUBLISH_PAUSE {
-            return;
-        }
-        let kept = self.registry.cluster().status().rates;
-        let is_kept = |service: &ServiceName| kept.binary_search_by(|(kept, _)| kept.cmp(service)).is_ok();
-        let all_are_kept = self.outlets.published.borrow().host.rates.iter().all(|(service, _)| is_kept(service));
-        if !all_are_kept {
-            self.publish_soon();
-        }
-    }
-
     /// Makes the digests anew. Gossip is woken if they say anything new.
     pub(super) fn publish(&mut self, now: MonoTime) {
-        self.registry.reclaim(now, RECLAIM_PLACES);
+        self.engine.registry.reclaim(now, RECLAIM_PLACES);
         self.note_past(now);
         self.end_warnings(now);
-        self.file_drill(now);
-        self.start_weekly_drill(now);
-        let digests = self.registry.digests(now, DIGESTS_MAX);
-        let digests =
-            digests.into_iter().chain(self.drill_digests(now)).map(|digest| (digest.service.clone(), digest)).collect();
-        let live: Vec<HostId> = self.registry.peers().live().cloned().collect();
-        let me = HostId::new(&self.identity.node);
+        self.drills.archive_if_due(&self.engine, now);
+        self.drills.start_weekly(&mut self.engine, now, &self.pasts);
+        let digests = self.engine.registry.digests(now, DIGESTS_MAX);
+        let digests = digests
+            .into_iter()
+            .chain(self.drills.digests(now))
+            .map(|digest| (digest.service.clone(), digest))
+            .collect();
+        let live: Vec<HostId> = self.engine.registry.peers().live().cloned().collect();
+        let me = self.engine.me();
         let orders = self.orders.passed_on(now, &me, &live);
         let keys = self.keys.as_ref().map(|keys| keys.published(now, &me, &live));
-        let host = self.registry.cluster().status();
-        self.judge_pings(now);
-        let (pings, checks) = (self.checking.checks.told(), self.checking.checks.marks());
+        let host = self.engine.registry.cluster().status();
+        self.health_checks.judge(&mut self.engine, now);
+        let (pings, checks) = (self.health_checks.checks.told(), self.health_checks.checks.marks());
         let (proxies, waits) = (self.proxies.states(now), self.warnings.waits(now));
-        let (settings, drill) = (self.settings(), self.drill_word());
+        let (settings, drill) = (self.settings(), self.drills.status(&self.engine));
         let published = Published { digests, host, orders, settings, pings, checks, waits, proxies, drill, keys };
-        self.outlets.published.send_if_modified(|before| {
+        self.engine.outlets.published.send_if_modified(|before| {
             let modified = !says_the_same(before, &published);
             *before = published;
             modified
         });
-        self.published_at = now;
-        self.publish_at = now + PUBLISH_EVERY;
+        self.engine.published_at = now;
+        self.engine.publish_at = now + PUBLISH_EVERY;
     }
 
     /// What should be the same on all hosts of a cluster, in words.
     fn settings(&self) -> Arc<str> {
-        let cluster = &self.config.cluster;
+        let cluster = &self.engine.config.cluster;
         let (sustained, recovery) = (span(cluster.sustained.value.index()), cluster.recovery_timeout.value);
         format!("cluster.sustained {sustained:?}, cluster.recovery_timeout {recovery:?}").into()
     }
@@ -107,10 +91,6 @@ const RECLAIM_PLACES: usize = 16_384;
 /// How often digests are made anew when nothing changes a place: their counts age by so much, and an agent at rest wakes
 /// so often.
 pub(super) const PUBLISH_EVERY: Duration = Duration::from_secs(1);
-
-/// Least time between two makings: thousands of services that trip within a second are told together, or making their
-/// digests, which takes some milliseconds, would be all that is done. A single trip after a quiet moment goes at once.
-pub(super) const PUBLISH_PAUSE: Duration = Duration::from_millis(50);
 
 /// Most services an agent speaks of: those that stopped calls first.
 const DIGESTS_MAX: usize = 512;

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use breaker_client::wire::{Failure, FailureCode, Reloaded, Response, ResponseFrame};
 use tokio::sync::oneshot;
 
-use super::{Asker, Driver, answers, cluster};
+use super::{Asker, Driver, answers};
 use crate::config::Config;
-use crate::core::guards::Guards;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
@@ -27,10 +26,10 @@ pub(super) enum ReplyTo {
 impl Driver {
     /// Has the configuration read again; the answer comes when it holds.
     pub(super) fn reload(&mut self, asker: Asker<'_>, waiting: ReplyTo) {
-        if let Err(failure) = self.operator(asker) {
+        if let Err(failure) = self.engine.operator(asker) {
             return self.tell_waiting(waiting, Response::Failed(failure));
         }
-        match &self.outlets.reload {
+        match &self.engine.outlets.reload {
             None => {
                 let text = "this agent has no configuration to read again".to_owned();
                 let failure = answers::failure(FailureCode::InvalidArgument, text);
@@ -45,9 +44,9 @@ impl Driver {
 
     /// How much is logged from now on.
     pub(super) fn log(&self, asker: Asker<'_>, filter: &str) -> Result<Response, Failure> {
-        self.operator(asker)?;
+        self.engine.operator(asker)?;
         let invalid = |text| answers::failure(FailureCode::InvalidArgument, text);
-        let log = self.outlets.log.as_ref().ok_or_else(|| invalid("this agent does not log".to_owned()))?;
+        let log = self.engine.outlets.log.as_ref().ok_or_else(|| invalid("this agent does not log".to_owned()))?;
         log(filter).map_err(invalid)?;
         Ok(Response::Done)
     }
@@ -68,7 +67,7 @@ impl Driver {
 
     fn reconfigure(&mut self, now: MonoTime, config: Config) -> Reloaded {
         let needs_restart = |change: &String| RESTART.iter().any(|section| change.starts_with(section));
-        let mut changed = config.show().changes_since(&self.config.show());
+        let mut changed = config.show().changes_since(&self.engine.config.show());
         changed.retain(|change| !needs_restart(change));
         // Until then it is said each time.
         let mut restart = config.show().changes_since(&self.started_with.show());
@@ -91,8 +90,8 @@ impl Driver {
 
     /// Has another policy hold for a service than the written one.
     pub(super) fn tune(&mut self, now: MonoTime, service: ServiceName, policy: &'static str) {
-        let Some(config) = self.config.tuned(&service, policy) else { return };
-        let (before, after) = (self.config.policy_of(&service), config.policy_of(&service));
+        let Some(config) = self.engine.config.tuned(&service, policy) else { return };
+        let (before, after) = (self.engine.config.policy_of(&service), config.policy_of(&service));
         if before == after {
             return;
         }
@@ -103,13 +102,12 @@ impl Driver {
 
     /// From now on this holds. How many services begin a new window.
     fn hold(&mut self, now: MonoTime, config: Config) -> usize {
-        self.config = Arc::new(config);
-        self.outlets.config.send_replace(Arc::clone(&self.config));
-        let settings = cluster::settings(&self.config, &self.identity, self.peers.health(), Guards::ON);
-        let (registry, mut turn) = self.turn(now);
+        self.engine.config = Arc::new(config);
+        self.engine.outlets.config.send_replace(Arc::clone(&self.engine.config));
+        let settings = self.engine.cluster_settings();
+        let (registry, mut turn) = self.engine.turn(now);
         let begun_anew = registry.reconfigure(&mut turn, settings);
-        let config = Arc::clone(&self.config);
-        self.plan_checks(now, &config);
+        self.health_checks.plan(&mut self.engine, now);
         begun_anew
     }
 

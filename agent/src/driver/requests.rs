@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use breaker_client::wire::{
-    BATCH_MAX, BatchEntry, FRAME_MAX, Failure, FailureCode, Hold, Member, Pick, Presence, REPEAT_MAX, Receipt,
-    Rejection, Request, RequestFrame, Response, ResponseFrame, SUCCESSES_MAX, VERSIONS, Verdict,
+    BATCH_MAX, BatchEntry, Failure, FailureCode, Hold, Pick, REPEAT_MAX, Receipt, Rejection, Request, RequestFrame,
+    Response, ResponseFrame, SUCCESSES_MAX, VERSIONS, Verdict,
 };
 
 use super::events::EventFilter;
-use super::listed::Selection;
+use super::failures::failing;
+use super::queries::Selection;
 use super::reload::ReplyTo;
-use super::words::encoded_len;
-use super::{Asker, Driver, Watcher, answers};
+use super::{Asker, Driver, Watcher, answers, orders};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};
-use crate::core::services::Rejected;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
+use crate::core::services::{Rejected, Unserved};
 use crate::core::time::MonoTime;
 use crate::mail::{ConnectionId, PastKind};
 
@@ -26,8 +26,9 @@ impl Driver {
         let RequestFrame { id, request } = frame;
         let response = match request {
             Request::Acquire { service, timeout_us, hold, pick } => {
-                let answer = self.acquire(now, asker, &service, (timeout_us, hold, pick));
-                answer.map(|answer| self.drilled(now, asker, &service, answer))
+                let answer = self.acquire(now, asker, &service, timeout_us, hold, pick);
+                let version = self.version(asker);
+                answer.map(|answer| self.drills.intercept(&mut self.engine, now, asker, version, &service, answer))
             }
             Request::Report { permit, call } => match answers::call(&call) {
                 Ok(call) => self.report(now, asker, permit, &call),
@@ -37,15 +38,17 @@ impl Driver {
             Request::ReportBatch { entries } => self.report_batch(now, asker, &entries),
             Request::Query { service } => self.query(now, asker.caller(), &service),
             Request::Status { service, after, limit, peers } => {
-                self.status(now, service.as_deref(), after.as_deref(), limit, peers)
+                self.queries().status(now, service.as_deref(), after.as_deref(), limit, peers)
             }
-            Request::Members => Ok(self.members(now)),
+            Request::Members => Ok(self.queries().members(now)),
             Request::Watch => asker.connection().map(|connection| self.watch(now, connection, id)),
             Request::Operate { service, action, for_ms, reason } => {
-                self.operate(now, asker, &service, (action, for_ms, reason.as_deref()))
+                orders::command(&self.engine, now, asker, action, for_ms, reason.as_deref())
+                    .and_then(|(command, hold)| self.act(now, &service, command.action(hold)))
             }
             Request::Order { service, action, for_ms, reason } => {
-                self.order(now, asker, &service, (action, for_ms, reason.as_deref()))
+                orders::command(&self.engine, now, asker, action, for_ms, reason.as_deref())
+                    .and_then(|(command, hold)| self.order(now, &service, command, hold))
             }
             Request::Locate { service } => self.locate(now, asker.caller(), &service),
             Request::TellUsed { services } => {
@@ -53,10 +56,10 @@ impl Driver {
             }
             Request::Fallback { service } => self.fallback(asker, &service),
             Request::Details { service, after, limit } => {
-                self.details(now, service.as_deref(), after.as_deref(), limit)
+                self.queries().details(now, service.as_deref(), after.as_deref(), limit)
             }
             Request::TellWaiting { services } => {
-                asker.connection().and_then(|connection| self.take_waiting(now, connection, &services))
+                asker.connection().and_then(|connection| self.waiting.update(now, connection, &services))
             }
             Request::Reload => {
                 if let Some(connection) = asker.connection {
@@ -66,39 +69,34 @@ impl Driver {
             }
             Request::Past { service, cluster } => {
                 if let Some(connection) = asker.connection {
-                    self.past(now, PastKind::Figures, (service.as_deref(), cluster), ReplyTo::Frame { connection, id });
+                    self.past(now, PastKind::Figures, service.as_deref(), cluster, ReplyTo::Frame { connection, id });
                 }
                 return None;
             }
             Request::Incidents { service, cluster } => {
                 if let Some(connection) = asker.connection {
-                    self.past(
-                        now,
-                        PastKind::Incidents,
-                        (service.as_deref(), cluster),
-                        ReplyTo::Frame { connection, id },
-                    );
+                    self.past(now, PastKind::Incidents, service.as_deref(), cluster, ReplyTo::Frame { connection, id });
                 }
                 return None;
             }
-            Request::Drill { service, faults } => self.start_drill(now, asker, &service, faults),
-            Request::EndDrill => self.end_drill(now, asker),
-            Request::Drills => Ok(self.drills(now)),
+            Request::Drill { service, faults } => self.drills.start(&mut self.engine, now, asker, &service, faults),
+            Request::EndDrill => self.drills.end(&mut self.engine, now, asker),
+            Request::Drills => Ok(self.drills.list(&self.engine, now)),
             Request::TellFallbacks { uses } => self.take_fallbacks(&uses),
             Request::Keys => self.keys(now, asker),
             Request::ChangeKeys { change, force } => self.change_keys(now, asker, &change, force),
             Request::Log { filter } => self.log(asker, &filter),
-            Request::Hosts { service } => self.hosts(now, &service),
-            Request::Mesh { service } => self.mesh(now, service.as_deref()),
+            Request::Hosts { service } => self.queries().hosts(now, &service),
+            Request::Mesh { service } => self.queries().mesh(now, service.as_deref()),
             Request::Introduce { service } => self.introduce(asker, &service),
             Request::Latency { service, after, limit } => {
-                self.latency(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
+                self.queries().latency(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
             }
             Request::Usual { service, after, limit } => {
-                self.usual(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
+                self.queries().usual(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
             }
             Request::Events { service, after, within_ms, limit } => {
-                self.events(now, EventFilter { service: service.as_deref(), after, within_ms, limit })
+                self.events.page(now, EventFilter { service: service.as_deref(), after, within_ms, limit })
             }
         };
         Some(ResponseFrame { id, response: response.unwrap_or_else(Response::Failed) })
@@ -109,7 +107,9 @@ impl Driver {
         now: MonoTime,
         asker: Asker<'_>,
         service: &str,
-        (timeout_us, hold, pick): (Option<u64>, Hold, Pick),
+        timeout_us: Option<u64>,
+        hold: Hold,
+        pick: Pick,
     ) -> Result<Response, Failure> {
         let timeout = answers::timeout(timeout_us)?;
         let holder = match hold {
@@ -117,20 +117,20 @@ impl Driver {
             Hold::Detached => Holder::User(asker.uid.ok_or_else(nobody)?),
         };
         let is_picked = pick == Pick::Client;
-        let (registry, mut turn) = self.turn_of(now, asker.caller());
+        let (registry, mut turn) = self.engine.turn_of(now, asker.caller());
         let answer = registry.acquire(&mut turn, Ask { service, holder, timeout, is_picked });
         Ok(match answer {
             Ok(Answer::Granted(granted)) => {
-                self.counters.calls_granted.one();
+                self.engine.counters.calls_granted.one();
                 Response::Granted(answers::permit(&granted, self.retry(service, granted.may_retry)))
             }
             Ok(Answer::Rejected(rejected)) => {
-                self.counters.calls_rejected.one();
-                self.enter_refused(now, service, 1);
+                self.engine.counters.calls_rejected.one();
+                self.ledger.record_refused(&self.engine, &self.failures, now, service, 1);
                 Response::Rejected(self.rejection(now, &rejected))
             }
             Ok(Answer::Untracked) => {
-                self.counters.calls_granted.one();
+                self.engine.counters.calls_granted.one();
                 Response::Granted(answers::UNTRACKED)
             }
             Err(unserved) => Response::Failed(answers::failed(unserved)),
@@ -145,10 +145,10 @@ impl Driver {
         call: &Call,
     ) -> Result<Response, Failure> {
         let permit = PermitId::from_u64(permit);
-        let theirs = self.registry.permits().peek(permit).is_some_and(|permit| asker.may_use(permit.holder));
+        let theirs = self.engine.registry.permits().peek(permit).is_some_and(|permit| asker.may_use(permit.holder));
         let told = if theirs { self.end_call(now, asker, permit, call) } else { None };
         let Some(told) = told else {
-            self.counters.permits_unknown.one();
+            self.engine.counters.permits_unknown.one();
             return Err(answers::failure(
                 FailureCode::UnknownPermit,
                 "no such permit: never granted to this client, already used, or its lease has run out".to_owned(),
@@ -161,23 +161,26 @@ impl Driver {
 
     /// Uses up a permit and notes how its call failed, if it did. `None` if the permit is not out.
     fn end_call(&mut self, now: MonoTime, asker: Asker<'_>, permit: PermitId, call: &Call) -> Option<ReportFate> {
-        let (service, since) = (self.registry.service_of(permit)?.clone(), self.registry.permits().peek(permit)?.since);
-        let ended = self.ended_in_drill((now, asker), (permit, service.as_str()), (call, now.since(since)));
+        let (service, since) =
+            (self.engine.registry.service_of(permit)?.clone(), self.engine.registry.permits().peek(permit)?.since);
+        let (_, mut turn) = self.engine.turn_of(now, asker.caller());
+        let ended =
+            self.drills.ongoing().map(|drill| drill.ended(&mut turn, permit, service.as_str(), call, now.since(since)));
         let (call, out) = ended.as_ref().map_or((call, now.since(since)), |(call, out)| (call, *out));
-        let call = self.registry.services().understood(now, service.as_str(), call, out);
-        let failing = self.failing(now, service.as_str(), &call);
-        let (registry, mut turn) = self.turn_of(now, asker.caller());
+        let call = self.engine.services().understood(now, service.as_str(), call, out);
+        let failing = failing(&self.engine, now, service.as_str(), &call);
+        let (registry, mut turn) = self.engine.turn_of(now, asker.caller());
         let told = registry.report(&mut turn, permit, &call).ok()?;
         self.watch_latency(now, asker, service.as_str(), &call, 1);
         if let Some(failing) = failing {
-            self.note_failures(now, &failing, &call, 1);
+            self.failures.note(&self.engine, now, &failing, &call, 1);
         }
         Some(told)
     }
 
     /// A connection has ended. The calls that it had permits for were abandoned.
     pub(super) fn abandon_permitted(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
-        while let Some(permit) = self.registry.permits().any_of(Holder::Connection(connection.0)) {
+        while let Some(permit) = self.engine.registry.permits().any_of(Holder::Connection(connection.0)) {
             self.end_call(now, asker, permit, &Call::of(Outcome::Abandoned));
         }
     }
@@ -204,16 +207,10 @@ impl Driver {
         let read: Result<Vec<Call>, Failure> = entries.iter().map(|entry| self.read_entry(now, entry)).collect();
         let mut receipt = Receipt::default();
         for (entry, call) in entries.iter().zip(read?) {
-            self.unasked_in_drill(now, asker, (&entry.service, &call, entry.repeat));
-            let call = self.registry.services().understood(now, &entry.service, &call, Duration::ZERO);
-            let failing = self.failing(now, &entry.service, &call);
-            let (registry, mut turn) = self.turn_of(now, asker.caller());
-            let told =
-                registry.report_unasked(&mut turn, &entry.service, &call, entry.repeat).map_err(answers::failed)?;
-            self.watch_latency(now, asker, &entry.service, &call, entry.repeat);
-            if let Some(failing) = failing {
-                self.note_failures(now, &failing, &call, entry.repeat);
+            if let Some(drill) = self.drills.ongoing() {
+                drill.unasked(&mut self.engine.turn_of(now, asker.caller()).1, &entry.service, &call, entry.repeat);
             }
+            let told = self.report_unasked(now, asker, &entry.service, &call, entry.repeat).map_err(answers::failed)?;
             let calls = u64::from(entry.repeat);
             match told {
                 None => self.count(&mut receipt, ReportFate::Untracked, calls),
@@ -226,14 +223,44 @@ impl Driver {
         Ok(Response::Reported(receipt))
     }
 
+    /// Takes in equal calls that had no permit. Returns how many counted; `None` if the service is not tracked.
+    pub(super) fn report_unasked(
+        &mut self,
+        now: MonoTime,
+        asker: Asker<'_>,
+        service: &str,
+        call: &Call,
+        calls: u32,
+    ) -> Result<Option<u32>, Unserved> {
+        let call = self.engine.services().understood(now, service, call, Duration::ZERO);
+        let failing = failing(&self.engine, now, service, &call);
+        let (registry, mut turn) = self.engine.turn_of(now, asker.caller());
+        let counted = registry.report_unasked(&mut turn, service, &call, calls)?;
+        self.watch_latency(now, asker, service, &call, calls);
+        if let Some(failing) = failing {
+            self.failures.note(&self.engine, now, &failing, &call, calls);
+        }
+        Ok(counted)
+    }
+
+    /// The version of the protocol that the asker's connection speaks.
+    fn version(&self, asker: Asker<'_>) -> Option<u16> {
+        Some(self.connections.get(&asker.connection?)?.version)
+    }
+
     fn read_entry(&self, now: MonoTime, entry: &BatchEntry) -> Result<Call, Failure> {
         let BatchEntry { service, call, .. } = entry;
-        self.registry.query(now, Caller::Nobody, service, &*self.config).map_err(answers::failed).map(drop)?;
+        self.engine
+            .registry
+            .query(now, Caller::Nobody, service, &*self.engine.config)
+            .map_err(answers::failed)
+            .map(drop)?;
         answers::call(call)
     }
 
     fn query(&self, now: MonoTime, caller: Caller, service: &str) -> Result<Response, Failure> {
-        let verdict = self.registry.query(now, caller, service, &*self.config).map_err(answers::failed)?;
+        let verdict =
+            self.engine.registry.query(now, caller, service, &*self.engine.config).map_err(answers::failed)?;
         Ok(Response::Verdict(match verdict {
             Ok(how) => Verdict::Allowed(answers::standing(how)),
             Err(rejected) => Verdict::Refused(self.rejection(now, &rejected)),
@@ -242,29 +269,8 @@ impl Driver {
 
     /// A refusal with what it rests on.
     fn rejection(&self, now: MonoTime, rejected: &Rejected) -> Rejection {
-        let place = self.registry.services().opening_view(now, rejected.service.as_str());
+        let place = self.engine.services().opening_view(now, rejected.service.as_str());
         answers::rejection(rejected, place.as_ref())
-    }
-
-    /// Ourselves, then the others in order of name, as many as fit in a frame: 300 with names of the longest kind, 900
-    /// with usual ones.
-    fn members(&self, now: MonoTime) -> Response {
-        let myself = Member {
-            node: self.identity.node.clone(),
-            zone: self.identity.zone.clone(),
-            address: self.identity.gossip_address.map_or_else(|| "-".to_owned(), |address| address.to_string()),
-            incarnation: self.peers.incarnation(),
-            presence: Presence::Myself,
-            heard_ms: None,
-            digests: self.outlets.published.borrow().digests.len() as u64,
-        };
-        let mut room = FRAME_MAX - MEMBERS_RESERVE;
-        let fits = |member: &Member| {
-            room = room.saturating_sub(encoded_len(member));
-            room > 0
-        };
-        let members = std::iter::once(myself).chain(self.peers.members(now)).take_while(fits).collect();
-        Response::Members(members)
     }
 
     fn watch(&mut self, now: MonoTime, connection: ConnectionId, id: u32) -> Response {
@@ -276,29 +282,20 @@ impl Driver {
         Response::Watching
     }
 
-    /// Who asks, if that is an operator.
-    pub(super) fn operator(&self, asker: Asker<'_>) -> Result<u32, Failure> {
-        asker.uid.filter(|uid| self.identity.is_operator(*uid)).ok_or_else(|| {
-            let text = "only root, the agent's own user and the group of socket.operators may do what an operator does";
-            answers::failure(FailureCode::NotPermitted, text.to_owned())
-        })
-    }
-
     /// What the configuration says applications should do instead.
     fn fallback(&self, asker: Asker<'_>, service: &str) -> Result<Response, Failure> {
         let name = answers::name(service)?;
-        let connection = asker.connection.and_then(|connection| self.connections.get(&connection));
-        let version = connection.map_or(VERSIONS.max, |connection| connection.version);
-        Ok(Response::Fallback(answers::fallback(self.config.fallback_for(&name), version)))
+        let version = self.version(asker).unwrap_or(VERSIONS.max);
+        Ok(Response::Fallback(answers::fallback(self.engine.config.fallback_for(&name), version)))
     }
 
     fn count(&mut self, receipt: &mut Receipt, told: ReportFate, calls: u64) {
-        self.counters.outcomes_reported.add(calls);
+        self.engine.counters.outcomes_reported.add(calls);
         match told {
             ReportFate::Counted => receipt.counted += calls,
             ReportFate::Dropped => {
                 receipt.dropped += calls;
-                self.counters.outcomes_dropped.add(calls);
+                self.engine.counters.outcomes_dropped.add(calls);
             }
             ReportFate::Untracked => receipt.untracked += calls,
         }
@@ -329,6 +326,3 @@ fn nobody() -> Failure {
     let text = "a detached permit belongs to a user, and nobody is known at the other end".to_owned();
     answers::failure(FailureCode::NotPermitted, text)
 }
-
-/// Bytes of the answer beside its members: the request's id, a tag, a length.
-const MEMBERS_RESERVE: usize = 16;

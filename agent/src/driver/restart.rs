@@ -13,7 +13,7 @@ use crate::storage::saved::{Saved, SavedOrder, SavedService};
 impl Driver {
     /// The next services to be remembered; with the first ones, all that is not of a service.
     pub(super) fn saved(&self, now: MonoTime, after: Option<&ServiceName>) -> SavedPage {
-        let (kept, next) = self.registry.services().kept(now, after, SAVED_AT_ONCE);
+        let (kept, next) = self.engine.services().kept(now, after, SAVED_AT_ONCE);
         let service = |kept: &Snapshot| {
             let mut service = SavedService::of(kept, self.ledger.troubles_of(&kept.service));
             service.past = self.pasts.saved(&kept.service);
@@ -22,9 +22,9 @@ impl Driver {
         let services = kept.iter().map(service).collect();
         let mut saved = Saved { services, ..Saved::default() };
         if after.is_none() {
-            saved.node.clone_from(&self.identity.node);
+            saved.node.clone_from(&self.engine.identity.node);
             saved.orders = self.orders.kept(now).iter().map(SavedOrder::of).collect();
-            saved.drills = self.past_drills(now);
+            saved.drills = self.drills.finished(now);
             (saved.life, saved.told, saved.events) = self.events.saved(now);
         }
         SavedPage { saved, next }
@@ -35,20 +35,20 @@ impl Driver {
         let now = MonoTime::START;
         self.orders.restore(now, saved.orders.into_iter().filter_map(|order| order.order(away)).collect());
         // Events after the last saving had numbers too, which must not be used again.
-        let life = if saved.ended { saved.life } else { self.identity.incarnation };
+        let life = if saved.ended { saved.life } else { self.engine.identity.incarnation };
         self.events.restore(life, saved.told, saved.events, away);
-        self.restore_drills(saved.drills, away);
+        self.drills.restore(saved.drills, away);
         for mut service in saved.services {
             let (past, incidents) = (service.past.take(), service.take_incidents());
             let Some((kept, troubles)) = service.kept() else { continue };
             if let Some(past) = past {
                 self.pasts.restore(kept.service.clone(), Past::restored(&past));
             }
-            self.ledger.restore_incidents((&kept.service, kept.totals.ended.all()), incidents, away);
+            self.ledger.restore_incidents(&kept.service, kept.totals.ended.all(), incidents, away);
             if let Some(troubles) = troubles {
                 self.ledger.restore(&kept.service, troubles);
             }
-            let (registry, mut turn) = self.turn(now);
+            let (registry, mut turn) = self.engine.turn(now);
             registry.restore(&mut turn, kept, away);
         }
         self

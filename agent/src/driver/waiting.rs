@@ -26,26 +26,6 @@ struct Since {
 }
 
 impl Driver {
-    /// Takes in what a client says of its calls that have not ended.
-    pub(super) fn take_waiting(
-        &mut self,
-        now: MonoTime,
-        connection: ConnectionId,
-        services: &[Waiting],
-    ) -> Result<Response, Failure> {
-        if services.len() > BATCH_MAX || services.iter().any(|waiting| waiting.calls > UNDER_WAY_MAX) {
-            let text = format!("at most {BATCH_MAX} services are told of at once, and {UNDER_WAY_MAX} calls to each");
-            return Err(answers::failure(FailureCode::InvalidArgument, text));
-        }
-        let names: Vec<ServiceName> =
-            services.iter().map(|waiting| answers::name(&waiting.service)).collect::<Result<_, _>>()?;
-        for (name, waiting) in names.into_iter().zip(services) {
-            let at = Moment::before(now, Duration::from_millis(waiting.for_ms));
-            self.waiting.tell(connection, name, Since { calls: waiting.calls, at });
-        }
-        Ok(Response::Done)
-    }
-
     /// A connection has ended. The calls it told of were abandoned; as many count as in a batch.
     pub(super) fn abandon_waiting(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
         let mut left = REPEAT_MAX;
@@ -53,15 +33,8 @@ impl Driver {
             let calls = calls.min(left);
             left -= calls;
             let call = Call { duration: Some(at.age(now)), ..Call::of(Outcome::Abandoned) };
-            let call = self.registry.services().understood(now, service.as_str(), &call, Duration::ZERO).into_owned();
-            let failing = self.failing(now, service.as_str(), &call);
-            let (registry, mut turn) = self.turn_of(now, asker.caller());
-            // A service that is not served any more has nobody to tell.
-            let _ = registry.report_unasked(&mut turn, service.as_str(), &call, calls);
-            self.watch_latency(now, asker, service.as_str(), &call, calls);
-            if let Some(failing) = failing {
-                self.note_failures(now, &failing, &call, calls);
-            }
+            // The service may no longer be admitted.
+            self.report_unasked(now, asker, service.as_str(), &call, calls).ok();
         }
     }
 }
@@ -80,6 +53,26 @@ impl WaitingCalls {
         let theirs: Vec<(ConnectionId, ServiceName)> =
             self.told.keys().filter(|(whose, _)| *whose == connection).cloned().collect();
         theirs.into_iter().filter_map(|key| self.told.remove(&key).map(|since| (key.1, since))).collect()
+    }
+
+    /// Takes in what a client says of its calls that have not ended.
+    pub(super) fn update(
+        &mut self,
+        now: MonoTime,
+        connection: ConnectionId,
+        services: &[Waiting],
+    ) -> Result<Response, Failure> {
+        if services.len() > BATCH_MAX || services.iter().any(|waiting| waiting.calls > UNDER_WAY_MAX) {
+            let text = format!("at most {BATCH_MAX} services are told of at once, and {UNDER_WAY_MAX} calls to each");
+            return Err(answers::failure(FailureCode::InvalidArgument, text));
+        }
+        let names: Vec<ServiceName> =
+            services.iter().map(|waiting| answers::name(&waiting.service)).collect::<Result<_, _>>()?;
+        for (name, waiting) in names.into_iter().zip(services) {
+            let at = Moment::before(now, Duration::from_millis(waiting.for_ms));
+            self.tell(connection, name, Since { calls: waiting.calls, at });
+        }
+        Ok(Response::Done)
     }
 }
 

@@ -59,3 +59,6 @@ pub(super) fn page<T: serde::Serialize>(items: impl Iterator<Item = T>, room: us
 pub(super) fn encoded_len<T: serde::Serialize>(value: &T) -> usize {
     to_bytes(value).map_or(FRAME_MAX, |bytes| bytes.len())
 }
+
+/// Bytes of a page beside the agent and its services: ids, lengths, and the name of the next page.
+pub(super) const PAGE_RESERVE: usize = 512;

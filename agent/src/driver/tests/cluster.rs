@@ -14,9 +14,8 @@ use crate::core::digest::{Alert, FailureDigest, HostStatus, Testimony, Urgency};
 use crate::core::judgement::Judgement;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
-use crate::driver::cluster::settings;
+use crate::driver::engine::{PUBLISH_PAUSE, settings};
 use crate::driver::evidence::judgement;
-use crate::driver::publish::PUBLISH_PAUSE;
 use crate::mail::{ALERTS_MAX, GossipNews};
 
 fn digest(service: &str) -> FailureDigest {
@@ -39,14 +38,14 @@ fn entered(number: u64, how: WayIn) -> ClusterNotice {
 
 /// Leaves a notice where the registry does, and lets the driver take a turn.
 fn notice(stand: &mut Stand, notice: ClusterNotice) {
-    stand.driver.registry.effects().notices.push((ServiceName::parse(S).unwrap(), Notice::Cluster(notice)));
+    stand.driver.engine.registry.effects().notices.push((ServiceName::parse(S).unwrap(), Notice::Cluster(notice)));
     stand.driver.wake(stand.now);
 }
 
 #[test]
 fn an_agent_judges_with_others_as_its_configuration_says() {
     let stand = Stand::new();
-    let identity = &stand.driver.identity;
+    let identity = &stand.driver.engine.identity;
     let with = |yaml: &str, gossip| {
         let config = Config::load(yaml, "test.yaml").unwrap();
         settings(&config, identity, gossip, Guards { margin: false, ..Guards::ON })
@@ -111,7 +110,7 @@ fn alerts_go_out_with_the_turn_that_raised_them_and_its_time() {
     let mut stand = Stand::new();
     let mut client = stand.connect(None);
     stand.now = stand.now + SECOND;
-    stand.driver.registry.effects().alerts.push(alert());
+    stand.driver.engine.registry.effects().alerts.push(alert());
     stand.driver.wake(stand.now);
     assert_eq!(stand.alerts.try_recv(), Ok(RaisedAlert { alert: alert(), at: stand.now }));
     assert_eq!(stand.counter(&mut client, "alerts_raised"), 1);
@@ -121,10 +120,10 @@ fn alerts_go_out_with_the_turn_that_raised_them_and_its_time() {
 fn alerts_that_find_no_room_are_lost_and_counted() {
     let mut stand = Stand::new();
     let mut client = stand.connect(None);
-    stand.driver.registry.effects().alerts.extend(std::iter::repeat_n(alert(), ALERTS_MAX));
+    stand.driver.engine.registry.effects().alerts.extend(std::iter::repeat_n(alert(), ALERTS_MAX));
     stand.driver.wake(stand.now);
     assert_eq!(stand.counter(&mut client, "alerts_lost"), 0);
-    stand.driver.registry.effects().alerts.push(alert());
+    stand.driver.engine.registry.effects().alerts.push(alert());
     stand.driver.wake(stand.now);
     assert_eq!(stand.counter(&mut client, "alerts_lost"), 1);
     assert_eq!(std::iter::from_fn(|| stand.alerts.try_recv().ok()).count(), ALERTS_MAX);
@@ -136,13 +135,13 @@ fn what_happens_to_the_host_is_observed_counted_and_published_soon() {
     let mut client = stand.connect(None);
     stand.pass(SECOND / 2);
     let all = [HostNotice::Deaf(true), HostNotice::Sick(true), HostNotice::Deaf(false), HostNotice::Sick(false)];
-    stand.driver.registry.effects().host.extend(all);
+    stand.driver.engine.registry.effects().host.extend(all);
     stand.driver.wake(stand.now);
     let seen: Vec<String> = stand.seen().into_iter().map(|(_, what)| what).collect();
     assert_eq!(seen, ["Host(Deaf(true))", "Host(Sick(true))", "Host(Deaf(false))", "Host(Sick(false))"]);
     assert_eq!(stand.counter(&mut client, "became_deaf"), 1);
     assert_eq!(stand.counter(&mut client, "became_sick"), 1);
-    assert_eq!(stand.driver.published_at, stand.now, "at once, half a second after the last time");
+    assert_eq!(stand.driver.engine.published_at, stand.now, "at once, half a second after the last time");
 }
 
 #[test]
@@ -190,7 +189,7 @@ fn a_change_of_place_is_published_at_once() {
     let mut stand = Stand::new();
     stand.pass(SECOND / 2);
     notice(&mut stand, entered(3, WayIn::Adopted));
-    assert_eq!(stand.driver.published_at, stand.now);
+    assert_eq!(stand.driver.engine.published_at, stand.now);
     notice(&mut stand, entered(4, WayIn::Adopted));
     assert_eq!(stand.driver.next_wake(), stand.now + PUBLISH_PAUSE);
 }

@@ -89,9 +89,9 @@ fn waking_too_early_or_twice_is_harmless() {
     stand.trip(&mut client, S);
     stand.granted(&mut client, "other");
     stand.pass(SECOND / 2);
-    let (registry, wake) = (stand.driver.registry.clone(), stand.driver.next_wake());
+    let (registry, wake) = (stand.driver.engine.registry.clone(), stand.driver.next_wake());
     stand.driver.wake(stand.now);
     stand.driver.wake(stand.now);
-    assert_eq!((&stand.driver.registry, stand.driver.next_wake()), (&registry, wake));
+    assert_eq!((&stand.driver.engine.registry, stand.driver.next_wake()), (&registry, wake));
     assert!(client.read().is_empty());
 }

@@ -5,7 +5,8 @@ use crate::core::breaker::state::StateKind;
 use crate::core::digest::{FailureDigest, HostStatus, Phase, Stay};
 use crate::core::name::ServiceName;
 use crate::core::recovery::probes::Probes;
-use crate::driver::publish::{PUBLISH_PAUSE, says_the_same};
+use crate::driver::engine::PUBLISH_PAUSE;
+use crate::driver::publish::says_the_same;
 
 /// What was published since the last look, if anything was.
 fn news(stand: &mut Stand) -> Option<Published> {
@@ -93,12 +94,12 @@ fn a_promise_that_is_not_kept_is_taken_back_at_once_and_not_with_the_counts_of_t
     let rates = |stand: &Stand| stand.published.borrow().host.rates.len();
     (0..470).for_each(|_| call(&mut stand, &mut client, CallReport::success()));
     let failing_since = stand.now;
-    while stand.driver.registry.cluster().status().rates.len() == 1 {
+    while stand.driver.engine.registry.cluster().status().rates.len() == 1 {
         call(&mut stand, &mut client, CallReport::failure("http_503"));
         assert!(stand.now.since(failing_since) < SECOND);
     }
     let withdrawn = stand.now;
-    assert!(stand.driver.published_at > failing_since, "it was promised once more meanwhile");
+    assert!(stand.driver.engine.published_at > failing_since, "it was promised once more meanwhile");
     stand.pass(PUBLISH_PAUSE);
     assert_eq!(rates(&stand), 0);
     assert!(withdrawn.since(failing_since) > SECOND / 2 && stand.now < failing_since + SECOND * 5 / 4);

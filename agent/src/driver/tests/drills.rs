@@ -120,7 +120,7 @@ fn a_delay_is_part_of_the_call_for_the_drill_alone() {
     stand.report(&mut app, permit, CallReport::success().took(Duration::from_millis(2_010)));
     let window = stand.service(&mut operator, S).window;
     assert!(window.average_us.is_none_or(|us| us < 20_000), "{window:?}");
-    assert_eq!(stand.driver.registry.services().view(S).unwrap().totals.took_us, 10_000);
+    assert_eq!(stand.driver.engine.registry.services().view(S).unwrap().totals.took_us, 10_000);
 
     // Who gives up while it waits has called nobody.
     let ended = stand.service(&mut operator, S);

@@ -7,7 +7,7 @@ use crate::core::breaker::state::StateKind;
 use crate::history::measures::{CAUSES, MeasuresPage, STATES, Troubles};
 
 fn troubles(stand: &Stand, service: &str) -> Troubles {
-    let page = stand.driver.measures(stand.now, None);
+    let page = stand.driver.queries().measures(stand.now, None);
     page.services.iter().find(|measures| measures.service.as_str() == service).expect("it is tracked").troubles
 }
 
@@ -59,7 +59,7 @@ fn the_pages_have_every_service_once() {
     }
     let (mut seen, mut after) = (Vec::new(), None);
     loop {
-        let MeasuresPage { services, next } = stand.driver.measures(stand.now, after.as_ref());
+        let MeasuresPage { services, next } = stand.driver.queries().measures(stand.now, after.as_ref());
         seen.extend(services.into_iter().map(|measures| (measures.service, measures.totals.ended.succeeded)));
         after = next;
         if after.is_none() {

@@ -43,7 +43,7 @@ fn only_root_the_agents_own_user_and_its_operators_may_do_what_an_operator_does(
 #[test]
 fn an_agent_of_no_user_obeys_root_alone() {
     let mut stand = Stand::new();
-    stand.driver.identity.uid = None;
+    stand.driver.engine.identity.uid = None;
     let (mut nobody, mut root) = (stand.connect(None), stand.connect(Some(0)));
     let answer = stand.ask(&mut nobody, operate(S, WireAction::ForceOpen));
     assert_eq!(refused(&answer), FailureCode::NotPermitted);

@@ -82,6 +82,10 @@ fn a_learned_policy_holds_over_a_reload_as_long_as_the_configuration_allows_it()
     for (yaml, expected) in [("{tune: {failure_threshold: 3..9}}", 5), ("{tune: {failure_threshold: 7..9}}", 10)] {
         let config = Config::load(&format!("circuit_breaker: {yaml}"), "test.yaml").unwrap();
         stand.driver.apply(stand.now, Mail::Configure(Ok(Box::new(config))));
-        assert_eq!(stand.driver.config.policy_of(&service("b")).conditions.failure_threshold, Some(expected), "{yaml}");
+        assert_eq!(
+            stand.driver.engine.config.policy_of(&service("b")).conditions.failure_threshold,
+            Some(expected),
+            "{yaml}"
+        );
     }
 }

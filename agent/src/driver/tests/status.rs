@@ -9,7 +9,7 @@ use tokio_util::codec::Encoder;
 use super::*;
 use crate::core::digest::Liveness;
 use crate::core::name::{HostId, ServiceName};
-use crate::driver::status::merged;
+use crate::driver::queries::status::merged;
 use crate::mail::{GossipNews, MemberView};
 
 /// The largest answers there are: the bytes of a frame with the highest number.
@@ -120,13 +120,13 @@ fn looking_changes_nothing() {
     stand.trip(&mut client, S);
     // Its time in Open is over, and nobody has called it for long.
     stand.pass(SECOND * 60);
-    let before = stand.driver.registry.clone();
+    let before = stand.driver.engine.registry.clone();
     stand.page(&mut client, None, 100, WithPeers::Yes);
     stand.service(&mut client, "never-called");
     stand.ask(&mut client, Request::Query { service: S.into() });
     stand.ask(&mut client, Request::Query { service: "never-called".into() });
     stand.ask(&mut client, Request::Members);
-    assert_eq!(stand.driver.registry, before);
+    assert_eq!(stand.driver.engine.registry, before);
 }
 
 fn members(stand: &mut Stand, client: &mut Client) -> Vec<Member> {

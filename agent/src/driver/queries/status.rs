@@ -4,16 +4,17 @@ use breaker_client::wire::{
     AgentStatus, Counter, FRAME_MAX, Failure, GossipHealth, Response, ServiceStatus, StatusPage, WithPeers,
 };
 
-use super::words::{encoded_len, millis};
-use super::{Driver, answers, evidence};
+use super::Queries;
 use crate::core::digest::Testimony;
-use crate::core::name::{HostId, ServiceName};
+use crate::core::name::ServiceName;
 use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
+use crate::driver::words::{PAGE_RESERVE, encoded_len, millis};
+use crate::driver::{answers, evidence};
 
-impl Driver {
-    pub(super) fn status(
-        &mut self,
+impl Queries<'_> {
+    pub(crate) fn status(
+        &self,
         now: MonoTime,
         service: Option<&str>,
         after: Option<&str>,
@@ -24,7 +25,7 @@ impl Driver {
         let services = match service {
             Some(service) => {
                 let service = answers::name(service)?;
-                if !self.config.admits(&service) {
+                if !self.engine.config.admits(&service) {
                     return Err(answers::failed(Unserved::Unknown));
                 }
                 vec![self.service(now, &service, peers)]
@@ -63,60 +64,60 @@ impl Driver {
         after: Option<&ServiceName>,
         peers: WithPeers,
     ) -> Box<dyn Iterator<Item = &'a ServiceName> + 'a> {
-        let own = self.registry.services().views_after(after).map(|view| &view.name);
+        let own = self.engine.services().views_after(after).map(|view| &view.name);
         match peers {
             WithPeers::No => Box::new(own),
-            WithPeers::Yes => Box::new(merged(own, self.registry.peers().services_after(after))),
+            WithPeers::Yes => Box::new(merged(own, self.engine.registry.peers().services_after(after))),
         }
     }
 
     fn service(&self, now: MonoTime, name: &ServiceName, peers: WithPeers) -> ServiceStatus {
-        let mut status = match self.registry.services().view(name.as_str()) {
+        let mut status = match self.engine.services().view(name.as_str()) {
             Some(view) => answers::service(now, view),
             None => ServiceStatus::uncalled(name.to_string()),
         };
         status.in_flight = status.in_flight.saturating_add(self.under_way.of(name));
-        if self.peers.health() == GossipHealth::Off {
+        if self.engine.members.health() == GossipHealth::Off {
             return status;
         }
-        let Some(seen) = self.registry.cluster_view(now, name.as_str()) else { return status };
+        let Some(seen) = self.engine.registry.cluster_view(now, name.as_str()) else { return status };
         status.cluster = Some(evidence::cluster(&seen));
         if peers == WithPeers::Yes {
-            status.peers = evidence::peers(seen.peers, &self.peers);
+            status.peers = evidence::peers(seen.peers, &self.engine.members);
         }
         status
     }
 
     /// What each host says of a service that is not plainly well there, this one included.
-    pub(super) fn hosts(&self, now: MonoTime, service: &str) -> Result<Response, Failure> {
+    pub(crate) fn hosts(&self, now: MonoTime, service: &str) -> Result<Response, Failure> {
         let name = answers::name(service)?;
-        let own = self.outlets.published.borrow().digests.get(&name).cloned();
+        let own = self.engine.outlets.published.borrow().digests.get(&name).cloned();
         let own = own.map(|digest| Testimony {
-            host: HostId::new(&self.identity.node),
-            incarnation: self.identity.incarnation,
-            age: now.since(self.published_at),
+            host: self.engine.me(),
+            incarnation: self.engine.identity.incarnation,
+            age: now.since(self.engine.published_at),
             digest,
         });
-        let peers = self.registry.cluster_view(now, name.as_str()).into_iter().flat_map(|view| view.peers);
-        let mut hosts = evidence::peers(own.into_iter().chain(peers).collect(), &self.peers);
+        let peers = self.engine.registry.cluster_view(now, name.as_str()).into_iter().flat_map(|view| view.peers);
+        let mut hosts = evidence::peers(own.into_iter().chain(peers).collect(), &self.engine.members);
         hosts.sort_by(|a, b| a.node.cmp(&b.node));
         Ok(Response::Hosts(hosts))
     }
 
     fn agent(&self, now: MonoTime) -> AgentStatus {
-        let host = self.registry.cluster().status();
+        let host = self.engine.registry.cluster().status();
         AgentStatus {
-            node: self.identity.node.clone(),
-            zone: self.identity.zone.clone(),
+            node: self.engine.identity.node.clone(),
+            zone: self.engine.identity.zone.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            incarnation: self.peers.incarnation(),
+            incarnation: self.engine.members.incarnation(),
             up_ms: millis(now.since(MonoTime::START)),
-            gossip: self.peers.health(),
+            gossip: self.engine.members.health(),
             deaf: host.deaf,
             sick: host.sick,
-            authority: evidence::authority(self.config.cluster.authority.value),
-            services: self.registry.services().tracked() as u64,
-            connections: self.connections.len() as u64,
+            authority: evidence::authority(self.engine.config.cluster.authority.value),
+            services: self.engine.services().tracked() as u64,
+            connections: self.connections as u64,
             counters: self.counted(),
         }
     }
@@ -124,19 +125,19 @@ impl Driver {
     /// Everything that is counted, in order of name.
     fn counted(&self) -> Vec<Counter> {
         let mut counted = vec![
-            ("calls_untracked", self.registry.untracked()),
-            ("permits_out", self.registry.permits().len() as u64),
-            ("testimonies_dropped", self.registry.peers().dropped()),
-            ("gossip_overflowed", self.datagrams.as_ref().map_or(0, |socket| socket.overflowed())),
+            ("calls_untracked", self.engine.registry.untracked()),
+            ("permits_out", self.engine.registry.permits().len() as u64),
+            ("testimonies_dropped", self.engine.registry.peers().dropped()),
+            ("gossip_overflowed", self.datagrams.map_or(0, |socket| socket.overflowed())),
         ];
-        counted.extend(self.counters.iter());
+        counted.extend(self.engine.counters.iter());
         counted.sort_unstable();
         counted.into_iter().map(|(name, count)| Counter { name: name.to_owned(), count }).collect()
     }
 }
 
 /// Two sorted sequences as one, what is in both once.
-pub(super) fn merged<'a>(
+pub(crate) fn merged<'a>(
     a: impl Iterator<Item = &'a ServiceName> + 'a,
     b: impl Iterator<Item = &'a ServiceName> + 'a,
 ) -> impl Iterator<Item = &'a ServiceName> + 'a {
@@ -156,6 +157,3 @@ pub(super) fn merged<'a>(
 fn last_name(service: &ServiceStatus) -> String {
     service.service.clone()
 }
-
-/// Bytes of a page beside the agent and its services: ids, lengths, and the name of the next page.
-pub(super) const PAGE_RESERVE: usize = 512;

@@ -5,23 +5,14 @@ use std::collections::BTreeSet;
 
 use breaker_client::wire::{DetailsPage, FRAME_MAX, Failure, Known, Reason, Response, ServiceDetails};
 
-use super::status::PAGE_RESERVE;
-use super::words::{encoded_len, page};
-use super::{Driver, answers};
+use super::Queries;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
+use crate::driver::answers;
+use crate::driver::words::{PAGE_RESERVE, encoded_len, page};
 
-/// Reads what another part of the agent finds amiss.
-pub type NoticeSource = Box<dyn Fn() -> Vec<Reason> + Send>;
-
-impl Driver {
-    /// Adds notices that details show.
-    pub fn with_notices(mut self, source: NoticeSource) -> Self {
-        self.notice_sources.push(source);
-        self
-    }
-
-    pub(super) fn details(
+impl Queries<'_> {
+    pub(crate) fn details(
         &self,
         now: MonoTime,
         service: Option<&str>,
@@ -42,7 +33,7 @@ impl Driver {
         }
         let after = after.map(answers::name).transpose()?;
         let room = FRAME_MAX.saturating_sub(encoded_len(&notices) + PAGE_RESERVE);
-        let names = self.registry.services().views_after(after.as_ref()).map(|view| &view.name);
+        let names = self.engine.services().views_after(after.as_ref()).map(|view| &view.name);
         let (services, has_more) = page(names.map(|name| self.details_of(now, name)), room, limit);
         let next = services.last().filter(|_| has_more).map(|last| last.service.clone());
         Ok(Response::Details(DetailsPage { notices, services, next }))
@@ -53,21 +44,21 @@ impl Driver {
             service: name.to_string(),
             known: self.known(name),
             similar: Vec::new(),
-            enforced_ppm: self.config.policy_of(name).enforce.ppm(),
-            failures: self.failures_of(now, name),
-            first_failure: self.first_failure_of(now, name),
-            unseen: self.unseen_of(name),
+            enforced_ppm: self.engine.config.policy_of(name).enforce.ppm(),
+            failures: self.failures.by_kind(now, name),
+            first_failure: self.failures.first(self.engine, now, name),
+            unseen: self.failures.unseen(self.engine, name),
         }
     }
 
     fn known(&self, name: &ServiceName) -> Known {
         // A call to a service is one to all above it, whose names sort before.
-        let called = self.registry.services().views_from(name.as_str()).any(|view| view.was_called());
+        let called = self.engine.services().views_from(name.as_str()).any(|view| view.was_called());
         if called || self.under_way.of(name) > 0 {
             Known::Called
-        } else if self.config.lists(name) {
+        } else if self.engine.config.lists(name) {
             Known::Configured
-        } else if self.registry.peers().speak_of(name) {
+        } else if self.engine.registry.peers().speak_of(name) {
             Known::Heard
         } else {
             Known::Unknown
@@ -77,9 +68,9 @@ impl Driver {
     /// Names much like this one, nearest first, of all that were called, heard of, or configured.
     fn similar(&self, to: &ServiceName) -> Vec<String> {
         let called =
-            self.registry.services().views_after(None).filter(|view| view.was_called()).map(|view| view.name.as_str());
-        let heard = self.registry.peers().services_after(None).map(ServiceName::as_str);
-        let names: BTreeSet<&str> = called.chain(heard).chain(self.config.names()).collect();
+            self.engine.services().views_after(None).filter(|view| view.was_called()).map(|view| view.name.as_str());
+        let heard = self.engine.registry.peers().services_after(None).map(ServiceName::as_str);
+        let names: BTreeSet<&str> = called.chain(heard).chain(self.engine.config.names()).collect();
         let wanted = to.as_str().to_lowercase();
         let mut near: Vec<(f64, &str)> = names
             .into_iter()

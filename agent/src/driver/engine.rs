@@ -1,0 +1,117 @@
+//! The registry with what every part of the driver needs beside it. Drills, health checks, keys and the ledger keep
+//! their own state, and borrow this for an operation.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use breaker_client::wire::{Failure, FailureCode, GossipHealth};
+use rand::rngs::StdRng;
+
+use super::member_list::MemberList;
+use super::{Asker, Identity, Outlets, answers, words};
+use crate::config::Config;
+use crate::core::cluster::ClusterSettings;
+use crate::core::cluster::peers::PeerTimeouts;
+use crate::core::fnv::Fnv;
+use crate::core::guards::Guards;
+use crate::core::name::{HostId, ServiceName};
+use crate::core::registry::Registry;
+use crate::core::services::users::Caller;
+use crate::core::services::{SERVICES_MAX, Services, Turn};
+use crate::core::time::MonoTime;
+use crate::counters::Counters;
+use crate::observe::Observed;
+
+pub(super) struct Engine {
+    pub(super) config: Arc<Config>,
+    pub(super) identity: Identity,
+    pub(super) registry: Registry,
+    pub(super) rng: StdRng,
+    pub(super) members: MemberList,
+    pub(super) counters: Arc<Counters>,
+    pub(super) outlets: Outlets,
+    /// When this host's digests were last made for gossip, and when they are next.
+    pub(super) published_at: MonoTime,
+    pub(super) publish_at: MonoTime,
+}
+
+impl Engine {
+    pub(super) fn services(&self) -> &Services {
+        self.registry.services()
+    }
+
+    pub(super) fn me(&self) -> HostId {
+        HostId::new(&self.identity.node)
+    }
+
+    pub(super) fn cluster_settings(&self) -> ClusterSettings {
+        settings(&self.config, &self.identity, self.members.health(), Guards::ON)
+    }
+
+    /// Bounds a map that has an entry for each service, by dropping the evicted ones. Call it before each insertion.
+    pub(super) fn prune<T>(&self, by_service: &mut BTreeMap<ServiceName, T>) {
+        // Twice the limit, so that a full pass is rare.
+        if by_service.len() >= 2 * SERVICES_MAX {
+            by_service.retain(|name, _| self.services().find(name.as_str()).is_some());
+        }
+    }
+
+    /// What an operation of the registry needs that nobody asked for.
+    pub(super) fn turn(&mut self, now: MonoTime) -> (&mut Registry, Turn<'_>) {
+        self.turn_of(now, Caller::Nobody)
+    }
+
+    /// What an operation of the registry needs that is on somebody's behalf.
+    pub(super) fn turn_of(&mut self, now: MonoTime, caller: Caller) -> (&mut Registry, Turn<'_>) {
+        let Self { registry, rng, config, .. } = self;
+        (registry, Turn { now, caller, rng, rulings: &**config })
+    }
+
+    /// Who asks, if that is an operator.
+    pub(super) fn operator(&self, asker: Asker<'_>) -> Result<u32, Failure> {
+        asker.uid.filter(|uid| self.identity.is_operator(*uid)).ok_or_else(|| {
+            let text = "only root, the agent's own user and the group of socket.operators may do what an operator does";
+            answers::failure(FailureCode::NotPermitted, text.to_owned())
+        })
+    }
+
+    /// Makes the digests anew within a moment.
+    pub(super) fn publish_soon(&mut self) {
+        self.publish_at = self.publish_at.min(self.published_at + PUBLISH_PAUSE);
+    }
+
+    pub(super) fn unix_ms(&self, now: MonoTime) -> u64 {
+        self.identity.born_ms + words::millis(now.since(MonoTime::START))
+    }
+
+    pub(super) fn observe(&mut self, now: MonoTime, what: Observed<'_>) {
+        if let Some(observer) = &mut self.outlets.observer {
+            observer(now, what);
+        }
+    }
+}
+
+/// How an agent of this configuration judges together with others.
+pub(super) fn settings(config: &Config, identity: &Identity, gossip: GossipHealth, guards: Guards) -> ClusterSettings {
+    ClusterSettings {
+        me: HostId::new(&identity.node),
+        zone: identity.zone.as_deref().map(Into::into),
+        seed: seed(config),
+        authority: config.cluster.authority.value,
+        shortest_span: config.cluster.sustained.value.index(),
+        recovery_timeout: config.cluster.recovery_timeout.value,
+        reach: PeerTimeouts::of_gossip_every(config.gossip.interval.value),
+        // Without gossip nobody takes alerts.
+        guards: Guards { alerts: guards.alerts && gossip != GossipHealth::Off, ..guards },
+    }
+}
+
+/// A number that all hosts of a cluster have alike, whatever their build.
+pub(super) fn seed(config: &Config) -> u64 {
+    Fnv::of(config.gossip.cluster.value.as_str().as_bytes()).value()
+}
+
+/// Least time between two makings: thousands of services that trip within a second are told together, or making their
+/// digests, which takes some milliseconds, would be all that is done. A single trip after a quiet moment goes at once.
+pub(super) const PUBLISH_PAUSE: Duration = Duration::from_millis(50);

@@ -1,0 +1,50 @@
+//! Answers to questions that change nothing. They see the driver's state through shared references only.
+
+mod details;
+mod mesh;
+mod metrics;
+pub(super) mod status;
+
+use super::checks::HealthChecks;
+use super::engine::Engine;
+use super::failures::Failures;
+use super::ledger::Ledger;
+use super::proxies::Proxies;
+use super::under_way::UnderWay;
+use super::{Driver, NoticeSource};
+use crate::core::warnings::Warnings;
+use crate::datagram::Datagrams;
+
+pub(super) use metrics::Selection;
+
+pub(super) struct Queries<'a> {
+    engine: &'a Engine,
+    under_way: &'a UnderWay,
+    failures: &'a Failures,
+    warnings: &'a Warnings,
+    ledger: &'a Ledger,
+    health_checks: &'a HealthChecks,
+    proxies: &'a Proxies,
+    notice_sources: &'a [NoticeSource],
+    datagrams: Option<&'a dyn Datagrams>,
+    connections: usize,
+}
+
+impl Driver {
+    pub(super) fn queries(&self) -> Queries<'_> {
+        let Self { engine, under_way, failures, warnings, ledger, health_checks, proxies, notice_sources, .. } = self;
+        let (datagrams, connections) = (self.datagrams.as_deref(), self.connections.len());
+        Queries {
+            engine,
+            under_way,
+            failures,
+            warnings,
+            ledger,
+            health_checks,
+            proxies,
+            notice_sources,
+            datagrams,
+            connections,
+        }
+    }
+}

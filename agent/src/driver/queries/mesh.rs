@@ -1,0 +1,65 @@
+//! Members, proxies and health checks of the whole cluster, as they are shown.
+
+use breaker_client::wire::{CheckedService, FRAME_MAX, Failure, HostProxy, Member, Mesh, Presence, Response};
+
+use super::Queries;
+use crate::core::name::ServiceName;
+use crate::core::time::MonoTime;
+use crate::driver::answers;
+use crate::driver::words::encoded_len;
+
+impl Queries<'_> {
+    /// The proxies of all hosts, and what health checks say of a service, or of those in trouble.
+    pub(crate) fn mesh(&self, now: MonoTime, service: Option<&str>) -> Result<Response, Failure> {
+        let node = &self.engine.identity.node;
+        let own = self.proxies.states(now).into_iter().map(|(proxy, state)| (node.as_str(), proxy, state));
+        let theirs = self.proxies.of_peers().map(|(host, proxy, state)| (host.as_str(), proxy, state));
+        let mut proxies: Vec<HostProxy> =
+            own.chain(theirs).map(|(node, proxy, state)| HostProxy { node: node.to_owned(), proxy, state }).collect();
+        proxies.sort_by(|a, b| (&a.node, a.proxy).cmp(&(&b.node, b.proxy)));
+        proxies.truncate(SHOWN_MAX);
+        let checked: Vec<ServiceName> = match service {
+            Some(service) => vec![answers::name(service)?],
+            None => self
+                .health_checks
+                .checks
+                .complained_of(self.engine.registry.peers())
+                .into_iter()
+                .take(SHOWN_MAX)
+                .collect(),
+        };
+        let check = |service: ServiceName| {
+            let (hosts, failing) = self.health_checks.checks.pinged_by(now, self.engine.registry.peers(), &service);
+            let wrong = self.health_checks.wrong.get(&service).cloned();
+            (hosts > 0).then(|| CheckedService { service: service.to_string(), hosts, failing, wrong })
+        };
+        Ok(Response::Mesh(Mesh { proxies, checks: checked.into_iter().filter_map(check).collect() }))
+    }
+
+    /// Ourselves, then the others in order of name, as many as fit in a frame: 300 with names of the longest kind, 900
+    /// with usual ones.
+    pub(crate) fn members(&self, now: MonoTime) -> Response {
+        let myself = Member {
+            node: self.engine.identity.node.clone(),
+            zone: self.engine.identity.zone.clone(),
+            address: self.engine.identity.gossip_address.map_or_else(|| "-".to_owned(), |address| address.to_string()),
+            incarnation: self.engine.members.incarnation(),
+            presence: Presence::Myself,
+            heard_ms: None,
+            digests: self.engine.outlets.published.borrow().digests.len() as u64,
+        };
+        let mut room = FRAME_MAX - MEMBERS_RESERVE;
+        let fits = |member: &Member| {
+            room = room.saturating_sub(encoded_len(member));
+            room > 0
+        };
+        let members = std::iter::once(myself).chain(self.engine.members.members(now)).take_while(fits).collect();
+        Response::Members(members)
+    }
+}
+
+/// Most proxies, and most services: with the longest names they fill half of a frame.
+const SHOWN_MAX: usize = 100;
+
+/// Bytes of the answer beside its members: the request's id, a tag, a length.
+const MEMBERS_RESERVE: usize = 16;

@@ -1,0 +1,120 @@
+//! The figures of each service: for Prometheus, of its latency, and of its baseline.
+
+use breaker_client::wire::{
+    FRAME_MAX, Failure, LatencyPage, Quantiles, Response, ServiceLatency, ServiceUsual, UsualPage, WarningStatus,
+};
+use serde::Serialize;
+
+use super::Queries;
+use crate::core::calls::durations::Durations;
+use crate::core::name::ServiceName;
+use crate::core::services::Service;
+use crate::core::time::MonoTime;
+use crate::driver::words::{PAGE_RESERVE, micros, millis, page};
+use crate::driver::{answers, latency, orders};
+use crate::history::measures::{Measures, MeasuresPage};
+
+/// Of which services something is wanted: of one, or of at most so many after another.
+pub(crate) struct Selection<'a> {
+    pub(crate) service: Option<&'a str>,
+    pub(crate) after: Option<&'a str>,
+    pub(crate) limit: u32,
+}
+
+impl Queries<'_> {
+    /// The figures of the next services after this one.
+    pub(crate) fn measures(&self, now: MonoTime, after: Option<&ServiceName>) -> MeasuresPage {
+        let mut page = MeasuresPage::default();
+        for (place, view) in self.engine.services().views_after(after).enumerate() {
+            if place == MEASURED {
+                return page;
+            }
+            page.next = Some(view.name.clone());
+            page.services.push(self.measures_of(now, view));
+        }
+        page.next = None;
+        page
+    }
+
+    fn measures_of(&self, now: MonoTime, view: &Service) -> Measures {
+        let (state, ramp) = (view.breaker.state(), view.breaker.ramp());
+        let held_until = state.hold().and_then(|hold| hold.until);
+        let next = ramp.map(|ramp| ramp.next_step()).or(state.refuses_until()).or(held_until);
+        let window = answers::window(now, &view.breaker);
+        let latency = self.latency_of(now, &view.name);
+        Measures {
+            service: view.name.clone(),
+            state: view.state(),
+            since: now.since(view.breaker.since()),
+            next: next.map(|next| next.since(now)),
+            share_ppm: ramp.map(|ramp| ramp.share().ppm()),
+            failed_ppm: window.failure_rate_ppm,
+            slow_ppm: window.slow_rate_ppm,
+            latency: latency.as_ref().and_then(|latency| latency.quantiles),
+            warning: latency.and_then(|latency| latency.warning),
+            in_flight: view.in_flight.saturating_add(self.under_way.of(&view.name)),
+            totals: view.totals,
+            troubles: self.ledger.troubles_of(&view.name).unwrap_or_default(),
+            monitoring: self.engine.config.monitoring_for(&view.name),
+        }
+    }
+
+    pub(crate) fn latency(&self, now: MonoTime, which: Selection<'_>) -> Result<Response, Failure> {
+        let (services, next) = self.known_of(which, |name| self.latency_of(now, name), |latency| &latency.service)?;
+        Ok(Response::Latency(LatencyPage { services, next }))
+    }
+
+    /// How long calls to a service take, if anything is known.
+    pub(crate) fn latency_of(&self, now: MonoTime, name: &ServiceName) -> Option<ServiceLatency> {
+        let quantiles = quantiles(&self.engine.services().latency_of(now, name));
+        let warning = self.warnings.warning(now, name.as_str()).map(|warning| WarningStatus {
+            ago_ms: millis(now.since(warning.since)),
+            failing: warning.failing,
+            first_cause: warning.first_cause.into(),
+        });
+        let is_known = quantiles.is_some() || warning.is_some();
+        is_known.then(|| ServiceLatency { service: name.to_string(), quantiles, warning })
+    }
+
+    pub(crate) fn usual(&self, now: MonoTime, which: Selection<'_>) -> Result<Response, Failure> {
+        let (services, next) = self.known_of(which, |name| self.usual_of(now, name), |usual| &usual.service)?;
+        Ok(Response::Usual(UsualPage { services, next }))
+    }
+
+    /// What there is to say of a service, if there is anything.
+    fn usual_of(&self, now: MonoTime, name: &ServiceName) -> Option<ServiceUsual> {
+        let breaker = &self.engine.services().view(name.as_str())?.breaker;
+        let failing_ppm = breaker.usual.as_ref().and_then(|usual| usual.failing(now)).map(|rate| rate.ppm());
+        let exceeded =
+            self.warnings.warning(now, name.as_str()).and_then(|warning| warning.exceeded).map(latency::told);
+        let deploy = breaker.deployed(now).and_then(|hold| orders::told(now, hold));
+        let is_known = failing_ppm.is_some() || exceeded.is_some() || deploy.is_some();
+        is_known.then(|| ServiceUsual { service: name.to_string(), failing_ppm, exceeded, deploy })
+    }
+
+    /// What there is to say of services, as much as fits in a frame, and where the next page begins.
+    fn known_of<T: Serialize>(
+        &self,
+        Selection { service, after, limit }: Selection<'_>,
+        known: impl Fn(&ServiceName) -> Option<T>,
+        name: impl Fn(&T) -> &String,
+    ) -> Result<(Vec<T>, Option<String>), Failure> {
+        let limit = answers::page_limit(limit)?;
+        if let Some(service) = service {
+            return Ok((known(&answers::name(service)?).into_iter().collect(), None));
+        }
+        let after = after.map(answers::name).transpose()?;
+        let all = self.engine.services().views_after(after.as_ref()).filter_map(|view| known(&view.name));
+        let (services, has_more) = page(all, FRAME_MAX - PAGE_RESERVE, limit);
+        let next = services.last().filter(|_| has_more).map(|last| name(last).clone());
+        Ok((services, next))
+    }
+}
+
+fn quantiles(durations: &Durations) -> Option<Quantiles> {
+    let quantile = |per_mille| durations.quantile(per_mille).map(micros);
+    Some(Quantiles { p50_us: quantile(500)?, p95_us: quantile(950)?, p99_us: quantile(990)? })
+}
+
+/// Services looked at with each question: a fraction of a millisecond.
+const MEASURED: usize = 256;
