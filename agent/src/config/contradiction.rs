@@ -199,7 +199,7 @@ impl Check<'_> {
         if or(&self.layer.ignore, Vec::new()).contains(kind) {
             return Some(format!("{} is in ignore{}", kind.as_str(), of(&self.layer.ignore)));
         }
-        let is_meant = |listed: &Kind| listed.covers(kind.trouble()) || kind.covers(listed.trouble());
+        let is_meant = |listed: &Kind| listed.covers(kind.cause()) || kind.covers(listed.cause());
         let unlisted = !exceptions.is_empty() && !exceptions.iter().any(is_meant);
         unlisted.then(|| format!("{} is not in exceptions{}", kind.as_str(), of(&self.layer.exceptions)))
     }

@@ -48,8 +48,8 @@ pub struct Breaker {
     /// Why it is in this state; `None` until the first transition.
     reason: Option<Reason>,
     window: Window,
-    run: Streak,
-    pub holding: Sustained,
+    streak: Streak,
+    pub sustained: Sustained,
     /// What is usual, where the policy judges by that.
     pub usual: Option<Box<Usual>>,
     /// Who deploys it, and until when.
@@ -141,8 +141,8 @@ impl Breaker {
             since: now,
             reason: None,
             window: Window::new(policy.window, policy.conditions.kinds.len()),
-            run: Streak::default(),
-            holding: Sustained::default(),
+            streak: Streak::default(),
+            sustained: Sustained::default(),
             usual: policy.detection.map(|_| Box::default()),
             deploy: None,
             backoff: Backoff::default(),
@@ -160,7 +160,7 @@ impl Breaker {
 
     /// Judges by this policy from now on, in the state it is in. Whether its window begins anew, because it has another shape or counts
     /// other kinds of failure.
-    pub fn judge_by(&mut self, policy: &Arc<Policy>) -> bool {
+    pub fn apply_policy(&mut self, policy: &Arc<Policy>) -> bool {
         let kinds = |policy: &Policy| policy.conditions.kinds.iter().map(|one| one.kind.clone()).collect::<Vec<_>>();
         let begins_anew = policy.window != self.policy.window || kinds(policy) != kinds(&self.policy);
         self.policy = Arc::clone(policy);
@@ -287,11 +287,11 @@ impl Breaker {
 
     /// Takes away the outcomes that came through a child.
     pub fn forget(&mut self, now: MonoTime, child: u32, share: &Contribution) {
-        if share.run.window_serial == self.run.window_serial {
+        if share.streak.window_serial == self.streak.window_serial {
             self.window.forget(now, child, share.window.as_ref());
         }
-        if share.run.serial == self.run.serial {
-            self.run.failures = self.run.failures.saturating_sub(share.run.failures);
+        if share.streak.serial == self.streak.serial {
+            self.streak.failures = self.streak.failures.saturating_sub(share.streak.failures);
         }
     }
 
@@ -303,12 +303,12 @@ impl Breaker {
         };
         let begun = || now.before(sample.duration().unwrap_or_default());
         let told = matches!(self.state, State::MetricsOnly { is_told: true, .. });
-        if told || !self.holding.is_idle() {
+        if told || !self.sustained.is_idle() {
             // A condition that time alone has ended starts anew with this outcome. None can be due to trip, or its deadline
             // would have come first.
             self.window.roll(now);
             let row = self.row(begun());
-            let reason = self.holding.look(now, &self.policy, self.window.rolled(), row);
+            let reason = self.sustained.look(now, &self.policy, self.window.rolled(), row);
             if let (State::MetricsOnly { is_told, .. }, None) = (&mut self.state, reason) {
                 *is_told = false;
             }
@@ -316,12 +316,12 @@ impl Breaker {
         self.window.record(now, sample);
         if sample.is_in_row() {
             if self.row(begun()) == 0 {
-                self.run.end();
+                self.streak.end();
             }
-            self.run.failures += 1;
-            self.run.latest = now;
+            self.streak.failures += 1;
+            self.streak.latest = now;
         } else if !sample.is_failure() {
-            self.run.end();
+            self.streak.end();
         }
         let is_deployed = self.deployed(now).is_some();
         let unusual = self
@@ -334,7 +334,7 @@ impl Breaker {
 
     /// Asks the conditions, and does what follows.
     fn look(&mut self, now: MonoTime, unusual: Option<Reason>, rng: &mut dyn Rng) -> Option<Notice> {
-        let mut reason = self.holding.look(now, &self.policy, self.window.rolled(), self.run.failures);
+        let mut reason = self.sustained.look(now, &self.policy, self.window.rolled(), self.streak.failures);
         // Which service below is to blame can only be asked of the conditions.
         if !self.is_parent && self.usual.as_ref().is_some_and(|usual| usual.is_known()) {
             reason = unusual.or(reason.filter(|reason| !reason.is_of_failures()));

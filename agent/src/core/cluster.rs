@@ -75,12 +75,12 @@ impl Cluster {
 
     /// Judges a service by all that is known now.
     pub fn judge(&mut self, now: MonoTime, services: &Services, place: u32) -> Option<Decision> {
-        let slot = services.at(place);
-        if self.peers.of(&slot.name).is_none() && self.settings.guards.quorum {
+        let service = services.at(place);
+        if self.peers.of(&service.name).is_none() && self.settings.guards.quorum {
             return None;
         }
-        let callers = Callers::of(self, now, &slot.name, services);
-        let decision = callers.decide(now, place, slot);
+        let callers = Callers::of(self, now, &service.name, services);
+        let decision = callers.decide(now, place, service);
         if callers.may_change() {
             self.judge_soon(now, place);
         }
@@ -108,22 +108,22 @@ impl Cluster {
     }
 
     /// Replaces the list of members.
-    pub fn hosts_are(&mut self, now: MonoTime, mut hosts: Vec<HostView>) -> Option<HostNotice> {
+    pub fn update_members(&mut self, now: MonoTime, mut hosts: Vec<HostView>) -> Option<HostNotice> {
         hosts.retain(|view| view.host != self.settings.me);
-        self.peers.are(now, hosts);
+        self.peers.update(now, hosts);
         let was_deaf = std::mem::replace(&mut self.is_deaf, self.peers.hears_few(now));
         (self.is_deaf != was_deaf).then_some(HostNotice::Deaf(self.is_deaf))
     }
 
     /// The present judgement of a service; `None` if it is neither tracked here nor reported by a peer.
     pub fn view(&self, now: MonoTime, services: &Services, name: &str) -> Option<ClusterView> {
-        let slot = services.view(name);
-        let reported = || ServiceName::parse(name).ok().filter(|name| self.peers.speak_of(name));
-        let name = slot.map(|slot| slot.name.clone()).or_else(reported)?;
+        let service = services.view(name);
+        let reported = || ServiceName::parse(name).ok().filter(|name| self.peers.report_on(name));
+        let name = service.map(|service| service.name.clone()).or_else(reported)?;
         let peers = self.peers.of(&name).into_iter().flat_map(|known| known.testimonies());
         Some(ClusterView {
             judgement: Callers::of(self, now, &name, services).judged(),
-            place: slot.and_then(|slot| Some(slot.told_opening()?.view(now, &slot.breaker))),
+            place: service.and_then(|service| Some(service.told_opening()?.view(now, &service.breaker))),
             peers: peers.map(|told| Testimony { age: told.made.age(now), ..told.testimony.clone() }).collect(),
         })
     }

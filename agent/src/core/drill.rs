@@ -211,10 +211,10 @@ impl Drill {
             return (call.clone(), out);
         };
         if let Some(permit) = permit.filter(|_| self.is_on()) {
-            let understood = self.registry.services().understood(turn.now, service, call, out);
-            self.note_end(&understood);
+            let call = self.registry.services().interpret(turn.now, service, call, out);
+            self.note_end(&call);
             // Its lease may be over.
-            self.registry.report(turn, permit, &understood).ok();
+            self.registry.report(turn, permit, &call).ok();
         }
         let waited_for_drill = call.outcome == Outcome::Abandoned && out <= delay;
         let outcome = if waited_for_drill { Outcome::Cancelled } else { call.outcome };

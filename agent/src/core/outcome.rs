@@ -48,8 +48,8 @@ impl Call {
     }
 
     /// What a failed call met: no answer in time for every [`Outcome::Timeout`], else what the application said.
-    pub fn trouble(&self) -> Option<Cause> {
-        let said = self.kind.as_ref().map(Kind::trouble);
+    pub fn cause(&self) -> Option<Cause> {
+        let said = self.kind.as_ref().map(Kind::cause);
         match self.outcome {
             Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => None,
             Outcome::Timeout => Some(said.filter(|said| said.is_timeout()).unwrap_or(Cause::TIMEOUT)),

@@ -268,7 +268,7 @@ impl Policy {
             return call.outcome;
         }
         let named = |kinds: &[Kind], met| kinds.iter().any(|kind| kind.covers(met));
-        match call.trouble() {
+        match call.cause() {
             Some(met) if named(&self.ignore, met) => Outcome::Ignored,
             Some(met) if !self.exceptions.is_empty() && !named(&self.exceptions, met) => Outcome::Success,
             Some(_) | None => call.outcome,

@@ -141,7 +141,7 @@ impl Registry {
     }
 
     /// Has told anew what is decided about the calls to a service.
-    pub fn decide_anew(&mut self, service: &str) {
+    pub fn invalidate_decision(&mut self, service: &str) {
         self.effects.decided.extend(self.services.find(service));
     }
 

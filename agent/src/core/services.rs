@@ -108,7 +108,7 @@ impl Services {
 
     /// The places of all services below the one at `place`.
     pub fn below(&self, place: u32) -> impl Iterator<Item = u32> + use<'_> {
-        let above = self.get(place).filter(|slot| slot.children > 0).map(|slot| &slot.name);
+        let above = self.get(place).filter(|service| service.children > 0).map(|service| &service.name);
         let below = above.map(|above| {
             let is_below = move |place: &u32| above.is_above(&self.at(*place).name);
             // Names that only begin alike may stand in between.
@@ -128,16 +128,16 @@ impl Services {
     /// Everything that is tracked, by place.
     pub fn taken(&self) -> impl Iterator<Item = (u32, &Service)> {
         let slots = self.slots.iter().enumerate();
-        slots.filter_map(|(place, slot)| Some((u32::try_from(place).ok()?, slot.as_ref()?)))
+        slots.filter_map(|(place, service)| Some((u32::try_from(place).ok()?, service.as_ref()?)))
     }
 
     /// Notes that a service was used: if it is idle now, it is among those that may go.
     pub fn touch(&mut self, place: u32) {
         self.uses += 1;
         let (last_use, is_idle) = (self.uses, self.is_idle(place));
-        let slot = self.at_mut(place);
-        slot.last_use = last_use;
-        if is_idle && !std::mem::replace(&mut slot.is_in_line, true) {
+        let service = self.at_mut(place);
+        service.last_use = last_use;
+        if is_idle && !std::mem::replace(&mut service.is_in_line, true) {
             self.line.insert((last_use, place));
         }
     }
@@ -165,11 +165,11 @@ impl Services {
 
     /// Enters a service under the deadline it has now, instead of the one before.
     pub fn arm(&mut self, place: u32, deadline: Option<MonoTime>) {
-        let slot = self.at_mut(place);
-        if slot.armed == deadline {
+        let service = self.at_mut(place);
+        if service.armed == deadline {
             return;
         }
-        if let Some(before) = std::mem::replace(&mut slot.armed, deadline) {
+        if let Some(before) = std::mem::replace(&mut service.armed, deadline) {
             self.deadlines.remove(&(before, place));
         }
         if let Some(deadline) = deadline {
@@ -182,13 +182,13 @@ impl Services {
         self.deadlines.first().copied()
     }
 
-    fn put(&mut self, slot: Service) -> u32 {
-        let name = slot.name.clone();
+    fn put(&mut self, service: Service) -> u32 {
+        let name = service.name.clone();
         let place = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             u32::try_from(self.slots.len() - 1).expect("invariant: the limit fits in u32")
         });
-        self.slots[place as usize] = Some(slot);
+        self.slots[place as usize] = Some(service);
         self.index.insert(name.clone(), place);
         self.names.insert(name, place);
         self.touch(place);
@@ -211,11 +211,11 @@ impl Services {
     }
 
     fn is_idle(&self, place: u32) -> bool {
-        let slot = self.at(place);
-        slot.in_flight == 0
-            && slot.children == 0
-            && slot.evidence.opening.is_none()
-            && slot.state() == StateKind::Closed
+        let service = self.at(place);
+        service.in_flight == 0
+            && service.children == 0
+            && service.evidence.opening.is_none()
+            && service.state() == StateKind::Closed
     }
 
     fn remove(&mut self, place: u32) {

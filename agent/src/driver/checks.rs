@@ -132,7 +132,7 @@ fn is_in_trouble(engine: &Engine, service: &ServiceName) -> bool {
     let is_away = |view: &crate::core::services::Service| {
         view.state() != StateKind::Closed && view.breaker.state().hold().is_none()
     };
-    engine.services().view(service.as_str()).is_some_and(is_away) || engine.registry.peers().speak_of(service)
+    engine.services().view(service.as_str()).is_some_and(is_away) || engine.registry.peers().report_on(service)
 }
 
 /// Most characters kept of what was wrong.

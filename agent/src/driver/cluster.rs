@@ -29,7 +29,7 @@ impl Driver {
             GossipNews::Keys { host, word } => self.hear_keys(host, word),
             GossipNews::Heard { testimony, way } => registry.hear(&mut turn, &testimony, way),
             GossipNews::Withdrawn { host, service } => registry.withdrawn(&mut turn, &host, &service),
-            GossipNews::Said { host, incarnation, word } => registry.host_said(&mut turn, &host, incarnation, word),
+            GossipNews::Said { host, incarnation, word } => registry.hear_status(&mut turn, &host, incarnation, word),
             GossipNews::Waits { host, waits } => self.warnings.hear(host, waits),
             GossipNews::Proxies { host, proxies } => self.proxies.hear(host, proxies),
             GossipNews::Checks { host, marks } => self.health_checks.checks.has(host, marks),
@@ -37,12 +37,12 @@ impl Driver {
                 self.health_checks.hear(&mut self.engine, now, host, &service, pings)
             }
             GossipNews::Members(members) => {
-                registry.hosts_are(&mut turn, members.iter().map(MemberView::host).collect());
+                registry.update_members(&mut turn, members.iter().map(MemberView::host).collect());
                 let peers = self.engine.registry.peers();
                 if let Some(keys) = &mut self.keys {
                     keys.retain_members(peers);
                 }
-                self.engine.members.are(now, members);
+                self.engine.members.update(now, members);
                 self.health_checks.checks.retain_members(peers);
                 self.proxies.retain_members(peers);
                 self.warnings.retain_members(peers);

@@ -204,12 +204,12 @@ impl Drills {
         let service = drill.plan.service.clone();
         let turn = &mut Turn { now, caller: Caller::Nobody, rng: &mut engine.rng, rulings: &**config };
         let services = &mut drill.registry;
-        services.hosts_are(turn, members);
+        services.update_members(turn, members);
         services.learn_from(turn, real.services(), &service);
         real.peers()
             .words()
-            .for_each(|(host, incarnation, word)| services.host_said(turn, host, incarnation, word.clone()));
-        engine.registry.decide_anew(drill.plan.service.as_str());
+            .for_each(|(host, incarnation, word)| services.hear_status(turn, host, incarnation, word.clone()));
+        engine.registry.invalidate_decision(drill.plan.service.as_str());
         let present = engine.registry.peers().live().cloned().collect();
         self.ongoing = Some(Ongoing { drill, started: (host, uid), present, told: BTreeMap::new() });
     }
@@ -246,7 +246,7 @@ impl Drills {
     fn over(&mut self, engine: &mut Engine) {
         if let Some(Ongoing { drill, .. }) = &self.ongoing {
             tracing::info!(service = %drill.plan.service, seen = ?drill.seen, "the drill is over");
-            engine.registry.decide_anew(drill.plan.service.as_str());
+            engine.registry.invalidate_decision(drill.plan.service.as_str());
             engine.publish_soon();
         }
     }
@@ -474,10 +474,10 @@ fn tell(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
             }
         }
         GossipNews::Said { host, incarnation, word } => {
-            drill.registry.host_said(turn, host, *incarnation, word.clone());
+            drill.registry.hear_status(turn, host, *incarnation, word.clone());
         }
         GossipNews::Members(members) => {
-            drill.registry.hosts_are(turn, members.iter().map(MemberView::host).collect());
+            drill.registry.update_members(turn, members.iter().map(MemberView::host).collect());
         }
         _ => {}
     }

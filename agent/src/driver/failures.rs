@@ -134,7 +134,7 @@ impl Failures {
         let own = self.services.get(name).filter(|_| in_trouble).and_then(|of| of.first.as_ref());
         let own = own.map(|first| (now.since(first.at), engine.identity.node.clone(), Some(first.kind.clone())));
         let heard =
-            engine.registry.peers().speak_of(name).then(|| engine.registry.cluster_view(now, name.as_str())).flatten();
+            engine.registry.peers().report_on(name).then(|| engine.registry.cluster_view(now, name.as_str())).flatten();
         let peers = heard.into_iter().flat_map(|view| view.peers);
         let peers = peers.filter_map(|peer| Some((failing_for(&peer)?, peer.host.to_string(), None)));
         let (ago, node, kind) = own.into_iter().chain(peers).max_by_key(|(ago, ..)| *ago)?;
@@ -158,7 +158,7 @@ impl ServiceFailures {
             self.first = Some(First { at: now, kind: word.to_owned(), before: self.failed, ended_before });
         }
         self.failed += u64::from(calls);
-        let met = call.trouble();
+        let met = call.cause();
         let seen = named(policy).enumerate().filter(|(_, kind)| met.is_some_and(|met| kind.covers(met)));
         self.seen.extend(seen.map(|(place, _)| place));
         let counts = matches!(policy.classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
@@ -201,7 +201,7 @@ fn named(policy: &Policy) -> impl Iterator<Item = &Kind> {
 fn is_well(now: MonoTime, view: &Service) -> bool {
     let refuses = matches!(view.state(), StateKind::Open | StateKind::HalfOpen | StateKind::Ramping);
     let counts = *view.breaker.tally(now).counts();
-    !refuses && view.breaker.run().failures == 0 && !is_failing(counts.failed, counts.total)
+    !refuses && view.breaker.streak().failures == 0 && !is_failing(counts.failed, counts.total)
 }
 
 fn is_failing(failed: u64, calls: u64) -> bool {

@@ -63,7 +63,7 @@ impl Driver {
                 tracing::warn!(%service, %first_cause, "{what}");
             }
             // Whether calls may be tried again is another matter now.
-            self.engine.registry.decide_anew(service);
+            self.engine.registry.invalidate_decision(service);
             let (service, first_cause) = (service.to_string(), first_cause.to_string());
             events.push(match exceeded {
                 Some(exceeded) => Event::TooSlow { service, first_cause, exceeded },

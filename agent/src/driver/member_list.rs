@@ -32,7 +32,7 @@ impl MemberList {
     }
 
     /// Everybody known but ourselves.
-    pub(super) fn are(&mut self, now: MonoTime, mut members: Vec<MemberView>) {
+    pub(super) fn update(&mut self, now: MonoTime, mut members: Vec<MemberView>) {
         members.sort_by(|a, b| a.node.cmp(&b.node));
         (self.members, self.told_at) = (members, now);
     }

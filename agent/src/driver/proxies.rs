@@ -229,7 +229,7 @@ impl Proxies {
         self.compliance.entry(proxy).or_default().asked(now);
         let name = ServiceName::parse(service).ok()?;
         let is_known = engine.services().view(service).is_some()
-            || engine.registry.peers().speak_of(&name)
+            || engine.registry.peers().report_on(&name)
             || engine.config.lists(&name);
         if !is_known {
             return None;

@@ -167,7 +167,7 @@ impl Driver {
         let ended =
             self.drills.ongoing().map(|drill| drill.ended(&mut turn, permit, service.as_str(), call, now.since(since)));
         let (call, out) = ended.as_ref().map_or((call, now.since(since)), |(call, out)| (call, *out));
-        let call = self.engine.services().understood(now, service.as_str(), call, out);
+        let call = self.engine.services().interpret(now, service.as_str(), call, out);
         let failing = failing(&self.engine, now, service.as_str(), &call);
         let (registry, mut turn) = self.engine.turn_of(now, asker.caller());
         let told = registry.report(&mut turn, permit, &call).ok()?;
@@ -232,7 +232,7 @@ impl Driver {
         call: &Call,
         calls: u32,
     ) -> Result<Option<u32>, Unserved> {
-        let call = self.engine.services().understood(now, service, call, Duration::ZERO);
+        let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
         let failing = failing(&self.engine, now, service, &call);
         let (registry, mut turn) = self.engine.turn_of(now, asker.caller());
         let counted = registry.report_unasked(&mut turn, service, &call, calls)?;

@@ -65,7 +65,7 @@ impl Notices {
     }
 
     /// This is amiss now.
-    pub(super) fn are(&self, notices: Vec<Reason>, now: MonoTime) {
+    pub(super) fn update(&self, notices: Vec<Reason>, now: MonoTime) {
         let mut told = self.lock();
         for notice in &notices {
             let logged = told.logged.get(&notice.code).copied();

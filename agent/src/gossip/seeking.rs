@@ -39,7 +39,7 @@ impl Gossip {
         if let Some(peer) = self.former.next(&self.members) {
             life.gossip_with(peer);
         }
-        self.setup.notices.are(self.around(life, now).notices(), now);
+        self.setup.notices.update(self.around(life, now).notices(), now);
     }
 
     fn around(&self, life: &Life, now: MonoTime) -> Around<'_> {

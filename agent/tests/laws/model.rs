@@ -384,7 +384,7 @@ impl Model {
         if used || holder == DETACHED && until <= now {
             return Fate::Unknown;
         }
-        let call = self.understood(call, now.since(self.permits[at].since));
+        let call = self.interpret(call, now.since(self.permits[at].since));
         let permit = &mut self.permits[at];
         permit.used = true;
         match permit.how {
@@ -396,7 +396,7 @@ impl Model {
 
     pub(crate) fn report_unasked(&mut self, now: MonoTime, call: Done) -> Fate {
         self.advance(now);
-        let call = self.understood(call, Duration::ZERO);
+        let call = self.interpret(call, Duration::ZERO);
         match self.state {
             StateKind::Closed | StateKind::MetricsOnly => self.take_in(now, call),
             _ => late(call),
@@ -413,7 +413,7 @@ impl Model {
     }
 
     /// What a caller's giving up means: a timeout after three times what calls usually take.
-    fn understood(&mut self, call: Done, out: Duration) -> Done {
+    fn interpret(&mut self, call: Done, out: Duration) -> Done {
         match (call.outcome, call.ms) {
             (Outcome::Success | Outcome::Ignored, Some(ms)) => self.answers_ms.push(ms),
             (Outcome::Abandoned, ms) => {

@@ -112,7 +112,7 @@ fn any_policies() -> impl Strategy<Value = (WindowShape, [u64; 4])> {
 
 fn seen(stand: &Stand, name: &str) -> (u64, u64, u64) {
     let counts = stand.counts(name);
-    (counts.total, counts.failed, stand.registry.services().view(name).map_or(0, |view| view.breaker.run().failures))
+    (counts.total, counts.failed, stand.registry.services().view(name).map_or(0, |view| view.breaker.streak().failures))
 }
 
 proptest! {

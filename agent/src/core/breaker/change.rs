@@ -23,12 +23,12 @@ impl Breaker {
     /// long enough. The end of Open is not among these: see [`Breaker::half_open_due`].
     pub fn deadline(&self) -> Option<MonoTime> {
         match &self.state {
-            State::Closed => self.holding.deadline(&self.policy),
+            State::Closed => self.sustained.deadline(&self.policy),
             State::HalfOpen { deadline, .. } => Some(*deadline),
             State::Open { .. } | State::Together { .. } => None,
-            State::Ramping(ramp) => self.holding.deadline(&self.policy).into_iter().chain([ramp.next_look()]).min(),
+            State::Ramping(ramp) => self.sustained.deadline(&self.policy).into_iter().chain([ramp.next_look()]).min(),
             State::MetricsOnly { hold, is_told: false } => {
-                [hold.until, self.holding.deadline(&self.policy)].into_iter().flatten().min()
+                [hold.until, self.sustained.deadline(&self.policy)].into_iter().flatten().min()
             }
             State::MetricsOnly { hold, is_told: true } | State::ForcedOpen(hold) | State::Disabled(hold) => hold.until,
         }
@@ -244,7 +244,7 @@ impl Breaker {
         }
         self.generation = self.generation.wrapping_add(1);
         self.since = now;
-        self.holding.clear();
+        self.sustained.clear();
         self.reason = Some(reason.clone());
         let retry_after = self.state.refuses_until().map(|until| until.since(now));
         Some(Notice::Changed(Transition { at: now, from, to, reason, retry_after }))
@@ -252,9 +252,9 @@ impl Breaker {
 
     pub(super) fn empty(&mut self) {
         self.window = Window::new(self.policy.window, self.policy.conditions.kinds.len());
-        self.run.end();
-        self.run.window_serial += 1;
-        self.holding.clear();
+        self.streak.end();
+        self.streak.window_serial += 1;
+        self.sustained.clear();
         if let Some(usual) = &mut self.usual {
             usual.begin_anew();
         }

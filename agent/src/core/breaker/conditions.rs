@@ -99,10 +99,10 @@ impl Sustained {
     /// Looks at every condition now; the first that has held for as long as asked, with why. Where nothing is asked, it is
     /// answered at once and leaves nothing behind.
     #[inline]
-    pub fn look(&mut self, now: MonoTime, policy: &Policy, tally: &Tally, run: u64) -> Option<Reason> {
-        let Some(asked) = policy.conditions.sustained else { return first(policy, tally, run) };
+    pub fn look(&mut self, now: MonoTime, policy: &Policy, tally: &Tally, streak: u64) -> Option<Reason> {
+        let Some(asked) = policy.conditions.sustained else { return first(policy, tally, streak) };
         let mut tripped = None;
-        for (index, reason) in reasons(policy, Subset::All, tally, run).enumerate() {
+        for (index, reason) in reasons(policy, Subset::All, tally, streak).enumerate() {
             self.since.resize(self.since.len().max(index + 1), None);
             let since = &mut self.since[index];
             *since = reason.as_ref().map(|_| since.unwrap_or(now));

@@ -41,16 +41,16 @@ impl Breaker {
     /// How many failures in a row count at `now`. None does once so much time has passed without one that a breaker opened by
     /// the last would be probing.
     pub fn row(&self, now: MonoTime) -> u64 {
-        let is_old = || now.since(self.run.latest) >= self.backoff.next(now, &self.policy);
-        if self.run.failures == 0 || is_old() { 0 } else { self.run.failures }
+        let is_old = || now.since(self.streak.latest) >= self.backoff.next(now, &self.policy);
+        if self.streak.failures == 0 || is_old() { 0 } else { self.streak.failures }
     }
 
     /// Whether enough is left to trip without the calls that came through the child with this serial number.
     pub fn fails_without(&self, now: MonoTime, child: u32, share: &Contribution) -> bool {
-        let theirs = share.window.as_ref().filter(|_| share.run.window_serial == self.run.window_serial);
-        let in_row = if share.run.serial == self.run.serial { share.run.failures } else { 0 };
+        let theirs = share.window.as_ref().filter(|_| share.streak.window_serial == self.streak.window_serial);
+        let in_row = if share.streak.serial == self.streak.serial { share.streak.failures } else { 0 };
         let rest = self.window.tally_without(now, child, theirs);
-        conditions::first_of(&self.policy, Subset::Rest, &rest, self.run.failures.saturating_sub(in_row)).is_some()
+        conditions::first_of(&self.policy, Subset::Rest, &rest, self.streak.failures.saturating_sub(in_row)).is_some()
     }
 
     /// Who deploys the service, if somebody does.
@@ -59,7 +59,7 @@ impl Breaker {
     }
 
     /// The present row of failures, however old.
-    pub fn run(&self) -> Streak {
-        self.run
+    pub fn streak(&self) -> Streak {
+        self.streak
     }
 }

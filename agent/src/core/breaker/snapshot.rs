@@ -95,7 +95,7 @@ impl Breaker {
         self.backoff.restore(now, kept.openings, kept.place == SnapshotState::Closed);
         if kept.place == SnapshotState::Closed {
             kept.window.samples().for_each(|sample| self.window.record(now, sample));
-            (self.run.failures, self.run.latest) = (kept.row, now);
+            (self.streak.failures, self.streak.latest) = (kept.row, now);
         } else {
             self.away_since = Some(now);
         }

@@ -36,7 +36,7 @@ impl AnswerTimes {
 
     /// What an abandoned call was. `out` is how long it was out, where the report does not say.
     #[cold]
-    pub fn understood(&self, call: &Call, out: Duration) -> Call {
+    pub fn interpret(&self, call: &Call, out: Duration) -> Call {
         let waited = call.duration.unwrap_or(out);
         Call { outcome: self.given_up_after(waited), duration: Some(waited), ..call.clone() }
     }

@@ -17,7 +17,7 @@ use crate::core::time::MonoTime;
 pub struct Contribution {
     pub window: Option<TimeWindow>,
     /// The ancestor's row of failures and filling of the window, with the child's failures in that row.
-    pub run: Streak,
+    pub streak: Streak,
     /// Its part in the ancestor's testimony.
     pub spans: Option<Box<OwnSpans>>,
 }
@@ -25,11 +25,11 @@ pub struct Contribution {
 impl Contribution {
     /// Notes a call that the ancestor has just taken into its window, in this run and by this policy.
     pub fn record(&mut self, now: MonoTime, sample: Sample, ancestor: Streak, policy: &Policy) {
-        if self.run.window_serial != ancestor.window_serial {
+        if self.streak.window_serial != ancestor.window_serial {
             self.window = None;
         }
-        let before = if self.run.serial == ancestor.serial { self.run.failures } else { 0 };
-        self.run = Streak { failures: before + u64::from(sample.is_in_row()), ..ancestor };
+        let before = if self.streak.serial == ancestor.serial { self.streak.failures } else { 0 };
+        self.streak = Streak { failures: before + u64::from(sample.is_in_row()), ..ancestor };
         if let WindowShape::Time { bucket, buckets } = policy.window {
             let kinds = policy.conditions.kinds.len();
             self.window.get_or_insert_with(|| TimeWindow::new(bucket, buckets, kinds)).record(now, sample);
@@ -42,12 +42,12 @@ impl Contribution {
             mine.withdraw(now, theirs);
         }
         if let (Some(mine), Some(theirs)) = (&mut self.window, &below.window)
-            && self.run.window_serial == below.run.window_serial
+            && self.streak.window_serial == below.streak.window_serial
         {
             mine.subtract(now, theirs);
         }
-        if self.run.serial == below.run.serial {
-            self.run.failures = self.run.failures.saturating_sub(below.run.failures);
+        if self.streak.serial == below.streak.serial {
+            self.streak.failures = self.streak.failures.saturating_sub(below.streak.failures);
         }
     }
 }

@@ -86,7 +86,7 @@ impl Sample {
     pub fn judge(policy: &Policy, call: &Call) -> Classified {
         let outcome = policy.classify(call);
         let mut flags = match outcome {
-            Outcome::Ignored if call.trouble().is_none_or(Cause::is_answer) => return Classified::Answered,
+            Outcome::Ignored if call.cause().is_none_or(Cause::is_answer) => return Classified::Answered,
             // Who knows how long calls take has said before what a caller's giving up means.
             Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => return Classified::Nowhere,
             Outcome::Success => 0,
@@ -239,7 +239,7 @@ impl Tally {
 /// The nearest of the policy's kinds: a refused connection counts as such where that has a condition, and not as `connect`.
 fn kind_index(policy: &Policy, call: &Call) -> u8 {
     let kinds = &policy.conditions.kinds;
-    let Some(met) = call.trouble().filter(|_| !kinds.is_empty()) else { return NO_KIND };
+    let Some(met) = call.cause().filter(|_| !kinds.is_empty()) else { return NO_KIND };
     let meant = kinds.iter().enumerate().filter(|(_, condition)| condition.kind.covers(met));
     let nearest = meant.reduce(|near, next| if next.1.kind.is_within(&near.1.kind) { next } else { near });
     nearest.and_then(|(index, _)| u8::try_from(index).ok()).unwrap_or(NO_KIND)

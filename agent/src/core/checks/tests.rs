@@ -23,7 +23,7 @@ fn list(peers: &mut Peers, now: MonoTime, hosts: impl IntoIterator<Item = (HostI
         heard: Duration::ZERO,
         liveness: if lives { Liveness::Live } else { Liveness::Silent },
     };
-    peers.are(now, hosts.into_iter().map(view).collect());
+    peers.update(now, hosts.into_iter().map(view).collect());
 }
 
 /// Hosts in groups that hear each other, with a clock.

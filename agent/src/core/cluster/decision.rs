@@ -36,9 +36,9 @@ pub(super) struct Callers<'a> {
     opening: Option<&'a Opening>,
     /// Whether its own calls count.
     is_fit: bool,
-    bar: Criteria,
+    criteria: Criteria,
     numbers: OpeningNumbers,
-    past: Cutoff,
+    cutoff: Cutoff,
     /// How many are in each opening, this host included.
     inside: BTreeMap<u64, usize>,
 }
@@ -65,43 +65,44 @@ pub struct SharedRamp {
 impl<'a> Callers<'a> {
     /// The callers of a service now, from where it is tracked or not, with what this host has seen of it.
     pub(super) fn of(cluster: &'a Cluster, now: MonoTime, name: &'a ServiceName, services: &'a Services) -> Self {
-        let slot = services.view(name.as_str());
+        let service = services.view(name.as_str());
         let numbers = cluster.peers.of(name).map(|known| known.numbers).unwrap_or_default();
         let callers: Vec<_> = cluster.fit_callers(now, name).collect();
-        let opening = slot.and_then(Service::opening);
+        let opening = service.and_then(Service::opening);
         let own = Witness {
-            spans: slot.map(|slot| services.seen(now, slot)).unwrap_or_default(),
+            spans: service.map(|service| services.seen(now, service)).unwrap_or_default(),
             age: Duration::ZERO,
             zone: cluster.settings.zone.as_deref(),
-            rate: slot.map_or(0, |slot| slot.evidence.spans.rate(now)),
-            standing: slot.is_some_and(|slot| slot.evidence.is_standing(&slot.breaker)),
+            rate: service.map_or(0, |service| service.evidence.spans.rate(now)),
+            standing: service.is_some_and(|service| service.evidence.is_standing(&service.breaker)),
             in_opening: opening.is_some(),
             myself: true,
         };
-        let is_held = slot.is_some_and(|slot| matches!(slot.state(), StateKind::ForcedOpen | StateKind::Disabled));
+        let is_held =
+            service.is_some_and(|service| matches!(service.state(), StateKind::ForcedOpen | StateKind::Disabled));
         let is_fit = !is_held && !cluster.is_sick();
         let mut inside = BTreeMap::new();
         let ours = opening.filter(|_| is_fit).map(Opening::number);
         for number in callers.iter().filter_map(|caller| caller.stay()).map(|stay| stay.number).chain(ours) {
             *inside.entry(number).or_default() += 1;
         }
-        let (bar, past) = (criteria(&cluster.settings, slot), numbers.past(now));
-        Self { cluster, callers, own, opening, is_fit, bar, numbers, past, inside }
+        let (criteria, cutoff) = (criteria(&cluster.settings, service), numbers.cutoff(now));
+        Self { cluster, callers, own, opening, is_fit, criteria, numbers, cutoff, inside }
     }
 
     /// What follows from all that is known of a service now.
-    pub(super) fn decide(&self, now: MonoTime, place: u32, slot: &Service) -> Option<Decision> {
+    pub(super) fn decide(&self, now: MonoTime, place: u32, service: &Service) -> Option<Decision> {
         let enter = |(number, how), judged| Some(Decision::Enter(self.entering(number, how, judged)));
         let advisory = self.cluster.settings.authority == Authority::Advisory;
-        if advisory || slot.breaker.state().hold().is_some() {
+        if advisory || service.breaker.state().hold().is_some() {
             return None;
         }
-        if slot.opening().is_some() {
+        if service.opening().is_some() {
             return enter((self.to_adopt()?, WayIn::Adopted), self.judged());
         }
-        let may_follow = slot.breaker.state().kind() == StateKind::Closed
+        let may_follow = service.breaker.state().kind() == StateKind::Closed
             && self.cluster.settings.authority == Authority::Authoritative;
-        if let Some(along) = may_follow.then(|| self.to_ramp_along(now, slot)).flatten() {
+        if let Some(along) = may_follow.then(|| self.to_ramp_along(now, service)).flatten() {
             return Some(Decision::Ramp(along));
         }
         // Two broken hosts may be all the callers it knows of, among many that fare well and do not say that they call.
@@ -132,7 +133,7 @@ impl<'a> Callers<'a> {
     /// Where peers only lower the own threshold, own calls must fail too: two of them, at the rate.
     fn trip_sooner(&self, judged: &Judgement) -> Option<Decision> {
         let own = self.own_calls(judged.span);
-        let fails = self.bar.threshold.is_reached_by(own.failed.into(), own.calls.into());
+        let fails = self.criteria.threshold.is_reached_by(own.failed.into(), own.calls.into());
         if own.failed < OWN_FAILURES_MIN || !fails {
             return None;
         }
@@ -143,8 +144,8 @@ impl<'a> Callers<'a> {
     /// Whether there are enough hosts that can fail at all: most outcomes need no more than this.
     fn may_trip(&self) -> bool {
         let own = self.is_fit && self.fails_here();
-        let failing = self.callers.iter().filter(|caller| caller.fails(self.past));
-        let needed = if self.bar.guards.quorum { QUORUM_MIN } else { 1 };
+        let failing = self.callers.iter().filter(|caller| caller.fails(self.cutoff));
+        let needed = if self.criteria.guards.quorum { QUORUM_MIN } else { 1 };
         failing.take(needed).count() + usize::from(own) >= needed
     }
 
@@ -159,7 +160,7 @@ impl<'a> Callers<'a> {
 
     /// What the callers have seen together.
     pub(super) fn judged(&self) -> Judgement {
-        self.judged_by(&self.bar)
+        self.judged_by(&self.criteria)
     }
 
     /// What they have seen since the first of them entered this opening, and in the judged span at least. In that a busy host
@@ -169,22 +170,22 @@ impl<'a> Callers<'a> {
         let been = self.been(number);
         let since = (0..SPANS).rev().find(|index| span(*index) <= been).unwrap_or_default();
         let shortest_span = since.max(index_of(judged.span).into());
-        Judgement { trips: false, ..self.judged_by(&Criteria { minimum: 0, shortest_span, ..self.bar }) }
+        Judgement { trips: false, ..self.judged_by(&Criteria { minimum: 0, shortest_span, ..self.criteria }) }
     }
 
-    fn judged_by(&self, bar: &Criteria) -> Judgement {
-        let mut voices: Vec<Witness<'_>> = self.callers.iter().map(|caller| self.voice(*caller)).collect();
-        voices.extend(self.is_fit.then_some(self.own));
-        judge(bar, self.own.zone, &voices)
+    fn judged_by(&self, criteria: &Criteria) -> Judgement {
+        let mut witnesses: Vec<Witness<'_>> = self.callers.iter().map(|caller| self.witness(*caller)).collect();
+        witnesses.extend(self.is_fit.then_some(self.own));
+        judge(criteria, self.own.zone, &witnesses)
     }
 
     /// The ramp that more than half of the callers are on, for one that has only begun to call. How its own calls go says
     /// nothing: they would go well for each alone.
-    fn to_ramp_along(&self, now: MonoTime, slot: &Service) -> Option<SharedRamp> {
-        if slot.evidence.spans.calling_for(now) >= NEWCOMER {
+    fn to_ramp_along(&self, now: MonoTime, service: &Service) -> Option<SharedRamp> {
+        if service.evidence.spans.calling_for(now) >= NEWCOMER {
             return None;
         }
-        let ramp_of = |caller: &CallingPeer<'_>| caller.ramp().filter(|(number, _)| *number > self.past.left_number);
+        let ramp_of = |caller: &CallingPeer<'_>| caller.ramp().filter(|(number, _)| *number > self.cutoff.left_number);
         let (ramping, all) = self.count(|caller| ramp_of(caller).is_some());
         let mut ramps: Vec<(u64, Rate)> = self.callers.iter().filter_map(ramp_of).collect();
         let number = ramps.iter().map(|(number, _)| *number).max().filter(|_| ramping * 2 > all)?;
@@ -201,7 +202,7 @@ impl<'a> Callers<'a> {
             let is_with = self.is_fit && (self.opening.is_some() || *number <= self.numbers.left);
             there + usize::from(is_with) >= if self.fails_since(*number) { QUORUM_MIN } else { quorum(all) }
         };
-        self.enterable().rev().filter(|_| self.bar.guards.adoption).find(is_enough)
+        self.enterable().rev().filter(|_| self.criteria.guards.adoption).find(is_enough)
     }
 
     /// How many of the callers that are judged together are such, and how many there are.
@@ -218,9 +219,9 @@ impl<'a> Callers<'a> {
     /// Whether own calls have failed since others entered this opening.
     fn fails_since(&self, number: u64) -> bool {
         let been = self.been(number);
-        let since = (self.bar.shortest_span..SPANS).find(|index| span(*index) >= been).unwrap_or(SPANS - 1);
+        let since = (self.criteria.shortest_span..SPANS).find(|index| span(*index) >= been).unwrap_or(SPANS - 1);
         let Span { calls, failed } = self.own.spans[since];
-        failed > 0 && self.bar.threshold.is_reached_by(failed.into(), calls.into())
+        failed > 0 && self.criteria.threshold.is_reached_by(failed.into(), calls.into())
     }
 
     /// The number of the opening to enter where own judgement says so: the highest that anybody is in and this host may enter, or a
@@ -258,7 +259,7 @@ impl<'a> Callers<'a> {
     /// Openings that somebody is in and this host may enter, in order: those after its own that are not over.
     fn enterable(&self) -> impl DoubleEndedIterator<Item = u64> + '_ {
         let own = self.opening.map(Opening::number);
-        let is_over = |number: u64| self.bar.guards.reentry && self.is_over(number);
+        let is_over = |number: u64| self.criteria.guards.reentry && self.is_over(number);
         self.inside.keys().copied().filter(move |number| Some(*number) > own && !is_over(*number))
     }
 
@@ -278,23 +279,23 @@ impl<'a> Callers<'a> {
         self.callers.len() + usize::from(self.is_fit)
     }
 
-    fn voice<'b>(&self, caller: CallingPeer<'b>) -> Witness<'b> {
-        let (spans, age) = caller.spans(self.past);
+    fn witness<'b>(&self, caller: CallingPeer<'b>) -> Witness<'b> {
+        let (spans, age) = caller.spans(self.cutoff);
         Witness {
             spans,
             age,
             zone: caller.word.zone.as_deref(),
             rate: caller.rate,
-            standing: caller.is_standing(self.past),
+            standing: caller.is_standing(self.cutoff),
             in_opening: caller.stay().is_some(),
             myself: false,
         }
     }
 }
 
-fn criteria(settings: &ClusterSettings, slot: Option<&Service>) -> Criteria {
+fn criteria(settings: &ClusterSettings, service: Option<&Service>) -> Criteria {
     let default = Policy::default();
-    let policy = slot.map_or(&default, |slot| slot.breaker.policy());
+    let policy = service.map_or(&default, |service| service.breaker.policy());
     let threshold = policy.conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
     let (minimum, shortest_span) = (policy.minimum_throughput, settings.shortest_span);
     Criteria { threshold, minimum, shortest_span, guards: settings.guards }

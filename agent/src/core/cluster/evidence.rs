@@ -57,15 +57,15 @@ pub struct Criteria {
 }
 
 /// Judges, on a host of this zone: over the zone if it has enough callers, else over all.
-pub fn judge(bar: &Criteria, zone: Option<&str>, voices: &[Witness<'_>]) -> Judgement {
-    let mut voices: Vec<&Witness<'_>> = voices.iter().filter(|voice| voice.is_caller()).collect();
-    let here = voices.iter().filter(|voice| voice.zone == zone).count();
-    let scope = Scope::of(here, voices.len());
-    voices.retain(|voice| scope == Scope::All || voice.zone == zone);
-    let callers = Witnesses { bar, voices: &voices };
+pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>]) -> Judgement {
+    let mut witnesses: Vec<&Witness<'_>> = witnesses.iter().filter(|witness| witness.is_caller()).collect();
+    let here = witnesses.iter().filter(|witness| witness.zone == zone).count();
+    let scope = Scope::of(here, witnesses.len());
+    witnesses.retain(|witness| scope == Scope::All || witness.zone == zone);
+    let callers = Witnesses { criteria, witnesses: &witnesses };
     let (index, pool) = callers.judged();
     // Calls that are missing to the minimum count as good ones.
-    let failed_needed = bar.failed_needed(pool.calls.max(bar.minimum));
+    let failed_needed = criteria.failed_needed(pool.calls.max(criteria.minimum));
     let (failing, standing) = (callers.failing(index), callers.standing(index));
     let by_rate = pool.failed >= failed_needed && failing.is_reached();
     let Agreement { hosts, needed } = if !by_rate && standing.is_reached() { standing } else { failing };
@@ -80,7 +80,7 @@ pub fn judge(bar: &Criteria, zone: Option<&str>, voices: &[Witness<'_>]) -> Judg
         standing_hosts: standing.hosts,
         hosts_needed: needed,
         callers: callers.count(),
-        first_hand_good: bar.guards.first_hand && callers.first_hand_good(index),
+        first_hand_good: criteria.guards.first_hand && callers.first_hand_good(index),
     }
 }
 

@@ -20,7 +20,7 @@ impl Cluster {
     pub fn digests(&mut self, now: MonoTime, services: &Services, most: usize) -> Vec<FailureDigest> {
         let (mut unwell, mut digests) = (std::mem::take(&mut self.unwell), Vec::new());
         unwell.retain(|place| {
-            let told = services.get(*place).and_then(|slot| self.digest(now, slot, services.seen(now, slot)));
+            let told = services.get(*place).and_then(|service| self.digest(now, service, services.seen(now, service)));
             let ill = told.is_some();
             digests.extend(told);
             ill
@@ -34,24 +34,25 @@ impl Cluster {
     }
 
     /// Notes a failed call of this host. Returns how urgently peers must learn of it, if they must.
-    pub fn call_failed(&mut self, now: MonoTime, place: u32, slot: &mut Service) -> Option<Urgency> {
+    pub fn call_failed(&mut self, now: MonoTime, place: u32, service: &mut Service) -> Option<Urgency> {
         self.unwell.insert(place);
-        self.promises.check(now, place, slot);
+        self.promises.check(now, place, service);
         // A host can only find itself sick by comparison with others.
         self.examine_at = self.examine_at.or(self.peers.is_anybody_known().then(|| now + LOOK_EVERY));
         // An open breaker has already raised its alert.
-        if slot.state() == StateKind::Open || slot.evidence.alerted.is_some_and(|at| now.since(at) < ALERT_EVERY) {
+        if service.state() == StateKind::Open || service.evidence.alerted.is_some_and(|at| now.since(at) < ALERT_EVERY)
+        {
             return None;
         }
-        slot.evidence.alerted = Some(now);
-        Some(if slot.evidence.row > 1 { Urgency::Failing } else { Urgency::Lone })
+        service.evidence.alerted = Some(now);
+        Some(if service.evidence.row > 1 { Urgency::Failing } else { Urgency::Lone })
     }
 
     /// The alert about a service, unless there is nothing to report.
     pub fn alert(&mut self, now: MonoTime, services: &Services, place: u32, urgency: Urgency) -> Option<Alert> {
         self.unwell.insert(place);
-        let slot = services.at(place);
-        let mut digest = self.digest(now, slot, services.seen(now, slot))?;
+        let service = services.at(place);
+        let mut digest = self.digest(now, service, services.seen(now, service))?;
         digest.sequence = self.next_sequence();
         self.settings.guards.alerts.then_some(Alert { urgency, digest })
     }
@@ -68,19 +69,19 @@ impl Cluster {
     }
 
     /// What to tell of a service; nothing of one that is plainly healthy or that an operator decides for.
-    fn digest(&self, now: MonoTime, slot: &Service, spans: Spans) -> Option<FailureDigest> {
-        let state = match slot.state() {
+    fn digest(&self, now: MonoTime, service: &Service, spans: Spans) -> Option<FailureDigest> {
+        let state = match service.state() {
             StateKind::ForcedOpen | StateKind::Disabled => return None,
             // It lets calls through and its testimony is as good as any; the operator's word is its own affair.
             StateKind::MetricsOnly | StateKind::Closed => StateKind::Closed,
             state @ (StateKind::Open | StateKind::HalfOpen | StateKind::Ramping) => state,
         };
-        let counts = *slot.breaker.tally(now).counts();
+        let counts = *service.breaker.tally(now).counts();
         let failed = counts.failed - counts.host_faults;
-        let since = slot.breaker.since();
-        let stay = slot.told_opening().map(|opening| opening.told(now, &slot.breaker));
+        let since = service.breaker.since();
+        let stay = service.told_opening().map(|opening| opening.told(now, &service.breaker));
         // What rests on health checks peers know from the pings, and no call of this host says it.
-        let by_checks = state == StateKind::Open && matches!(slot.breaker.reason(), Some(Reason::ChecksFail { .. }));
+        let by_checks = state == StateKind::Open && matches!(service.breaker.reason(), Some(Reason::ChecksFail { .. }));
         let is_quiet = state == StateKind::Closed || by_checks;
         if is_quiet && failed == 0 && spans[SPANS - 1].failed == 0 && stay.is_none() {
             return None;
@@ -90,20 +91,20 @@ impl Cluster {
             total: counts.total,
             failed,
             flags: Flags {
-                standing: slot.evidence.is_standing(&slot.breaker),
+                standing: service.evidence.is_standing(&service.breaker),
                 sick: self.health.is_sick(),
                 deaf: self.is_deaf,
                 advisory: self.settings.authority == Authority::Advisory,
-                wanted: slot.is_wanted(now),
+                wanted: service.is_wanted(now),
             },
             spans,
             stay,
-            demand: if state == StateKind::Closed { 0 } else { coarse(slot.breaker.demand.rate(now)) },
-            ramp: slot
+            demand: if state == StateKind::Closed { 0 } else { coarse(service.breaker.demand.rate(now)) },
+            ramp: service
                 .breaker
                 .ramp()
                 .map(|ramp| Box::new(RampStatus { share: ramp.share(), seen: ramp.seen(now), usual: ramp.usual() })),
-            ..FailureDigest::of(slot.name.clone(), state)
+            ..FailureDigest::of(service.name.clone(), state)
         })
     }
 }

@@ -114,7 +114,7 @@ impl Peers {
     }
 
     /// Everybody known to membership.
-    pub fn are(&mut self, now: MonoTime, views: Vec<HostView>) {
+    pub fn update(&mut self, now: MonoTime, views: Vec<HostView>) {
         self.hosts.values_mut().for_each(|host| host.is_listed = false);
         for view in views {
             if let Some(host) = self.meet(&view.host, view.incarnation) {
@@ -217,7 +217,7 @@ impl Peers {
     }
 
     /// Whether any peer speaks of a service.
-    pub fn speak_of(&self, service: &ServiceName) -> bool {
+    pub fn report_on(&self, service: &ServiceName) -> bool {
         self.services.get(service).is_some_and(|of_service| of_service.testimonies().next().is_some())
     }
 

@@ -31,10 +31,10 @@ struct Promise {
 
 impl Promises {
     /// Looks at the promise for a service, after a failure: it may have to be withdrawn.
-    pub(super) fn check(&mut self, now: MonoTime, place: u32, slot: &Service) {
+    pub(super) fn check(&mut self, now: MonoTime, place: u32, service: &Service) {
         // The place may have been another service's when the promise was made.
-        if let Some(promise) = self.by_place.get_mut(&place).filter(|promise| promise.service == slot.name) {
-            promise.is_kept = is_kept(now, promise.rate, &slot.evidence.spans);
+        if let Some(promise) = self.by_place.get_mut(&place).filter(|promise| promise.service == service.name) {
+            promise.is_kept = is_kept(now, promise.rate, &service.evidence.spans);
         }
     }
 
@@ -44,19 +44,20 @@ impl Promises {
             return;
         }
         self.renewed = Some(now);
-        let own =
-            services.taken().filter(|(_, slot)| !matches!(slot.state(), StateKind::ForcedOpen | StateKind::Disabled));
-        let rated = own.map(|(place, slot)| (slot.evidence.spans.rate(now), place, slot));
+        let own = services
+            .taken()
+            .filter(|(_, service)| !matches!(service.state(), StateKind::ForcedOpen | StateKind::Disabled));
+        let rated = own.map(|(place, service)| (service.evidence.spans.rate(now), place, service));
         let mut busiest: Vec<(u32, u32, &Service)> = rated.filter(|(rate, ..)| *rate > 0).collect();
         busiest.sort_by(|(a, _, one), (b, _, other)| (b, &one.name).cmp(&(a, &other.name)));
         busiest.truncate(RATES_MAX);
         let before = std::mem::take(&mut self.by_place);
-        for (rank, (rate, place, slot)) in busiest.into_iter().enumerate() {
+        for (rank, (rate, place, service)) in busiest.into_iter().enumerate() {
             // What was promised is what has to be kept, until the next promise is made.
-            let promised = before.get(&place).filter(|before| before.service == slot.name);
+            let promised = before.get(&place).filter(|before| before.service == service.name);
             let promised = promised.map_or(rate, |before| before.rate);
-            let is_kept = is_kept(now, promised, &slot.evidence.spans);
-            self.by_place.insert(place, Promise { service: slot.name.clone(), rate, is_kept, rank });
+            let is_kept = is_kept(now, promised, &service.evidence.spans);
+            self.by_place.insert(place, Promise { service: service.name.clone(), rate, is_kept, rank });
         }
     }
 

@@ -18,7 +18,12 @@ use crate::core::time::MonoTime;
 
 impl Cluster {
     /// Whether it is this host's turn to probe; if not, when it will be, where that can be told.
-    pub(crate) fn probe_turn(&self, now: MonoTime, slot: &Service, opening: &Opening) -> Result<(), Option<MonoTime>> {
+    pub(crate) fn probe_turn(
+        &self,
+        now: MonoTime,
+        service: &Service,
+        opening: &Opening,
+    ) -> Result<(), Option<MonoTime>> {
         if !self.settings.guards.probe_budget {
             return Ok(());
         }
@@ -26,14 +31,14 @@ impl Cluster {
             return Err(None);
         }
         // Where Open is over and nobody has asked since, HalfOpen would begin with this call.
-        let is_open = slot.breaker.state().refuses_until().is_some();
-        let due = if is_open { now } else { opening.probes.due(slot.breaker.since()) };
+        let is_open = service.breaker.state().refuses_until().is_some();
+        let due = if is_open { now } else { opening.probes.due(service.breaker.since()) };
         if now < due {
             return Err(Some(due));
         }
         let (order, probe) = (opening.order, opening.probes.next());
         let mine = (order.rank(probe, &self.settings.me), &self.settings.me);
-        let callers = self.peers.callers(now, &slot.name);
+        let callers = self.peers.callers(now, &service.name);
         let ahead = callers.filter(|caller| {
             let before = || (order.rank(probe, caller.host), caller.host) < mine;
             !caller.is_sick() && self.may_probe(*caller, opening) && before()
@@ -57,9 +62,9 @@ impl Cluster {
     }
 
     /// What is known of a service that comes back here, whose fastest probe took so long.
-    pub(crate) fn comeback(&self, now: MonoTime, slot: &Service, fastest: Option<Duration>) -> Comeback {
-        let theirs = self.testified(now, &slot.name).map(|(digest, _)| u64::from(digest.demand));
-        let demand = u64::from(slot.breaker.demand.rate(now)) + theirs.sum::<u64>();
+    pub(crate) fn comeback(&self, now: MonoTime, service: &Service, fastest: Option<Duration>) -> Comeback {
+        let theirs = self.testified(now, &service.name).map(|(digest, _)| u64::from(digest.demand));
+        let demand = u64::from(service.breaker.demand.rate(now)) + theirs.sum::<u64>();
         Comeback { usual: fastest.unwrap_or_default(), demand, guards: self.settings.guards }
     }
 

@@ -52,24 +52,24 @@ impl Cluster {
     fn symptoms(&self, now: MonoTime, services: &Services) -> Symptoms {
         let top = |place| services.at(place).name.top();
         let ill = self.unwell.iter().filter(|place| {
-            let slot = services.get(**place).filter(|slot| is_called(now, slot) && fails(now, slot));
-            slot.is_some_and(|slot| self.others_are_well(now, slot))
+            let service = services.get(**place).filter(|service| is_called(now, service) && fails(now, service));
+            service.is_some_and(|service| self.others_are_well(now, service))
         });
         let alone: BTreeSet<&str> = ill.map(|place| top(*place)).collect();
         if alone.len() < SERVICES_MIN {
             return Symptoms { alone: alone.len(), called: alone.len() };
         }
-        let called = services.taken().filter(|(_, slot)| is_called(now, slot)).map(|(place, _)| top(place));
+        let called = services.taken().filter(|(_, service)| is_called(now, service)).map(|(place, _)| top(place));
         Symptoms { alone: alone.len(), called: called.collect::<BTreeSet<&str>>().len() }
     }
 
     /// Whether others call a service, and at most a quarter of them find it failing.
-    pub(crate) fn others_are_well(&self, now: MonoTime, slot: &Service) -> bool {
-        let callers = || self.fit_callers(now, &slot.name);
+    pub(crate) fn others_are_well(&self, now: MonoTime, service: &Service) -> bool {
+        let callers = || self.fit_callers(now, &service.name);
         let failing = callers().filter(|caller| {
             let (spans, age) = caller.spans(Cutoff::NONE);
             let seen = aged(&spans, age)[SEEN_IN];
-            caller.is_standing(Cutoff::NONE) || caller.stay().is_some() || too_many(slot, seen)
+            caller.is_standing(Cutoff::NONE) || caller.stay().is_some() || too_many(service, seen)
         });
         let (failing, all) = (failing.count(), callers().count());
         all > 0 && failing * 4 <= all
@@ -104,21 +104,21 @@ impl Symptoms {
 
 /// Whether the service fails here, and is in no opening. On probation after failing, it has shown nothing better yet: a
 /// sick host whose own breakers half-open in turn would seem well each time.
-fn fails(now: MonoTime, slot: &Service) -> bool {
-    let part = &slot.evidence;
+fn fails(now: MonoTime, service: &Service) -> bool {
+    let part = &service.evidence;
     let seen = || part.spans.counted(now)[SEEN_IN];
-    let is_failing = || part.standing || seen().failed >= FAILURES_MIN && too_many(slot, seen());
-    slot.opening().is_none() && is_failing()
+    let is_failing = || part.standing || seen().failed >= FAILURES_MIN && too_many(service, seen());
+    service.opening().is_none() && is_failing()
 }
 
-fn too_many(slot: &Service, seen: Span) -> bool {
-    let threshold: Rate = slot.breaker.policy().conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
+fn too_many(service: &Service, seen: Span) -> bool {
+    let threshold: Rate = service.breaker.policy().conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
     seen.failed > 0 && threshold.is_reached_by(seen.failed.into(), seen.calls.into())
 }
 
-fn is_called(now: MonoTime, slot: &Service) -> bool {
-    let asked = slot.last_asked.is_some_and(|at| now.since(at) < span(CALLED_IN));
-    asked || slot.evidence.spans.counted(now)[CALLED_IN].calls > 0
+fn is_called(now: MonoTime, service: &Service) -> bool {
+    let asked = service.last_asked.is_some_and(|at| now.since(at) < span(CALLED_IN));
+    asked || service.evidence.spans.counted(now)[CALLED_IN].calls > 0
 }
 
 /// The span of 4 s: what is seen now, and yet some calls of a service called once a second.

@@ -19,7 +19,7 @@ use crate::core::fnv::Fnv;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kind {
     word: Arc<str>,
-    trouble: Cause,
+    cause: Cause,
 }
 
 /// What a kind means, however it is spelled.
@@ -62,26 +62,26 @@ impl Kind {
             "ConnectionException" => "connect",
             other => other,
         };
-        Ok(Self { word: word.into(), trouble: Cause::read(word) })
+        Ok(Self { word: word.into(), cause: Cause::read(word) })
     }
 
     /// The kind of a call that got no answer in time, where no more is known.
     pub fn timeout() -> Self {
-        Self { word: "timeout".into(), trouble: Cause::TIMEOUT }
+        Self { word: "timeout".into(), cause: Cause::TIMEOUT }
     }
 
     pub fn as_str(&self) -> &str {
         &self.word
     }
 
-    pub fn trouble(&self) -> Cause {
-        self.trouble
+    pub fn cause(&self) -> Cause {
+        self.cause
     }
 
     /// Whether this word in a policy stands for what a call met.
     pub fn covers(&self, met: Cause) -> bool {
         use Meaning::{BrokeOff, ConnectTimeout, Connection, Http, Refused, Timeout, TimeoutOf};
-        match (self.trouble.0, met.0) {
+        match (self.cause.0, met.0) {
             (listed, met) if listed == met => true,
             (Connection, Refused | BrokeOff(_) | ConnectTimeout) | (Refused, Connection) => true,
             (Timeout, TimeoutOf(_) | ConnectTimeout) | (TimeoutOf(_) | ConnectTimeout, Timeout) => true,
@@ -92,7 +92,7 @@ impl Kind {
 
     /// Whether it stands for less than the other, and all of that is the other's too.
     pub fn is_within(&self, other: &Self) -> bool {
-        other.covers(self.trouble) && !self.covers(other.trouble)
+        other.covers(self.cause) && !self.covers(other.cause)
     }
 }
 

@@ -5,15 +5,15 @@ use super::{Call, Cause, Kind, Outcome};
 #[test]
 fn a_timeout_is_one_whatever_was_said_and_what_went_well_met_nothing() {
     let kind = Kind::parse("other").unwrap();
-    let met = |outcome| Call { kind: Some(kind.clone()), ..Call::of(outcome) }.trouble();
+    let met = |outcome| Call { kind: Some(kind.clone()), ..Call::of(outcome) }.cause();
     assert_eq!(met(Outcome::Timeout), Some(Cause::TIMEOUT));
     for outcome in [Outcome::Failure, Outcome::Throttled] {
-        assert_eq!((met(outcome), Call::of(outcome).trouble()), (Some(kind.trouble()), None));
+        assert_eq!((met(outcome), Call::of(outcome).cause()), (Some(kind.cause()), None));
     }
     for outcome in [Outcome::Success, Outcome::Ignored, Outcome::Cancelled] {
         assert_eq!(met(outcome), None);
     }
     let read = Kind::parse("ReadTimeout").unwrap();
     let call = Call { kind: Some(read.clone()), ..Call::of(Outcome::Timeout) };
-    assert_eq!(call.trouble(), Some(read.trouble()), "which sort of timeout it was is known");
+    assert_eq!(call.cause(), Some(read.cause()), "which sort of timeout it was is known");
 }

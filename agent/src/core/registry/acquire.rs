@@ -48,10 +48,10 @@ impl Registry {
     /// Somebody wants a call.
     fn note_asked(&mut self, turn: &mut Turn<'_>, path: Path, is_picked: bool) {
         for place in path.places() {
-            let slot = self.services.at_mut(*place);
-            slot.last_asked = Some(turn.now);
-            if slot.state() != StateKind::Closed {
-                slot.breaker.asked(turn.now, is_picked);
+            let service = self.services.at_mut(*place);
+            service.last_asked = Some(turn.now);
+            if service.state() != StateKind::Closed {
+                service.breaker.asked(turn.now, is_picked);
                 self.take_part(turn, *place, |part| part.half_open_if_over());
             }
         }
@@ -87,10 +87,10 @@ impl Registry {
         &self,
         now: MonoTime,
         caller: Caller,
-        service: &str,
+        name: &str,
         rulings: &dyn Rulings,
     ) -> Result<Result<Admission, Rejected>, Unserved> {
-        let Some(place) = self.services.nearest(service, rulings)? else { return Ok(Ok(Admission::Allowed)) };
+        let Some(place) = self.services.nearest(name, rulings)? else { return Ok(Ok(Admission::Allowed)) };
         let has_room = self.permits.has_room(self.permits_max);
         let (path, mut how) = (self.services.path(place), Admission::Allowed);
         for (level, place) in path.places().iter().enumerate().rev() {
@@ -105,9 +105,9 @@ impl Registry {
 
     /// Finds the place of a service, which is created if need be. `None` if there is no room, or if several limits say which
     /// calls to it are slow, so that whoever counts them cannot tell.
-    pub fn locate(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<Option<Located>, Unserved> {
+    pub fn locate(&mut self, turn: &mut Turn<'_>, name: &str) -> Result<Option<Located>, Unserved> {
         self.advance(turn);
-        let Some(place) = self.resolve(turn, service)? else { return Ok(None) };
+        let Some(place) = self.resolve(turn, name)? else { return Ok(None) };
         self.services.touch(place);
         let path = self.services.path(place);
         self.meet(turn, path);
@@ -121,18 +121,18 @@ impl Registry {
     }
 
     /// So many calls went, and so many were refused, by the outlook that was told.
-    pub fn used(&mut self, turn: &mut Turn<'_>, service: &str, granted: u32, rejected: u32) -> Result<(), Unserved> {
+    pub fn used(&mut self, turn: &mut Turn<'_>, name: &str, granted: u32, rejected: u32) -> Result<(), Unserved> {
         self.advance(turn);
-        let Some(place) = self.resolve(turn, service)? else { return Ok(()) };
+        let Some(place) = self.resolve(turn, name)? else { return Ok(()) };
         let path = self.services.path(place);
         let mut would_refuse = false;
         for place in path.places() {
-            let slot = self.services.at_mut(*place);
-            slot.last_asked = Some(turn.now);
+            let service = self.services.at_mut(*place);
+            service.last_asked = Some(turn.now);
             // What went all the same went because the policy enforces only a part, or nothing.
-            would_refuse |= matches!(slot.state(), StateKind::Open | StateKind::ForcedOpen);
-            if slot.state() != StateKind::Closed {
-                slot.breaker.demand.asked(turn.now, granted.saturating_add(rejected).min(WANTED_MAX));
+            would_refuse |= matches!(service.state(), StateKind::Open | StateKind::ForcedOpen);
+            if service.state() != StateKind::Closed {
+                service.breaker.demand.asked(turn.now, granted.saturating_add(rejected).min(WANTED_MAX));
                 self.take_part(turn, *place, |part| part.half_open_if_over());
             }
         }
@@ -147,20 +147,20 @@ impl Registry {
     /// As the breaker says, and in an opening the order of probes. Without room for one more permit only states that need
     /// none let a call through.
     fn admission(&self, place: u32, now: MonoTime, caller: Caller, has_room: bool) -> Result<(), Refusal> {
-        let slot = self.services.at(place);
-        if slot.goes_on_for(caller) {
+        let service = self.services.at(place);
+        if service.goes_on_for(caller) {
             return Ok(());
         }
-        slot.breaker.admission(now)?;
+        service.breaker.admission(now)?;
         let refused = |reason, until: Option<MonoTime>| {
-            Err(Refusal { state: slot.state(), reason, retry_after: until.map(|until| until.since(now)) })
+            Err(Refusal { state: service.state(), reason, retry_after: until.map(|until| until.since(now)) })
         };
-        if let Some(opening) = slot.opening()
-            && let Err(at) = self.cluster.probe_turn(now, slot, opening)
+        if let Some(opening) = service.opening()
+            && let Err(at) = self.cluster.probe_turn(now, service, opening)
         {
             return refused(Reason::NotOurProbe { number: opening.number() }, at);
         }
-        let lacks_permit = !has_room && matches!(slot.state(), StateKind::Open | StateKind::HalfOpen);
+        let lacks_permit = !has_room && matches!(service.state(), StateKind::Open | StateKind::HalfOpen);
         if lacks_permit { refused(Reason::PermitsOut, None) } else { Ok(()) }
     }
 
@@ -180,28 +180,28 @@ impl Registry {
         let mut grants = [Grant::Unenforced; SEGMENTS_MAX];
         let mut is_probe = false;
         for (level, place) in path.places().iter().enumerate() {
-            let slot = self.services.at_mut(*place);
+            let service = self.services.at_mut(*place);
             // The calls of whoever goes on are none of those that the state lets through.
-            if how[level] == Admission::WouldRefuse || slot.goes_on_for(turn.caller) {
+            if how[level] == Admission::WouldRefuse || service.goes_on_for(turn.caller) {
                 continue;
             }
-            if slot.opening().is_some() {
+            if service.opening().is_some() {
                 is_probe = true;
                 grants[level] = self.take_part(turn, *place, |part| part.grant_probe());
                 continue;
             }
-            let (grant, notice) = slot.breaker.grant(turn.now, limits);
-            is_probe |= slot.state() == StateKind::HalfOpen;
+            let (grant, notice) = service.breaker.grant(turn.now, limits);
+            is_probe |= service.state() == StateKind::HalfOpen;
             grants[level] = grant;
             if notice.is_some() {
                 self.own_change(turn, *place, notice);
             }
         }
         let place = path.places()[0];
-        let slot = self.services.at_mut(place);
+        let service = self.services.at_mut(place);
         let refused = how.contains(&Admission::WouldRefuse);
-        slot.totals.granted += 1;
-        slot.totals.would_refuse += u64::from(refused);
+        service.totals.granted += 1;
+        service.totals.would_refuse += u64::from(refused);
         path.call_began(&mut self.services);
         let until = turn.now + lease;
         let permit =

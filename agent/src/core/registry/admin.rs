@@ -19,18 +19,18 @@ use crate::core::services::{Services, Turn, Unserved};
 
 impl Registry {
     /// Carries out an operator's action. Returns whether there was room to track the service.
-    pub fn operate(&mut self, turn: &mut Turn<'_>, service: &str, action: Action) -> Result<ReportFate, Unserved> {
+    pub fn operate(&mut self, turn: &mut Turn<'_>, name: &str, action: Action) -> Result<ReportFate, Unserved> {
         let closes = match &action {
             Action::ForceClose(word) | Action::Reset(word) => Some(Reason::Operator(word.clone())),
             Action::ForceOpen(_) | Action::Disable(_) | Action::MetricsOnly(_) | Action::Deploy(_) => None,
         };
         let deploy = if let Action::Deploy(hold) = &action { Some(hold.clone()) } else { None };
-        let told = self.transition(turn, service, |breaker, turn| breaker.operate(turn.now, action))?;
-        if let (Some(reason), Some(place)) = (closes, self.services.find(service)) {
+        let told = self.transition(turn, name, |breaker, turn| breaker.operate(turn.now, action))?;
+        if let (Some(reason), Some(place)) = (closes, self.services.find(name)) {
             self.take_part(turn, place, |part| part.leave_by_hand(reason));
         }
         // All below it is deployed with it.
-        if let (Some(hold), Some(place)) = (deploy, self.services.find(service)) {
+        if let (Some(hold), Some(place)) = (deploy, self.services.find(name)) {
             let below: Vec<u32> = self.services.below(place).collect();
             for place in below {
                 self.services.at_mut(place).breaker.deploy = Some(Box::new(hold.clone()));
@@ -40,24 +40,24 @@ impl Registry {
     }
 
     /// Opens a service's breaker, for the given time or as long as the backoff says; counts for the backoff.
-    pub fn open(&mut self, turn: &mut Turn<'_>, service: &str, wait: Option<Duration>) -> Result<ReportFate, Unserved> {
-        self.transition(turn, service, |breaker, turn| breaker.open(turn.now, wait, turn.rng))
+    pub fn open(&mut self, turn: &mut Turn<'_>, name: &str, wait: Option<Duration>) -> Result<ReportFate, Unserved> {
+        self.transition(turn, name, |breaker, turn| breaker.open(turn.now, wait, turn.rng))
     }
 
     /// Puts a service's breaker into HalfOpen.
-    pub fn half_open(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<ReportFate, Unserved> {
-        self.transition(turn, service, |breaker, turn| breaker.half_open(turn.now))
+    pub fn half_open(&mut self, turn: &mut Turn<'_>, name: &str) -> Result<ReportFate, Unserved> {
+        self.transition(turn, name, |breaker, turn| breaker.half_open(turn.now))
     }
 
     /// Changes a breaker from outside.
     fn transition(
         &mut self,
         turn: &mut Turn<'_>,
-        service: &str,
+        name: &str,
         act: impl FnOnce(&mut Breaker, &mut Turn<'_>) -> Option<Notice>,
     ) -> Result<ReportFate, Unserved> {
         self.advance(turn);
-        let Some(place) = self.resolve(turn, service)? else { return Ok(ReportFate::Untracked) };
+        let Some(place) = self.resolve(turn, name)? else { return Ok(ReportFate::Untracked) };
         let notice = act(&mut self.services.at_mut(place).breaker, turn);
         self.own_change(turn, place, notice);
         self.services.touch(place);
@@ -72,11 +72,11 @@ impl Registry {
         let places: Vec<u32> = self.services.taken().map(|(place, _)| place).collect();
         let mut begun_anew = 0;
         for place in places {
-            let slot = self.services.at_mut(place);
-            let ruling = turn.rulings.ruling(&slot.name);
-            slot.is_admitted = ruling.is_admitted;
-            slot.users.judge_by(&ruling.policy);
-            begun_anew += usize::from(slot.breaker.judge_by(&ruling.policy));
+            let service = self.services.at_mut(place);
+            let ruling = turn.rulings.ruling(&service.name);
+            service.is_admitted = ruling.is_admitted;
+            service.users.apply_policy(&ruling.policy);
+            begun_anew += usize::from(service.breaker.apply_policy(&ruling.policy));
             // Its deadlines and what is decided about its calls may be others.
             self.propagate(turn, place, None);
         }
@@ -87,30 +87,30 @@ impl Registry {
     pub fn restore(&mut self, turn: &mut Turn<'_>, kept: Snapshot, away: Duration) {
         self.advance(turn);
         let Ok(Some(place)) = self.resolve(turn, kept.service.as_str()) else { return };
-        let slot = self.services.at_mut(place);
-        let window = match slot.breaker.policy().window {
+        let service = self.services.at_mut(place);
+        let window = match service.breaker.policy().window {
             WindowShape::Time { bucket, buckets } => Some(bucket * u32::try_from(buckets).unwrap_or(u32::MAX)),
             WindowShape::Count { .. } => None,
         };
         let kept = kept.after(away, window);
-        slot.totals = kept.totals;
-        slot.breaker.restore(turn.now, &kept, away);
+        service.totals = kept.totals;
+        service.breaker.restore(turn.now, &kept, away);
         self.propagate(turn, place, None);
         self.cluster.unwell.insert(place);
     }
 
     /// Knows of a service and all below it what others know who are told of the same calls.
-    pub fn learn_from(&mut self, turn: &mut Turn<'_>, known: &Services, service: &ServiceName) {
+    pub fn learn_from(&mut self, turn: &mut Turn<'_>, known: &Services, name: &ServiceName) {
         self.advance(turn);
-        for theirs in known.views_from(service.as_str()) {
+        for theirs in known.views_from(name.as_str()) {
             let Ok(Some(place)) = self.resolve(turn, theirs.name.as_str()) else { continue };
-            let slot = self.services.at_mut(place);
-            slot.breaker = theirs.breaker.clone();
+            let service = self.services.at_mut(place);
+            service.breaker = theirs.breaker.clone();
             if theirs.opening().is_some() {
                 // Which only the real one is in.
-                slot.breaker.forget_all(turn.now);
+                service.breaker.forget_all(turn.now);
             }
-            (slot.answer_times, slot.latency) = (theirs.answer_times.clone(), theirs.latency.clone());
+            (service.answer_times, service.latency) = (theirs.answer_times.clone(), theirs.latency.clone());
             self.propagate(turn, place, None);
         }
     }

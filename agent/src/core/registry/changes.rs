@@ -14,11 +14,11 @@ impl Registry {
     /// Passes on what the breaker has to tell of the judgement of this host alone, or of its operator.
     #[inline(never)]
     pub(super) fn own_change(&mut self, turn: &mut Turn<'_>, place: u32, notice: Option<Notice>) {
-        let slot = self.services.at_mut(place);
+        let service = self.services.at_mut(place);
         let mut stands = false;
         if let Some(Notice::Changed(change)) = &notice {
-            slot.users.follow(turn.now, turn.caller, change);
-            stands = slot.follow(turn.now, change);
+            service.users.follow(turn.now, turn.caller, change);
+            stands = service.follow(turn.now, change);
         }
         self.propagate(turn, place, notice);
         if stands {
@@ -33,8 +33,8 @@ impl Registry {
             self.services.withdraw(turn.now, place);
             if change.from == StateKind::Closed {
                 // Latency is kept for a minute or two, and the outage may last longer.
-                let slot = self.services.at_mut(place);
-                slot.breaker.took_before = slot.latency.third(turn.now).unwrap_or_default();
+                let service = self.services.at_mut(place);
+                service.breaker.took_before = service.latency.third(turn.now).unwrap_or_default();
             }
         }
         if let Some(notice) = notice {
@@ -44,9 +44,9 @@ impl Registry {
         }
         self.services.arm(place, self.services.at(place).deadline(turn.now, self.open_ends));
         // Looked at after every outcome where a condition must hold for a while, and all below it with it.
-        let slot = self.services.at_mut(place);
-        let level = slot.level(turn.now, slot.breaker.policy().enforce);
-        if slot.decided.replace(level) != Some(level) {
+        let service = self.services.at_mut(place);
+        let level = service.level(turn.now, service.breaker.policy().enforce);
+        if service.decided.replace(level) != Some(level) {
             self.effects.decided.push(place);
         }
     }

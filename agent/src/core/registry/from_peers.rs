@@ -29,13 +29,13 @@ impl Registry {
     }
 
     /// A peer no longer speaks of a service: it is plainly healthy there, or the peer is gone.
-    pub fn withdrawn(&mut self, turn: &mut Turn<'_>, host: &HostId, service: &ServiceName) {
+    pub fn withdrawn(&mut self, turn: &mut Turn<'_>, host: &HostId, name: &ServiceName) {
         self.advance(turn);
-        self.cluster.peers.withdrawn(turn.now, host, service);
+        self.cluster.peers.withdrawn(turn.now, host, name);
     }
 
     /// What a peer says of itself; replaces what it said before, unless that was in a later life.
-    pub fn host_said(&mut self, turn: &mut Turn<'_>, host: &HostId, incarnation: u64, word: HostStatus) {
+    pub fn hear_status(&mut self, turn: &mut Turn<'_>, host: &HostId, incarnation: u64, word: HostStatus) {
         self.advance(turn);
         if *host != self.cluster.settings.me {
             self.cluster.peers.said(host, incarnation, word);
@@ -43,9 +43,9 @@ impl Registry {
     }
 
     /// Replaces the list of members.
-    pub fn hosts_are(&mut self, turn: &mut Turn<'_>, hosts: Vec<HostView>) {
+    pub fn update_members(&mut self, turn: &mut Turn<'_>, hosts: Vec<HostView>) {
         self.advance(turn);
-        self.effects.host.extend(self.cluster.hosts_are(turn.now, hosts));
+        self.effects.host.extend(self.cluster.update_members(turn.now, hosts));
     }
 
     /// Has the cluster judge a service, and follows its decision.

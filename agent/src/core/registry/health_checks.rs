@@ -14,18 +14,18 @@ use crate::core::services::Turn;
 
 impl Registry {
     /// All pings of a service fail, and no call of this host has gone well since they do.
-    pub fn pings_fail(&mut self, turn: &mut Turn<'_>, service: &ServiceName, reason: Reason) {
+    pub fn pings_fail(&mut self, turn: &mut Turn<'_>, name: &ServiceName, reason: Reason) {
         self.advance(turn);
-        let Ok(Some(place)) = self.resolve(turn, service.as_str()) else { return };
-        let slot = self.services.at(place);
-        let notice = match slot.breaker.state() {
+        let Ok(Some(place)) = self.resolve(turn, name.as_str()) else { return };
+        let service = self.services.at(place);
+        let notice = match service.breaker.state() {
             State::Closed => {
-                if self.cluster.others_are_well(turn.now, slot) {
+                if self.cluster.others_are_well(turn.now, service) {
                     return;
                 }
                 self.services.at_mut(place).breaker.trip_for(turn.now, reason, turn.rng)
             }
-            State::Open { .. } if slot.last_asked.is_none_or(|at| at < slot.breaker.since()) => {
+            State::Open { .. } if service.last_asked.is_none_or(|at| at < service.breaker.since()) => {
                 self.services.at_mut(place).breaker.wait_on(turn.now);
                 None
             }
@@ -36,20 +36,20 @@ impl Registry {
     }
 
     /// A ping of a service was good.
-    pub fn ping_succeeded(&mut self, turn: &mut Turn<'_>, service: &ServiceName) {
+    pub fn ping_succeeded(&mut self, turn: &mut Turn<'_>, name: &ServiceName) {
         self.advance(turn);
-        let Some(place) = self.services.find(service.as_str()) else { return };
-        let slot = self.services.at_mut(place);
-        let is_wanted = slot.is_wanted(turn.now);
-        slot.breaker.wait_no_more(turn.now);
-        if let Some(opening) = slot.opening_mut() {
+        let Some(place) = self.services.find(name.as_str()) else { return };
+        let service = self.services.at_mut(place);
+        let is_wanted = service.is_wanted(turn.now);
+        service.breaker.wait_no_more(turn.now);
+        if let Some(opening) = service.opening_mut() {
             opening.probes.wait_no_more();
             self.propagate(turn, place, None);
             self.take_part(turn, place, |part| part.expire());
             return;
         }
-        let is_open = slot.breaker.half_open_due().is_some();
-        let notice = if is_open && is_wanted { slot.breaker.half_open(turn.now) } else { None };
+        let is_open = service.breaker.half_open_due().is_some();
+        let notice = if is_open && is_wanted { service.breaker.half_open(turn.now) } else { None };
         self.own_change(turn, place, notice);
     }
 }

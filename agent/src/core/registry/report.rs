@@ -41,9 +41,9 @@ impl Registry {
         if let Holder::User(uid) = permit.holder {
             turn.caller = Caller::User(uid);
         }
-        let slot = self.services.at_mut(permit.service);
-        let call = slot.understood(turn.now, call, turn.now.since(permit.since));
-        slot.note_end(turn.now, &call, 1);
+        let service = self.services.at_mut(permit.service);
+        let call = service.interpret(turn.now, call, turn.now.since(permit.since));
+        service.note_end(turn.now, &call, 1);
         Ok(self.settle_permit(turn, &permit, Said::By(&call)))
     }
 
@@ -52,29 +52,29 @@ impl Registry {
     pub fn report_unasked(
         &mut self,
         turn: &mut Turn<'_>,
-        service: &str,
+        name: &str,
         call: &Call,
         calls: u32,
     ) -> Result<Option<u32>, Unserved> {
         self.advance(turn);
-        let Some(place) = self.resolve(turn, service)? else {
+        let Some(place) = self.resolve(turn, name)? else {
             self.untracked += u64::from(calls);
             return Ok(None);
         };
         let path = self.services.path(place);
-        let understood = self.services.at(place).understood(turn.now, call, Duration::ZERO);
+        let call = self.services.at(place).interpret(turn.now, call, Duration::ZERO);
         self.meet(turn, path);
-        let slot = self.services.at_mut(place);
-        slot.note_end(turn.now, &understood, calls);
-        slot.totals.unasked += u64::from(calls);
+        let service = self.services.at_mut(place);
+        service.note_end(turn.now, &call, calls);
+        service.totals.unasked += u64::from(calls);
         // Successes come by the million, and all others are taken in one by one.
-        let is_good = understood.outcome == Outcome::Success;
+        let is_good = call.outcome == Outcome::Success;
         let taken = if is_good { calls } else { calls.min(ONE_BY_ONE_MAX) };
-        slot.totals.dropped += u64::from(calls - taken);
+        service.totals.dropped += u64::from(calls - taken);
         let (mut left, mut counted) = (taken, 0);
         while left > 0 {
             let some = if is_good { path.at_once(&self.services, turn.now, left) } else { 1 };
-            match self.settle_along(turn, path, Ended { permit: None, calls: some, said: Said::By(&understood) }) {
+            match self.settle_along(turn, path, Ended { permit: None, calls: some, said: Said::By(&call) }) {
                 ReportFate::Counted => counted += u32::from(some),
                 // What drops one success drops all.
                 ReportFate::Dropped | ReportFate::Untracked if is_good => break,
@@ -133,12 +133,12 @@ impl Registry {
         let mut told = ReportFate::Counted;
         for level in 0..path.places().len() {
             let (fate, has_opened) = self.settle_at(turn, path, level, ended);
-            let slot = self.services.at_mut(path.places()[level]);
-            if has_opened || slot.withholds(fate) {
+            let service = self.services.at_mut(path.places()[level]);
+            if has_opened || service.withholds(fate) {
                 ended.said = Said::CountsNowhere;
             }
             if fate == Fate::Dropped {
-                slot.totals.dropped += u64::from(ended.calls);
+                service.totals.dropped += u64::from(ended.calls);
                 if level == 0 {
                     told = ReportFate::Dropped;
                 }
@@ -208,8 +208,8 @@ impl Registry {
     #[inline]
     pub(super) fn meet(&mut self, turn: &mut Turn<'_>, path: Path) {
         for place in path.places() {
-            let slot = self.services.at_mut(*place);
-            if slot.users.meet(turn.now, turn.caller, &slot.breaker) && slot.goes_on_for_some() {
+            let service = self.services.at_mut(*place);
+            if service.users.meet(turn.now, turn.caller, &service.breaker) && service.goes_on_for_some() {
                 self.propagate(turn, *place, None);
             }
         }
@@ -223,11 +223,11 @@ impl Registry {
             Classified::Answered => return Settled::quietly(Fate::Answered),
             Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Fate::Nowhere),
         };
-        let slot = self.services.at_mut(place);
-        slot.users.note(turn.now, turn.caller, sample, turn.rng);
-        let good = slot.users.good_calls(turn.now, turn.caller);
-        let notice = slot.breaker.close_unprobed(turn.now, good);
-        if notice.is_none() && !slot.goes_on_for(turn.caller) {
+        let service = self.services.at_mut(place);
+        service.users.note(turn.now, turn.caller, sample, turn.rng);
+        let good = service.users.good_calls(turn.now, turn.caller);
+        let notice = service.breaker.close_unprobed(turn.now, good);
+        if notice.is_none() && !service.goes_on_for(turn.caller) {
             self.propagate(turn, place, None);
         }
         Settled { fate: Fate::InWindow(sample), notice }

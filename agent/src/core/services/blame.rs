@@ -20,13 +20,13 @@ impl Services {
     pub fn trip_unless_child_to_blame(&mut self, turn: &mut Turn<'_>, place: u32) -> Option<Notice> {
         let reason = self.at_mut(place).breaker.would_trip.take()?;
         let to_blame = self.to_blame(turn.now, place).map(|child| (child, self.at(child).serial));
-        let slot = self.at_mut(place);
+        let service = self.at_mut(place);
         if to_blame.is_some() {
-            slot.suspect = to_blame;
-            slot.breaker.holding.clear();
+            service.suspect = to_blame;
+            service.breaker.sustained.clear();
             return None;
         }
-        slot.breaker.trip_for(turn.now, *reason, turn.rng)
+        service.breaker.trip_for(turn.now, *reason, turn.rng)
     }
 
     /// Takes the outcomes of a service that has opened out of its ancestors.
@@ -34,7 +34,7 @@ impl Services {
         let path = self.path(place);
         let serial = self.at(place).serial;
         for level in 1..path.places().len() {
-            let share = std::mem::take(&mut self.at_mut(place).shares[level - 1]);
+            let share = std::mem::take(&mut self.at_mut(place).contributions[level - 1]);
             let above = self.at_mut(path.places()[level]);
             above.breaker.forget(now, serial, &share);
             if let Some(spans) = &share.spans {
@@ -42,7 +42,7 @@ impl Services {
             }
             // They were within the shares of those between, too.
             for depth in 1..level {
-                self.at_mut(path.places()[depth]).shares[level - depth - 1].forget(now, &share);
+                self.at_mut(path.places()[depth]).contributions[level - depth - 1].forget(now, &share);
             }
             let ancestor = path.places()[level];
             if self.at(ancestor).suspect.is_some_and(|(suspect, _)| suspect == path.places()[level - 1]) {
@@ -52,14 +52,14 @@ impl Services {
         // What came through services below it has gone with its own.
         for below in self.below(place).collect::<Vec<_>>() {
             let depth = self.path(below).places().iter().position(|at| *at == place).unwrap_or_default();
-            self.at_mut(below).shares[depth..].fill_with(Contribution::default);
+            self.at_mut(below).contributions[depth..].fill_with(Contribution::default);
         }
     }
 
     /// A call has failed that came through this child.
     pub(super) fn suspect(&mut self, now: MonoTime, place: u32, child: u32) {
         let suspect = self.suspect_of(self.at(place));
-        let failed = |slot: &Service| slot.part_above(now)[SPANS - 1].failed;
+        let failed = |service: &Service| service.part_above(now)[SPANS - 1].failed;
         let (serial, child_failed) = (self.at(child).serial, failed(self.at(child)));
         if suspect.is_none_or(|suspect| suspect.serial != serial && failed(suspect) < child_failed) {
             self.at_mut(place).suspect = Some((child, serial));
@@ -76,9 +76,9 @@ impl Services {
     }
 
     /// What the host has seen of a service, less what came through the child with the most failures.
-    pub fn seen(&self, now: MonoTime, slot: &Service) -> Spans {
-        let all = slot.evidence.spans.counted(now);
-        let Some(suspect) = self.suspect_of(slot) else { return all };
+    pub fn seen(&self, now: MonoTime, service: &Service) -> Spans {
+        let all = service.evidence.spans.counted(now);
+        let Some(suspect) = self.suspect_of(service) else { return all };
         let theirs = suspect.part_above(now);
         std::array::from_fn(|index| {
             let calls = all[index].calls.saturating_sub(theirs[index].calls);
@@ -86,16 +86,16 @@ impl Services {
         })
     }
 
-    fn suspect_of(&self, slot: &Service) -> Option<&Service> {
+    fn suspect_of(&self, service: &Service) -> Option<&Service> {
         // Its place may be another's by now.
-        let (place, serial) = slot.suspect?;
+        let (place, serial) = service.suspect?;
         self.get(place).filter(|child| child.serial == serial)
     }
 
     /// A child without whose calls nothing would trip here.
     fn to_blame(&self, now: MonoTime, place: u32) -> Option<u32> {
         let breaker = &self.at(place).breaker;
-        let is_to_blame = |child: &Service| !breaker.fails_without(now, child.serial, &child.shares[0]);
+        let is_to_blame = |child: &Service| !breaker.fails_without(now, child.serial, &child.contributions[0]);
         let suspect = self.suspect_of(self.at(place)).filter(|suspect| is_to_blame(suspect));
         if suspect.is_some() {
             return self.at(place).suspect.map(|(child, _)| child);
@@ -111,7 +111,7 @@ const LOOKED_AT_MAX: usize = 1_000;
 impl Service {
     /// What its calls are in the testimony about its parent.
     fn part_above(&self, now: MonoTime) -> Spans {
-        let spans = self.shares.first().and_then(|share| share.spans.as_ref());
+        let spans = self.contributions.first().and_then(|share| share.spans.as_ref());
         spans.map(|spans| spans.counted(now)).unwrap_or_default()
     }
 }

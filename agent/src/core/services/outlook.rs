@@ -53,15 +53,15 @@ impl Services {
         let (mut enforced, mut by) = (Rate::ALL, &leaf.name);
         // The top is asked first, and tells why.
         for (depth, place) in path.places().iter().enumerate().rev() {
-            let slot = self.at(*place);
+            let service = self.at(*place);
             let enforce = path.enforced_by(self, depth).map(|by| self.at(by).breaker.policy().enforce);
             let enforce = enforce.unwrap_or_default();
-            let level = slot.level(now, enforce);
+            let level = service.level(now, enforce);
             needs_permit |= level.needs_permit;
             share = share.times(level.share);
             let needs_more = level.needs_permit && !least.needs_permit;
             if level.share < least.share || level.share == least.share && needs_more {
-                (least, enforced, by) = (level, enforce, &slot.name);
+                (least, enforced, by) = (level, enforce, &service.name);
             }
         }
         Some(Outlook {

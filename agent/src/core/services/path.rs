@@ -53,11 +53,11 @@ impl Path {
     /// is about the application, not about the service. But where an operator lets all through, all go.
     pub fn saturation(self, services: &Services) -> Option<Rejected> {
         self.places().iter().enumerate().rev().find_map(|(level, place)| {
-            let slot = services.at(*place);
-            let reason = Reason::Saturated { most: slot.saturated()? };
+            let service = services.at(*place);
+            let reason = Reason::Saturated { most: service.saturated()? };
             let is_free = self.places()[..=level].iter().any(|below| services.at(*below).never_refuses());
-            let refusal = Refusal { state: slot.state(), reason, retry_after: None };
-            (!is_free).then(|| Rejected { service: slot.name.clone(), refusal })
+            let refusal = Refusal { state: service.state(), reason, retry_after: None };
+            (!is_free).then(|| Rejected { service: service.name.clone(), refusal })
         })
     }
 
@@ -65,13 +65,13 @@ impl Path {
     /// room for the same call twice.
     pub fn may_retry(self, services: &Services, caller: Caller) -> bool {
         let has_room = |place: &u32| {
-            let slot = services.at(*place);
-            if slot.goes_on_for(caller) {
+            let service = services.at(*place);
+            if service.goes_on_for(caller) {
                 return true;
             }
-            match slot.state() {
+            match service.state() {
                 StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => true,
-                StateKind::Ramping => slot.breaker.ramp().is_none_or(|ramp| ramp.share() == Rate::ALL),
+                StateKind::Ramping => service.breaker.ramp().is_none_or(|ramp| ramp.share() == Rate::ALL),
                 StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen => false,
             }
         };
@@ -123,7 +123,7 @@ impl Path {
     pub fn testify(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) -> Option<Span> {
         let calls = services.at_mut(self.places()[level]).evidence.testify(now, sample)?;
         for (depth, below) in self.places()[..level].iter().enumerate() {
-            let share = &mut services.at_mut(*below).shares[level - depth - 1];
+            let share = &mut services.at_mut(*below).contributions[level - depth - 1];
             share.spans.get_or_insert_default().record(now, calls);
         }
         if level > 0 && calls.failed > 0 {
@@ -136,10 +136,10 @@ impl Path {
     pub fn note_in_window(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) {
         let place = self.places()[level];
         for (depth, below) in self.places()[..level].iter().enumerate() {
-            let mut share = std::mem::take(&mut services.at_mut(*below).shares[level - depth - 1]);
+            let mut share = std::mem::take(&mut services.at_mut(*below).contributions[level - depth - 1]);
             let breaker = &services.at(place).breaker;
-            share.record(now, sample, breaker.run(), breaker.policy());
-            services.at_mut(*below).shares[level - depth - 1] = share;
+            share.record(now, sample, breaker.streak(), breaker.policy());
+            services.at_mut(*below).contributions[level - depth - 1] = share;
         }
     }
 }

@@ -14,8 +14,8 @@ use crate::core::policy::Rulings;
 use crate::core::time::MonoTime;
 
 impl Services {
-    pub fn view(&self, service: &str) -> Option<&Service> {
-        self.find(service).map(|place| self.at(place))
+    pub fn view(&self, name: &str) -> Option<&Service> {
+        self.find(name).map(|place| self.at(place))
     }
 
     /// Services whose name sorts after `after`, in order.
@@ -24,25 +24,25 @@ impl Services {
     }
 
     /// A service, if it is tracked, and all below it.
-    pub fn views_from(&self, service: &str) -> impl Iterator<Item = &Service> + use<'_> {
-        let places = self.find(service).into_iter();
+    pub fn views_from(&self, name: &str) -> impl Iterator<Item = &Service> + use<'_> {
+        let places = self.find(name).into_iter();
         places.flat_map(|own| std::iter::once(own).chain(self.below(own))).map(|place| self.at(place))
     }
 
     /// How long the calls of the last minute or two to a service and all below it took.
-    pub fn latency_of(&self, now: MonoTime, service: &ServiceName) -> Durations {
+    pub fn latency_of(&self, now: MonoTime, name: &ServiceName) -> Durations {
         let mut sum = Durations::default();
-        self.views_from(service.as_str()).for_each(|slot| slot.latency.add_to(now, &mut sum));
+        self.views_from(name.as_str()).for_each(|service| service.latency.add_to(now, &mut sum));
         sum
     }
 
     /// Whether the calls of this host to a service take longer than its policy says.
-    pub fn exceeded(&self, now: MonoTime, service: &ServiceName) -> Option<Exceeded> {
-        let policy = self.at(self.find(service.as_str())?).breaker.policy();
+    pub fn exceeded(&self, now: MonoTime, name: &ServiceName) -> Option<Exceeded> {
+        let policy = self.at(self.find(name.as_str())?).breaker.policy();
         let limits = [(policy.latency_critical, true), (policy.latency_warn, false)];
         let mut limits = limits.into_iter().filter_map(|(limit, is_critical)| Some((limit?, is_critical))).peekable();
         limits.peek()?;
-        let calls = self.latency_of(now, service);
+        let calls = self.latency_of(now, name);
         limits.find_map(|(limit, is_critical)| {
             limit.exceeded_by(&calls).map(|found| Exceeded { limit, is_critical, found })
         })
@@ -54,26 +54,26 @@ impl Services {
 
     /// A call as its service takes it: one that was abandoned was a timeout, or did not happen, and so was one that took longer than
     /// any may. `out` is how long it was out, where the report does not say.
-    pub fn understood<'c>(&self, now: MonoTime, service: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
-        match self.find(service) {
-            Some(place) => self.at(place).understood(now, call, out),
-            None if call.outcome == Outcome::Abandoned => Cow::Owned(AnswerTimes::default().understood(call, out)),
+    pub fn interpret<'c>(&self, now: MonoTime, name: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
+        match self.find(name) {
+            Some(place) => self.at(place).interpret(now, call, out),
+            None if call.outcome == Outcome::Abandoned => Cow::Owned(AnswerTimes::default().interpret(call, out)),
             None => Cow::Borrowed(call),
         }
     }
 
     /// The opening that refuses or probes a service; `None` if this host or an operator decides alone.
-    pub fn opening_view(&self, now: MonoTime, service: &str) -> Option<OpeningView> {
-        let slot = self.view(service)?;
-        slot.opening().map(|opening| opening.view(now, &slot.breaker))
+    pub fn opening_view(&self, now: MonoTime, name: &str) -> Option<OpeningView> {
+        let service = self.view(name)?;
+        service.opening().map(|opening| opening.view(now, &service.breaker))
     }
 
     /// The place of a service or of its nearest tracked ancestor.
-    pub(crate) fn nearest(&self, service: &str, rulings: &dyn Rulings) -> Result<Option<u32>, Unserved> {
-        if let Some(place) = self.find(service) {
+    pub(crate) fn nearest(&self, name: &str, rulings: &dyn Rulings) -> Result<Option<u32>, Unserved> {
+        if let Some(place) = self.find(name) {
             return Unserved::unless(self.at(place).is_admitted).map(|()| Some(place));
         }
-        let name = ServiceName::parse(service).map_err(Unserved::Name)?;
+        let name = ServiceName::parse(name).map_err(Unserved::Name)?;
         Unserved::unless(rulings.ruling(&name).is_admitted)?;
         let above = std::iter::successors(name.parent(), ServiceName::parent);
         Ok(above.into_iter().find_map(|name| self.find(name.as_str())))

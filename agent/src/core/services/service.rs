@@ -30,7 +30,7 @@ pub struct Service {
     /// Whether it may be asked for itself.
     pub is_admitted: bool,
     /// Its part in each ancestor's window, the nearest first.
-    pub shares: Vec<Contribution>,
+    pub contributions: Vec<Contribution>,
     /// A number no other service of this life has; never 0.
     pub serial: u32,
     pub parent: Option<u32>,
@@ -93,7 +93,7 @@ impl Service {
             name,
             breaker: Breaker::new(policy, now),
             is_admitted,
-            shares: vec![Contribution::default(); ancestors],
+            contributions: vec![Contribution::default(); ancestors],
             serial,
             parent,
             suspect: None,
@@ -265,9 +265,9 @@ impl Service {
     /// A call as the service takes it: one that was abandoned was a timeout, or did not happen; and as long as calls take longer than
     /// any may, those that do are timeouts. `out` is how long it was out, where the report does not say.
     #[inline]
-    pub fn understood<'c>(&self, now: MonoTime, call: &'c Call, out: Duration) -> Cow<'c, Call> {
+    pub fn interpret<'c>(&self, now: MonoTime, call: &'c Call, out: Duration) -> Cow<'c, Call> {
         match call.outcome {
-            Outcome::Abandoned => Cow::Owned(self.answer_times.understood(call, out)),
+            Outcome::Abandoned => Cow::Owned(self.answer_times.interpret(call, out)),
             Outcome::Success if self.is_too_long(now, call.duration) => {
                 Cow::Owned(Call { outcome: Outcome::Timeout, ..call.clone() })
             }

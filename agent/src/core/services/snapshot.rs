@@ -26,9 +26,9 @@ impl Services {
 }
 
 /// What there is to keep; nothing of a service nobody has called.
-fn kept(now: MonoTime, slot: &Service) -> Option<Snapshot> {
-    let breaker = &slot.breaker;
-    let state = slot.state();
+fn kept(now: MonoTime, service: &Service) -> Option<Snapshot> {
+    let breaker = &service.breaker;
+    let state = service.state();
     let place = match breaker.state().hold() {
         Some(Hold { uid, reason, until }) => {
             let left = until.map(|until| until.since(now));
@@ -40,18 +40,18 @@ fn kept(now: MonoTime, slot: &Service) -> Option<Snapshot> {
             SnapshotState::Away { left: until.map_or(Duration::ZERO, |until| until.since(now)) }
         }
     };
-    if place == SnapshotState::Closed && slot.totals == Totals::default() {
+    if place == SnapshotState::Closed && service.totals == Totals::default() {
         return None;
     }
-    let is_shared = slot.children > 0;
+    let is_shared = service.children > 0;
     Some(Snapshot {
-        service: slot.name.clone(),
+        service: service.name.clone(),
         place,
         reason: breaker.reason().map(|reason| Arc::from(reason.to_string())),
         openings: breaker.openings(),
         row: if is_shared { 0 } else { breaker.row(now) },
         window: if is_shared { Counts::default() } else { *breaker.tally(now).counts() },
-        totals: slot.totals,
+        totals: service.totals,
         usual: breaker.usual.as_ref().map(|usual| usual.kept(now)),
     })
 }

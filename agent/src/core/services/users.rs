@@ -89,9 +89,9 @@ impl Users {
         is_new
     }
 
-    pub fn judge_by(&mut self, policy: &Arc<Policy>) {
+    pub fn apply_policy(&mut self, policy: &Arc<Policy>) {
         for user in &mut self.each {
-            user.breaker.judge_by(policy);
+            user.breaker.apply_policy(policy);
         }
     }
 
@@ -204,7 +204,7 @@ impl User {
     }
 
     fn row(&self) -> u64 {
-        self.breaker.run().failures
+        self.breaker.streak().failures
     }
 
     fn begin_anew(&mut self, now: MonoTime) {

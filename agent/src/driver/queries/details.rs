@@ -58,7 +58,7 @@ impl Queries<'_> {
             Known::Called
         } else if self.engine.config.lists(name) {
             Known::Configured
-        } else if self.engine.registry.peers().speak_of(name) {
+        } else if self.engine.registry.peers().report_on(name) {
             Known::Heard
         } else {
             Known::Unknown

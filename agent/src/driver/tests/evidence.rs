@@ -126,7 +126,7 @@ fn a_peer_s_digest_is_shown_whole_with_its_zone_and_all_ages_grown() {
         ..said.digest
     };
     let mut known = nobody();
-    known.are(MonoTime::START, vec![member("c", Some("far")), member("b", Some("near")), member("a", None)]);
+    known.update(MonoTime::START, vec![member("c", Some("far")), member("b", Some("near")), member("a", None)]);
     let expected = PeerDigest {
         node: "b".to_owned(),
         zone: Some("near".to_owned()),

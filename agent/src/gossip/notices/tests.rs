@@ -115,11 +115,11 @@ fn a_trouble_that_comes_and_goes_is_logged_once_in_ten_minutes() {
     let logged = |notices: &Notices| notices.lock().logged["keys_differ"];
     for second in 0..LOGGED_EVERY.as_secs() {
         let now = MonoTime::from_millis(second * 1_000);
-        notices.are(if second % 2 == 0 { trouble() } else { Vec::new() }, now);
+        notices.update(if second % 2 == 0 { trouble() } else { Vec::new() }, now);
         assert_eq!((logged(&notices), notices.list().len()), (MonoTime::START, usize::from(second % 2 == 0)));
     }
     let later = MonoTime::START + LOGGED_EVERY;
-    notices.are(trouble(), later);
+    notices.update(trouble(), later);
     assert_eq!(logged(&notices), later);
 }
 

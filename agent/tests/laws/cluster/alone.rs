@@ -73,7 +73,7 @@ proptest! {
         let cluster = settings(ME);
         let mut together = Run::new(policy, Settings { cluster, ..settings_alone });
         let hosts = (0..5).map(|host| HostView { host: id(host), incarnation: 1, heard: Duration::ZERO, liveness: Liveness::Live });
-        together.stand.turn(|registry, turn| registry.hosts_are(turn, hosts.collect()));
+        together.stand.turn(|registry, turn| registry.update_members(turn, hosts.collect()));
         for (made, mut testimony) in told {
             testimony.digest.service = breaker_agent::core::name::ServiceName::parse(NAMES[made as usize % 6]).expect("a name");
             together.stand.at_ms(made);

@@ -90,11 +90,11 @@ proptest! {
         for (sequence, (wait, digest)) in told.into_iter().enumerate() {
             stand.wait_ms(wait);
             for other in 1..=others {
-                stand.turn(|registry, turn| registry.host_said(turn, &id(other), 1, busy(10_000)));
+                stand.turn(|registry, turn| registry.hear_status(turn, &id(other), 1, busy(10_000)));
                 let alive = Testimony { host: id(other), incarnation: 1, age: Duration::ZERO, digest: quiet(sequence) };
                 hear(&mut stand, &alive);
             }
-            stand.turn(|registry, turn| registry.host_said(turn, &id(0), 1, busy(rate)));
+            stand.turn(|registry, turn| registry.hear_status(turn, &id(0), 1, busy(rate)));
             let digest = breaker_agent::core::digest::FailureDigest { sequence: sequence as u64, ..digest };
             hear(&mut stand, &Testimony { host: id(0), incarnation: 1, age: Duration::ZERO, digest });
             prop_assert!(stand.call(S, Outcome::Success), "refused: {:?}", stand.notices);
@@ -143,7 +143,7 @@ fn failing(host: usize, sequence: u64, stay: Option<Stay>) -> Testimony {
 fn what_is_said_about_oneself_is_dropped() {
     let mut stand = host();
     hear(&mut stand, &failing(ME, 9, None));
-    stand.turn(|registry, turn| registry.host_said(turn, &id(ME), 9, busy(5)));
+    stand.turn(|registry, turn| registry.hear_status(turn, &id(ME), 9, busy(5)));
     assert_eq!(stand.registry.cluster_view(stand.now, S), None);
 }
 

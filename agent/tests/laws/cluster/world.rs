@@ -218,7 +218,7 @@ impl World {
             liveness: Liveness::Live,
         };
         let views = others.map(view).collect();
-        self.hosts[host].turn(|registry, turn| registry.hosts_are(turn, views));
+        self.hosts[host].turn(|registry, turn| registry.update_members(turn, views));
     }
 
     fn send_to_all(&mut self, from: usize, news: &News) {
@@ -243,7 +243,7 @@ impl World {
                 self.hosts[to].turn(|registry, turn| registry.hear(turn, &testimony, Channel::State));
             }
             News::Word(word) => {
-                self.hosts[to].turn(|registry, turn| registry.host_said(turn, &id(from), 1, word));
+                self.hosts[to].turn(|registry, turn| registry.hear_status(turn, &id(from), 1, word));
             }
         }
     }

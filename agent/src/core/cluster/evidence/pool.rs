@@ -16,8 +16,8 @@ use crate::core::calls::spans::{SPANS, Span, aged_span, span};
 /// The callers that are judged together.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Witnesses<'a> {
-    pub(super) bar: &'a Criteria,
-    pub(super) voices: &'a [&'a Witness<'a>],
+    pub(super) criteria: &'a Criteria,
+    pub(super) witnesses: &'a [&'a Witness<'a>],
 }
 
 /// Their calls in one span.
@@ -43,16 +43,18 @@ impl Agreement {
 impl<'a> Witnesses<'a> {
     /// The shortest span with enough calls, or that trips without them, and what is in it; the longest if none does.
     pub(super) fn judged(&self) -> (usize, Pool) {
-        let shortest = self.bar.shortest_span.min(SPANS - 1);
+        let shortest = self.criteria.shortest_span.min(SPANS - 1);
         let mut pools = (shortest..SPANS).map(|index| (index, self.pool(index)));
         pools
-            .find(|(index, pool)| pool.calls >= self.bar.minimum || *index == SPANS - 1 || self.is_sure(*index, pool))
+            .find(|(index, pool)| {
+                pool.calls >= self.criteria.minimum || *index == SPANS - 1 || self.is_sure(*index, pool)
+            })
             .unwrap_or_default()
     }
 
     /// Whether it trips though there are fewer calls than the minimum.
     fn is_sure(&self, index: usize, pool: &Pool) -> bool {
-        pool.failed >= self.bar.failed_needed(self.bar.minimum) && self.failing(index).is_reached()
+        pool.failed >= self.criteria.failed_needed(self.criteria.minimum) && self.failing(index).is_reached()
     }
 
     fn pool(&self, index: usize) -> Pool {
@@ -81,8 +83,8 @@ impl<'a> Witnesses<'a> {
     fn agreement(&self, index: usize, is_such: impl Fn(&SpanEvidence) -> bool) -> Agreement {
         let of_all = (u64::from(self.count()) * QUORUM_PERCENT as u64).div_ceil(100) * PARTS;
         let most = (of_all / QUORUM_HEARD_MIN).max(PARTS);
-        let stand_for = self.heard(index).filter(|(_, heard)| is_such(heard)).map(|(voice, heard)| {
-            let told = aged_span(&voice.spans, SPANS - 1, voice.age).calls;
+        let stand_for = self.heard(index).filter(|(_, heard)| is_such(heard)).map(|(witness, heard)| {
+            let told = aged_span(&witness.spans, SPANS - 1, witness.age).calls;
             let told = (u64::from(told) * PARTS) >> (2 * (SPANS - 1 - index));
             // One call may be luck; what is more is its own doing.
             let often = heard.expected.max(told).max(heard.calls.saturating_sub(PARTS));
@@ -91,36 +93,36 @@ impl<'a> Witnesses<'a> {
         });
         let (hosts, all) = stand_for.fold((0, 0), |(hosts, all): (u64, u64), one| (hosts + 1, all.saturating_add(one)));
         let alike = of_all.saturating_mul(hosts.max(1)).div_ceil(all.max(PARTS));
-        let needed = if self.bar.guards.quorum { alike.max(QUORUM_MIN as u64) } else { 1 };
+        let needed = if self.criteria.guards.quorum { alike.max(QUORUM_MIN as u64) } else { 1 };
         Agreement { hosts: u32::try_from(hosts).unwrap_or(u32::MAX), needed: u32::try_from(needed).unwrap_or(u32::MAX) }
     }
 
     pub(super) fn count(&self) -> u32 {
-        u32::try_from(self.voices.len()).unwrap_or(u32::MAX)
+        u32::try_from(self.witnesses.len()).unwrap_or(u32::MAX)
     }
 
     /// Whether our own calls in this span go well.
     pub(super) fn first_hand_good(&self, index: usize) -> bool {
-        let mut own = self.voices.iter().filter(|voice| voice.myself).map(|voice| self.hear(voice, index));
+        let mut own = self.witnesses.iter().filter(|witness| witness.myself).map(|witness| self.hear(witness, index));
         own.next().is_some_and(|own| {
             let (calls, failed) = (own.calls / PARTS, own.failed / PARTS);
-            calls >= FIRST_HAND_MIN && 2 * failed * 1_000_000 < u64::from(self.bar.threshold.ppm()) * calls
+            calls >= FIRST_HAND_MIN && 2 * failed * 1_000_000 < u64::from(self.criteria.threshold.ppm()) * calls
         })
     }
 
     fn heard(&self, index: usize) -> impl Iterator<Item = (&'a Witness<'a>, SpanEvidence)> {
-        self.voices.iter().map(move |voice| (*voice, self.hear(voice, index)))
+        self.witnesses.iter().map(move |witness| (*witness, self.hear(witness, index)))
     }
 
-    fn hear(&self, voice: &Witness<'_>, index: usize) -> SpanEvidence {
-        let Span { calls, failed } = aged_span(&voice.spans, index, voice.age);
+    fn hear(&self, witness: &Witness<'_>, index: usize) -> SpanEvidence {
+        let Span { calls, failed } = aged_span(&witness.spans, index, witness.age);
         let (calls, failed) = (u64::from(calls) * PARTS, u64::from(failed.min(calls)) * PARTS);
         let span_ms = u64::try_from(span(index).as_millis()).unwrap_or(u64::MAX);
         // Per 1,000 s: a rate of one is a millionth of a call in a millisecond.
-        let expected = if voice.in_opening { 0 } else { u64::from(voice.rate) * span_ms };
-        let promised = if self.bar.guards.silence && !voice.myself { expected } else { 0 };
-        let by_rate = failed >= PARTS / 2 && self.bar.threshold.is_reached_by(failed, calls.max(promised));
-        let standing = voice.stands();
+        let expected = if witness.in_opening { 0 } else { u64::from(witness.rate) * span_ms };
+        let promised = if self.criteria.guards.silence && !witness.myself { expected } else { 0 };
+        let by_rate = failed >= PARTS / 2 && self.criteria.threshold.is_reached_by(failed, calls.max(promised));
+        let standing = witness.stands();
         SpanEvidence { calls, failed, expected, promised, failing: standing || by_rate, standing }
     }
 }

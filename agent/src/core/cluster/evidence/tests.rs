@@ -16,13 +16,13 @@ const fn now(calls: u32, failed: u32) -> Spans {
 
 const NONE: Spans = now(0, 0);
 
-fn voice(spans: &Spans) -> Witness<'static> {
+fn witness(spans: &Spans) -> Witness<'static> {
     let (age, zone) = (Duration::ZERO, None);
     Witness { spans: *spans, age, zone, rate: 0, standing: false, in_opening: false, myself: false }
 }
 
-fn judged(voices: &[Witness<'_>]) -> Judgement {
-    judge(&BAR, None, voices)
+fn judged(witnesses: &[Witness<'_>]) -> Judgement {
+    judge(&BAR, None, witnesses)
 }
 
 fn without(guard: &str) -> Criteria {
@@ -35,12 +35,12 @@ fn without(guard: &str) -> Criteria {
 fn it_takes_the_threshold_and_one_and_a_half_roots_of_the_calls() {
     // 40 calls: 20 + 1.5 x 6.32 = 29.49.
     let (more, less) = (now(20, 15), now(20, 14));
-    assert!(judged(&[voice(&more), voice(&more)]).trips);
-    let missed = judged(&[voice(&more), voice(&less)]);
+    assert!(judged(&[witness(&more), witness(&more)]).trips);
+    let missed = judged(&[witness(&more), witness(&less)]);
     assert!(!missed.trips);
     assert_eq!((missed.calls, missed.failed, missed.failed_needed), (40, 29, 30));
-    assert!(judge(&without("margin"), None, &[voice(&now(20, 10)), voice(&now(20, 10))]).trips);
-    assert!(!judge(&without("margin"), None, &[voice(&now(20, 10)), voice(&now(20, 9))]).trips);
+    assert!(judge(&without("margin"), None, &[witness(&now(20, 10)), witness(&now(20, 10))]).trips);
+    assert!(!judge(&without("margin"), None, &[witness(&now(20, 10)), witness(&now(20, 9))]).trips);
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn the_shortest_span_with_enough_calls_is_judged_and_no_longer_one() {
     spans[3] = Span { calls: 9, failed: 9 };
     spans[4] = Span { calls: 10, failed: 10 };
     spans[5..].fill(Span { calls: 500, failed: 10 });
-    let judged_at = |minimum| judge(&Criteria { minimum, ..BAR }, None, &[voice(&spans), voice(&spans)]);
+    let judged_at = |minimum| judge(&Criteria { minimum, ..BAR }, None, &[witness(&spans), witness(&spans)]);
     assert_eq!((judged_at(18).span, judged_at(18).trips), (span(3), true));
     // Of 20 calls 17 have to fail, and 18 have.
     assert_eq!((judged_at(20).span, judged_at(20).trips), (span(3), true));
@@ -66,9 +66,9 @@ fn the_shortest_span_with_enough_calls_is_judged_and_no_longer_one() {
     assert_eq!((judged_at(26).span, judged_at(26).trips), (span(5), false));
     assert_eq!((judged_at(1_001).span, judged_at(1_001).trips), (span(6), false), "none has enough: the longest");
     let shorter = Criteria { shortest_span: 3, ..BAR };
-    assert_eq!(judge(&shorter, None, &[voice(&now(50, 50)), voice(&now(50, 50))]).span, span(3));
+    assert_eq!(judge(&shorter, None, &[witness(&now(50, 50)), witness(&now(50, 50))]).span, span(3));
     let past_the_last = Criteria { shortest_span: SPANS, ..BAR };
-    assert_eq!(judge(&past_the_last, None, &[voice(&now(50, 50))]).span, span(6));
+    assert_eq!(judge(&past_the_last, None, &[witness(&now(50, 50))]).span, span(6));
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn it_takes_two_hosts_and_three_in_ten_of_those_expected() {
     let (bad, good) = (now(20, 20), now(1, 0));
     for (callers, needed) in [(2, 2), (6, 2), (7, 3), (10, 3), (11, 4), (100, 30)] {
         let crowd = |failing| -> Vec<Witness<'_>> {
-            (0..callers).map(|host| voice(if host < failing { &bad } else { &good })).collect()
+            (0..callers).map(|host| witness(if host < failing { &bad } else { &good })).collect()
         };
         assert!(judged(&crowd(needed)).trips, "{needed} of {callers}");
         let missed = judged(&crowd(needed - 1));
@@ -84,17 +84,17 @@ fn it_takes_two_hosts_and_three_in_ten_of_those_expected() {
         assert_eq!((missed.failing_hosts, missed.hosts_needed), (needed as u32 - 1, needed as u32));
         assert_eq!(missed.callers, callers as u32);
     }
-    assert!(judge(&without("quorum"), None, &[voice(&bad), voice(&good)]).trips);
+    assert!(judge(&without("quorum"), None, &[witness(&bad), witness(&good)]).trips);
 }
 
 // Three of a hundred make nearly all calls, and fail: they are all who would call in so short a time.
 #[test]
 fn a_few_busy_hosts_do_not_decide_for_the_many_that_seldom_call() {
     let bad = now(100, 100);
-    let busy = Witness { rate: 300_000, ..voice(&bad) };
-    let mut voices = vec![Witness { rate: 15, ..voice(&NONE) }; 97];
-    voices.extend([busy; 3]);
-    let missed = judged(&voices);
+    let busy = Witness { rate: 300_000, ..witness(&bad) };
+    let mut witnesses = vec![Witness { rate: 15, ..witness(&NONE) }; 97];
+    witnesses.extend([busy; 3]);
+    let missed = judged(&witnesses);
     assert!(!missed.trips);
     assert_eq!((missed.failing_hosts, missed.hosts_needed), (3, 30));
 }
@@ -103,9 +103,9 @@ fn a_few_busy_hosts_do_not_decide_for_the_many_that_seldom_call() {
 #[test]
 fn who_calls_in_bursts_stands_for_itself_alone() {
     let burst = now(20, 20);
-    let mut voices = vec![Witness { rate: 300, ..voice(&NONE) }; 95];
-    voices.extend([Witness { rate: 300, ..voice(&burst) }; 5]);
-    let missed = judged(&voices);
+    let mut witnesses = vec![Witness { rate: 300, ..witness(&NONE) }; 95];
+    witnesses.extend([Witness { rate: 300, ..witness(&burst) }; 5]);
+    let missed = judged(&witnesses);
     assert_eq!((missed.trips, missed.failing_hosts, missed.hosts_needed), (false, 5, 30));
 }
 
@@ -115,7 +115,7 @@ fn those_who_called_stand_for_those_who_would_have() {
     let mut once = now(1, 1);
     once[..5].fill(Span::default());
     let crowd = |failing| -> Vec<Witness<'_>> {
-        let seldom = |spans| Witness { rate: 16, ..voice(spans) };
+        let seldom = |spans| Witness { rate: 16, ..witness(spans) };
         (0..100).map(|host| seldom(if host < failing { &once } else { &NONE })).collect()
     };
     let found = judged(&crowd(27));
@@ -127,19 +127,19 @@ fn those_who_called_stand_for_those_who_would_have() {
 #[test]
 fn the_silence_of_those_who_fare_well_outweighs_two_that_do_not() {
     let bad = now(20, 20);
-    let mut voices = vec![Witness { rate: 78_125, age: Duration::MAX, ..voice(&NONE) }; 4];
-    voices.extend([voice(&bad); 2]);
-    let found = judged(&voices);
+    let mut witnesses = vec![Witness { rate: 78_125, age: Duration::MAX, ..witness(&NONE) }; 4];
+    witnesses.extend([witness(&bad); 2]);
+    let found = judged(&witnesses);
     assert_eq!((found.calls, found.failed, found.trips), (40 + 4 * 20 - 2, 40, false), "spare calls make up for two");
-    let deaf_to_it = judge(&without("silence"), None, &voices);
+    let deaf_to_it = judge(&without("silence"), None, &witnesses);
     assert_eq!((deaf_to_it.calls, deaf_to_it.failed, deaf_to_it.trips), (40, 40, true));
 }
 
 #[test]
 fn the_silence_of_a_host_in_an_opening_and_our_own_say_nothing() {
     let bad = now(20, 20);
-    let silent = Witness { rate: 100_000, ..voice(&NONE) };
-    let busy = Witness { rate: 78_125, ..voice(&bad) };
+    let silent = Witness { rate: 100_000, ..witness(&NONE) };
+    let busy = Witness { rate: 78_125, ..witness(&bad) };
     let with = |third| judged(&[busy, busy, third]);
     assert_eq!(with(silent).calls, 40 + 25);
     assert_eq!(with(Witness { in_opening: true, ..silent }).calls, 40);
@@ -150,7 +150,7 @@ fn the_silence_of_a_host_in_an_opening_and_our_own_say_nothing() {
 #[test]
 fn breakers_that_stand_open_suffice_if_they_are_three_in_ten_of_all() {
     let crowd = |standing: usize, age| -> Vec<Witness<'_>> {
-        (0..10).map(|host| Witness { standing: host < standing, age, ..voice(&NONE) }).collect()
+        (0..10).map(|host| Witness { standing: host < standing, age, ..witness(&NONE) }).collect()
     };
     assert!(judged(&crowd(3, Duration::ZERO)).trips);
     assert!(!judged(&crowd(2, Duration::ZERO)).trips);
@@ -162,9 +162,9 @@ fn breakers_that_stand_open_suffice_if_they_are_three_in_ten_of_all() {
 #[test]
 fn three_own_calls_in_the_judged_span_that_fail_at_under_half_the_threshold_are_good() {
     let bad = now(40, 40);
-    let first_hand = |bar: &Criteria, calls, failed| {
+    let first_hand = |criteria: &Criteria, calls, failed| {
         let own = now(calls, failed);
-        judge(bar, None, &[Witness { myself: true, ..voice(&own) }, voice(&bad)]).first_hand_good
+        judge(criteria, None, &[Witness { myself: true, ..witness(&own) }, witness(&bad)]).first_hand_good
     };
     assert!(first_hand(&BAR, 3, 0) && first_hand(&BAR, 5, 1));
     assert!(!first_hand(&BAR, 2, 0) && !first_hand(&BAR, 4, 1));
@@ -172,13 +172,13 @@ fn three_own_calls_in_the_judged_span_that_fail_at_under_half_the_threshold_are_
     // The good past is in a longer span than the judged one.
     let mut own = now(2, 2);
     own[3..].fill(Span { calls: 1_000, failed: 2 });
-    let found = judged(&[Witness { myself: true, ..voice(&own) }, voice(&bad), voice(&bad)]);
+    let found = judged(&[Witness { myself: true, ..witness(&own) }, witness(&bad), witness(&bad)]);
     assert_eq!((found.span, found.first_hand_good), (span(2), false));
 }
 
 fn zones<'a>(hosts: &[(usize, &'a str, &'a Spans)]) -> Vec<Witness<'a>> {
     let of = |(count, zone, spans): &(usize, &'a str, &'a Spans)| {
-        std::iter::repeat_n(Witness { zone: Some(*zone), ..voice(spans) }, *count)
+        std::iter::repeat_n(Witness { zone: Some(*zone), ..witness(spans) }, *count)
     };
     hosts.iter().flat_map(of).collect()
 }
@@ -186,8 +186,8 @@ fn zones<'a>(hosts: &[(usize, &'a str, &'a Spans)]) -> Vec<Witness<'a>> {
 #[test]
 fn a_zones_trouble_stays_there_however_large_the_zone_is() {
     let (bad, fair, unlucky) = (now(10, 10), now(10, 1), now(2, 1));
-    let voices = zones(&[(14, "east", &bad), (5, "west", &fair), (1, "west", &unlucky)]);
-    let (east, west) = (judge(&BAR, Some("east"), &voices), judge(&BAR, Some("west"), &voices));
+    let witnesses = zones(&[(14, "east", &bad), (5, "west", &fair), (1, "west", &unlucky)]);
+    let (east, west) = (judge(&BAR, Some("east"), &witnesses), judge(&BAR, Some("west"), &witnesses));
     assert_eq!((east.trips, east.scope, east.callers), (true, Scope::Zone, 14));
     assert_eq!((west.trips, west.scope, west.callers), (false, Scope::Zone, 6));
 }
@@ -195,18 +195,18 @@ fn a_zones_trouble_stays_there_however_large_the_zone_is() {
 #[test]
 fn a_zone_with_two_callers_judges_with_all_others() {
     let bad = now(10, 10);
-    let voices = zones(&[(4, "east", &bad), (2, "west", &NONE)]);
-    let west = judge(&BAR, Some("west"), &voices);
+    let witnesses = zones(&[(4, "east", &bad), (2, "west", &NONE)]);
+    let west = judge(&BAR, Some("west"), &witnesses);
     assert_eq!((west.trips, west.scope, west.callers), (true, Scope::All, 6));
 }
 
 #[test]
 fn one_zone_or_none_at_all_is_judged_once() {
     let bad = now(20, 20);
-    assert_eq!(judged(&[voice(&bad), voice(&bad)]).scope, Scope::All);
-    let voices = zones(&[(2, "east", &bad)]);
-    assert_eq!(judge(&BAR, Some("east"), &voices).scope, Scope::All);
-    assert_eq!(judge(&BAR, Some("west"), &voices).scope, Scope::All);
+    assert_eq!(judged(&[witness(&bad), witness(&bad)]).scope, Scope::All);
+    let witnesses = zones(&[(2, "east", &bad)]);
+    assert_eq!(judge(&BAR, Some("east"), &witnesses).scope, Scope::All);
+    assert_eq!(judge(&BAR, Some("west"), &witnesses).scope, Scope::All);
     let nobody = judge(&BAR, None, &[]);
     assert_eq!((nobody.trips, nobody.callers, nobody.calls, nobody.span), (false, 0, 0, span(6)));
 }
@@ -214,10 +214,10 @@ fn one_zone_or_none_at_all_is_judged_once() {
 #[test]
 fn more_than_anybody_can_have_called_overflows_nothing() {
     let most = now(u32::MAX, u32::MAX);
-    let loud = Witness { rate: u32::MAX, ..voice(&most) };
+    let loud = Witness { rate: u32::MAX, ..witness(&most) };
     let aged = Witness { age: Duration::from_millis(10), ..loud };
     assert!(judged(&vec![loud; 5_000]).trips);
     assert!(judged(&vec![aged; 5_000]).trips);
     let more_failed_than_called = now(0, u32::MAX);
-    assert_eq!(judged(&[voice(&more_failed_than_called); 3]).failed, 0);
+    assert_eq!(judged(&[witness(&more_failed_than_called); 3]).failed, 0);
 }

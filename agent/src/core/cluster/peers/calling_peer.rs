@@ -26,20 +26,20 @@ pub struct CallingPeer<'a> {
 
 impl<'a> CallingPeer<'a> {
     /// Its calls, as it told them, without those from before we closed an opening; and how long ago it told them.
-    pub fn spans(self, past: Cutoff) -> (Spans, Duration) {
+    pub fn spans(self, cutoff: Cutoff) -> (Spans, Duration) {
         let Some((told, age)) = self.told else { return (Spans::default(), Duration::ZERO) };
         let mut spans = told.digest.spans;
         match &told.digest.stay {
             // It is still in an opening that is closed here: all of them are from before.
-            Some(stay) if stay.is_in() && stay.number <= past.left_number => return (Spans::default(), age),
+            Some(stay) if stay.is_in() && stay.number <= cutoff.left_number => return (Spans::default(), age),
             // It is in a later one, or has closed this one too, and forgot what was before.
-            Some(stay) if stay.is_in() || stay.number >= past.left_number => {}
+            Some(stay) if stay.is_in() || stay.number >= cutoff.left_number => {}
             // It was not in the opening, and still counts calls from before: a span that reaches back so far takes the calls of
             // the longest that does not.
             Some(_) | None => {
                 let mut since = Span::default();
                 for (index, counted) in spans.iter_mut().enumerate() {
-                    let reaches_back = span(index).saturating_add(age) > past.closed_ago;
+                    let reaches_back = span(index).saturating_add(age) > cutoff.closed_ago;
                     since = if reaches_back { since } else { *counted };
                     *counted = since;
                 }
@@ -60,18 +60,18 @@ impl<'a> CallingPeer<'a> {
 
     /// Whether its own breaker is open on the service's failures. What an opening that was left here rests on is over
     /// here, as is what opened a breaker before we closed one.
-    pub fn is_standing(self, past: Cutoff) -> bool {
+    pub fn is_standing(self, cutoff: Cutoff) -> bool {
         let Some((told, age)) = self.told.filter(|(told, _)| told.digest.flags.standing) else { return false };
         match self.stay() {
-            Some(stay) => stay.number > past.left_number,
-            None => told.digest.age.saturating_add(age) <= past.closed_ago,
+            Some(stay) => stay.number > cutoff.left_number,
+            None => told.digest.age.saturating_add(age) <= cutoff.closed_ago,
         }
     }
 
     /// Whether any of its recent calls failed.
-    pub fn fails(self, past: Cutoff) -> bool {
-        let (spans, age) = self.spans(past);
-        age < span(SPANS - 1) && (self.is_standing(past) || spans[SPANS - 1].failed > 0)
+    pub fn fails(self, cutoff: Cutoff) -> bool {
+        let (spans, age) = self.spans(cutoff);
+        age < span(SPANS - 1) && (self.is_standing(cutoff) || spans[SPANS - 1].failed > 0)
     }
 
     /// The ramp it is on, with the number of the opening that it followed.

@@ -205,7 +205,7 @@ impl OpeningNumbers {
     }
 
     /// What is over by now.
-    pub fn past(&self, now: MonoTime) -> Cutoff {
+    pub fn cutoff(&self, now: MonoTime) -> Cutoff {
         let closed_ago = self.closed_here.map_or(Cutoff::NONE.closed_ago, |at| now.since(at));
         Cutoff { left_number: self.left, closed_ago }
     }

@@ -83,9 +83,9 @@ fn what_was_withdrawn_makes_room_in_time() {
     let mut peers = no_peers();
     peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
     peers.withdrawn(at(10), &HostId::new("a"), &name());
-    peers.are(at(10_000), Vec::new());
+    peers.update(at(10_000), Vec::new());
     assert_eq!(peers.testimonies, 1, "what is older may still come");
-    peers.are(at(10_001), Vec::new());
+    peers.update(at(10_001), Vec::new());
     assert_eq!((peers.testimonies, peers.of(&name()).is_some()), (0, false));
 }
 
@@ -121,10 +121,10 @@ fn who_said_goodbye_counts_nowhere_until_its_next_life() {
         heard: Duration::ZERO,
         liveness: if left { Liveness::Left } else { Liveness::Live },
     };
-    peers.are(at(0), vec![view(1, true)]);
+    peers.update(at(0), vec![view(1, true)]);
     peers.hear(at(1), &testimony("a", (1, 1), 1), BY_STATE);
     assert_eq!((company(&peers, at(1)), failed(&peers, at(1))), ((0, 0), vec![]));
-    peers.are(at(2), vec![view(2, false)]);
+    peers.update(at(2), vec![view(2, false)]);
     assert_eq!(company(&peers, at(2)), (1, 1));
     assert_eq!(peers.testimonies, 0, "its former life is over");
 }
@@ -134,9 +134,9 @@ fn who_is_listed_no_more_is_forgotten_with_all_it_said_after_a_minute() {
     let mut peers = no_peers();
     peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
     peers.said(&HostId::new("a"), 1, HostStatus { rates: vec![(name(), 7)], ..HostStatus::default() });
-    peers.are(at(60_000), Vec::new());
+    peers.update(at(60_000), Vec::new());
     assert_eq!((peers.hosts.len(), peers.testimonies), (1, 1));
-    peers.are(at(60_001), Vec::new());
+    peers.update(at(60_001), Vec::new());
     assert_eq!(peers, no_peers());
 }
 
@@ -259,6 +259,6 @@ fn one_given_by_name_is_alive_in_whatever_life_it_speaks() {
     let mut peers = no_peers();
     peers.hear(at(0), &testimony("a", (7, 1), 1), BY_STATE);
     let view = HostView { host: HostId::new("a"), incarnation: 0, heard: Duration::ZERO, liveness: Liveness::Live };
-    peers.are(at(9_000), vec![view]);
+    peers.update(at(9_000), vec![view]);
     assert_eq!(company(&peers, at(9_000)), (1, 1));
 }

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::{KIND_MAX, Kind, KindError};
 
 fn covers(listed: &str, reported: &str) -> bool {
-    Kind::parse(listed).unwrap().covers(Kind::parse(reported).unwrap().trouble())
+    Kind::parse(listed).unwrap().covers(Kind::parse(reported).unwrap().cause())
 }
 
 #[test]
@@ -105,7 +105,7 @@ proptest! {
     #[test]
     fn any_text_is_read_and_stands_for_itself(text in "\\PC{1,16}") {
         if let Ok(kind) = Kind::parse(&text) {
-            prop_assert!(kind.covers(kind.trouble()));
+            prop_assert!(kind.covers(kind.cause()));
             prop_assert!(!kind.is_within(&kind));
         }
     }

@@ -19,10 +19,10 @@ fn told(stay: Option<(u64, Phase)>) -> Testimony {
     Testimony { host: HostId::new("a"), incarnation: 1, age: Duration::ZERO, digest }
 }
 
-fn seen(testimony: &Testimony, age: Duration, past: Cutoff) -> ([u32; SPANS], bool) {
+fn seen(testimony: &Testimony, age: Duration, cutoff: Cutoff) -> ([u32; SPANS], bool) {
     let word = HostStatus::default();
     let caller = CallingPeer { host: &testimony.host, word: &word, rate: 0, told: Some((testimony, age)) };
-    (caller.spans(past).0.map(|span| span.failed), caller.is_standing(past))
+    (caller.spans(cutoff).0.map(|span| span.failed), caller.is_standing(cutoff))
 }
 
 const ALL: [u32; SPANS] = [1, 2, 3, 4, 5, 6, 7];
