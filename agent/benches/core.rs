@@ -2,8 +2,8 @@
 //! refusal in Open.
 //!
 //! Targets: 100 ns for acquire and report with one service, less than twice that with 10,000. The clock steps a little
-//! with every call, so that windows roll as they do in life. Before the timings it prints how many bytes the process has
-//! grown by for each of 10,000 idle services, by the kernel's count of resident pages.
+//! with every call, so that windows roll as they do in production. Before the timings it prints how many bytes the
+//! process has grown by for each of 10,000 idle services, by the kernel's count of resident pages.
 
 use std::hint::black_box;
 use std::sync::Arc;

@@ -21,7 +21,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio_util::codec::{Decoder, Encoder};
 
 fn main() {
-    // Not when every benchmark is only tried out or listed.
+    // Skipped when benchmarks are only tested or listed.
     if !std::env::args().any(|argument| argument == "--bench") {
         return;
     }
@@ -133,7 +133,6 @@ impl Drop for Agent {
     }
 }
 
-/// A connection.
 struct Line {
     stream: UnixStream,
     read: BytesMut,

@@ -4,10 +4,10 @@
 //! `cargo run --release -p breaker-agent --example evidence -- --seeds 5`
 //!
 //! It drives `core` directly: calls of all hosts come by chance (Poisson), each host counts its own, one of them judges
-//! after every failed call, and there is nothing else: no gossip, no openings, no own breakers. Of the two views, *pooled*
-//! is the ideal: the counters of all hosts as they were 10 ms ago. In *pushed* a host is heard only by its failed calls:
-//! each sends its counters, known 10 ms later, and then silence is all there is until the next. What an agent knows
-//! lies between the two. Rates are told every 30 s. Trips within 10 s are one opening.
+//! after every failed call, and there is nothing else: no gossip, no openings, no own breakers. Of the two views,
+//! *pooled* is the ideal: the counters of all hosts as they were 10 ms ago. In *pushed* a host is heard only by its
+//! failed calls: each sends its counters, known 10 ms later, and then silence is all there is until the next. What an
+//! agent knows lies between the two. Rates are published every 30 s. Trips within 10 s are one opening.
 
 use std::collections::VecDeque;
 use std::io::{Result, Write, stdout};
@@ -186,7 +186,7 @@ impl World {
         self.now
     }
 
-    /// Whose call is the next to end, and steps to that moment.
+    /// Advances to the end of the next call, and returns its host.
     fn next_caller(&mut self) -> usize {
         let per_second = f64::from(self.load.calls_per_1000s) / 1_000.0 * self.hosts.len() as f64;
         let wait = -(1.0 - self.rng.random::<f64>()).ln() / per_second;

@@ -1,13 +1,13 @@
-//! The figures of the ramp alone: how a service fares that comes back to hosts which ramp.
+//! Measures the ramp alone: how well a service recovers under ramping hosts.
 //!
 //! `cargo run --release -p breaker-agent --example recovery -- --seeds 10`
 //!
-//! It drives `core::ramp` directly: a ramp a host, calls that come by chance (Poisson), a service that is a queue with one
-//! server, and of what hosts tell each other only that it arrives: five times a second each tells five others what its
-//! calls met. There are no probes, no openings and no gossip; a second of simulated time takes about a millisecond. The
-//! simulator (`breaker-sim compare cold-recovery`) is the judge of whole agents; this is where the ramp's numbers are from.
+//! It drives `core::recovery::ramp` directly: one ramp per host, random calls (Poisson), a service that is a queue with
+//! one server, and lossless reports: five times a second each host sends its delays to five others. There are no
+//! probes, no openings and no gossip; a second of simulated time takes about a millisecond. The simulator
+//! (`breaker-sim compare cold-recovery`) is the judge of whole agents; this is where the ramp's numbers are from.
 //!
-//! *excess* is how much later nearly all of the demand is served than by somebody who knows the capacity.
+//! *excess* is how much later nearly all of the demand is served than by an oracle that knows the capacity.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -46,15 +46,15 @@ struct Case {
     warmth: f64,
     /// Calls that fit in the queue, in seconds of the full capacity.
     queue: f64,
-    /// How long an answer takes beside its turn.
+    /// The latency on top of queueing and service time.
     latency: f64,
-    /// For how long the service was away.
+    /// The length of the outage.
     away: f64,
-    /// This part fails in any case.
+    /// The background failure rate.
     errors: f64,
-    /// This part takes so much longer.
+    /// The share of heavy calls, and how much longer they take.
     heavy: (f64, f64),
-    /// Hosts are in so many groups, and hear those of their own.
+    /// The number of partitions. A host hears only its own.
     groups: usize,
     seconds: usize,
 }
@@ -105,7 +105,7 @@ struct Bin {
     delay: f64,
 }
 
-/// What a run came to, in the order of [`HEAD`].
+/// The results of a run, in the order of [`HEAD`].
 type Outcome = [f64; 5];
 
 const HEAD: &str = "                   overshoot     queue ms   collapse s      excess s     lost s";
@@ -251,7 +251,7 @@ impl World {
             .flatten()
             .map(|&(at, _, seen, usual)| PeerRamp { seen, usual, age: Duration::from_secs_f64(now - at) })
             .collect();
-        // Whatever follows: nothing is ever so bad here that a ramp would end.
+        // The step is ignored, because no case here makes a ramp fail.
         ramp.look(time(now), &heard);
         let next = ramp.next_look().since(time(now));
         self.plan(next.as_secs_f64(), Event::Looks(host));
@@ -280,12 +280,12 @@ impl World {
         self.case.rate * self.case.hosts as f64
     }
 
-    /// How long a turn takes.
+    /// The service time of one call.
     fn takes(&mut self) -> f64 {
         self.rng.random_range(0.5..1.5) / self.capacity()
     }
 
-    /// How long an answer takes beside its turn: log-normal, and more for some.
+    /// The latency on top of queueing and service time: log-normal, and longer for heavy calls.
     fn latency(&mut self) -> f64 {
         let (heavy, by) = self.case.heavy;
         let normal = (0..12).map(|_| self.rng.random::<f64>()).sum::<f64>() - 6.0;
@@ -314,7 +314,7 @@ impl World {
             }
         }
         let demand = self.demand();
-        // Somebody who knows the capacity, and may save up a fifth of a second of it.
+        // An oracle that knows the capacity, and may save up a fifth of a second of it.
         self.served = 0.0;
         let wanted: Vec<f64> = self.bins.iter().map(|bin| bin.wanted).collect();
         let mut saved = 0.0_f64;
@@ -354,7 +354,7 @@ fn time(seconds: f64) -> MonoTime {
     MonoTime::START + Duration::from_secs_f64(seconds)
 }
 
-/// How often a host tells others, in seconds.
+/// The interval between a host's reports, in seconds.
 const TELL_EVERY: f64 = 0.2;
 
 /// One way between a host and the service.

@@ -1,16 +1,16 @@
-//! The pure half of the agent: what is true of a service, and what follows.
+//! The pure half of the agent: the state of each service, and the decisions that follow from it.
 //!
-//! Everything here is `(state, event, now, rng) -> effects`, and every state can be cloned, compared and printed.
-//! Read it from the bottom up; each of these knows only those before it:
+//! Everything here is `(state, event, now, rng) -> effects`, and every state can be cloned, compared and printed. Each
+//! module imports only those listed before it:
 //!
-//! 1. `policy` is what is asked for, `outcome` how a call went, `calls` how calls are counted.
-//! 2. `breaker` is one service: its conditions, its states, and the `ramp` by which it comes back.
-//! 3. `cluster` is what hosts do together: the `digest` that they tell, the `peers` that are heard, the `evidence` of all, and
-//!    the `opening` that follows.
-//! 4. `services` are all services of one agent, with their instances, permits and places in openings.
-//!
-//! Beside them stand `checks` (who pings what), `latency` and `warnings` (how long calls take, and who is slow because of whom),
-//! `drill` (calls that fail on purpose, judged apart), and `guards` (what can be switched off to prove that it is needed).
+//! 1. `time`, `name`, `fnv`, `guards`, `judgement` and `outcome` are plain values.
+//! 2. `policy` configures a service, `calls` and `latency` count and time its calls, and `reason` explains its state.
+//!    The first three are the exception: they use each other's types.
+//! 3. `recovery` has the shared probes and the ramp. `breaker` is the state machine of one service.
+//! 4. `digest` is what hosts send each other. `services` stores all tracked services, with their permits and openings.
+//! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves an opening.
+//! 6. `registry` is the entry point: it routes calls, reports, gossip and time to all of the above.
+//! 7. `checks` (health checks), `warnings` (unusual latency or failures) and `drill` (injected faults) build on these.
 //!
 //! **Invariant:** nothing here imports anything but std, `rand_core` and `thiserror`: no async, no clock, no entropy, no logging, no
 //! I/O, no hash map that anything iterates. A test in `tests/` reads the files to make sure.

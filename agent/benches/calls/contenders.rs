@@ -75,7 +75,7 @@ pub(crate) fn rows(socket: &Path) -> Vec<Row> {
     contenders.iter().zip(&taken).map(row).collect()
 }
 
-/// Nanoseconds. Two threads: twice the aim of one.
+/// Targets in nanoseconds. The target for two threads is twice that for one.
 const AIMS: [(&str, f64); 7] = [
     (OURS, 10.0),
     ("the caller says how long", 10.0),

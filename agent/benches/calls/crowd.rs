@@ -1,5 +1,5 @@
-//! What a crowd does to a question: an acquire over the socket, alone and with a thousand connected clients that use ten
-//! thousand services.
+//! The latency of an acquire over the socket, alone and with a thousand connected clients that use ten thousand
+//! services.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

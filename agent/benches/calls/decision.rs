@@ -1,8 +1,8 @@
 //! From the agent's decision to the refusal of a client that calls all the time.
 //!
-//! An operator's word is the decision: the time runs from before it is sent, so that it includes a whole question to the
-//! agent and its answer, which is measured beside it. The caller has a core to itself, and the agent one that it shares with
-//! nobody who is busy; else the figure would be how long a thread waits for its turn.
+//! The decision is an override. Timing starts before it is sent, so it includes a round trip to the agent, which is
+//! also measured alone. The caller has its own core, and the agent shares its core with no busy thread. Otherwise the
+//! figure would measure scheduling delay.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(crate) fn rows(socket: &Path) -> Vec<Row> {
     let cores = servers::cores();
     let [callers, agents] = [cores[0], cores[cores.len() - 1]];
     let socket = socket.with_extension("decision");
-    // Threads begin where the one that starts them is.
+    // Threads inherit the CPU affinity of their parent.
     let measured = std::thread::spawn(move || {
         servers::stay_on(agents);
         servers::agent(socket.clone(), Config::default());
@@ -36,7 +36,7 @@ fn measure(socket: &Path, callers: usize) -> Vec<Row> {
     let (client, operator) = runtime.block_on(async { (crate::client(socket), crate::client(socket)) });
     runtime.block_on(crate::by_page(&client, "decided"));
     let start = Instant::now();
-    // When the caller's luck last changed, and in the lowest bit whether it is refused.
+    // When the caller's result last changed, and in the lowest bit whether it is refused.
     let changed = Arc::new(AtomicU64::new(0));
     let caller = {
         let (service, changed) = (client.service("decided"), Arc::clone(&changed));
@@ -95,7 +95,7 @@ fn measure(socket: &Path, callers: usize) -> Vec<Row> {
     ]
 }
 
-/// No time, and not refused: the caller is to end at the next change.
+/// A sentinel with the refused bit clear: the caller stops at the next change.
 const OVER: u64 = u64::MAX - 1;
 
 const ROUNDS: usize = 2_000;

@@ -1,12 +1,13 @@
 //! What a guarded call costs an application, beside the breakers that live inside of it and know nothing of the cluster.
 //!
-//! The whole agent runs in a thread of its own, as the daemon runs it. All contenders take turns, a few milliseconds each, so
-//! that whatever else the machine does meets them all; the table shows medians of all turns, and ratios of neighbouring ones.
-//! Besides, what `strace` sees of the calling thread, how long a decision takes to reach a client, how many outcomes the agent
-//! takes in, what a crowd of clients does to a question, and a real HTTP client with each breaker before it (`web`).
+//! The whole agent runs in a thread of its own, as the daemon runs it. All contenders take turns, a few milliseconds
+//! each, so that whatever else the machine does affects them all; the table shows medians of all turns, and ratios of
+//! neighbouring ones. It also measures what `strace` sees of the calling thread, how long a decision takes to reach a
+//! client, how many outcomes the agent takes in, what a crowd of clients does to an acquire, and a real HTTP client
+//! with each breaker before it (`web`).
 //!
-//! `cargo bench -p breaker-agent --bench calls` runs all of it; a word after `--` only the parts that begin so: `calls`,
-//! `system`, `decision`, `outcomes`, `crowd`, `web`.
+//! `cargo bench -p breaker-agent --bench calls` runs all of it; a prefix after `--` selects parts: `calls`, `system`,
+//! `decision`, `outcomes`, `crowd`, `web`.
 #![expect(
     clippy::disallowed_methods,
     clippy::print_stdout,
@@ -47,7 +48,7 @@ const PARTS: [(&str, Part); 6] = [
     ("web", web::rows),
 ];
 
-/// Only where something is judged by how long calls take are they timed.
+/// Calls are timed only if a condition depends on latency.
 const POLICY: &str = "services: {timed: {circuit_breaker: {failure_criteria: {slow_call_rate: 100%}}}}";
 
 fn main() {
@@ -57,7 +58,7 @@ fn main() {
     {
         return system::call_marked(Path::new(socket), calls.parse().expect("a number of calls"));
     }
-    // Not when every benchmark is only tried out or listed.
+    // Skipped when benchmarks are only tested or listed.
     if !words.iter().any(|word| word == "--bench") {
         return;
     }

@@ -1,4 +1,4 @@
-//! How many outcomes an agent takes in that has a core to itself but for those who tell them.
+//! How many outcomes an agent can record while it shares its core only with the reporting clients.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::turns::{Measure, median, take};
 
 pub(crate) fn rows(socket: &Path) -> Vec<Row> {
     let socket = socket.with_extension("outcomes");
-    // Threads begin where the one that starts them is.
+    // Threads inherit the CPU affinity of their parent.
     let measured = std::thread::spawn(move || {
         servers::stay_on(servers::cores()[0]);
         servers::agent(socket.clone(), Config::default());

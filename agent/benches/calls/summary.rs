@@ -1,13 +1,12 @@
-//! The one table of all that was measured, with what was measured beside it, and what we aim at.
+//! The table of all results, with their references and targets.
 
 use std::fmt::Write;
 
-/// A line of it.
 pub(crate) struct Row {
     what: String,
     value: f64,
     unit: &'static str,
-    /// How many times that of something else, and of what.
+    /// The ratio to a reference, and that reference's name.
     ratio: Option<(f64, &'static str)>,
     aim: Option<Aim>,
 }

@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 
 use crate::summary::{Aim, Row};
 
-/// The word that has this program make marked calls and nothing else.
+/// The argument that makes this program run only the marked calls.
 pub(crate) const MARKED: &str = "marked-calls";
 
 pub(crate) fn call_marked(socket: &Path, calls: u64) {

@@ -1,11 +1,11 @@
-//! Contenders in turns.
+//! Measures contenders in alternating turns.
 
 use std::time::Duration;
 
-/// Does something so many times; how long that took.
+/// Runs the given number of iterations, and returns the elapsed time.
 pub(crate) type Measure = Box<dyn FnMut(u64) -> Duration>;
 
-/// What each took at a time, in nanoseconds, by turns.
+/// Returns each contender's nanoseconds per iteration, turn by turn.
 pub(crate) fn take(contenders: &mut [(&'static str, Measure)]) -> Vec<Vec<f64>> {
     let times: Vec<u64> = contenders.iter_mut().map(|(_, measure)| times_a_turn(measure)).collect();
     let mut taken = vec![Vec::with_capacity(TURNS); contenders.len()];
@@ -21,7 +21,7 @@ pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     at(values, 0.5)
 }
 
-/// The value below which so much of all lies.
+/// Returns the quantile `part` of the values.
 pub(crate) fn at(values: impl IntoIterator<Item = f64>, part: f64) -> f64 {
     let mut values: Vec<f64> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);

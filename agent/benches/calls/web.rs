@@ -1,8 +1,8 @@
 //! A real pair: an HTTP client and a server on this machine, without a breaker and with each of them before the client. All use
 //! one connection: two differ by more than a breaker costs.
 //!
-//! One has its state in a Redis, as those have it who share it today: a question before each call and a word after it. The
-//! Redis is started here, if there is one.
+//! One contender keeps its state in Redis, as shared breakers usually do: a read before each call and a write after it.
+//! Redis is started here if it is installed.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

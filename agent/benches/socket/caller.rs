@@ -1,4 +1,4 @@
-//! Those who ask, at the level of bytes: they write prepared requests and wait for as many bytes as the answers have.
+//! Byte-level clients: they write prepared requests, and wait for the expected number of response bytes.
 //!
 //! Blocking, because that is the least a client can do, and because it leaves the servers a core to themselves.
 
@@ -30,7 +30,7 @@ impl Shape {
     pub(crate) const BATCH_MAX: Self =
         Self { request: || batch(64, REPEAT_MAX / 64), response: || reported(REPEAT_MAX.into()) };
 
-    /// The bytes of so many requests.
+    /// The bytes of `count` requests.
     fn requests(self, count: usize) -> Vec<u8> {
         let mut bytes = BytesMut::new();
         for id in 0..count {
@@ -55,7 +55,7 @@ impl Shape {
         hello
     }
 
-    /// What goes out and how much comes back, for so many at once.
+    /// Returns the bytes of `count` pipelined requests, and the length of their responses.
     pub(crate) fn exchange(self, count: usize) -> (Vec<u8>, usize) {
         (self.requests(count), self.answer_len() * count)
     }
@@ -97,7 +97,7 @@ impl Line {
     }
 }
 
-/// Acquires, so many at once; the reports that follow are not measured.
+/// Pipelined acquires. The reports that follow are not measured.
 pub(crate) struct Acquires {
     line: Line,
     requests: Vec<u8>,
@@ -229,7 +229,7 @@ fn reported(calls: u64) -> Response {
     Response::Reported(Receipt { counted: calls, ..Receipt::default() })
 }
 
-/// The permit of the first grant among these bytes, which it is taken from.
+/// Consumes the first grant in these bytes, and returns its permit.
 fn next_permit(answers: &mut BytesMut) -> Option<u64> {
     match ClientCodec::default().decode(answers).expect("the agent speaks the protocol")?.response {
         Response::Granted(Permit { id: Some(permit), .. }) => Some(permit),
@@ -238,13 +238,13 @@ fn next_permit(answers: &mut BytesMut) -> Option<u64> {
 }
 
 fn encode(id: usize, request: Request, to: &mut BytesMut) {
-    // One byte of number in every frame, so that all have one length.
+    // Every id fits in one byte, so that all frames have the same length.
     let id = u32::try_from(id % 100).expect("it is below a hundred");
     ClientCodec::default().encode(&RequestFrame { id, request }, to).expect("it fits in a frame");
 }
 
-/// A permit's number as long as all of them are.
+/// A permit id with the same encoded length as real ones.
 const PERMIT: u64 = u64::MAX / 2;
 
-/// Calls reported together, outside of what is measured: what the agent has out meanwhile is what a busy client has.
+/// Calls reported together, outside the measured time. A busy client has about as many permits outstanding.
 const REPORTED_TOGETHER: usize = 64;

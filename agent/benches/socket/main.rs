@@ -6,12 +6,12 @@
 //! The client library is measured beside the same echo asked through tokio.
 //!
 //! Criterion measures each alone, for comparisons over time. The table at the end is for judging: there agent and echo
-//! take turns, a few milliseconds each, so that whatever else the machine does meets both; medians of all turns.
+//! take turns, a few milliseconds each, so that whatever else the machine does affects both; medians of all turns.
 //!
 //! Everything is measured twice, with the servers on the callers' core and on another one. Left to itself the system's
-//! scheduler puts a server here or there and keeps it, and waking a core that sleeps takes longer than all the rest: the
-//! ratio would be that of two places. On one core nothing is hidden behind the other side's work. The calls per second
-//! on two cores need a machine that does nothing else; the ratios do not.
+//! scheduler puts a server here or there and keeps it, and waking a core that sleeps takes longer than all the rest:
+//! the ratio would reflect the placement. On one core nothing is hidden behind the other side's work. The calls per
+//! second on two cores need a machine that does nothing else; the ratios do not.
 //!
 //! Permits are given back outside of the measured time: with as many out as an agent allows it no longer tracks calls,
 //! and that would be measured instead.
@@ -33,14 +33,14 @@ use caller::{AcquireAndReport, Acquires, Exchanges, Shape};
 use library::Library;
 use table::Row;
 
-/// Does something so many times; how long that took.
+/// Runs the given number of iterations, and returns the elapsed time.
 type Measure = Box<dyn FnMut(u64) -> Duration>;
 
 /// The same work done by the agent and by an echo.
 struct Pair {
     place: SocketPlace,
     name: &'static str,
-    /// Calls in one time.
+    /// Calls per iteration.
     calls: u64,
     agent: Measure,
     echo: Measure,
@@ -60,7 +60,7 @@ fn main() {
     let mut pairs = Vec::new();
     for (place, core) in [SocketPlace::OneCore, SocketPlace::TwoCores].into_iter().zip(&cores) {
         let (agent, echo) = (directory.join(format!("agent{core}.sock")), directory.join(format!("echo{core}.sock")));
-        // Threads begin where the one that starts them is.
+        // Threads inherit the CPU affinity of their parent.
         servers::stay_on(*core);
         servers::agent(agent.clone(), Config::default());
         servers::echo(echo.clone());
@@ -76,7 +76,7 @@ fn main() {
         group.finish();
     }
     criterion.final_summary();
-    // Not when every benchmark is only tried out or listed.
+    // Skipped when benchmarks are only tested or listed.
     if std::env::args().any(|argument| argument == "--bench") {
         let rows: Vec<Row> = pairs.iter_mut().map(Row::measure).collect();
         println!("{}", table::of(&rows));

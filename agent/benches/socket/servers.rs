@@ -1,4 +1,4 @@
-//! Those who are asked: the agent and the echo, each in a thread of its own on a runtime as the daemon has it.
+//! The servers: the agent and the echo, each in a thread of its own on a runtime as the daemon has it.
 //!
 //! They run until the process ends; nothing here is measured.
 

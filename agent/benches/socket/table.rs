@@ -73,7 +73,7 @@ pub(crate) fn of(rows: &[Row]) -> String {
     text
 }
 
-/// As many times as fill a turn.
+/// Returns how many iterations fill a turn.
 fn times_a_turn(measure: &mut Measure) -> u64 {
     let mut times = 64;
     while measure(times) < TURN {

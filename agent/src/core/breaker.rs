@@ -1,11 +1,11 @@
-//! The breaker of one service: a value that is asked before a call and told afterwards.
+//! The breaker of one service: a state machine that admits calls and records their outcomes.
 //!
-//! Asking has two halves, because a call needs a grant from the breakers of a whole path or from none:
-//! [`Breaker::admission`] answers without changing anything, [`Breaker::grant`] then reserves. Telling is one:
-//! [`Breaker::settle`]. Every grant carries the generation of the state it was given in; what comes back with an older
-//! one is not counted (resilience4j, Polly and Sentinel let late outcomes of Closed decide HalfOpen). Permits in HalfOpen
-//! are reserved at the grant and given back by exactly one settlement, so their number never rises above the limit.
-//! Open lasts from its transition, and nothing but time ends it. Reading never changes anything.
+//! Admission has two steps, because a call needs a grant from every breaker on its path or from none:
+//! [`Breaker::admission`] only checks, and [`Breaker::grant`] reserves. [`Breaker::settle`] records the outcome. Every
+//! grant carries the generation of its state, and outcomes of an older generation are not counted (resilience4j, Polly
+//! and Sentinel let late outcomes of Closed decide HalfOpen). A HalfOpen permit is reserved by the grant and released
+//! by exactly one settlement, so the limit is never exceeded. Open is timed from its transition, and no outcome ends
+//! it. Reading never changes anything.
 //!
 //! **Invariant:** `generation` changes with every change of state and with nothing else.
 
@@ -50,52 +50,52 @@ pub struct Breaker {
     window: Window,
     streak: Streak,
     pub sustained: Sustained,
-    /// What is usual, where the policy judges by that.
+    /// The baseline failure rate, if the policy uses adaptive detection.
     pub usual: Option<Box<Usual>>,
-    /// Who deploys it, and until when.
+    /// The announced deploy: its operator and its end.
     pub deploy: Option<Box<Hold>>,
     backoff: Backoff,
-    /// Since when not all calls go, by its own doing or by the cluster's.
+    /// When it left Closed, by its own decision or the cluster's.
     away_since: Option<MonoTime>,
-    /// What is known of its coming back, while it is probed.
+    /// Inputs for the next ramp, collected while probing.
     pub back: Comeback,
-    /// How long the faster ones of its calls took before it was opened; nothing if that is not known.
+    /// The latency of the faster calls before it opened; zero if unknown.
     pub took_before: Duration,
-    /// Calls wanted while they may be refused.
+    /// The rate of acquires while calls may be refused.
     pub demand: Demand,
-    /// The number of the last call let go in a ramp.
+    /// The serial number of the last call granted in a ramp.
     ramped: u32,
-    /// What is owed to enforcement: a refusal is enforced whenever this passes a whole.
+    /// Accumulates the enforced share, in parts per million. A refusal is enforced each time this reaches 100 %.
     enforce_debt: u32,
-    /// Whether it counts the calls of services below it. One of those that fails must not open it for the others, so a parent
-    /// does not trip by itself: whoever knows the services below looks at `would_trip` after each call and deadline, and then says
-    /// [`Breaker::trip_for`], or clears `holding`.
+    /// Whether it counts the calls of child services. One failing child must not open it for the others, so a parent
+    /// never trips by itself: its owner checks `would_trip` after each call and deadline, and then calls
+    /// [`Breaker::trip_for`] or clears `sustained`.
     pub is_parent: bool,
-    /// Why it would trip, if it is not one service below that is to blame.
+    /// The reason to trip, unless a single child is to blame.
     pub would_trip: Option<Box<Reason>>,
 }
 
-/// The receipt for one permitted call: by what it was let through.
+/// The receipt for one permitted call. It records what admitted the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grant {
     /// By the state of this generation.
     State(u32),
-    /// The same, for a probe that takes longer than its lease: another one may have its place.
+    /// The same, for a probe that outlived its lease and no longer counts towards the limit.
     Overdue(u32),
-    /// By a ramp, under a number that no other call of its breaker has.
+    /// By a ramp, with a serial number that is unique in its breaker.
     Ramped(u32),
-    /// As a probe of an opening, under a number that no other probe of this agent's life has.
+    /// As a probe of an opening, with a serial number that is unique in this incarnation.
     Probe(u32),
-    /// By nothing: the state refuses, and that is not enforced. It counts nowhere.
+    /// The state refuses the call, but the refusal is not enforced. The outcome is not counted.
     Unenforced,
 }
 
-/// What is known of a service that comes back.
+/// What a ramp needs to know about the recovering service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Comeback {
-    /// What the fastest good probe took.
+    /// The latency of the fastest successful probe.
     pub usual: Duration,
-    /// Calls per 1,000 s that all want who come back together.
+    /// The total demand of all hosts that recover together, in calls per 1,000 s.
     pub demand: u64,
     pub guards: Guards,
 }
@@ -111,7 +111,7 @@ pub enum Admission {
 pub struct Refusal {
     pub state: StateKind,
     pub reason: Reason,
-    /// How long until calls may be tried again, where that is a matter of time.
+    /// How long until calls may be tried again, if known.
     pub retry_after: Option<Duration>,
 }
 
@@ -125,11 +125,11 @@ pub struct Settled {
 pub enum Fate {
     InWindow(Sample),
     Probe(Sample),
-    /// It counts in no window, but the service was there to answer.
+    /// Not counted in any window, but the service did answer.
     Answered,
-    /// It counts nowhere, as it should: cancelled, not enforced, or of a disabled breaker.
+    /// Deliberately not counted: the call was cancelled, its refusal not enforced, or the breaker disabled.
     Nowhere,
-    /// It was dropped: its permit is of an earlier state, or it has none and the state takes none without.
+    /// The permit is from an earlier state, or the state requires a permit and the call had none.
     Dropped,
 }
 
@@ -158,8 +158,8 @@ impl Breaker {
         }
     }
 
-    /// Judges by this policy from now on, in the state it is in. Whether its window begins anew, because it has another shape or counts
-    /// other kinds of failure.
+    /// Switches to `policy` and keeps the state. Returns whether the window was reset because its shape or its kinds of
+    /// failure changed.
     pub fn apply_policy(&mut self, policy: &Arc<Policy>) -> bool {
         let kinds = |policy: &Policy| policy.conditions.kinds.iter().map(|one| one.kind.clone()).collect::<Vec<_>>();
         let begins_anew = policy.window != self.policy.window || kinds(policy) != kinds(&self.policy);
@@ -174,12 +174,12 @@ impl Breaker {
         begins_anew
     }
 
-    /// A closed one of the same policy, that trips by itself.
+    /// Returns a new Closed breaker with the same policy, which is not a parent.
     pub fn beside(&self, now: MonoTime) -> Self {
         Self::new(Arc::clone(&self.policy), now)
     }
 
-    /// The same with the calls that this one has counted.
+    /// As [`Breaker::sibling`], but keeps the counted calls if this breaker is Closed.
     pub fn split(&self, now: MonoTime) -> Self {
         match self.state {
             State::Closed => Self { is_parent: false, ..self.clone() },
@@ -207,7 +207,7 @@ impl Breaker {
         self.enforce_debt + self.policy.enforce.ppm() >= Rate::ALL.ppm()
     }
 
-    /// Decides about one refusal: whether it is enforced. Of n refusals exactly floor(n x share) are.
+    /// Decides whether one refusal is enforced. Of n refusals exactly floor(n x share) are.
     pub fn enforce(&mut self) -> bool {
         let enforced = self.would_enforce();
         self.enforce_debt += self.policy.enforce.ppm();
@@ -217,7 +217,7 @@ impl Breaker {
         enforced
     }
 
-    /// Reserves for a call that [`Breaker::admission`] lets through. In an Open that is over, this begins HalfOpen.
+    /// Grants a call that [`Breaker::admission`] allowed. If Open has expired, this begins HalfOpen.
     pub fn grant(&mut self, now: MonoTime, limits: CallLimits) -> (Grant, Option<Notice>) {
         if let State::Ramping(ramp) = &mut self.state {
             self.ramped = self.ramped.wrapping_add(1);
@@ -231,7 +231,7 @@ impl Breaker {
         (Grant::State(self.generation), notice.flatten())
     }
 
-    /// Takes in how a permitted call went.
+    /// Records the outcome of a permitted call.
     pub fn settle(&mut self, now: MonoTime, grant: Grant, call: Classified, rng: &mut dyn Rng) -> Settled {
         if matches!(call, Classified::Vanished(_)) && grant != Grant::State(self.generation) {
             return Settled::quietly(Fate::Nowhere);
@@ -256,7 +256,7 @@ impl Breaker {
         }
     }
 
-    /// Takes in how a call went that was made without asking.
+    /// Records the outcome of a call made without a permit.
     pub fn settle_unasked(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         match self.state {
             State::Closed | State::MetricsOnly { .. } => self.settle_in_window(now, call, rng),
@@ -265,8 +265,8 @@ impl Breaker {
         }
     }
 
-    /// The lease of a permit ran out whose caller is still there. A probe goes on, and another one may have its place. Returns
-    /// the receipt that the call has from now on.
+    /// Handles an expired lease whose caller is still connected: a probe continues, but another may now start. Returns
+    /// the call's new grant.
     pub fn make_room(&mut self, grant: Grant) -> Grant {
         match &mut self.state {
             State::HalfOpen { out, overdue, .. } if grant == Grant::State(self.generation) => {
@@ -278,14 +278,14 @@ impl Breaker {
         }
     }
 
-    /// Nobody will report this call. HalfOpen waits for one that has outlived its lease.
+    /// Releases the grant of a call that will never be reported, so that HalfOpen stops waiting for it.
     pub fn give_back(&mut self, grant: Grant) {
         if let State::HalfOpen { overdue, .. } = &mut self.state {
             *overdue -= u64::from(grant == Grant::Overdue(self.generation));
         }
     }
 
-    /// Takes away the outcomes that came through a child.
+    /// Removes the outcomes that came through a child.
     pub fn forget(&mut self, now: MonoTime, child: u32, share: &Contribution) {
         if share.streak.window_serial == self.streak.window_serial {
             self.window.forget(now, child, share.window.as_ref());
@@ -304,8 +304,8 @@ impl Breaker {
         let begun = || now.before(sample.duration().unwrap_or_default());
         let told = matches!(self.state, State::MetricsOnly { is_told: true, .. });
         if told || !self.sustained.is_idle() {
-            // A condition that time alone has ended starts anew with this outcome. None can be due to trip, or its deadline
-            // would have come first.
+            // A condition that lapsed as the window rolled restarts with this outcome. None can be due to trip, or its
+            // deadline would have fired first.
             self.window.roll(now);
             let row = self.row(begun());
             let reason = self.sustained.look(now, &self.policy, self.window.rolled(), row);
@@ -332,10 +332,10 @@ impl Breaker {
         Settled { fate: Fate::InWindow(sample), notice: self.look(now, unusual, rng) }
     }
 
-    /// Asks the conditions, and does what follows.
+    /// Evaluates the conditions, and trips if one holds.
     fn look(&mut self, now: MonoTime, unusual: Option<Reason>, rng: &mut dyn Rng) -> Option<Notice> {
         let mut reason = self.sustained.look(now, &self.policy, self.window.rolled(), self.streak.failures);
-        // Which service below is to blame can only be asked of the conditions.
+        // Parents use only the fixed conditions, because only those can identify a child to blame.
         if !self.is_parent && self.usual.as_ref().is_some_and(|usual| usual.is_known()) {
             reason = unusual.or(reason.filter(|reason| !reason.is_of_failures()));
         }
@@ -387,8 +387,8 @@ impl Breaker {
         Settled { fate: Fate::Probe(sample), notice }
     }
 
-    /// Whether as many probes as are wanted were answered and none failed, though some answers count nowhere. These are no
-    /// verdict while better ones may come.
+    /// Whether enough probes were answered and none failed, ignored answers included. Those decide only after a wait,
+    /// because counted answers may still arrive.
     fn is_there(&self, now: MonoTime) -> bool {
         let State::HalfOpen { probes, answered, .. } = &self.state else { return false };
         let enough = probes.counts().total + answered >= self.policy.half_open.verdict.probes();
@@ -405,12 +405,12 @@ impl Breaker {
     }
 }
 
-/// So long answers that count nowhere are no verdict of HalfOpen: a service that answers nothing else for ten seconds has
-/// nothing better to say.
+/// How long HalfOpen waits before ignored answers decide it. After ten seconds of nothing else, counted answers are
+/// unlikely to come.
 const ANSWERS_DECIDE_AFTER: Duration = Duration::from_secs(10);
 
 impl Settled {
-    /// What is not taken in is dropped, unless it would have counted nowhere anyhow.
+    /// An unrecorded outcome counts as dropped, unless it would not have been counted anyway.
     fn uncounted(call: Classified) -> Self {
         Self::quietly(match call {
             Classified::Counts(_) => Fate::Dropped,

@@ -1,14 +1,14 @@
-//! Health checks: which hosts ping a service, and what their pings say together.
+//! Health checks: which hosts ping a service, and their combined verdict.
 //!
-//! The whole cluster pings a service about twice an interval, however many hosts there are. Every host with the check ranks
-//! the live hosts that have it too, by a hash of service and host, and the first two ping. All rank alike without a word, and
-//! where one dies or is cut off, the next one finds itself among the first two, and pings within an interval.
+//! The whole cluster pings a service about twice an interval, however many hosts there are. Every host with the check
+//! ranks the live hosts that have it too, by a hash of service and host, and the first two ping. All hosts compute the
+//! same ranking. If one dies or is cut off, the next takes over within an interval.
 //!
-//! Good pings are not told: a host whose turn it is and that says nothing finds the service well. Only where a service is in
-//! trouble does each ping go round, because a good one then lets real calls probe at once. A service is ill when all who ping
-//! it find it so, each as often as the other, and as many pings have failed in a row as its check wants.
+//! Successful pings are normally not gossiped: a silent pinger implies a healthy service. During an outage they are,
+//! because a success lets real calls probe at once. A service is unhealthy when all its pingers fail and their
+//! consecutive failures, in equal parts, reach the check's threshold.
 //!
-//! What follows for calls is decided in `services/health_checks`.
+//! The effect on calls is decided in `registry/health_checks`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,24 +34,24 @@ pub struct Checks {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckPlan {
-    /// How often a host pings it, whose turn it is.
+    /// The time between two pings of one pinger.
     pub interval: Duration,
-    /// So many pings must fail in a row.
+    /// Consecutive failed pings that make the service unhealthy.
     pub unhealthy_after: u32,
 }
 
-/// What the pings of one host say of a service in trouble.
+/// One host's ping results for a failing service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pings {
     /// How many have failed in a row; 0 after a good one.
     pub failed: u32,
     pub needed: u32,
     pub interval: Duration,
-    /// The number of the last ping, so that a good one after a good one is news.
+    /// The number of the last ping, so that peers can tell consecutive successes apart.
     pub number: u32,
 }
 
-/// A service in the list of those that a host checks: a part of a hash of its name.
+/// A truncated hash of a service's name. Each host publishes the marks of the services it checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Mark(pub u32);
 
@@ -59,7 +59,7 @@ pub struct Mark(pub u32);
 struct Checked {
     plan: CheckPlan,
     next: MonoTime,
-    /// Whether it was others' turn to ping it when this host last looked.
+    /// Whether other hosts were the pingers at the last ranking.
     was_others: bool,
     is_out: bool,
     number: u32,
@@ -71,7 +71,7 @@ impl Checks {
         Self { me, seed, ..Self::default() }
     }
 
-    /// Forgets what came of a service's pings: from now on it is pinged otherwise.
+    /// Forgets a service's ping results, because its check has changed.
     pub fn begin_anew(&mut self, service: &ServiceName) {
         self.checked.remove(service);
     }
@@ -100,12 +100,12 @@ impl Checks {
             let interval = checked.plan.interval;
             let was_others = std::mem::replace(&mut checked.was_others, !is_mine);
             checked.next = match (is_mine, was_others) {
-                // Whoever pinged it before may have done so just now.
+                // The previous pinger may have pinged just now.
                 (true, true) => now + part_of(interval / 2, rng),
                 (true, false) if !checked.is_out => {
                     checked.is_out = true;
                     pinged.push(service.clone());
-                    // A tenth of jitter, so that the two who ping it do not fall into step.
+                    // A tenth of jitter, so that the two pingers do not fall into step.
                     now + interval * 19 / 20 + part_of(interval / 10, rng)
                 }
                 _ => now + interval / LOOKS,
@@ -125,14 +125,14 @@ impl Checks {
         }
     }
 
-    /// A ping has ended. Good ones are told only while the service is in trouble.
+    /// Records the result of a ping. Successes are published only during an outage.
     pub fn ended(&mut self, service: &ServiceName, is_good: bool, is_in_trouble: bool) {
         let Some(checked) = self.checked.get_mut(service) else { return };
         checked.is_out = false;
         checked.number = checked.number.wrapping_add(1);
         let CheckPlan { interval, unhealthy_after: needed } = checked.plan;
         let before = checked.told.map_or(0, |told| told.failed);
-        // More than are needed say nothing more, and would be written each time.
+        // Failures beyond the threshold add nothing, and each would be published.
         let failed = if is_good { 0 } else { (before + 1).min(needed) };
         checked.told = match checked.told {
             Some(told) if failed > 0 && told.failed == failed => Some(told),
@@ -154,12 +154,12 @@ impl Checks {
         self.told.retain(|(_, host), _| peers.is_member(host));
     }
 
-    /// A peer tells what it checks.
+    /// Records which services a peer checks.
     pub fn has(&mut self, host: HostId, marks: BTreeSet<Mark>) {
         self.marks.insert(host, marks);
     }
 
-    /// A peer tells of its pings, or has nothing more to tell. Whether one was good.
+    /// Records or removes a peer's ping results. Returns whether its last ping succeeded.
     pub fn heard(&mut self, host: HostId, service: ServiceName, pings: Option<Pings>) -> bool {
         match pings {
             Some(pings) => self.told.insert((service, host), pings),
@@ -168,33 +168,33 @@ impl Checks {
         pings.is_some_and(|pings| pings.failed == 0)
     }
 
-    /// The services of which a ping has failed.
+    /// Returns the services with a failing ping, here or on a live peer.
     pub fn complained_of(&self, peers: &Peers) -> BTreeSet<ServiceName> {
         let own = self.checked.iter().filter(|(_, checked)| checked.told.is_some_and(|told| told.failed > 0));
         let theirs = self.told.iter().filter(|((_, host), told)| told.failed > 0 && peers.is_live(host));
         own.map(|(service, _)| service).chain(theirs.map(|((service, _), _)| service)).cloned().collect()
     }
 
-    /// How many hosts ping a service, and how many of them in vain.
+    /// Returns how many hosts ping a service, and how many of them fail.
     pub fn pinged_by(&self, now: MonoTime, peers: &Peers, service: &ServiceName) -> (u32, u32) {
         let count = |hosts: usize| u32::try_from(hosts).unwrap_or(u32::MAX);
         let pingers = self.pingers(peers, service);
         (count(pingers.len()), count(self.failing(now, peers, service, &pingers).count()))
     }
 
-    /// Why a service is ill, if it is: so many pings in a row have failed, of all hosts that ping it.
+    /// Returns a reason to open the service if enough consecutive pings have failed on all its pingers.
     pub fn illness(&self, now: MonoTime, peers: &Peers, service: &ServiceName) -> Option<Reason> {
         let pingers = self.pingers(peers, service);
         let failing: Vec<Pings> = self.failing(now, peers, service, &pingers).collect();
         let hosts = u32::try_from(failing.len()).unwrap_or(u32::MAX);
         let needed = failing.iter().map(|pings| pings.needed).max()?;
-        // One whose network is broken has failed for long, and counts no more than the other.
+        // A pinger with a broken network has a long streak, which must not outweigh the other's.
         let least = failing.iter().map(|pings| pings.failed).min()?;
         let is_ill = failing.len() == pingers.len() && least * hosts >= needed;
         is_ill.then(|| Reason::ChecksFail { failed: failing.iter().map(|pings| pings.failed).sum(), hosts })
     }
 
-    /// What those of these hosts say whose pings fail.
+    /// Returns the results of those `hosts` whose pings fail.
     fn failing(
         &self,
         now: MonoTime,
@@ -208,7 +208,7 @@ impl Checks {
                 // A peer that was silent may have been cut off from the service too.
                 let back = peers.returned(host);
                 let pings = self.told.get(&(service.clone(), (*host).clone()));
-                // However long a ping takes, it has made another by then.
+                // After two intervals the peer has pinged again, however long a ping takes.
                 pings.filter(|pings| back.is_none_or(|since| now.since(since) >= pings.interval * 2)).copied()
             }
         };
@@ -235,26 +235,26 @@ impl Mark {
     }
 }
 
-/// A part of a time, drawn.
+/// Returns a random fraction of `time`.
 fn part_of(time: Duration, rng: &mut dyn Rng) -> Duration {
     time * (rng.next_u32() >> 16) / (1 << 16)
 }
 
-/// So many hosts ping a service: one may be sick, or its network broken.
+/// Pingers per service. Two, because one may be sick or have a broken network.
 const PINGERS: usize = 2;
 
-/// So often in an interval a host looks whether it is its turn: where both who pinged a service have died, the next ones go on
-/// within three quarters of an interval.
+/// How often per interval a host recomputes the ranking. If both pingers die, their successors take over within three
+/// quarters of an interval.
 const LOOKS: u32 = 4;
 
 /// Two of a thousand services share a mark once in 30 clusters; one of them is then pinged by one host where another lacks its
 /// check.
 pub const MARK_BITS: u32 = 24;
 
-/// Most pings that may have to fail in a row: more than half an hour's with the usual interval.
+/// The highest `unhealthy_after`: more than half an hour of pings at the usual interval.
 pub const NEEDED_MAX: u32 = 100;
 
-/// Most services that a host checks: the list of their marks has to go round.
+/// Most services that a host checks: the list of their marks has to be gossiped.
 pub const CHECKS_MAX: usize = 2_000;
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ pub struct Cluster {
     sequence: u64,
     /// The serial number of the last probe.
     probes: u32,
-    /// Places of services that time alone may have judged otherwise.
+    /// Places of services whose judgement may change with time alone.
     watched: BTreeSet<u32>,
     judge_at: Option<MonoTime>,
     examine_at: Option<MonoTime>,
@@ -60,9 +60,9 @@ pub struct Cluster {
 /// A service as the cluster sees it from here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterView {
-    /// What would be judged now.
+    /// The current judgement.
     pub judgement: Judgement,
-    /// The newest opening it was in here, while there is something to tell of it.
+    /// This host's latest opening, while it is still reported.
     pub place: Option<OpeningView>,
     /// The newest digest of each peer, with its age now.
     pub peers: Vec<Testimony>,
@@ -87,13 +87,13 @@ impl Cluster {
         decision
     }
 
-    /// Has a service judged within a tenth of a second.
+    /// Schedules a judgement of the service within a tenth of a second.
     pub fn judge_soon(&mut self, now: MonoTime, place: u32) {
         self.watched.insert(place);
         self.judge_at = self.judge_at.or(Some(now + JUDGE_EVERY));
     }
 
-    /// When something concerns others by time alone.
+    /// When the next judgement or sick-host check is due.
     pub fn deadline(&self) -> Option<MonoTime> {
         [self.judge_at, self.examine_at].into_iter().flatten().min()
     }
@@ -134,11 +134,11 @@ impl Cluster {
         callers.filter(|caller| !(caller.is_held() || self.settings.guards.sick_host && caller.is_sick()))
     }
 
-    /// Whether this host counts nowhere because it fails where others do not.
+    /// Whether this host is excluded because it fails where others do not.
     fn is_sick(&self) -> bool {
         self.settings.guards.sick_host && self.health.is_sick()
     }
 }
 
-/// How often services are judged anew for no other reason than time.
+/// The interval at which watched services are judged again.
 const JUDGE_EVERY: Duration = Duration::from_millis(100);

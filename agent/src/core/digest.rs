@@ -1,12 +1,11 @@
-//! What one agent says about one service: a failure digest, small and without a time stamp; and about itself: a host's
-//! word.
+//! What agents send each other: a small failure digest per service, and a status per host.
 //!
-//! Both carry ages and counts, never moments, so that two machines need not share a clock; whoever passes one on or
-//! keeps it adds the time it has had it. Hosts publish digests only for services that are not plainly healthy. Testimony
+//! Both carry ages and counts, never timestamps, so that two machines need not share a clock; each host that relays or
+//! stores one adds the time it held it. Hosts publish digests only for services that are not plainly healthy. Testimony
 //! leaves out failures that were the host's own fault: those say nothing about the service.
 //!
-//! Of each host and service only the newest counts, by incarnation and then by sequence, whichever way it came; so
-//! delay, repetition and disorder end in the same knowledge.
+//! Only the newest digest per host and service counts, by incarnation and then by sequence, on any channel. So delay,
+//! duplicates and reordering converge.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,18 +20,17 @@ use super::recovery::ramp::Delays;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Testimony {
     pub host: HostId,
-    /// The life of its agent.
     pub incarnation: u64,
-    /// How long ago, when this reached us, the digest was made.
+    /// The digest's age on arrival.
     pub age: Duration,
     pub digest: FailureDigest,
 }
 
-/// One agent's word on one service.
+/// One agent's report on one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailureDigest {
     pub service: ServiceName,
-    /// Its number among all digests of that life of the agent: a newer one has a higher.
+    /// Increases with every digest of an incarnation.
     pub sequence: u64,
     /// What the agent does with calls to the service.
     pub state: StateKind,
@@ -42,41 +40,40 @@ pub struct FailureDigest {
     pub total: u64,
     /// Failed ones of these, less those that were the host's own fault.
     pub failed: u64,
-    /// What else there is to know.
     pub flags: Flags,
     /// The host's own calls in the seven trailing spans. Nested: a longer span has at least as many of both.
     pub spans: Spans,
     /// The opening it is in, or has lately left by closing.
     pub stay: Option<Stay>,
-    /// Calls per 1,000 s that are wanted there, while they may be refused.
+    /// Acquires per 1,000 s, counted while calls may be refused.
     pub demand: u32,
-    /// How it comes back, if it does by a share of the calls.
+    /// Its ramp, if it is ramping.
     pub ramp: Option<Box<RampStatus>>,
 }
 
-/// A host's place in a ramp, and what its calls met there.
+/// A host's progress in a ramp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RampStatus {
-    /// The share that goes.
+    /// The share of calls admitted.
     pub share: Rate,
-    /// What its calls met in the last quarter of a second, of those granted since its last cut.
+    /// The delays and failures of its calls in the last quarter of a second.
     pub seen: Delays,
-    /// How long a call takes when there is no queue, as far as it knows.
+    /// Its estimate of the latency without a queue.
     pub usual: Duration,
 }
 
-/// What else there is to know of a host and a service. None of it is a vote, but for `standing`.
+/// Further facts about a host and a service. Only `standing` counts as a vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
     /// Its own breaker is Open, by the service's failures.
     pub standing: bool,
-    /// The host is sick: it counts nowhere.
+    /// The host is sick, so its evidence is excluded.
     pub sick: bool,
     /// The host hears fewer than half of the others.
     pub deaf: bool,
     /// The host joins nothing: it only testifies.
     pub advisory: bool,
-    /// Somebody on the host asked for the service in the last ten seconds.
+    /// A client on the host asked for the service in the last ten seconds.
     pub wanted: bool,
 }
 
@@ -98,20 +95,20 @@ pub enum Phase {
     Open,
     /// Claimed probes go.
     HalfOpen,
-    /// It was left by closing; said for a while, so that others can count its probes.
+    /// It was left by closing; still reported for a while, so that others can count its probes.
     Closed,
 }
 
-/// What a host says of itself, whatever the service.
+/// A host's report on itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostStatus {
     /// The failure domain it is in.
     pub zone: Option<Arc<str>>,
     /// How often it calls its busiest services, in calls per 1,000 seconds, coarse; at most [`RATES_MAX`].
     pub rates: Vec<(ServiceName, u32)>,
-    /// It is sick.
+    /// Its calls fail where others' succeed.
     pub sick: bool,
-    /// It is deaf.
+    /// It hears fewer than half of the cluster.
     pub deaf: bool,
 }
 
@@ -119,9 +116,9 @@ pub struct HostStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostView {
     pub host: HostId,
-    /// The life of its agent; [`ANY_LIFE`] where membership was given and nobody counts them.
+    /// [`ANY_LIFE`] if the member list was supplied from outside and has no incarnations.
     pub incarnation: u64,
-    /// How long ago something from it was processed, or since when it is known.
+    /// The time since its last message was processed, or since it became known.
     pub heard: Duration,
     pub liveness: Liveness,
 }
@@ -129,15 +126,15 @@ pub struct HostView {
 /// Whether a peer is heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Liveness {
-    /// Something from it was processed lately.
+    /// A message from it was processed recently.
     Live,
-    /// Nothing was, for a while.
+    /// No message was processed for a while.
     Silent,
-    /// It said goodbye.
+    /// It announced its departure.
     Left,
 }
 
-/// News for peers, to go out beside the publishing of states.
+/// A digest that is pushed to peers at once, besides being published on the state plane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Alert {
     pub urgency: Urgency,
@@ -146,13 +143,13 @@ pub struct Alert {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// An opening: always goes. Or a claim or a verdict of a probe: goes unless the budget is used up.
+    /// An opening is always sent. A probe's claim or result is sent while the budget lasts.
     Opening,
-    /// A second failure in a row: goes unless the budget is used up.
+    /// A second consecutive failure: sent while the budget lasts.
     Failing,
-    /// A lone failure: goes to all as a small budget of the whole cluster allows, else to a few who are the same for all.
+    /// A single failure: sent to all within a small cluster-wide budget, otherwise to a few hosts that all agree on.
     Lone,
-    /// What was met in a ramp: a poll, told to a few drawn at random, who keep it to themselves.
+    /// A ramp report: sent to a few random peers, which do not relay it.
     Poll,
 }
 
@@ -164,7 +161,7 @@ impl Stay {
 }
 
 impl FailureDigest {
-    /// A digest that says nothing but a state.
+    /// Returns an empty digest with this state.
     pub fn of(service: ServiceName, state: StateKind) -> Self {
         Self {
             service,
@@ -182,8 +179,8 @@ impl FailureDigest {
     }
 }
 
-/// The incarnation of a host that is known by name alone: whatever life it speaks in, it is that host.
+/// The incarnation of a host that is known only by name. It matches any incarnation.
 pub const ANY_LIFE: u64 = 0;
 
-/// Most services whose rates a host tells: what 1.5 KB hold.
+/// Most rates that a host publishes: they must fit in 1.5 KB.
 pub const RATES_MAX: usize = 200;

@@ -1,9 +1,9 @@
-//! Drills: calls of some hosts fail or take longer on purpose, so that people see what their breakers do before a real trouble
-//! shows them.
+//! Drills inject failures or latency on some hosts, so that operators can see what their breakers do before a real
+//! outage.
 //!
-//! What a drill makes of calls is judged by a registry of its own: a second [`Registry`], which is told of the real calls too, and
-//! hears what those of other hosts say. So the verdict is the one that would be, and nothing that was made up reaches a real
-//! window, peer or figure. On the drilled hosts calls are refused as that registry says. On others it shows what they would do.
+//! A drill has its own shadow [`Registry`], which also receives the real calls and the reports of the peers' shadow
+//! registries. So its verdict is realistic, yet no injected outcome reaches a real window, peer or metric. On drilled
+//! hosts the shadow registry refuses calls. On the others it only shows what they would do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,15 +26,15 @@ use super::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrillPlan {
-    /// Its number, drawn.
+    /// A random id.
     pub number: u32,
     pub service: ServiceName,
-    /// The part of its calls that fails.
+    /// The share of calls that fail.
     pub fail: Rate,
-    /// How much longer each takes.
+    /// The latency added to each call.
     pub delay: Duration,
     pub lasting: Duration,
-    /// The hosts whose calls these are, as marks.
+    /// The marks of the drilled hosts.
     pub hosts: BTreeSet<u32>,
 }
 
@@ -44,38 +44,38 @@ pub struct Drill {
     pub is_drilled: bool,
     pub began: MonoTime,
     pub stage: DrillStage,
-    /// When it came to that.
+    /// When it entered this stage.
     pub since: MonoTime,
     pub seen: DrillCounts,
-    /// What judges its calls.
+    /// The shadow registry.
     pub registry: Registry,
     refusing: BTreeSet<ServiceName>,
-    /// Since when all calls go again, where they come back step by step.
+    /// When the ramp reached full share.
     full_since: Option<MonoTime>,
-    /// What belongs to a real permit.
+    /// The drill's state for each real permit.
     twins: BTreeMap<PermitId, Twin>,
-    /// Made-up failures that are still to come.
+    /// Injected failures that are not yet due.
     coming: BTreeMap<(MonoTime, PermitId), Call>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DrillCounts {
-    /// Calls that went, or failed by the drill.
+    /// Calls that went ahead or got an injected failure.
     pub calls: u64,
     pub failed: u64,
     pub refused: u64,
-    /// How long after its beginning a breaker opened.
+    /// The time from the drill's start to the first trip.
     pub opened: Option<Duration>,
-    /// How long after the faults had ended all calls went again.
+    /// The time from the end of the faults until all calls were admitted again.
     pub back: Option<Duration>,
 }
 
-/// What becomes of a call that may go ahead for real.
+/// What the drill does to a call that the real breaker has permitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Injected {
-    /// It goes, so much later.
+    /// It goes ahead after this delay.
     Goes(Duration),
-    /// It fails, so much later.
+    /// It fails after this delay.
     Fails(Duration),
     Refused(Rejected),
 }
@@ -88,29 +88,29 @@ struct Twin {
     delay: Duration,
 }
 
-/// What a host tells others of a drill.
+/// A host's report on a drill.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrillStatus {
     pub number: u32,
-    /// What is to be done, and the user who said so, if any did. Only the host tells it where the drill was started.
+    /// The plan, and the user who started it, if known. Only the starting host sends this.
     pub plan: Option<(DrillPlan, Option<u32>)>,
     pub is_drilled: bool,
     pub stage: DrillStage,
     pub seen: DrillCounts,
 }
 
-/// How far a drill has come on a host, as others are told.
+/// A drill's progress on one host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DrillStage {
     Failing,
     Recovering,
     Over,
-    /// It was ended early for this reason, and is to end everywhere.
+    /// It was aborted for this reason, and must end on all hosts.
     Broken(String),
 }
 
 impl DrillPlan {
-    /// Whether calls to a service are calls to the drilled one.
+    /// Whether `service` is the drilled service or one below it.
     pub fn covers(&self, service: &str) -> bool {
         let rest = service.strip_prefix(self.service.as_str());
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -121,13 +121,13 @@ impl DrillPlan {
         self.hosts.contains(&mark(host))
     }
 
-    /// The name under which peers are told of a service of the drill. An agent that knows no drills takes it for a service that
-    /// nobody calls: no service can have a name like that, because nobody can type it.
+    /// Returns the name under which a drilled service is gossiped. An agent without drill support sees an unused
+    /// service. It cannot collide with a real name, because it contains an invisible character.
     fn alias(&self, service: &ServiceName) -> Option<ServiceName> {
         ServiceName::heard(&format!("{ALIAS}{:08x}:{service}", self.number)).ok()
     }
 
-    /// The service that peers tell of under such a name.
+    /// Returns the service behind an alias of this drill.
     pub fn meant_by(&self, alias: &ServiceName) -> Option<ServiceName> {
         let prefix = format!("{ALIAS}{:08x}:", self.number);
         ServiceName::heard(alias.as_str().strip_prefix(&prefix)?).ok()
@@ -158,12 +158,13 @@ impl Drill {
         matches!(self.stage, DrillStage::Failing | DrillStage::Recovering)
     }
 
-    /// Whether calls to a service have to ask here.
+    /// Whether the drill intercepts calls to `service` on this host.
     pub fn asks(&self, service: &str) -> bool {
         self.is_on() && self.is_drilled && self.plan.covers(service)
     }
 
-    /// What becomes of a call that may go ahead for real, with this permit; its caller may be one that can be told to wait.
+    /// Decides what to inject into the call with the real permit `permit_of`. `can_wait` is whether its client supports
+    /// a delay.
     pub fn meet(&mut self, turn: &mut Turn<'_>, ask: Ask<'_>, can_wait: bool, permit_of: PermitId) -> Injected {
         self.advance(turn);
         if !self.asks(ask.service) {
@@ -196,7 +197,8 @@ impl Drill {
         Injected::Fails(after)
     }
 
-    /// A call that had a real permit has ended, after so long. What it was without the drill: it may have waited for that alone.
+    /// Records the end of a call that held a real permit for `out`. Returns the call and that time without the injected
+    /// delay. A call abandoned during the delay counts as cancelled.
     pub fn ended(
         &mut self,
         turn: &mut Turn<'_>,
@@ -222,13 +224,13 @@ impl Drill {
         (Call { outcome, duration, ..call.clone() }, out.saturating_sub(delay))
     }
 
-    /// Calls have ended that nobody asked for.
+    /// Records calls made without a permit.
     pub fn unasked(&mut self, turn: &mut Turn<'_>, service: &str, call: &Call, calls: u32) {
         if !self.is_on() || !self.plan.covers(service) {
             return;
         }
         self.seen.calls += u64::from(calls);
-        // A name that is none was refused before.
+        // An invalid name was already rejected.
         self.registry.report_unasked(turn, service, call, calls).ok();
     }
 
@@ -254,12 +256,12 @@ impl Drill {
         [Some(stage), first, self.registry.deadline()].into_iter().flatten().min()
     }
 
-    /// Ends it early, here and where it still goes on.
+    /// Aborts the drill, here and on all other hosts.
     pub fn break_off(&mut self, now: MonoTime, why: String) {
         (self.stage, self.since) = (DrillStage::Broken(why), now);
     }
 
-    /// What others are to be told of it, if anything is: counts only once they are complete.
+    /// Returns the status to publish, if any. Counts are included only once they are final.
     pub fn word(&self, started_by: Option<Option<u32>>) -> Option<DrillStatus> {
         let is_told = started_by.is_some() || self.is_drilled || self.seen.opened.is_some();
         (is_told || matches!(self.stage, DrillStage::Broken(_))).then(|| DrillStatus {
@@ -291,12 +293,12 @@ impl Drill {
         self.seen.failed += u64::from(matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled));
     }
 
-    /// Follows what has happened, and goes on to the next stage when it is time.
+    /// Consumes the shadow registry's notices, and advances the stage when it is due.
     fn look(&mut self, now: MonoTime) {
         for (service, notice) in std::mem::take(&mut self.registry.effects().notices) {
             let change = match notice {
                 Notice::Changed(change) => change,
-                // All go again before the breaker is sure of it.
+                // A ramp admits all calls for a while before the breaker closes.
                 Notice::Share { share, .. } => {
                     self.full_since = (share == Rate::ALL).then(|| self.full_since.unwrap_or(now));
                     continue;
@@ -322,27 +324,27 @@ impl Drill {
     }
 }
 
-/// Whether a call is among those of this part.
+/// Returns true with probability `part`.
 fn is_drawn(rng: &mut dyn Rng, part: Rate) -> bool {
     (u64::from(rng.next_u32()) * 1_000_000) >> 32 < u64::from(part.ppm())
 }
 
-/// How peers are told of it.
+/// Renames a digest's service to its alias.
 fn told(plan: &DrillPlan, digest: FailureDigest) -> Option<FailureDigest> {
     Some(FailureDigest { service: plan.alias(&digest.service)?, ..digest })
 }
 
-/// Whether a name is one under which drills are told of.
+/// Whether a name is the alias of a drilled service.
 pub fn is_alias(service: &ServiceName) -> bool {
     service.as_str().starts_with(ALIAS)
 }
 
-/// By which a host is known to a plan.
+/// Returns the hash that identifies a host in a plan.
 pub fn mark(host: &HostId) -> u32 {
     (Fnv::of(host.as_str().as_bytes()).mixed() >> 32) as u32
 }
 
-/// Why no drill of a service may go on, if its real calls are a reason: some are refused, or more fail than usual.
+/// Returns a reason to stop drilling a service if real calls are refused, or fail more than usual.
 pub fn trouble(now: MonoTime, view: &Service) -> Option<String> {
     let (service, state) = (&view.name, view.state());
     if state != StateKind::Closed {
@@ -357,28 +359,28 @@ pub fn trouble(now: MonoTime, view: &Service) -> Option<String> {
     is_trouble.then(|| format!("{} of {} calls to {service} really failed", counts.failed, counts.total))
 }
 
-/// The longest name that peers can be told of.
+/// The longest name whose alias is still a valid name.
 pub const DRILLED_NAME_MAX: usize = NAME_MAX - ALIAS.len() - 9;
 
-/// No caller of a service in trouble waits for longer.
+/// The longest injected delay: no real caller waits longer.
 pub const DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// Long enough for every policy to show what it does.
 pub const LASTING_MAX: Duration = Duration::from_secs(600);
 
-/// With a character that nobody can see, which no name that is typed may have.
+/// The alias prefix. It has an invisible character, which real names may not contain.
 const ALIAS: &str = "drill\u{2060}";
 
 /// A service and its instances; calls to more are not drilled.
 const SERVICES_MAX: usize = 256;
 
-/// Who is not back by then does not come back by itself.
+/// A breaker that has not recovered by then will not recover by itself.
 pub const RECOVERING_MAX: Duration = Duration::from_secs(180);
 
 /// Fewer failed calls are chance.
 const FAILED_MIN: u64 = 3;
 
-/// From this part on calls really fail, unless as many do on all days.
+/// The failure rate that indicates a real outage, if it is also twice the usual rate.
 const FAILING: Rate = Rate::percent(5);
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! FNV-1a, 64 bits (Fowler, Noll and Vo): a hash that is the same on every machine and in every build.
 //!
-//! For what hosts must come to alike without a word (whose probe is next, rings, a cluster's seed) and for what files are compared by.
-//! It is small and needs nothing; std's hasher may change from build to build. It resists nobody who builds texts to
-//! collide, so nothing that must be safe rests on it. Its high bits hardly differ where only the last letters of texts
-//! do: what is ordered by it takes [`Fnv::mixed`], the finish of SplitMix64 (Steele, Lea and Flood 2014).
+//! It is used where hosts must agree without coordination (whose probe is next, rings, a cluster's seed) and to compare
+//! files. It is small and needs nothing; std's hasher may change from build to build. It is not collision resistant, so
+//! no security depends on it. Its high bits hardly differ where only the last letters of texts do, so rankings use
+//! [`Fnv::mixed`], the finalizer of SplitMix64 (Steele, Lea and Flood 2014).
 
 /// A hash of the bytes so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ impl Fnv {
         Self::NOTHING.with(bytes)
     }
 
-    /// Of what came before and these bytes.
+    /// Appends bytes to the hashed input.
     pub fn with(self, bytes: &[u8]) -> Self {
         Self(bytes.iter().fold(self.0, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)))
     }
@@ -25,7 +25,7 @@ impl Fnv {
         self.0
     }
 
-    /// A number whose bits all depend on all of it.
+    /// Returns the hash mixed so that every bit depends on the whole input.
     pub fn mixed(self) -> u64 {
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -1,6 +1,6 @@
 //! Which protections of the cluster's judgement and of recovery are on.
 //!
-//! All of them are, in every agent there is: no configuration reaches this. The simulator switches them off one by one and
+//! All are on in every real agent, and no configuration can change that. The simulator switches them off one by one and
 //! must then see the damage, which proves two things at once: that the guard is needed, and that the simulator would
 //! notice if it broke.
 
@@ -27,7 +27,7 @@ macro_rules! guards {
 }
 
 guards! {
-    /// So many failing hosts are needed for an opening.
+    /// An opening needs a quorum of failing hosts.
     quorum,
     /// Failures must pass the threshold by a margin that grows with the root of the calls.
     margin,
@@ -35,19 +35,19 @@ guards! {
     silence,
     /// A host whose own calls go well joins nothing.
     first_hand,
-    /// A host that fails where others do not counts nowhere.
+    /// A host that fails where others do not is excluded.
     sick_host,
-    /// A host takes the place that enough of the others have.
+    /// A host adopts the opening that enough peers are in.
     adoption,
     /// A number once left is not entered again.
     reentry,
-    /// News is pushed at once, and does not wait for its turn.
+    /// Alerts are pushed at once, without waiting for a gossip round.
     alerts,
     /// Probes are a budget of the whole cluster, claimed one by one.
     probe_budget,
     /// A call that takes too long counts before it ends.
     early_signal,
-    /// A ramp lets no more calls be under way than its share keeps busy.
+    /// A ramp limits the calls in flight in proportion to its share.
     outstanding,
 }
 

@@ -1,4 +1,4 @@
-//! What hosts have judged of a service together, with what it rests on.
+//! The cluster's verdict on a service, with the figures behind it.
 
 use std::time::Duration;
 
@@ -7,14 +7,14 @@ use std::time::Duration;
 pub struct Judgement {
     pub trips: bool,
     pub scope: Scope,
-    /// The judged span; the longest if the calls of none were enough.
+    /// The judged span; the longest if none had enough calls.
     pub span: Duration,
     /// Pooled calls, silent callers included.
     pub calls: u64,
     pub failed: u64,
     pub failed_needed: u64,
     pub failing_hosts: u32,
-    /// Of these, by their own breaker.
+    /// Failing hosts whose own breaker is Open.
     pub standing_hosts: u32,
     pub hosts_needed: u32,
     /// Callers heard, ourselves included.

@@ -1,14 +1,14 @@
 //! How long the calls to a service took in the last minute or two.
 //!
-//! Clients say it of some calls only, because looking at a clock costs more than all the rest, and of many together on average.
-//! The first of such calls counts as that, and the others as the next of which they say it.
+//! Clients time only some calls, because reading the clock costs more than all the rest, and they report batches by
+//! their mean. The first call of a batch is recorded with that mean, and the others with the next reported duration.
 
 use std::time::Duration;
 
 use super::calls::durations::Durations;
 use super::time::MonoTime;
 
-/// How long nearly all calls may take.
+/// An upper limit on a latency quantile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LatencyLimit {
     pub quantile: Quantile,
@@ -19,12 +19,11 @@ pub struct LatencyLimit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exceeded {
     pub limit: LatencyLimit,
-    /// Whether longer calls are timeouts meanwhile.
+    /// Whether calls above the limit now count as timeouts.
     pub is_critical: bool,
     pub found: Duration,
 }
 
-/// A part of the calls, the fastest ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quantile {
     P50,
@@ -32,17 +31,17 @@ pub enum Quantile {
     P99,
 }
 
-/// Of the present minute, and of the one before.
+/// Histograms of the current and the previous minute.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Latency {
     minutes: [Durations; 2],
     since: MonoTime,
-    /// Calls that count as the next.
+    /// Calls that will be recorded with the next reported duration.
     untimed: u32,
 }
 
 impl Latency {
-    /// Calls have ended that each took so long, or nobody says how long.
+    /// Records `calls` calls with their mean duration, if known.
     pub fn note(&mut self, now: MonoTime, took: Option<Duration>, calls: u32) {
         let Some(took) = took else {
             self.untimed = self.untimed.saturating_add(calls);
@@ -58,8 +57,8 @@ impl Latency {
         self.minutes[0].note(took, untimed.saturating_add(calls.min(1)));
     }
 
-    /// How long a third of the calls took at most, in the faster one of both minutes: the trouble may have begun in the other.
-    /// Nothing if too few are known.
+    /// Returns the 33rd percentile of the faster minute, because the outage may have begun in the other. `None` if
+    /// there are too few calls.
     pub fn third(&self, now: MonoTime) -> Option<Duration> {
         let known = self.minutes.iter().filter(|minute| minute.total() >= LEAST_CALLS);
         let third = known.filter_map(|minute| minute.quantile(333)).min();
@@ -78,7 +77,7 @@ impl Latency {
 }
 
 impl LatencyLimit {
-    /// What the quantile of these calls is, if that is too long. A few calls say nothing.
+    /// Returns the measured quantile if it exceeds the limit and there are enough calls.
     pub fn exceeded_by(self, calls: &Durations) -> Option<Duration> {
         let found = calls.quantile(self.quantile.per_mille()).filter(|_| calls.total() >= LEAST_CALLS);
         found.filter(|found| *found > self.at_most)
@@ -103,7 +102,7 @@ impl Quantile {
     }
 }
 
-/// Fewer calls have no quantiles that anything rests on.
+/// Fewest calls for a reliable quantile.
 const LEAST_CALLS: u64 = 20;
 
 const MINUTE: Duration = Duration::from_secs(60);

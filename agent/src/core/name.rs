@@ -41,8 +41,8 @@ impl ServiceName {
         }
     }
 
-    /// Checks a name that a peer tells: it may run a release that took invisible characters, and what it says of its other
-    /// services must still be heard.
+    /// Parses a name from a peer, allowing invisible characters. The peer's release may accept them, and its reports on
+    /// other services must still get through.
     pub fn heard(text: &str) -> Result<Self, NameError> {
         if text.is_empty() {
             return Err(NameError::Empty);
@@ -73,7 +73,7 @@ impl ServiceName {
         self.0.rsplit_once('/').map(|(above, _)| Self(above.into()))
     }
 
-    /// The first part of its path: the service that an instance is of.
+    /// The first segment: the top-level service of an instance.
     pub fn top(&self) -> &str {
         top_of(&self.0)
     }
@@ -113,14 +113,14 @@ impl HostId {
         &self.0
     }
 
-    /// Whether it is made of these very letters. If not, it may still be spelled alike.
+    /// Whether it shares this allocation. If not, the text may still be equal.
     pub fn shares(&self, letters: &Arc<str>) -> bool {
         Arc::ptr_eq(&self.0, letters)
     }
 }
 
 impl From<Arc<str>> for HostId {
-    /// Shares the letters.
+    /// Shares the allocation.
     fn from(id: Arc<str>) -> Self {
         Self(id)
     }

@@ -1,8 +1,8 @@
-//! How calls end, as the application says it and as a breaker counts it.
+//! How calls end, as the application reports it and as a breaker counts it.
 //!
 //! The application reports an [`Outcome`] with a [`Kind`] in its own words; a policy's `exceptions` and `ignore` lists
-//! turn that into what counts (`Policy::classify`). Fault of the host's own is kept apart (Envoy's local origin): it
-//! trips the host's own breaker and is never told to peers.
+//! turn that into what counts (`Policy::classify`). A fault of the host itself is kept apart (Envoy's local origin): it
+//! trips the host's own breaker and is never sent to peers.
 
 mod kind;
 
@@ -18,11 +18,12 @@ pub enum Outcome {
     Timeout,
     /// A refusal for load (429): a failure in every rate, but not in the run of consecutive failures.
     Throttled,
-    /// Counts nowhere; the permit is given back.
+    /// Not counted; the permit is released.
     Ignored,
     /// The call did not happen; the permit is given back.
     Cancelled,
-    /// The caller stopped waiting: a timeout or nothing, as [`AnswerTimes`](crate::core::calls::answer_times::AnswerTimes) find.
+    /// The caller stopped waiting. [`AnswerTimes`](crate::core::calls::answer_times::AnswerTimes) decides whether that
+    /// is a timeout.
     Abandoned,
 }
 
@@ -47,7 +48,7 @@ impl Call {
         Self { outcome, duration: None, kind: None, origin: Origin::Service }
     }
 
-    /// What a failed call met: no answer in time for every [`Outcome::Timeout`], else what the application said.
+    /// Returns the cause of a failed call: a timeout for every [`Outcome::Timeout`], otherwise the reported kind.
     pub fn cause(&self) -> Option<Cause> {
         let said = self.kind.as_ref().map(Kind::cause);
         match self.outcome {

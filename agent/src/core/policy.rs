@@ -2,7 +2,7 @@
 //!
 //! Plain data, complete and consistent: the configuration merges layers, checks them, and builds this; nothing below
 //! re-checks. Defaults are those of the field's practice (resilience4j's rate and 10-call half-open, Hystrix's 10 s
-//! window and 20 calls, Envoy's 30 s), with leases and jitter on, because their absence is what the peers' users
+//! window and 20 calls, Envoy's 30 s), with leases and jitter on, because their absence is what users of other breakers
 //! report most.
 
 use std::sync::Arc;
@@ -16,18 +16,18 @@ use super::outcome::{Call, Kind, Outcome};
 pub struct Policy {
     /// Over which calls the rates are taken.
     pub window: WindowShape,
-    /// Below so many calls in the window every rate and the average are undefined. At least 1.
+    /// Below this many calls in the window every rate and the average are undefined. At least 1.
     pub minimum_throughput: u64,
     pub conditions: Conditions,
-    /// How much more than usual must fail; until that is known, and without it, the conditions hold.
+    /// Adaptive detection. Without it, or until a baseline is learned, the fixed conditions apply.
     pub detection: Option<Sensitivity>,
     /// How long calls may take before there is a warning.
     pub latency_warn: Option<LatencyLimit>,
-    /// How long they may take before there is one and each longer call is a timeout.
+    /// As `latency_warn`, and while it is exceeded each longer call counts as a timeout.
     pub latency_critical: Option<LatencyLimit>,
     /// Kinds that count as failures; empty means all. A failure of another kind counts as a success.
     pub exceptions: Vec<Kind>,
-    /// Kinds that count nowhere.
+    /// Kinds that are not counted.
     pub ignore: Vec<Kind>,
     /// How long Open lasts the first time.
     pub recovery_timeout: Duration,
@@ -38,7 +38,7 @@ pub struct Policy {
     pub timeout: Option<Duration>,
     /// How many calls may be under way at a time on this host; `None` for any number.
     pub max_concurrent: Option<u64>,
-    /// For which part of the calls a refusal is enforced.
+    /// The share of refusals that is enforced.
     pub enforce: Rate,
 }
 
@@ -46,11 +46,11 @@ pub struct Policy {
 pub struct Ruling {
     /// Its policy, admitted or not: the ancestors of an admitted service have breakers too.
     pub policy: Arc<Policy>,
-    /// Whether it may be asked for itself; else only services below it may, and have its breaker above them.
+    /// Whether clients may call it directly. Otherwise it exists only as the ancestor of admitted services.
     pub is_admitted: bool,
 }
 
-/// What the configuration says of services. Each is asked for once, when it is first tracked.
+/// Looks up a service's configuration, when it is first tracked and on a reload.
 pub trait Rulings {
     fn ruling(&self, service: &ServiceName) -> Ruling;
 }
@@ -71,12 +71,12 @@ pub enum WindowShape {
     },
 }
 
-/// How much more than usual.
+/// The sensitivity of adaptive detection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sensitivity {
-    /// In so long a time it may trip once for nothing.
+    /// The period in which one false trip is acceptable.
     pub false_trip_every: Duration,
-    /// So few failures may trip while the service is being deployed.
+    /// Fewest failures that may trip during a deploy.
     pub deploy_failures: u32,
 }
 
@@ -89,7 +89,7 @@ impl Default for Sensitivity {
 /// What trips a breaker: any of these that is not `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conditions {
-    /// So many failures in a row. Throttled calls neither count nor end the row.
+    /// Consecutive failures. Throttled calls neither extend nor end the streak.
     pub failure_threshold: Option<u64>,
     /// Failed share of the calls.
     pub error_rate: Option<Rate>,
@@ -99,7 +99,7 @@ pub struct Conditions {
     pub slow_call_duration: Duration,
     /// Share of the calls that timed out.
     pub timeout_rate: Option<Rate>,
-    /// So many failed calls in the window.
+    /// The number of failed calls in the window.
     pub failure_count: Option<u64>,
     /// Mean duration of the calls whose duration is known.
     pub average_response_time: Option<Duration>,
@@ -114,7 +114,7 @@ pub struct KindCondition {
     pub kind: Kind,
     /// Its share of the calls.
     pub rate: Option<Rate>,
-    /// So many of it in the window.
+    /// Its count in the window.
     pub count: Option<u64>,
 }
 
@@ -128,7 +128,7 @@ pub struct BackoffPlan {
     pub jitter: Jitter,
 }
 
-/// What chance takes off a time d.
+/// How a wait d is randomly shortened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Jitter {
     /// d/2 + uniform(0, d/2).
@@ -154,7 +154,7 @@ pub struct HalfOpen {
 pub enum RampPlan {
     /// All at once: HalfOpen ends in Closed.
     Off,
-    /// As fast as the service bears them.
+    /// As fast as the service's latency allows.
     #[default]
     Adaptive,
     /// In these shares, one after the other, each larger than the one before; all after the last. At least one, at most
@@ -164,9 +164,9 @@ pub enum RampPlan {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// So many outcomes, judged by the rates.
+    /// This many outcomes, judged by the rates.
     Permits(u64),
-    /// So many successes; one failure reopens.
+    /// This many successes; one failure reopens.
     Successes(u64),
 }
 
@@ -176,8 +176,8 @@ impl Verdict {
         wanted
     }
 
-    /// How many probes in a row must succeed where all hosts probe together: the rates need outcomes of one host. What comes
-    /// after a few good ones is for the ramp.
+    /// Returns how many consecutive shared probes must succeed. Rates do not apply, because they need one host's
+    /// outcomes. A few successes are enough, because the ramp follows.
     pub fn in_a_row(self) -> u64 {
         match self {
             Self::Successes(wanted) => wanted,
@@ -200,12 +200,12 @@ pub struct Rate(u32);
 impl Rate {
     pub const ALL: Self = Self(1_000_000);
 
-    /// So many parts per million; `None` above a million.
+    /// Returns `None` above a million.
     pub const fn from_ppm(ppm: u32) -> Option<Self> {
         if ppm <= Self::ALL.0 { Some(Self(ppm)) } else { None }
     }
 
-    /// So many percent; for constants only, because it panics above 100.
+    /// For constants only, because it panics above 100.
     pub const fn percent(percent: u32) -> Self {
         Self::from_ppm(percent.saturating_mul(10_000)).expect("invariant: a constant rate is at most 100 %")
     }
@@ -214,7 +214,7 @@ impl Rate {
         self.0
     }
 
-    /// What is missing to 100 %.
+    /// Returns 100 % minus this rate.
     pub const fn rest(self) -> Self {
         Self(Self::ALL.0 - self.0)
     }
@@ -229,7 +229,7 @@ impl Rate {
         u128::from(part) * 1_000_000 >= u128::from(self.0) * u128::from(whole)
     }
 
-    /// The rate that `part` of `whole` is, rounded down; `None` of nothing.
+    /// Returns `part / whole`, rounded down; `None` if `whole` is zero.
     pub fn of(part: u64, whole: u64) -> Option<Self> {
         let ppm = (u128::from(part.min(whole)) * 1_000_000).checked_div(u128::from(whole))?;
         u32::try_from(ppm).ok().map(Self)
@@ -248,14 +248,14 @@ impl std::fmt::Display for Rate {
 }
 
 impl Policy {
-    /// Longer calls are slow, for what judges how long they take; more than one if several limits do.
+    /// Returns the slow-call threshold of each active rule that depends on latency.
     pub fn slow_limits(&self) -> impl Iterator<Item = Duration> + use<> {
         let Conditions { slow_call_rate, average_response_time, slow_call_duration, .. } = &self.conditions;
         let is_judged = slow_call_rate.is_some() || average_response_time.is_some();
         is_judged.then_some(*slow_call_duration).into_iter().chain(self.latency_critical.map(|limit| limit.at_most))
     }
 
-    /// Whether a call took longer than nearly all may.
+    /// Whether a duration is above the warning or the critical latency limit.
     pub fn is_long(&self, took: Duration) -> bool {
         [self.latency_warn, self.latency_critical].into_iter().flatten().any(|limit| took > limit.at_most)
     }

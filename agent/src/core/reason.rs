@@ -1,6 +1,6 @@
-//! Why a breaker is in the state it is in: a word for programs, a sentence for people, and the figures in it.
+//! Why a breaker is in the state it is in: a code for programs, a sentence for people, and the figures in it.
 //!
-//! Every transition and every rejection carries one, because "it is open" without "why" is what the peers' users
+//! Every transition and every rejection carries one, because "it is open" without "why" is what users of other breakers
 //! complain of first.
 
 use std::fmt;
@@ -14,7 +14,7 @@ use super::policy::Rate;
 pub enum Reason {
     #[error("{} in a row (limit {threshold})", many(.failures, "failure"))]
     ConsecutiveFailures { failures: u64, threshold: u64 },
-    /// Failures and calls are those since all was as usual.
+    /// The counts cover the calls since they last matched the baseline.
     #[error("{failures} of {} failed, usually {usual} do", many(.calls, "call"))]
     Unusual { failures: u64, calls: u64, usual: Rate },
     #[error("{of} {} >= {threshold} ({part} of {total} calls)", rate(.part, .total))]
@@ -32,7 +32,7 @@ pub enum Reason {
     ProbeFailed,
     #[error("{} out, no more may go before that", many(.out, "probe"))]
     ProbesOut { out: u64 },
-    /// This state lets nothing through without one.
+    /// The state admits no call without a permit.
     #[error("the agent has no permit left to give")]
     PermitsOut,
     #[error("{} under way, no more may be", many(.most, "call"))]
@@ -45,7 +45,7 @@ pub enum Reason {
     Operator(Option<Operator>),
     #[error("an operator's action has ended")]
     OperatorHoldOver,
-    /// This host has judged so too.
+    /// This host reached the judgement itself.
     #[error(
         "the cluster finds it failing: {failed} of {calls} calls of the last {span:?} failed on {failing_hosts} \
          of {callers} hosts (opening {number})"
@@ -53,7 +53,7 @@ pub enum Reason {
     ClusterOpened { number: u64, failed: u64, calls: u64, failing_hosts: u32, callers: u32, span: Duration },
     #[error("the cluster refuses it: {hosts} of {callers} hosts (opening {number})")]
     ClusterAdopted { number: u64, hosts: u32, callers: u32 },
-    /// The word of peers lowered the threshold for own calls.
+    /// Peer reports lowered the threshold for local calls.
     #[error("{failed} of {calls} calls failed here, and it fails on {failing_hosts} of {callers} hosts")]
     ClusterHastened { failed: u32, calls: u32, failing_hosts: u32, callers: u32 },
     #[error("it comes back, and only {} % of the calls go", .share.ppm().div_ceil(10_000))]
@@ -66,7 +66,7 @@ pub enum Reason {
     RampFailed,
     #[error("it comes back, and most hosts ramp (opening {number})")]
     RampAdopted { number: u64 },
-    /// No real call has found it well since.
+    /// No real call has succeeded since.
     #[error("{} in a row, from {}", many(.failed, "failed health check"), many(.hosts, "host"))]
     ChecksFail { failed: u32, hosts: u32 },
     /// What it was before the agent was restarted.
@@ -76,7 +76,7 @@ pub enum Reason {
     NotOurProbe { number: u64 },
 }
 
-/// Who did something, and what they said.
+/// The user who performed an action, and the reason given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator {
     pub uid: u32,
@@ -92,7 +92,7 @@ pub enum RateOf {
 }
 
 impl Reason {
-    /// The word for programs; it never changes.
+    /// Returns the stable, machine-readable code.
     pub fn code(&self) -> &'static str {
         match self {
             Self::ConsecutiveFailures { .. } => "consecutive_failures",
@@ -128,7 +128,7 @@ impl Reason {
         }
     }
 
-    /// Whether it is a number or share of all failures, as far as a policy limits them.
+    /// Whether it is the policy's limit on consecutive failures or on the overall failure rate.
     pub fn is_of_failures(&self) -> bool {
         matches!(self, Self::ConsecutiveFailures { .. } | Self::Rate { of: RateOf::Failures, .. })
     }

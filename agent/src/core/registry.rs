@@ -3,8 +3,8 @@
 //! A call to `payments/10.0.0.5:8080` needs a grant from the breakers of that instance and of `payments` (`acquire`).
 //! Its outcome goes to the deepest breaker first (`report`). What follows waits in [`Effects`] for the driver.
 //!
-//! Nothing is hidden in time: [`Registry::advance`] does what is due, each thing at its own moment and in order, and
-//! [`Registry::deadline`] says when it wants to be called next. Too early or twice is harmless.
+//! There are no hidden timers: [`Registry::advance`] does what is due, each thing at its own moment and in order, and
+//! [`Registry::deadline`] says when it wants to be called next. Calling it too early or twice is harmless.
 
 mod acquire;
 mod admin;
@@ -37,28 +37,28 @@ pub struct Registry {
     effects: Effects,
 }
 
-/// What an agent decides once for all services.
+/// Agent-wide settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     pub services_max: usize,
     pub permits_max: usize,
     /// Whether Open ends by itself.
     pub open_ends: OpenEnds,
-    /// What nobody outside may know, so that names cannot be chosen to collide.
+    /// A secret hash seed, so that names cannot be chosen to collide.
     pub index_seed: u64,
     pub cluster: ClusterSettings,
 }
 
-/// What happened, and what follows for others. Whoever carries it out takes it away.
+/// Pending side effects, which the driver drains.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
     /// What happened to services, in order.
     pub notices: Vec<(ServiceName, Notice)>,
-    /// News for peers, in order.
+    /// Alerts for peers, in order.
     pub alerts: Vec<Alert>,
     /// What happened to the host itself, in order.
     pub host: Vec<HostNotice>,
-    /// Places of services whose calls may be dealt with differently now, and of services that are gone.
+    /// Places of services whose outlook may have changed, or that were evicted.
     pub decided: Vec<u32>,
 }
 
@@ -68,7 +68,7 @@ pub struct Ask<'a> {
     pub holder: Holder,
     /// How long the call may take, where the client says so.
     pub timeout: Option<Duration>,
-    /// Whether the client has picked this call, by the share it was told, where only a share goes.
+    /// Whether the client has already selected this call by the published share.
     pub is_picked: bool,
 }
 
@@ -76,7 +76,7 @@ pub struct Ask<'a> {
 pub enum Answer {
     Granted(Granted),
     Rejected(Rejected),
-    /// It may go ahead, and the agent does not know of it: it is at a limit.
+    /// The call may go ahead, but the agent is at a limit and does not track it.
     Untracked,
 }
 
@@ -87,7 +87,7 @@ pub struct Granted {
     pub lease: Duration,
     /// How long the policy lets the call take.
     pub timeout: Option<Duration>,
-    /// After how long it counts as slow, if anything judges how long it takes.
+    /// The slow-call threshold, if any rule depends on latency.
     pub slow: Option<Duration>,
     /// Whether the call may be tried again.
     pub may_retry: bool,
@@ -96,13 +96,13 @@ pub struct Granted {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportFate {
     Counted,
-    /// It was dropped: late, or without a permit in a state that takes none.
+    /// The report was late, or had no permit in a state that requires one.
     Dropped,
     /// The agent is at a limit and does not know the service.
     Untracked,
 }
 
-/// The permit is not out: never given, used, or its lease has run out. Nothing has changed.
+/// The permit was never issued, is already used, or has expired. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownPermit;
 
@@ -135,12 +135,11 @@ impl Registry {
         &self.services
     }
 
-    /// What happened and has not been carried out.
     pub fn effects(&mut self) -> &mut Effects {
         &mut self.effects
     }
 
-    /// Has told anew what is decided about the calls to a service.
+    /// Marks a service's outlook to be published again.
     pub fn invalidate_decision(&mut self, service: &str) {
         self.effects.decided.extend(self.services.find(service));
     }
@@ -162,13 +161,13 @@ impl Registry {
         self.untracked
     }
 
-    /// When something happens by itself next.
+    /// Returns the time of the next timer.
     pub fn deadline(&self) -> Option<MonoTime> {
         let of_service = self.services.deadline().map(|(at, _)| at);
         [of_service, self.cluster.deadline(), self.permits.deadline()].into_iter().flatten().min()
     }
 
-    /// Does all that is due, each at its own moment, in order.
+    /// Fires all due timers in order, each at its own time.
     #[inline]
     pub fn advance(&mut self, turn: &mut Turn<'_>) {
         if self.deadline().is_some_and(|at| at <= turn.now) {
@@ -204,7 +203,7 @@ impl Registry {
         let created = self.services.create(turn.now, &name, turn.rulings);
         self.effects.decided.append(&mut self.services.vacated);
         if let Some(place) = created {
-            // What peers say of it may open it at once.
+            // Existing peer reports may open it at once.
             let path = self.services.path(place);
             path.places().iter().for_each(|place| self.consider(turn, *place));
         }

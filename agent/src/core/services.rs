@@ -1,9 +1,9 @@
-//! The services an agent tracks: found by name, listed in order, at most so many of them.
+//! The bounded store of tracked services. A service is found by name or by its *place*, its index in the store.
 //!
-//! Creating a service creates its ancestors. When the store is full the least recently used service that is idle goes:
-//! Closed and in no opening, no permit out, no child. One that is not Closed is never evicted, or a flood of names
-//! would open what a breaker holds shut. Only the idle enter the line of those to go, and a use does not move them. Who is met at
-//! its head and was used since goes back to where it belongs, and who is idle no longer leaves the line until it is again.
+//! Creating a service creates its ancestors. A full store evicts the least recently used idle service: one that is
+//! Closed, and has no opening, permit or child. Others are never evicted, or a flood of names could reset an Open
+//! breaker. The eviction queue is lazy: only idle services enter it, and a use does not move them. At its head, a
+//! service that was used since is requeued, and one that is no longer idle is dropped until it is idle again.
 
 mod blame;
 pub mod index;
@@ -40,13 +40,13 @@ pub struct Services {
     free: Vec<u32>,
     index: NameIndex,
     names: BTreeMap<ServiceName, u32>,
-    /// Idle services by their last use when they were put in line, and how many uses there have been.
+    /// The eviction queue, ordered by last use at the time of queueing. `uses` numbers the uses.
     line: BTreeSet<(u64, u32)>,
     uses: u64,
     deadlines: BTreeSet<(MonoTime, u32)>,
     limit: usize,
     serial: u32,
-    /// Places that services have left since somebody last looked.
+    /// Places freed by eviction since the registry last drained this list.
     pub vacated: Vec<u32>,
 }
 
@@ -66,11 +66,11 @@ pub struct Rejected {
     pub refusal: Refusal,
 }
 
-/// Why a service cannot be asked for at all. Nothing has changed.
+/// Why a request for a service is invalid. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unserved {
     Name(NameError),
-    /// The configuration admits only named services, and this is none.
+    /// The configuration admits only named services, and this is not one of them.
     Unknown,
 }
 
@@ -87,7 +87,7 @@ impl Services {
         self.index.get(name).copied()
     }
 
-    /// The service at a place that is taken.
+    /// Returns the service at `place`, which must be occupied.
     pub fn at(&self, place: u32) -> &Service {
         self.slots[place as usize].as_ref().expect("invariant: only places of tracked services are kept")
     }
@@ -111,7 +111,7 @@ impl Services {
         let above = self.get(place).filter(|service| service.children > 0).map(|service| &service.name);
         let below = above.map(|above| {
             let is_below = move |place: &u32| above.is_above(&self.at(*place).name);
-            // Names that only begin alike may stand in between.
+            // Unrelated names with the same prefix may sort in between.
             let begins_alike = move |place: &u32| self.at(*place).name.as_str().starts_with(above.as_str());
             self.after(Some(above)).take_while(begins_alike).filter(is_below)
         });
@@ -131,7 +131,7 @@ impl Services {
         slots.filter_map(|(place, service)| Some((u32::try_from(place).ok()?, service.as_ref()?)))
     }
 
-    /// Notes that a service was used: if it is idle now, it is among those that may go.
+    /// Marks a service as used, and queues it for eviction if it is idle.
     pub fn touch(&mut self, place: u32) {
         self.uses += 1;
         let (last_use, is_idle) = (self.uses, self.is_idle(place));
@@ -149,7 +149,7 @@ impl Services {
             Some(above) => Some(self.find(above.as_str()).or_else(|| self.create(now, &above, rulings))?),
         };
         if let Some(parent) = parent {
-            // Adopted first, so that it is not itself what has to go.
+            // The child is counted first, so that its parent cannot be evicted to make room.
             let parent = self.at_mut(parent);
             parent.children += 1;
             parent.breaker.is_parent = true;
@@ -163,7 +163,7 @@ impl Services {
         Some(self.put(service))
     }
 
-    /// Enters a service under the deadline it has now, instead of the one before.
+    /// Replaces a service's deadline.
     pub fn arm(&mut self, place: u32, deadline: Option<MonoTime>) {
         let service = self.at_mut(place);
         if service.armed == deadline {
@@ -177,7 +177,7 @@ impl Services {
         }
     }
 
-    /// The first deadline and whose it is.
+    /// The earliest deadline and the place of its service.
     pub fn deadline(&self) -> Option<(MonoTime, u32)> {
         self.deadlines.first().copied()
     }
@@ -195,7 +195,7 @@ impl Services {
         place
     }
 
-    /// Makes room by the eviction of one idle service, if there is one.
+    /// Evicts one idle service. Returns whether there was one.
     fn evict_one(&mut self) -> bool {
         while let Some((last_use, place)) = self.line.pop_first() {
             if !self.is_idle(place) {
@@ -230,7 +230,7 @@ impl Services {
         self.disown(parent);
     }
 
-    /// A parent has one child less.
+    /// Removes one child from a parent's count.
     fn disown(&mut self, parent: Option<u32>) {
         if let Some(parent) = parent {
             self.at_mut(parent).children -= 1;
@@ -240,7 +240,7 @@ impl Services {
 }
 
 impl Turn<'_> {
-    /// The same at another time, on somebody else's behalf.
+    /// Returns this turn with another time and caller.
     pub(super) fn of(&mut self, now: MonoTime, caller: Caller) -> Turn<'_> {
         Turn { now, caller, rng: &mut *self.rng, rulings: self.rulings }
     }

@@ -25,28 +25,28 @@ impl MonoTime {
         self.0
     }
 
-    /// How many times such a span has passed since the start: the number of the slice of time that it is in.
+    /// Returns the number of whole `span`s since the start, which is the index of the current time slice.
     pub fn count_of(self, span: Duration) -> u64 {
         self.0 / u64::try_from(span.as_nanos()).unwrap_or(u64::MAX).max(1)
     }
 
-    /// So long before this; the start, if that was later.
+    /// Subtracts `time`, saturating at the start.
     pub fn before(self, time: Duration) -> Self {
         Self(self.0.saturating_sub(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)))
     }
 
-    /// How long ago `earlier` was; zero if it was not.
+    /// Returns the time since `earlier`, or zero if that is later.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 }
 
-/// A moment that may lie before the agent's start: when somebody else did something that we hear of later.
+/// A moment that may precede the agent's start, such as an event on a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(i64);
 
 impl Moment {
-    /// So long before `now`.
+    /// Returns the moment `age` before `now`.
     pub fn before(now: MonoTime, age: Duration) -> Self {
         let age = i64::try_from(age.as_nanos()).unwrap_or(i64::MAX);
         Self(i64::try_from(now.0).unwrap_or(i64::MAX).saturating_sub(age))
@@ -58,7 +58,7 @@ impl Moment {
         Duration::from_nanos(u64::try_from(age).unwrap_or(0))
     }
 
-    /// When it is so long ago; the start, if that was before.
+    /// Returns the time `wait` after this moment, but no earlier than the start.
     pub fn after(self, wait: Duration) -> MonoTime {
         let wait = i64::try_from(wait.as_nanos()).unwrap_or(i64::MAX);
         MonoTime(u64::try_from(self.0.saturating_add(wait)).unwrap_or(0))

@@ -1,11 +1,11 @@
 //! Warnings: calls to a service take longer than usual, or fail more, and which service began it.
 //!
-//! What is usual is learned for each caller of a service apart (`link`). A service has two scores, one for slow calls and one for
-//! failed ones (`score`). Each half second in which a caller calls adds the share of such calls, less 35 %. At three there is a
-//! warning. Calls of one half second count as one piece of evidence, because they are slow together: a request that waits for a
-//! lock makes its ten calls wait.
+//! A baseline is learned for each pair of caller and service (`baseline`). A service has two scores, one for slow calls
+//! and one for failed ones (`link`). Each half second in which a caller calls adds the share of such calls, less 35 %.
+//! At three there is a warning. Calls of one half second count as one piece of evidence, because they are slow
+//! together: a request that waits for a lock makes its ten calls wait.
 //!
-//! Who is to blame is asked of the calls around (`blame`).
+//! `blame` finds the first cause from the surrounding call graph.
 
 mod blame;
 mod learned;
@@ -20,10 +20,10 @@ use super::name::HostId;
 use super::time::MonoTime;
 use link::{Link, Score};
 
-/// Which services wait for which others that are slow: what a host tells its peers.
+/// Maps each caller to the slow service that it waits for. Hosts send this to their peers.
 pub type Waits = BTreeMap<Box<str>, Box<str>>;
 
-/// Who calls whom, and how that goes.
+/// The call graph, with baselines and active warnings.
 #[derive(Clone, Debug, Default)]
 pub struct Warnings {
     services: BTreeMap<Box<str>, Watched>,
@@ -34,14 +34,14 @@ pub struct Warnings {
     links: usize,
     /// When the idle ones were last forgotten.
     tidied_at: MonoTime,
-    /// What peers see of services that call others from there.
+    /// The waits that each peer has reported.
     heard: BTreeMap<HostId, Waits>,
 }
 
-/// Calls that have ended, all alike.
+/// Completed calls with the same outcome.
 #[derive(Clone, Copy, Debug)]
 pub struct Observation<'a> {
-    /// The service that made them; empty for one that does not say who it is.
+    /// The calling service; empty if it does not identify itself.
     pub caller: &'a str,
     pub service: &'a str,
     /// How long each took, as the caller saw it, where known.
@@ -62,7 +62,7 @@ pub struct WarningChange {
 
 #[derive(Clone, Debug, Default)]
 struct Watched {
-    /// How each of its callers finds it. In boxes, because a map has room for eleven, and most services have one or two.
+    /// The link from each caller. Boxed, because a map node has room for eleven, and most services have one or two.
     callers: BTreeMap<Box<str>, Box<Link>>,
     score: Score,
     last_called: MonoTime,
@@ -77,12 +77,12 @@ pub struct Warning {
     pub failing: bool,
     /// The service that began it: this one, or one that it calls.
     pub first_cause: Box<str>,
-    /// What its policy says of it, if it is that which is exceeded.
+    /// The policy's latency limit, if exceeding it caused the warning.
     pub exceeded: Option<Exceeded>,
 }
 
 impl Warnings {
-    /// Takes in calls that ended at `now`, and says what follows.
+    /// Records calls that ended at `now`. Returns the warning that begins or ends, if any.
     pub fn ended(&mut self, now: MonoTime, calls: &Observation<'_>) -> Option<WarningChange> {
         let name = calls.service;
         let is_known = self.services.get(name).is_some_and(|of| of.callers.contains_key(calls.caller));
@@ -102,7 +102,7 @@ impl Warnings {
                 let is_to_blame = self.is_to_blame(name, now);
                 is_to_blame.then(|| self.begin(now, name, score.failing > score.slow, None))
             }
-            // That is over when the policy says so.
+            // A warning for a policy limit is ended by `limit`.
             None | Some(Warning { exceeded: Some(_), .. }) => None,
             Some(_) if score == Score::default() => self.end(name),
             Some(warning) if now.since(warning.since) > NEW_USUAL => {
@@ -113,7 +113,7 @@ impl Warnings {
         }
     }
 
-    /// Whether calls to a service take longer than its policy says, and what follows.
+    /// Records whether a service exceeds its latency limit. Returns the warning that begins or ends, if any.
     pub fn limit(&mut self, now: MonoTime, name: &str, exceeded: Option<Exceeded>) -> Option<WarningChange> {
         let service = self.services.get_mut(name)?;
         let is_unusual = service.score.strongest() >= WARN_AT;
@@ -154,7 +154,7 @@ impl Warnings {
         Some(self.first_cause(service, now)).filter(|cause| *cause != service)
     }
 
-    /// Which callers on this host wait for a slow service: as many as a word to peers holds.
+    /// Returns the local callers that wait for a slow service, as many as fit in one message to peers.
     pub fn waits(&self, now: MonoTime) -> Waits {
         let warned = self.warned.iter().filter_map(|name| self.services.get(name));
         let callers = warned.flat_map(|service| service.callers.keys()).filter(|caller| !caller.is_empty());
@@ -169,7 +169,7 @@ impl Warnings {
         waits.take_while(fits).collect()
     }
 
-    /// A peer tells who waits for whom there.
+    /// Replaces a peer's reported waits.
     pub fn hear(&mut self, host: HostId, waits: Waits) {
         if waits.is_empty() {
             self.heard.remove(&host);
@@ -205,9 +205,9 @@ impl Warnings {
         Some(WarningChange { service: name.into(), over: true, warning: service.warning.take()? })
     }
 
-    /// Somebody calls a service for the first time. Whether there is room.
+    /// Adds a new pair of caller and service. Returns whether there was room.
     fn meet(&mut self, now: MonoTime, calls: &Observation<'_>) -> bool {
-        // Not for each of many names that are called once: it takes a look at all.
+        // The cleanup scans all links, so a flood of new names must not trigger it each time.
         if self.links >= LINKS_MAX && now.since(self.tidied_at) > SILENCE {
             self.tidied_at = now;
             self.forget_idle(now);
@@ -222,7 +222,7 @@ impl Warnings {
         has_room
     }
 
-    /// Forgets who has not called for an hour.
+    /// Forgets links that have had no call for an hour.
     fn forget_idle(&mut self, now: MonoTime) {
         self.called.clear();
         self.services.retain(|name, service| {
@@ -239,19 +239,19 @@ impl Warnings {
 /// The score of a warning, in thousandths: five half seconds in which all calls are unusual.
 const WARN_AT: i32 = 3_000;
 
-/// The score rises no further, so that a warning ends a few seconds after the trouble.
+/// The score rises no further, so that a warning ends a few seconds after its cause.
 const SCORE_MAX: i32 = WARN_AT * 3 / 2;
 
-/// Bytes of names in a word to peers.
+/// Most bytes of names in one message to peers.
 const WAITS_MAX: usize = 1_200;
 
 /// Most pairs of a caller and a service: as many as an agent tracks services.
 const LINKS_MAX: usize = 10_000;
 
-/// Without a call for so long nothing is known of a service any more.
+/// A service's score and warning expire after this long without a call.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// What has lasted for so long is the new usual.
+/// A change that lasts this long becomes the new baseline.
 const NEW_USUAL: Duration = Duration::from_secs(60 * 60);
 
 #[cfg(test)]

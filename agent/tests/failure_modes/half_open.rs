@@ -62,7 +62,7 @@ fn f02_a_probe_that_never_answers_ends_with_its_lease() {
     }
 }
 
-// The caller of this one is still there, and nobody can say when the answer comes.
+// This probe's caller is still connected, and the answer may come at any time.
 #[test]
 fn f02_a_probe_whose_caller_still_waits_makes_room_for_another_and_half_open_ends_in_time() {
     for verdict in [Verdict::Successes(2), Verdict::Permits(2)] {

@@ -1,8 +1,9 @@
 //! F21 and F22: too much is refused at once.
 //!
-//! Both were reported of proxies that eject hosts from a set. How much of what a host uses may be refused on the word of
-//! its peers is a matter of the cluster's judgement and is capped there; by its own calls a host may find everything
-//! failing, and then refuses everything. What the registry owes is that one refusal is never the cause of another.
+//! Both were reported of proxies that eject hosts from a set. How much of what a host uses may be refused on reports
+//! from its peers is a matter of the cluster's judgement and is capped there; by its own calls a host may find
+//! everything failing, and then refuses everything. The registry must ensure that one refusal is never the cause of
+//! another.
 
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome::{Failure, Success};

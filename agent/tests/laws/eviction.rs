@@ -1,4 +1,4 @@
-//! Who has to go when the registry is full, against a plain list of names in order of their last use.
+//! Which service is evicted when the registry is full, against a plain list of names in order of their last use.
 
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome;
@@ -113,7 +113,7 @@ proptest! {
     }
 }
 
-// However many cannot go, the one that can is found.
+// The one evictable service is found among any number of others.
 #[test]
 fn one_idle_service_among_thousands_that_are_held_shut_is_found_at_once() {
     let mut stand = Stand::with(three_in_a_row(), Settings { services_max: 5_000, ..settings() });
@@ -150,7 +150,7 @@ fn a_new_path_never_evicts_its_own_ancestors() {
     assert_eq!(stand.ask("a/b/c/d"), Answer::Untracked, "four places are needed, there are three");
 }
 
-// A name that was evicted and comes back is a new service: nothing of its former life counts.
+// A name that was evicted and comes back is a new service: nothing from before counts.
 #[test]
 fn a_service_that_comes_back_begins_anew() {
     let mut stand = Stand::with(three_in_a_row(), Settings { services_max: 1, ..settings() });

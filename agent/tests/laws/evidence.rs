@@ -1,4 +1,5 @@
-//! Laws of the judgement over whatever peers may have told: nested counts and nonsense, old and new, loud and silent.
+//! Laws of the judgement over whatever peers may have reported: nested counts and nonsense, old and new, loud and
+//! silent.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use breaker_agent::core::judgement::Judgement;
 use breaker_agent::core::policy::Rate;
 use proptest::prelude::*;
 
-/// What a voice is made of.
+/// The owned data behind a witness.
 #[derive(Clone, Debug)]
 struct Told {
     spans: Spans,
@@ -179,7 +180,7 @@ proptest! {
         prop_assert!(!judged(&bar, &told).trips);
     }
 
-    // More of the same is better known.
+    // More calls at the same failure rate are stronger evidence.
     #[test]
     fn many_times_the_calls_with_the_same_share_of_failures_trip_as_well(
         bar in any_bar(),

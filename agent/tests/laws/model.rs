@@ -16,7 +16,7 @@ use breaker_agent::core::time::MonoTime;
 
 use crate::conditions::{Done, conditions};
 
-/// Whoever has this number asks and goes, and may come back to report. All others stay.
+/// The holder that disconnects after acquiring, and may return to report. All others stay connected.
 pub(crate) const DETACHED: u64 = 2;
 
 #[derive(Clone, Debug)]
@@ -40,13 +40,13 @@ pub(crate) struct Model {
     pub(crate) state: StateKind,
     /// Of Open, HalfOpen or an operator's state.
     pub(crate) until: Option<MonoTime>,
-    /// Open was over and nobody wanted it.
+    /// Open expired without demand.
     missed: bool,
     told: bool,
     generation: u64,
     calls: Vec<(MonoTime, Done)>,
     probes: Vec<Done>,
-    /// Probes that were answered with what counts nowhere.
+    /// Probes whose answers were ignored.
     answered: u64,
     run: u64,
     /// When the last of that row ended.
@@ -320,7 +320,7 @@ impl Model {
         self.probes.len() as u64 + self.answered > 0 && all_good && is_borne
     }
 
-    /// For ten seconds as many were answered as are wanted, though some said nothing.
+    /// Whether ten seconds have passed and enough probes were answered, ignored answers included.
     fn is_there(&self, now: MonoTime) -> bool {
         let (Verdict::Permits(enough) | Verdict::Successes(enough)) = self.policy.half_open.verdict;
         let answered = self.probes.len() as u64 + self.answered;

@@ -1,5 +1,5 @@
-//! Clients decide by what the agent has told them. So whatever changes what is done with calls must be told, and what is
-//! told must be what the agent itself would answer.
+//! Clients decide by the published outlook. So every change in admission must be published, and the outlook must match
+//! what the agent itself would answer.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::registry::{NAMES, Run, any_steps};
 use crate::stand::settings;
 use crate::steps::any_policy;
 
-/// What stands on the page of an agent whose every service is followed by somebody.
+/// The shared page of an agent whose services are all followed by a client.
 #[derive(Default)]
 struct Page(BTreeMap<u32, Outlook>);
 
@@ -31,7 +31,7 @@ impl Page {
                 }
             }
         }
-        // Whoever comes new reads what holds now.
+        // A new client reads the current outlook.
         for place in 0..PLACES {
             if let Some(outlook) = run.stand.registry.services().outlook(run.stand.now, place) {
                 self.0.entry(place).or_insert(outlook);

@@ -231,7 +231,7 @@ proptest! {
         for (at, step) in &steps {
             run.step(NAMES[*at], step);
             let now = run.stand.now;
-            // Each telling has a number of its own.
+            // Each digest has its own sequence number.
             let mut tell = |most| {
                 let told = run.stand.registry.digests(now, most).into_iter();
                 told.map(|digest| FailureDigest { sequence: 0, ..digest }).collect::<Vec<_>>()

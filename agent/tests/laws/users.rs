@@ -15,9 +15,9 @@ const HONEST: Caller = Caller::User(7);
 enum Step {
     /// The honest user calls.
     Call(usize),
-    /// Somebody else asks, and reports this.
+    /// Another user acquires, and reports this outcome.
     Permitted(u32, usize, Outcome),
-    /// Somebody else reports this unasked.
+    /// Another user reports this outcome without a permit.
     Unasked(u32, usize, Outcome),
     Wait(u64),
 }

@@ -32,7 +32,7 @@ proptest! {
         let mut stand = Stand::new(Policy::default());
         for (one, other) in calls {
             let first = one.min(other);
-            // The one that lost is told first: the worst order for a row of failures.
+            // The loser is reported first: the worst order for a failure streak.
             stand.call_of(S, &took(Abandoned, first));
             stand.call_of(S, &took(Success, first));
             stand.wait_ms(10);

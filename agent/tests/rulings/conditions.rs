@@ -25,7 +25,7 @@ fn of_kind(outcome: Outcome, kind: &str) -> Call {
     Call { kind: Some(Kind::parse(kind).expect("a kind")), ..Call::of(outcome) }
 }
 
-/// The word for why it opened; `None` while it is Closed.
+/// The code for why it opened; `None` while it is Closed.
 fn why(stand: &Stand) -> Option<&'static str> {
     match stand.state(S) {
         StateKind::Open => Some(stand.changes().last().expect("it opened").reason.code()),
@@ -232,7 +232,7 @@ fn a_failure_of_the_hosts_own_making_trips_and_is_left_out_of_the_digest() {
     assert_eq!(why(&stand), Some("consecutive_failures"));
 }
 
-/// A breaker that opened by the last failure would be probing: nothing is left for which to refuse anybody.
+/// A breaker opened by the last failure would be probing by now, so the streak is stale.
 #[test]
 fn a_row_of_failures_ends_where_a_breaker_opened_by_the_last_would_be_probing() {
     let row = |gap_ms: u64| {
@@ -258,7 +258,7 @@ fn nine_failures_of_last_week_and_one_of_today_are_two_small_troubles() {
     assert_eq!(why(&stand), Some("consecutive_failures"));
 }
 
-// One caller after the other waits longer for nothing than Open would last.
+// Each call hangs for longer than Open would last.
 #[test]
 fn time_spent_in_failed_calls_does_not_age_them() {
     let mut stand = Stand::new(three_in_a_row());

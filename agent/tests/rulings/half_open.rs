@@ -197,7 +197,7 @@ fn a_bad_probe_that_takes_longer_than_the_lease_reopens() {
     assert_eq!((stand.state(S), last_reason(&stand)), (StateKind::Open, "probe_failed"));
 }
 
-/// Whoever answers is there, if only with a 404. But better answers may still come, so it takes a while.
+/// Any answer, even a 404, shows that the service is up. Counted answers may still come, so closing takes a while.
 #[test]
 fn a_service_that_answers_nothing_but_what_is_ignored_is_back_after_a_while() {
     for verdict in [Verdict::Successes(3), Verdict::Permits(3)] {

@@ -145,7 +145,7 @@ fn a_rejection_names_the_ancestor_that_refuses() {
     assert_eq!((totals.rejected, totals.granted), (1, 0));
 }
 
-/// What an operator says of a path holds for that path.
+/// An override of a path applies to that path, whatever its ancestors do.
 #[test]
 fn what_lets_all_of_a_path_through_holds_though_an_ancestor_refuses() {
     let unenforced = Policy { enforce: Rate::percent(0), ..three_in_a_row() };

@@ -1,4 +1,4 @@
-//! Several users of one host: each is believed for his own calls.
+//! Several users of one host: each is judged by their own calls.
 
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::outcome::Outcome::{Failure, Success};
@@ -48,7 +48,7 @@ fn who_finds_the_service_failing_too_is_refused_after_two_calls() {
     stand.called_by(ANN).calls(S, Failure, 3);
     stand.called_by(BOB).calls(S, Failure, 2);
     stand.refused(S);
-    // It rests on two by now, but a third has a word too.
+    // Two users have failed by now, but a third is still judged separately.
     stand.called_by(CLEO).calls(S, Failure, 2);
     stand.refused(S);
 }

@@ -1,4 +1,5 @@
-//! Chance that can be cloned and compared, so that a whole stand can: SplitMix64, three lines of arithmetic.
+//! A random generator that can be cloned and compared, so that a whole stand can: SplitMix64, three lines of
+//! arithmetic.
 
 use std::convert::Infallible;
 

@@ -27,7 +27,6 @@ use breaker_agent::core::time::MonoTime;
 
 use dice::Dice;
 
-/// See the file's head.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Stand {
     pub(crate) registry: Registry,
@@ -93,13 +92,13 @@ impl Stand {
         done
     }
 
-    /// Time goes on to so many milliseconds after the start; nothing is done yet.
+    /// Sets the clock to `ms` after the start, without firing timers.
     pub(crate) fn at_ms(&mut self, ms: u64) -> &mut Self {
         self.now = MonoTime::from_millis(ms);
         self
     }
 
-    /// Time goes on by so many milliseconds; nothing is done yet.
+    /// Advances the clock by `ms`, without firing timers.
     pub(crate) fn wait_ms(&mut self, ms: u64) -> &mut Self {
         self.now = self.now + Duration::from_millis(ms);
         self
@@ -127,7 +126,7 @@ impl Stand {
         }
     }
 
-    /// As [`Stand::permit`], for somebody who has gone at once and may come back to report.
+    /// As [`Stand::permit`], for a caller that disconnects at once and may come back to report.
     pub(crate) fn detached(&mut self, service: &str) -> PermitId {
         match self.ask_as(service, Holder::User(1), None) {
             Answer::Granted(granted) => granted.permit,
@@ -266,7 +265,7 @@ pub(crate) fn half_of(size: usize, minimum: u64) -> Policy {
     policy
 }
 
-/// An operator's word, for so long.
+/// An override that lasts until `until`.
 pub(crate) fn hold(until: Option<MonoTime>) -> Hold {
     Hold { uid: 1_000, reason: Some("maintenance".into()), until }
 }

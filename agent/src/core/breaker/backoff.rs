@@ -1,10 +1,10 @@
 //! How long a breaker stays Open: longer with each opening in a row, up to a cap, and shorter again while all is well.
 //!
-//! The n-th opening in a row lasts `recovery_timeout` x multiplier^(n-1), at most `backoff_max` (unless it is set, four times
-//! `recovery_timeout`), and jitter takes some of it off. A close does not forget how many there were: libraries that do flap
-//! between long outages and short successes. As in Envoy, each `recovery_timeout` spent Closed takes back one. Openings after the
-//! one that reached the cap are not counted, or many healthy intervals would pass before the next opening is shorter. (Envoy's
-//! multiplier once grew without a bound behind its cap.)
+//! The n-th opening in a row lasts `recovery_timeout` x multiplier^(n-1), at most `backoff_max` (unless it is set, four
+//! times `recovery_timeout`), and jitter takes some of it off. Closing does not reset the count: libraries that reset
+//! it flap between long outages and short successes. As in Envoy, each `recovery_timeout` spent Closed lowers the count
+//! by one. Openings after the one that reached the cap are not counted, or many healthy intervals would pass before the
+//! next opening is shorter. (Envoy's multiplier once grew without a bound behind its cap.)
 //!
 //! Openings of the whole cluster do not grow: they last one `recovery_timeout`.
 //!
@@ -24,12 +24,12 @@ pub struct Backoff {
     pub(super) steps: u32,
     /// Since when the breaker has been Closed, if it is and has opened before.
     healthy_since: Option<MonoTime>,
-    /// How long the last opening was to last.
+    /// The planned duration of the last opening.
     last: Option<Duration>,
 }
 
 impl Backoff {
-    /// One more opening: how long it lasts, by this count or as somebody else has given it.
+    /// Counts another opening. Returns its duration: `given`, or else the backoff with jitter.
     pub fn open(&mut self, now: MonoTime, policy: &Policy, given: Option<Duration>, rng: &mut dyn Rng) -> Duration {
         self.leave_closed(now, policy);
         let (wait, steps) = grown(policy, self.steps.saturating_add(1));
@@ -37,7 +37,7 @@ impl Backoff {
         *self.last.insert(given.unwrap_or_else(|| draw(wait, policy, rng)))
     }
 
-    /// As it was with so many.
+    /// Restores a saved count of consecutive openings.
     pub fn restore(&mut self, now: MonoTime, steps: u32, is_closed: bool) {
         *self = Self { steps, healthy_since: (is_closed && steps > 0).then_some(now), last: None };
     }
@@ -48,7 +48,7 @@ impl Backoff {
         grown(policy, self.steps.saturating_add(1)).0
     }
 
-    /// The same opening once more: as long as the last, no step further.
+    /// Returns the last duration again, without growing the backoff.
     pub fn repeat(&mut self, policy: &Policy, rng: &mut dyn Rng) -> Duration {
         let steps = self.steps.max(1);
         *self.last.get_or_insert_with(|| draw(grown(policy, steps).0, policy, rng))
@@ -67,7 +67,7 @@ impl Backoff {
     }
 }
 
-/// How long the n-th consecutive opening lasts, and the least n for which it lasts so long.
+/// Returns the duration of the n-th consecutive opening, and the smallest n with that duration.
 fn grown(policy: &Policy, n: u32) -> (Duration, u32) {
     let multiplier = u128::from(policy.backoff.multiplier_milli.max(1_000));
     let max = policy.backoff.max.as_nanos();
@@ -81,7 +81,7 @@ fn grown(policy: &Policy, n: u32) -> (Duration, u32) {
     (Duration::from_nanos(u64::try_from(wait).unwrap_or(u64::MAX)), steps)
 }
 
-/// What jitter leaves of a wait.
+/// Applies jitter to a wait.
 fn draw(wait: Duration, policy: &Policy, rng: &mut dyn Rng) -> Duration {
     match policy.backoff.jitter {
         Jitter::None => wait,
@@ -90,8 +90,8 @@ fn draw(wait: Duration, policy: &Policy, rng: &mut dyn Rng) -> Duration {
     }
 }
 
-/// Uniform from nothing to `most`. The bias of reducing 64 random bits is below one part in a thousand million for
-/// any wait under a minute.
+/// Uniform from zero to `most`. The bias of reducing 64 random bits is below one part in a billion for any wait under a
+/// minute.
 fn up_to(most: Duration, rng: &mut dyn Rng) -> Duration {
     let nanos = most.as_nanos().saturating_add(1);
     let drawn = (u128::from(rng.next_u64()) * nanos) >> 64;

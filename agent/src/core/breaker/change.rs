@@ -1,7 +1,7 @@
 //! How a breaker changes its state: by time, by an operator, by a verdict. All changes go through one function.
 //!
-//! **Invariant:** whoever is in a state got there by [`Breaker::enter`], so a new generation, a new reason and the end of
-//! whatever was holding always come together.
+//! **Invariant:** transitions go through [`Breaker::enter`], so the generation, the reason and the timers of sustained
+//! conditions always change together.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
 impl Breaker {
-    /// When something happens by itself: HalfOpen has waited enough, an operator's time is over, a condition has held
-    /// long enough. The end of Open is not among these: see [`Breaker::half_open_due`].
+    /// Returns the next timer: HalfOpen's maximum wait, the end of an override, a ramp's next check, or a sustained
+    /// condition. For the end of Open see [`Breaker::half_open_due`].
     pub fn deadline(&self) -> Option<MonoTime> {
         match &self.state {
             State::Closed => self.sustained.deadline(&self.policy),
@@ -42,7 +42,7 @@ impl Breaker {
         }
     }
 
-    /// Does what is due by itself at `now`; nothing if nothing is. To be called at each [`Breaker::deadline`].
+    /// Fires the timer that is due at `now`, if any. Call it at each [`Breaker::deadline`].
     pub fn expire(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return None;
@@ -56,8 +56,8 @@ impl Breaker {
             (State::Disabled(_) | State::MetricsOnly { .. }, true) => self.close(now, Reason::OperatorHoldOver),
             (State::HalfOpen { out, overdue, .. }, _) => match self.policy.half_open.after_max_wait {
                 AfterMaxWait::Closed => self.close(now, Reason::MaxWaitOver),
-                // There were fewer calls than probes are wanted, but all of them went well. Who calls once a minute would else be
-                // refused every other time for good.
+                // There were too few probes, but all succeeded. Without this arm, a client that calls once a minute
+                // would be refused every other time for ever.
                 AfterMaxWait::Open if *out + *overdue == 0 && self.all_went_well() => self.come_through(now, rng),
                 AfterMaxWait::Open => {
                     let wait = self.backoff.repeat(&self.policy, rng);
@@ -81,19 +81,19 @@ impl Breaker {
         counts.total + answered > 0 && counts.failed == 0 && is_borne
     }
 
-    /// Asks the conditions anew, because time has passed.
+    /// Rolls the window and evaluates the conditions again.
     pub(super) fn look_again(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         self.window.roll(now);
         self.look(now, None, rng)
     }
 
-    /// Begins HalfOpen, from wherever it is: because its time in Open is over, or else because an operator says so.
+    /// Enters HalfOpen from any state: because Open has expired, or else by an operator's action.
     pub fn half_open(&mut self, now: MonoTime) -> Option<Notice> {
         let due = matches!(self.state, State::Open { until } if now >= until);
         self.enter_half_open(now, if due { Reason::RecoveryTimeoutOver } else { Reason::Operator(None) })
     }
 
-    /// Stays Open for as long again, counted from now.
+    /// If Open, stays Open for at least one `recovery_timeout` from now.
     pub fn wait_on(&mut self, now: MonoTime) {
         let wait = self.policy.recovery_timeout;
         if let State::Open { until } = &mut self.state {
@@ -101,14 +101,14 @@ impl Breaker {
         }
     }
 
-    /// Has waited long enough, if it is Open: the next call probes.
+    /// If Open, ends the wait so that the next call probes.
     pub fn wait_no_more(&mut self, now: MonoTime) {
         if let State::Open { until } | State::Together { open_until: Some(until) } = &mut self.state {
             *until = (*until).min(now);
         }
     }
 
-    /// Opens, for the time the backoff says or the given one. Counts for the backoff.
+    /// Opens for `wait`, or else for the backoff's duration. Either way the backoff grows.
     pub fn open(&mut self, now: MonoTime, wait: Option<Duration>, rng: &mut dyn Rng) -> Option<Notice> {
         if self.state.kind() == StateKind::Open {
             return None;
@@ -117,7 +117,7 @@ impl Breaker {
         self.enter(now, State::Open { until: now + wait }, Reason::Operator(None))
     }
 
-    /// Carries out an operator's action. One that changes no state still replaces who, why and until when.
+    /// Applies an operator's action. If the state stays the same, the user, reason and expiry are still replaced.
     pub fn operate(&mut self, now: MonoTime, action: Action) -> Option<Notice> {
         let state = match action {
             Action::ForceOpen(hold) => State::ForcedOpen(hold),
@@ -144,7 +144,7 @@ impl Breaker {
         self.enter(now, state, reason)
     }
 
-    /// Closes, if nobody has probed for a while though probes may go, and so many calls went well that were no probes.
+    /// Closes if probes have been allowed for a while, none is in flight, and enough other calls (`good`) succeeded.
     pub fn close_unprobed(&mut self, now: MonoTime, good: u64) -> Option<Notice> {
         let probes = self.policy.half_open.verdict.probes();
         let idle_since = match self.state {
@@ -156,14 +156,14 @@ impl Breaker {
         is_over.then(|| self.close(now, Reason::ProbesSucceeded { probes })).flatten()
     }
 
-    /// Trips, if it is Closed or Ramping, for a reason that somebody else has found.
+    /// Trips for a reason found outside the breaker, if it is Closed or Ramping.
     pub fn trip_for(&mut self, now: MonoTime, reason: Reason, rng: &mut dyn Rng) -> Option<Notice> {
         let lets_go = matches!(self.state, State::Closed | State::Ramping(_));
         lets_go.then(|| self.trip(now, reason, rng)).flatten()
     }
 
-    /// Refuses calls together with other hosts, which have done so for a while already. What is out comes back too late.
-    /// Open lasts for `whole`, on all of them until the same moment.
+    /// Joins an opening that began `been` ago. Outcomes of calls in flight will be dropped. Open lasts for `whole` in
+    /// total, so it ends at the same moment on all hosts.
     pub fn join(&mut self, now: MonoTime, reason: Reason, been: Duration, whole: Duration) -> Option<Notice> {
         self.away_since.get_or_insert(now.before(been));
         if let Some(usual) = &mut self.usual {
@@ -177,7 +177,7 @@ impl Breaker {
         notice
     }
 
-    /// Has the probes of all hosts go, if the time for that has come.
+    /// Begins the shared HalfOpen of an opening, if its Open has expired.
     pub fn probe_together(&mut self, now: MonoTime) -> Option<Notice> {
         match self.state {
             State::Together { open_until: Some(until) } if now >= until => {
@@ -187,7 +187,7 @@ impl Breaker {
         }
     }
 
-    /// Nobody has asked for so long that what was known says nothing any more.
+    /// Silently resets to Closed, because the state and the counts are stale.
     pub fn forget_all(&mut self, now: MonoTime) {
         self.empty();
         (self.state, self.since, self.reason) = (State::Closed, now, None);
@@ -228,7 +228,7 @@ impl Breaker {
         self.enter(now, state, reason)
     }
 
-    /// The one place where the state changes. Entering the state it is in tells nobody and keeps the generation.
+    /// Performs a transition. Re-entering the current state returns no notice and keeps the generation.
     pub(super) fn enter(&mut self, now: MonoTime, state: State, reason: Reason) -> Option<Notice> {
         let (from, to) = (self.state.kind(), state.kind());
         if from == StateKind::Closed && to != from {

@@ -1,23 +1,24 @@
 //! Which conditions of a policy hold for given counts. Pure arithmetic, in integers.
 //!
-//! A rate trips at or above its threshold (of six peers with a rate, four do it so; with `>` a threshold of 100 %
-//! needs a special case), and only if at least one call of its sort is there, so that 0 % means "any". Below the
-//! minimum throughput rates and the average are undefined; counts and the run of failures are not. The run is asked
-//! first: where several hold, the one that is sure soonest names the trip.
+//! A rate trips at or above its threshold (as in four of six comparable libraries; with `>` a threshold of 100 % needs
+//! a special case), and only if at least one call matches, so 0 % means "any". Below the minimum throughput, rates and
+//! the average are undefined; counts and consecutive failures are not. Consecutive failures are checked first: if
+//! several conditions hold, the fastest to detect an outage gives the reason.
 
 use crate::core::calls::counts::Tally;
 use crate::core::policy::{DEFAULT_ERROR_RATE, Policy, Rate};
 use crate::core::reason::{RateOf, Reason};
 use crate::core::time::MonoTime;
 
-/// Of which calls conditions are asked.
+/// The calls over which conditions are evaluated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subset {
-    /// Of those in the window.
+    /// The whole window.
     All,
-    /// Of those that are left without one child of the service: two thirds of what is needed of all are enough.
+    /// The window without one child's calls. Two thirds of each required count are enough.
     Rest,
-    /// Of a full set of probes: rates and the average without a minimum, by the default rate of failures where there is none.
+    /// A full set of probes. Only rates and the average apply, without a minimum. If the policy has no failure rate,
+    /// the default is used.
     Probes,
 }
 
@@ -31,7 +32,8 @@ impl Subset {
     }
 }
 
-/// Every condition of a policy in the order they are asked: why it holds for these sums and a row of so many failures, if it does.
+/// Evaluates each condition in order against `tally` and `row` consecutive failures. Yields a reason for each that
+/// holds, and `None` for the others.
 pub fn reasons(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> impl Iterator<Item = Option<Reason>> {
     let (conditions, counts) = (&policy.conditions, tally.counts());
     let is_defined = of == Subset::Probes || of.is_enough(counts.total, policy.minimum_throughput);
@@ -70,34 +72,34 @@ pub fn reasons(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> impl Ite
     always.into_iter().chain(of_kinds)
 }
 
-/// The first condition that holds, with why.
+/// Returns the reason of the first condition that holds.
 #[inline]
 pub fn first(policy: &Policy, tally: &Tally, row: u64) -> Option<Reason> {
     let counts = tally.counts();
-    // Nearly every call there is ends here: whatever can hold needs a failure or a slow call, but for the average.
+    // Nearly all calls return here: every condition except the average needs a failed or slow call.
     if counts.failed + counts.slow + row == 0 && policy.conditions.average_response_time.is_none() {
         return None;
     }
     first_of(policy, Subset::All, tally, row)
 }
 
-/// The same of some of the calls.
+/// As [`first`], for a subset of the calls.
 pub fn first_of(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> Option<Reason> {
     reasons(policy, of, tally, row).flatten().next()
 }
 
 /// Since when each condition has held without a break, for policies with `sustained`.
 ///
-/// A condition is looked at after every outcome, just before one (the window may have rolled), and at the moment its
-/// time would be up; if it does not hold at any of these it starts anew.
+/// A condition is evaluated after every outcome, just before one (the window may have rolled), and at its deadline. Its
+/// timer restarts whenever it does not hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sustained {
     since: Vec<Option<MonoTime>>,
 }
 
 impl Sustained {
-    /// Looks at every condition now; the first that has held for as long as asked, with why. Where nothing is asked, it is
-    /// answered at once and leaves nothing behind.
+    /// Returns the reason of the first condition that has held long enough. Without `sustained`, a condition counts at
+    /// once and no timers are kept.
     #[inline]
     pub fn look(&mut self, now: MonoTime, policy: &Policy, tally: &Tally, streak: u64) -> Option<Reason> {
         let Some(asked) = policy.conditions.sustained else { return first(policy, tally, streak) };

@@ -1,7 +1,7 @@
-//! How a breaker comes back: its part in a ramp, whoever ended the Open before it.
+//! The breaker's Ramping state, after either its own Open or the cluster's.
 //!
-//! In Ramping calls count as in Closed, and any condition trips; what is special is which calls go, and that is the ramp's
-//! affair (`core/breaker/ramp`).
+//! Calls are counted as in Closed, and any condition trips. The ramp (`core/recovery/ramp`) decides which calls are
+//! admitted.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::core::recovery::ramp::{CallEnd, DWELL, PeerRamp, Ramp, RampStart, Ram
 use crate::core::time::MonoTime;
 
 impl Breaker {
-    /// Somebody asks, while calls may be refused; perhaps for one that he has picked from the share that goes.
+    /// Counts an acquire while calls may be refused. `is_picked` means the client has already applied the share.
     pub fn asked(&mut self, now: MonoTime, is_picked: bool) {
         self.demand.asked(now, 1);
         if let State::Ramping(ramp) = &mut self.state {
@@ -32,7 +32,7 @@ impl Breaker {
         }
     }
 
-    /// Looks at what calls have met, here and where peers ramp, and does what follows; at each [`Breaker::deadline`].
+    /// Adjusts the ramp by local and peer delays. Call it at each [`Breaker::deadline`].
     pub fn steer(&mut self, now: MonoTime, heard: &[PeerRamp], rng: &mut dyn Rng) -> Option<Notice> {
         let State::Ramping(ramp) = &mut self.state else { return None };
         if now < ramp.next_look() {
@@ -45,7 +45,7 @@ impl Breaker {
         }
     }
 
-    /// Lets no more than such a share of the calls go, because most others do.
+    /// Starts a ramp at `share`, because most peers are ramping.
     pub fn follow(
         &mut self,
         now: MonoTime,
@@ -58,7 +58,7 @@ impl Breaker {
         self.enter_ramp(now, start, Reason::RampAdopted { number })
     }
 
-    /// The own probes have decided that calls may come back; nothing where there are none.
+    /// Starts the recovery after local probes succeeded. Does nothing outside HalfOpen.
     pub(super) fn come_through(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         let State::HalfOpen { probes, answered, fastest, .. } = &self.state else { return None };
         let probes = probes.counts().total + answered;
@@ -67,7 +67,7 @@ impl Breaker {
         self.come_back(now, reason, Comeback { usual, demand, ..self.back }, rng)
     }
 
-    /// Probes have decided that calls may come back: by a ramp, or all at once.
+    /// Starts a ramp after successful probes, or closes if no ramp is needed.
     pub fn come_back(&mut self, now: MonoTime, reason: Reason, back: Comeback, rng: &mut dyn Rng) -> Option<Notice> {
         match self.start(now, back, None, rng) {
             Some(start) => self.enter_ramp(now, start, reason),
@@ -83,7 +83,7 @@ impl Breaker {
     pub(super) fn settle_ramped(&mut self, now: MonoTime, number: u32, call: Classified, rng: &mut dyn Rng) -> Settled {
         let State::Ramping(ramp) = &mut self.state else { return Settled::uncounted(call) };
         let met = match call {
-            // The host's own fault says nothing of what the service bears.
+            // A host fault is no evidence of the service's capacity.
             Classified::Counts(sample) if sample.is_host_fault() => CallEnd::Nothing,
             Classified::Counts(sample) if sample.is_failure() => CallEnd::Failure,
             Classified::Counts(_) => CallEnd::Success,
@@ -97,7 +97,7 @@ impl Breaker {
         }
     }
 
-    /// What a ramp begins with, at the share given or at one for the time the service was away; `None` if none is needed.
+    /// Returns the ramp's parameters, or `None` if no ramp is needed. The default share depends on the outage's length.
     fn start(&self, now: MonoTime, back: Comeback, share: Option<Rate>, rng: &mut dyn Rng) -> Option<RampStart> {
         let steps = match &self.policy.ramp {
             RampPlan::Off => return None,
@@ -111,7 +111,7 @@ impl Breaker {
         }
         let [credit, jitter] = [rng.next_u32(), rng.next_u32()];
         let dwell = DWELL * (900 + jitter % 201) / 1_000;
-        // Nobody is always as fast as the luckiest probe; but what is added to a slow one hides a queue.
+        // Most calls are slower than the fastest probe, but a larger margin on a slow probe would hide a queue.
         let usual = back.usual * 13 / 10;
         Some(RampStart { share, steps, usual, before: self.took_before, dwell, credit, guards: back.guards })
     }

@@ -1,4 +1,4 @@
-//! What a breaker tells the world, and what is told of its openings and of the host itself.
+//! Notices: events about a breaker, its openings, and the host itself.
 
 use std::time::Duration;
 
@@ -22,11 +22,11 @@ pub struct Transition {
 pub enum Notice {
     /// Its state changed.
     Changed(Transition),
-    /// It lets another share of the calls go.
+    /// The share of its ramp changed.
     Share { share: Rate, why: StepCause },
     /// It only measures, and a condition was crossed that would have tripped it.
     Exceeded(Reason),
-    /// Something happened to its opening, or in it.
+    /// An event of its opening.
     Cluster(ClusterNotice),
 }
 
@@ -40,10 +40,11 @@ impl Notice {
     }
 }
 
-/// What there is to tell of an opening. Where it changes what the agent does with calls, a [`Notice::Changed`] follows.
+/// An event of an opening. If it changes how calls are admitted, a [`Notice::Changed`] follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClusterNotice {
-    /// It entered an opening, from another or from none. It rests on hearsay where the host's own calls say nothing of the sort.
+    /// The service entered an opening, possibly from another. `on_hearsay` means that none of the host's own calls had
+    /// failed.
     Entered { number: u64, from: Option<u64>, how: WayIn, on_hearsay: bool, judged: Judgement },
     /// Its time in Open is over: claimed probes may go.
     HalfOpen { number: u64 },
@@ -57,11 +58,11 @@ pub enum ClusterNotice {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WayIn {
-    /// It judged for itself and was the first it knows of.
+    /// The host decided by its own judgement, and knows of no earlier host.
     Started,
-    /// It judged for itself; others were there before.
+    /// The host decided by its own judgement, after other hosts.
     Joined,
-    /// Most of the others are there.
+    /// The host followed enough peers that are in the opening.
     Adopted,
 }
 

@@ -1,4 +1,4 @@
-//! Looking at a breaker. Nothing here changes anything.
+//! Read-only accessors of a breaker.
 
 use super::Breaker;
 use super::conditions::{self, Subset};
@@ -38,8 +38,8 @@ impl Breaker {
         }
     }
 
-    /// How many failures in a row count at `now`. None does once so much time has passed without one that a breaker opened by
-    /// the last would be probing.
+    /// Returns the consecutive failures at `now`. The streak expires once a breaker opened by its last failure would be
+    /// probing.
     pub fn row(&self, now: MonoTime) -> u64 {
         let is_old = || now.since(self.streak.latest) >= self.backoff.next(now, &self.policy);
         if self.streak.failures == 0 || is_old() { 0 } else { self.streak.failures }
@@ -53,12 +53,12 @@ impl Breaker {
         conditions::first_of(&self.policy, Subset::Rest, &rest, self.streak.failures.saturating_sub(in_row)).is_some()
     }
 
-    /// Who deploys the service, if somebody does.
+    /// Returns the deploy in progress, if any.
     pub fn deployed(&self, now: MonoTime) -> Option<&Hold> {
         self.deploy.as_deref().filter(|hold| hold.until.is_some_and(|until| now < until))
     }
 
-    /// The present row of failures, however old.
+    /// The current streak of failures, however old.
     pub fn streak(&self) -> Streak {
         self.streak
     }

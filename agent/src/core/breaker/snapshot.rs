@@ -1,8 +1,8 @@
-//! What of a breaker outlives the agent, and how the next life goes on from it.
+//! The part of a breaker that survives a restart of the agent.
 //!
-//! A service that was Open stays Open for the time that was left, and is then probed. One that was probed or ramping is probed at
-//! once: what held for it may be over. Windows are kept as sums, which then count as if all their calls had just ended. A service
-//! with others below it begins a new window, because nobody could take the calls of one of those out again.
+//! An Open service stays Open for its remaining time, and is then probed. One that was probing or ramping is probed at
+//! once, because that state may be stale. Windows are saved as sums, and restored as if all their calls had just ended.
+//! A parent starts with an empty window, because a child's calls could not be removed from the sums.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,34 +24,34 @@ pub struct Snapshot {
     /// Consecutive openings that its backoff counts.
     pub openings: u32,
     pub row: u64,
-    /// Its window; nothing in it where others are below it.
+    /// The sums of its window; empty for a parent.
     pub window: Counts,
     pub totals: Totals,
-    /// What was usual, where its policy judges by that.
+    /// The baseline failure rate, if the policy uses adaptive detection.
     pub usual: Option<UsualSnapshot>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotState {
     Closed,
-    /// They were refused, or only some went.
+    /// Some or all calls were refused.
     Away {
-        /// For how long they were still to be refused.
+        /// The remaining time in Open.
         left: Duration,
     },
-    /// An operator had spoken.
+    /// An override was in force.
     Held {
         state: StateKind,
-        /// Who, and why; the end counts from when it was kept.
+        /// The operator who set it.
         uid: u32,
         said: Option<Arc<str>>,
-        /// For how long it still held; `None` until another word.
+        /// The time remaining when it was saved; `None` if it does not expire.
         left: Option<Duration>,
     },
 }
 
 impl Snapshot {
-    /// The same after the agent was away for so long. What is older than `window` is no longer in it.
+    /// Ages the snapshot by the downtime `away`. Its counts are dropped if that is at least `window`.
     pub fn after(mut self, away: Duration, window: Option<Duration>) -> Self {
         match &mut self.place {
             SnapshotState::Closed => {}
@@ -71,7 +71,7 @@ impl Breaker {
         self.backoff.steps
     }
 
-    /// Takes the place of one that was kept so long ago. Nothing is told: nothing has happened.
+    /// Restores a snapshot saved `away` ago. This is not a transition, so there is no notice.
     pub fn restore(&mut self, now: MonoTime, kept: &Snapshot, away: Duration) {
         if let (Some(usual), Some(kept)) = (&mut self.usual, &kept.usual) {
             usual.restore(kept, away);

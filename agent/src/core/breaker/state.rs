@@ -13,31 +13,31 @@ pub enum State {
     /// Calls flow and are counted.
     Closed,
     Open {
-        /// From when on probes may go (inclusive).
+        /// When probing may begin (inclusive).
         until: MonoTime,
     },
     HalfOpen {
         /// When it ends without a verdict.
         deadline: MonoTime,
-        /// Probes that are out.
+        /// Probes in flight.
         out: u64,
         /// Probes that take longer than their lease: their callers still wait, and others may go in their place.
         overdue: u64,
-        /// Probes that were answered with what counts nowhere.
+        /// Probes whose answers were ignored.
         answered: u64,
-        /// Whose affair failed probes are.
+        /// The child whose failed probes are excused.
         blame: Blame,
-        /// Probes that came back.
+        /// Completed probes.
         probes: Tally,
-        /// What the fastest good one took.
+        /// The latency of the fastest successful probe.
         fastest: Option<Duration>,
     },
     /// Calls are refused and then probed by all hosts together, in an opening that has a budget of probes.
     Together {
-        /// From when on probes may go (inclusive); `None` once they may.
+        /// When probing may begin (inclusive); `None` once it has.
         open_until: Option<MonoTime>,
     },
-    /// A growing share of the calls goes, and is counted.
+    /// A growing share of the calls is admitted and counted.
     Ramping(Box<Ramp>),
     /// Refused by an operator.
     ForcedOpen(Hold),
@@ -46,25 +46,25 @@ pub enum State {
     /// Recorded and never refused, by an operator.
     MetricsOnly {
         hold: Hold,
-        /// Whether it has been told that a condition holds that would have tripped.
+        /// Whether a notice was already sent that a condition holds.
         is_told: bool,
     },
 }
 
-/// The child through which probes of a service have failed, if one has: what one child fails at is its own affair, and must not
-/// keep its parent from coming back for the others.
+/// The first child through which a probe failed, if any. One failing child must not keep its parent from recovering for
+/// the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Blame(Option<u32>);
 
 impl Blame {
-    /// Whether a failed probe that came this way is one child's own affair: the first one's that failed is.
+    /// Whether to ignore a failed probe with this lineage. Only the first child to fail is excused.
     pub fn excuses(&mut self, lineage: Lineage) -> bool {
         let child = Some(lineage[0]).filter(|child| *child != 0);
         child.is_some() && *self.0.get_or_insert(lineage[0]) == lineage[0]
     }
 }
 
-/// An operator's word.
+/// The user, reason and expiry of an override.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
     pub uid: u32,
@@ -126,7 +126,7 @@ impl State {
         }
     }
 
-    /// When calls that are refused now may be tried again, where that is a matter of time.
+    /// When refused calls may be tried again, if known.
     pub fn refuses_until(&self) -> Option<MonoTime> {
         match self {
             Self::Open { until } => Some(*until),

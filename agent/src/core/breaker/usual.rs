@@ -1,15 +1,16 @@
-//! How many calls usually fail, and when they look like failure rather than like usual.
+//! Adaptive detection: learns the baseline failure rate, and trips when calls depart from it.
 //!
-//! A sequential test for each of three questions: do clearly more calls fail than usual, do half of them, do all? Each call
-//! multiplies the odds by how much likelier it is then than in usual times; in logarithms it adds to a score, which is never below
-//! zero. No test with as few false alarms finds a change sooner (Lorden 1971, Moustakides 1986).
+//! A sequential test for each of three questions: do clearly more calls fail than usual, do half of them, do all? Each
+//! call multiplies the odds by how much likelier its outcome is under that hypothesis than at the baseline; in
+//! logarithms it adds to a score, which is never below zero. No test with as few false alarms finds a change sooner
+//! (Lorden 1971, Moustakides 1986).
 //!
-//! **The limit** comes from a budget, one false trip in so long a time: scores of independent calls reach x about once in e^x calls.
-//! Real failures come in bursts, so the limit is also above any score of the last day that led to nothing. An opening that was over
-//! with the first probes led to nothing too. And two failures never trip.
+//! **The limit** comes from a budget of one false trip per period: with independent calls a score reaches x about once
+//! in e^x calls. Real failures come in bursts, so the limit also exceeds every harmless score of the last day. That
+//! includes openings that ended with the first probes. Outside a deploy, two failures never trip.
 //!
-//! **While a service is being deployed** that one or two failures suffice is worth more than the budget. What stays is that the limit
-//! is above any score of the last day: the ten minutes of a deploy are then a hundredth as likely as that day to bring a higher one.
+//! **During a deploy**, tripping on one or two failures matters more than the budget. The limit still exceeds every
+//! score of the last day: the ten minutes of a deploy are a hundredth as likely as that day to produce a higher one.
 
 mod hours;
 
@@ -23,31 +24,31 @@ use hours::Hours;
 
 pub use hours::Hour;
 
-/// What is usual of the calls to a service.
+/// The baseline failure rate of a service, and the three tests against it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usual {
     hours: Hours,
     more: Suspicion,
     half: Suspicion,
     dead: Suspicion,
-    /// How many calls were known when the tests were set, and until when that holds.
+    /// The number of known calls when the tests were tuned, and when that tuning expires.
     set_for: (u64, MonoTime),
-    /// Since all scores were zero.
+    /// The calls since all scores were last zero.
     row: Hour,
-    /// What the last trip was for.
+    /// The calls that caused the last trip.
     tripped_for: Hour,
 }
 
-/// What outlives the agent.
+/// The part that survives a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UsualSnapshot {
     /// The calls of the last day, hour by hour, the present one first.
     pub hours: Vec<Hour>,
-    /// For how long they are known.
+    /// The length of this history.
     pub known_for: Duration,
 }
 
-/// One question. Thousandths of a natural logarithm.
+/// One sequential test. Values are in thousandths of a natural logarithm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Suspicion {
     score: u32,
@@ -60,14 +61,13 @@ impl Usual {
         UsualSnapshot { hours: self.hours.backwards(), known_for: self.hours.known_for(now) }
     }
 
-    /// Knows what the last life knew, which ended so long ago.
+    /// Restores the baseline from a snapshot saved `away` ago.
     pub fn restore(&mut self, kept: &UsualSnapshot, away: Duration) {
         self.hours = Hours::restored(&kept.hours, away, kept.known_for);
         self.set_tests(MonoTime::START);
     }
 
-    /// Takes in calls that all went so, perhaps while the service is being deployed. Why it should open, if they are too many
-    /// failures.
+    /// Records calls that all had the same outcome. Returns a reason to trip if there are too many failures.
     pub fn note(
         &mut self,
         now: MonoTime,
@@ -104,31 +104,31 @@ impl Usual {
 
     /// The share of calls that usually fail at this time of the day, if enough is known.
     pub fn failing(&self, now: MonoTime) -> Option<Rate> {
-        // Nobody reads more than a tenth of a percent.
+        // A tenth of a percent is precise enough for display.
         let ppm = self.rate(now).ppm().next_multiple_of(1_000);
         self.is_known().then(|| Rate::from_ppm(ppm).unwrap_or(Rate::ALL))
     }
 
-    /// Forgets what came since all was usual.
+    /// Resets the scores, and drops the calls since they were last zero.
     pub fn begin_anew(&mut self) {
         [&mut self.more, &mut self.half, &mut self.dead].into_iter().for_each(|test| test.score = 0);
         self.row = Hour::default();
     }
 
-    /// The last trip was right: probes fail too.
+    /// Confirms the last trip, so that its failures are not learned as usual.
     pub fn was_right(&mut self) {
         self.tripped_for = Hour::default();
     }
 
-    /// The last trip was over with the first probes: so many failures are usual, and it takes more the next time. How far the score
-    /// would have risen without the trip nobody knows; half as far again is a guess.
+    /// Learns the failures of an unconfirmed trip as usual, so that the next trip takes more. The score that they would
+    /// have reached without the trip is unknown; 1.5 times the observed one is a guess.
     pub fn led_to_nothing(&mut self, now: MonoTime) {
         let row = std::mem::take(&mut self.tripped_for);
         self.hours.add(now, Hour { highest: row.highest.saturating_add(row.highest / 2), ..row });
         self.set_tests(now);
     }
 
-    /// All is as usual: what came until now is, too.
+    /// Adds the pending calls to the baseline.
     fn learn(&mut self, now: MonoTime) {
         self.hours.add(now, std::mem::take(&mut self.row));
         let known = self.set_for.0;
@@ -161,8 +161,8 @@ impl Usual {
         limit.min((IN_DEPLOY * sensitivity.deploy_failures).max(highest + 1))
     }
 
-    /// The share of calls that usually fail at this time of the day: as many as can be meant where few are known, and as many as
-    /// surely failed in any hour near it.
+    /// Returns the baseline failure rate for this time of day: an upper confidence bound, and at least the lower bound
+    /// of each nearby hour.
     fn rate(&self, now: MonoTime) -> Rate {
         let ppm = |failures: u64, calls: u64| failures.saturating_mul(1_000_000) / calls.max(1);
         let doubt = |failures: u64| 2 * (failures + 1).isqrt();
@@ -196,27 +196,27 @@ fn milli(nats: f64) -> u32 {
     (nats * 1_000.0) as u32
 }
 
-/// So many calls must be known; fixed limits hold before.
+/// Calls needed for a baseline. Until then the fixed conditions apply.
 const KNOWN: u64 = 200;
 
 const LEAST_FAILURES: u64 = 3;
 
-/// So many in a row always trip, or a service that dies every hour would teach that this is usual.
+/// This many consecutive failures always trip. Otherwise hourly outages would be learned as usual.
 const MOST_FAILURES: u32 = 50;
 
-/// So much more than usual is clearly more, or twice the usual.
+/// "Clearly more" is the baseline plus this rate, and at least twice the baseline.
 const MORE: f64 = 0.1;
 
-/// So many calls to a dead service fail.
+/// The assumed failure rate of a dead service.
 const DEAD: f64 = 0.999;
 
-/// Nothing fails more rarely, as far as can be learned.
+/// The lowest baseline that can be learned.
 const RARE_PPM: u32 = 1_000;
 
-/// What each of the failures must add that are enough in a deploy: as much as when one call in 400 usually fails.
+/// The score required per failure during a deploy: what one failure adds at a baseline of one in 400.
 const IN_DEPLOY: u32 = 6_000;
 
-/// What fails more often has no usual.
+/// The highest baseline: a higher failure rate is never usual.
 const OFTEN_PPM: u32 = 500_000;
 
 /// The lowest limit, however few calls there are: odds of 3,000 to 1.

@@ -1,10 +1,9 @@
 //! What one child has put into the window of one of its ancestors, so that it can be taken out again.
 //!
-//! "Paths are judged deepest first; as a child trips, its outcomes leave its ancestors' windows": one dead instance must
-//! not open the breaker of the whole service. For an ancestor with a time window the share is a second window of the
-//! same shape; with a count window the entries themselves say where they came from. The failures in the ancestor's present
-//! row are counted too. A share belongs to one filling of the window and one row; when the ancestor has begun
-//! another, the share begins again with it.
+//! Paths are judged deepest first. When a child trips, its outcomes leave its ancestors' windows, so that one dead
+//! instance cannot open the whole service. For a time window the contribution is a second window of the same shape; in
+//! a count window each sample records its lineage. The child's part of the ancestor's failure streak is counted too.
+//! When the ancestor resets its window or its streak, that part of the contribution is reset with it.
 
 use super::counts::{Sample, Streak};
 use super::spans::OwnSpans;
@@ -16,14 +15,14 @@ use crate::core::time::MonoTime;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contribution {
     pub window: Option<TimeWindow>,
-    /// The ancestor's row of failures and filling of the window, with the child's failures in that row.
+    /// The ancestor's streak and window serials, with the child's failures in that streak.
     pub streak: Streak,
     /// Its part in the ancestor's testimony.
     pub spans: Option<Box<OwnSpans>>,
 }
 
 impl Contribution {
-    /// Notes a call that the ancestor has just taken into its window, in this run and by this policy.
+    /// Records a call that the ancestor has just counted, given the ancestor's streak and policy.
     pub fn record(&mut self, now: MonoTime, sample: Sample, ancestor: Streak, policy: &Policy) {
         if self.streak.window_serial != ancestor.window_serial {
             self.window = None;
@@ -36,7 +35,7 @@ impl Contribution {
         }
     }
 
-    /// Takes away what a child of the child had put in, for the same ancestor.
+    /// Removes a descendant's contribution to the same ancestor.
     pub fn forget(&mut self, now: MonoTime, below: &Self) {
         if let (Some(mine), Some(theirs)) = (&mut self.spans, &below.spans) {
             mine.withdraw(now, theirs);

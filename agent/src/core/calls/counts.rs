@@ -10,11 +10,11 @@ use crate::core::outcome::{Call, Cause, Origin, Outcome};
 use crate::core::policy::{Policy, SEGMENTS_BELOW_MAX};
 use crate::core::time::MonoTime;
 
-/// One counted call, or several that were alike in all that counts.
+/// One counted call, or several identical ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sample {
     flags: u8,
-    /// Which of the policy's kinds with conditions of their own, or [`NO_KIND`].
+    /// An index into the policy's conditions by kind, or [`NO_KIND`].
     kind: u8,
     /// How many calls it stands for.
     calls: u16,
@@ -30,11 +30,11 @@ pub type Lineage = [u32; SEGMENTS_BELOW_MAX];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Classified {
     Counts(Sample),
-    /// It counts in no window, but the service was there to answer.
+    /// Not counted in any window, but the service did answer.
     Answered,
-    /// It did not happen, or nobody knows how it went; the permit is given back.
+    /// The call did not happen, or its outcome is unknown. The permit is released.
     Nowhere,
-    /// Nobody is there any more who could say how it went: a failed probe, and else nothing.
+    /// The caller is gone. A probe counts as failed; any other call is not counted.
     Vanished(Lineage),
 }
 
@@ -61,10 +61,10 @@ pub struct Tally {
     kinds: Box<[u64]>,
 }
 
-/// The failures in a row, and which row it is.
+/// A run of consecutive failures.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Streak {
-    /// Changes whenever the row ends.
+    /// Changes whenever the streak ends.
     pub serial: u64,
     pub failures: u64,
     pub latest: MonoTime,
@@ -87,7 +87,7 @@ impl Sample {
         let outcome = policy.classify(call);
         let mut flags = match outcome {
             Outcome::Ignored if call.cause().is_none_or(Cause::is_answer) => return Classified::Answered,
-            // Who knows how long calls take has said before what a caller's giving up means.
+            // Abandoned calls that count as timeouts were reclassified earlier, by `AnswerTimes`.
             Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => return Classified::Nowhere,
             Outcome::Success => 0,
             Outcome::Failure => FAILED,
@@ -136,7 +136,7 @@ impl Sample {
         (self.duration_us != NO_DURATION).then(|| Duration::from_micros(self.duration_us.into()))
     }
 
-    /// Whether it makes a row of failures longer. A throttled call leaves the row as it is.
+    /// Whether it extends a failure streak. A throttled call leaves the streak unchanged.
     pub fn is_in_row(self) -> bool {
         self.flags & (FAILED | SOFT) == FAILED
     }
@@ -152,7 +152,7 @@ impl Counts {
         self.duration_us.checked_div(self.timed).map(Duration::from_micros)
     }
 
-    /// Calls that add up to these counts: which of the slow ones failed is not known any more.
+    /// Returns samples that reproduce these counts. Which of the slow calls failed is not preserved.
     pub fn samples(&self) -> impl Iterator<Item = Sample> + use<> {
         let Self { total, failed, slow, timeouts, host_faults, .. } = *self;
         let duration_us = self.average().map_or(NO_DURATION, clamp_us);
@@ -179,7 +179,7 @@ impl Counts {
         }
     }
 
-    /// Takes away what was added before; every counter, each at least as large.
+    /// Subtracts counts that were added before, so no counter can underflow.
     fn subtract(&mut self, other: &Self) {
         self.total -= other.total;
         self.failed -= other.failed;
@@ -236,7 +236,8 @@ impl Tally {
     }
 }
 
-/// The nearest of the policy's kinds: a refused connection counts as such where that has a condition, and not as `connect`.
+/// Returns the most specific of the policy's kinds: a refused connection counts as such where that has a condition, and
+/// not as `connect`.
 fn kind_index(policy: &Policy, call: &Call) -> u8 {
     let kinds = &policy.conditions.kinds;
     let Some(met) = call.cause().filter(|_| !kinds.is_empty()) else { return NO_KIND };
@@ -255,7 +256,7 @@ const SLOW: u8 = 4;
 const TIMED_OUT: u8 = 8;
 const HOST_FAULT: u8 = 16;
 
-/// Most calls of a window that outlive the agent: each is taken in by itself, and rates hardly change by more.
+/// Most calls restored into a window after a restart. They are replayed one by one, and more hardly change the rates.
 const KEPT_MAX: u64 = 1_000;
 
 /// No kind of its own: no policy has so many ([`crate::core::policy::KINDS_MAX`]).

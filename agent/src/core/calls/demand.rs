@@ -1,4 +1,4 @@
-//! How often a service is asked for, whatever is answered.
+//! The rate of acquires for a service, whether granted or refused.
 //!
 //! Counted only while calls may be refused: outcomes say nothing of the demand then. Sixteen half seconds, so that a
 //! demand that has changed during an outage is known before the service comes back.
@@ -15,7 +15,7 @@ pub struct Demand {
 }
 
 impl Demand {
-    /// So many calls are asked for.
+    /// Counts `calls` acquires.
     pub fn asked(&mut self, now: MonoTime, calls: u32) {
         let number = now.count_of(SLICE);
         if self.slices.left(number).is_empty() {
@@ -40,7 +40,7 @@ impl Demand {
 const SLICES: usize = 16;
 const SLICE: Duration = Duration::from_millis(500);
 
-/// A rate is taken over this time at least: three calls at once are no demand of thousands.
+/// The shortest averaging time, so that three simultaneous calls do not look like thousands a second.
 const TIME_MIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! How long calls took: a histogram whose quantiles are at most 2 % off, and which adds up across hosts.
 //!
-//! Each power of two has 32 buckets of one width, so a bucket is at most 1/32 of its values wide and its middle at most 1/64
-//! away from them. It counts microseconds, and what takes longer than 71 minutes is as long as that.
+//! Each power of two has 32 buckets of one width, so a bucket is at most 1/32 of its values wide and its middle at most
+//! 1/64 away from them. It counts microseconds, and caps durations at 71 minutes.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl Durations {
         self.total
     }
 
-    /// So many of a thousand took this long or less; nothing if there are none.
+    /// Returns the quantile given in thousandths, or `None` if the histogram is empty.
     pub fn quantile(&self, per_mille: u32) -> Option<Duration> {
         let wanted = (self.total * u64::from(per_mille.min(1_000))).div_ceil(1_000).max(1);
         let mut seen = 0;

@@ -1,23 +1,22 @@
-//! A host's own calls over the seven trailing spans it testifies about, and what such testimony is worth later.
+//! A host's own calls over the seven trailing spans that it reports to peers, and how such a report ages.
 //!
 //! Spans grow by four (16 ms to 65 s), so one of them fits a service that is called a thousand times a second and one
 //! that is called once a minute. Each is kept as the five newest buckets of a quarter span. Trailing is exact but for
-//! the oldest bucket, of which a part is within the span: it counts by that part, rounded. (Leaving it out would lose an
-//! eighth of the calls on average, and a host would seem to fall short of the rate it tells.)
+//! the oldest bucket, of which a part is within the span: it counts by that part, rounded. (Leaving it out would lose
+//! an eighth of the calls on average, and a host would seem to fall short of the rate it publishes.)
 //!
 //! All buckets lie on whole multiples of a tick of 4 ms, the shortest bucket, and a span's bucket is the next shorter
 //! span: so a longer span always holds at least what a shorter one does, and a call is only added to the count of the
-//! present tick. That goes into the seven spans when the tick is over; what is read adds it on a copy.
+//! present tick. That goes into the seven spans when the tick is over; reads add it to a copy.
 //!
 //! **Invariant:** 296 bytes, nothing on the heap: there is one for each of 10,000 services.
 //!
-//! Testimony that has travelled or waited is older than it says. What is known of the trailing span `s` after an age
-//! `a` are the calls that were in the span `s - a` when it was made; they are taken to be those of the next longer span
-//! that was told ([`aged`]). So for three quarters of its length a span is heard as it was told, a little late, then it
-//! loses weight in steps, and from 65.536 s on it says nothing. (Spreading calls evenly between two told spans sounds
-//! fairer and is not: at the beginning of an outage all failures are in the latest part of the span. Hosts that fail ten
-//! times a second and say so each time were then heard at 60 %, the rest filled up with silence; ten of them took
-//! three quarters of a second to agree on what takes a quarter.)
+//! A report ages in transit and in storage. At age `a`, the known calls of the trailing span `s` are those that were in
+//! the span `s - a` when the report was made. [`aged`] approximates them by the next longer reported span. So a span
+//! counts as reported for three quarters of its length, then loses weight in steps, and after 65.536 s nothing is left.
+//! (Interpolating between two spans is worse, because at the start of an outage all failures are in the newest part.
+//! Hosts that report ten failures a second would count at 60 %, with silence filling the rest, and ten of them would
+//! need 0.75 s to agree instead of 0.25 s.)
 
 use std::time::Duration;
 
@@ -41,7 +40,7 @@ pub struct OwnSpans {
     /// The number of the tick `pending` belongs to: the newest one.
     tick: u64,
     pending: Span,
-    /// Of each span its buckets, the newest first.
+    /// The buckets of each span, newest first.
     spans: [[Span; BUCKETS]; SPANS],
 }
 
@@ -49,7 +48,7 @@ impl OwnSpans {
     /// Adds calls that ended at `now`.
     #[inline]
     pub fn record(&mut self, now: MonoTime, calls: Span) {
-        // Without a division where the tick is still the same one.
+        // Avoids a division while the tick is unchanged.
         if now.as_nanos().wrapping_sub(self.tick * TICK_NANOS) >= TICK_NANOS {
             self.roll(tick_of(now));
         }
@@ -62,13 +61,13 @@ impl OwnSpans {
         let mut longest = Span::default();
         std::array::from_fn(|index| {
             let counted = rolled.trailing(index);
-            // Nested by construction, but for what was withdrawn without having been put in.
+            // Spans nest by construction, unless calls were withdrawn that had never been added.
             longest = Span { calls: longest.calls.max(counted.calls), failed: longest.failed.max(counted.failed) };
             longest
         })
     }
 
-    /// Takes away what a part of these calls has put in, bucket by bucket, down to nothing at least.
+    /// Subtracts `part` bucket by bucket, saturating at zero.
     pub fn withdraw(&mut self, now: MonoTime, part: &Self) {
         let tick = tick_of(now).max(self.tick).max(part.tick);
         let (whole, part) = (self.rolled(tick), part.rolled(tick));
@@ -82,7 +81,7 @@ impl OwnSpans {
     /// How often the host calls the service: calls per 1,000 s with four significant bits, so that it changes less often.
     ///
     /// It is the mean over the longest span; or, as an agent that has just started would seem idle for a minute, over
-    /// the time since the first call in it. Four calls are left out of that: so few prove no pace.
+    /// the time since the first call in it. Four calls are left out of that: so few do not establish a rate.
     pub fn rate(&self, now: MonoTime) -> u32 {
         let rolled = self.rolled(tick_of(now));
         let over = |calls: u32, time: Duration| u64::from(calls) * 1_000_000 / millis(time);
@@ -92,7 +91,7 @@ impl OwnSpans {
         coarse(u32::try_from(mean.max(lately)).unwrap_or(u32::MAX))
     }
 
-    /// How long ago, at most, the first call came of those that are remembered; the longest span at most.
+    /// Returns an upper bound on the age of the oldest recorded call, capped at the longest span.
     pub fn calling_for(&self, now: MonoTime) -> Duration {
         let rolled = self.rolled(tick_of(now));
         match rolled.kept(SPANS - 1) {
@@ -101,7 +100,7 @@ impl OwnSpans {
         }
     }
 
-    /// How long ago, at most, the first of the calls that are kept came.
+    /// Returns an upper bound on the age of the oldest of the `kept` calls.
     fn since_first(&self, kept: u32) -> Duration {
         let all = |index: &usize| self.kept(*index) == kept;
         let index = (0..SPANS).find(all).unwrap_or(SPANS - 1);
@@ -127,7 +126,7 @@ impl OwnSpans {
         within.iter().fold(Span { calls: part(oldest.calls), failed: part(oldest.failed) }, |sum, bucket| sum + *bucket)
     }
 
-    /// As it is at the end of this tick, with nothing pending.
+    /// Returns a copy advanced to the end of `tick`, with nothing pending.
     fn rolled(&self, tick: u64) -> Self {
         let mut rolled = self.clone();
         rolled.roll(tick);
@@ -135,7 +134,7 @@ impl OwnSpans {
         rolled
     }
 
-    /// Makes this tick the present one. Time that does not advance leaves it where it is.
+    /// Advances to `tick`. An earlier tick is ignored.
     fn roll(&mut self, tick: u64) {
         if tick <= self.tick {
             return;
@@ -144,7 +143,7 @@ impl OwnSpans {
         for (index, buckets) in self.spans.iter_mut().enumerate() {
             let passed = (tick >> (2 * index)) - (self.tick >> (2 * index));
             if passed == 0 {
-                // Nor is a longer bucket over.
+                // No longer bucket has ended either.
                 break;
             }
             pass(buckets, passed);
@@ -182,7 +181,7 @@ impl std::ops::Add for Span {
     }
 }
 
-/// To the four highest bits, the nearest.
+/// Rounds to four significant bits.
 pub fn coarse(rate: u32) -> u32 {
     let shift = rate.checked_ilog2().unwrap_or(0).saturating_sub(3);
     let half = (1_u32 << shift) >> 1;
@@ -197,13 +196,13 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1)
 }
 
-/// Buckets of a span: the four it is long, and one that it is leaving.
+/// Buckets per span: four for its length, and one that is expiring.
 const BUCKETS: usize = 5;
 
 /// 4 ms: a quarter of the shortest span.
 const TICK_NANOS: u64 = 4_000_000;
 
-/// Shortest time a pace is taken over: a burst shorter than the fourth span is not one.
+/// The shortest averaging time of a rate, so that a burst shorter than the fourth span does not inflate it.
 const PACE_MIN: Duration = span(3);
 
 /// How many trailing spans there are: 16 ms x 4^i, to 65 s.
@@ -213,7 +212,7 @@ pub const fn span(index: usize) -> Duration {
     Duration::from_millis(16 << (2 * index))
 }
 
-/// The span of this length, by its index; the longest if none has it.
+/// Returns the index of the span with this length, or of the longest if none matches.
 pub fn index_of(length: Duration) -> u8 {
     (0..SPANS as u8 - 1).find(|index| span((*index).into()) == length).unwrap_or(SPANS as u8 - 1)
 }

@@ -1,8 +1,7 @@
-//! What is counted of a service for as long as it is tracked. Nothing is decided by it.
+//! Running totals of a service, for as long as it is tracked. No breaker decides by them.
 
 use crate::core::outcome::Outcome;
 
-/// What a service has counted since it is tracked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     pub granted: u64,
@@ -10,25 +9,24 @@ pub struct Totals {
     /// Calls let through that a fully enforced policy would have refused.
     pub would_refuse: u64,
     pub dropped: u64,
-    /// Calls reported that were made without asking.
+    /// Calls reported without a permit.
     pub unasked: u64,
     pub ended: OutcomeCounts,
-    /// Calls of which it is known how long they took.
+    /// Calls with a known duration.
     pub timed: u64,
     /// How long these took, in microseconds.
     pub took_us: u64,
 }
 
-/// How calls ended, as the policy has it.
+/// Outcomes, as classified by the policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OutcomeCounts {
     pub succeeded: u64,
-    /// Failures that were no timeouts and not throttled.
+    /// Failures other than timeouts and throttled calls.
     pub failed: u64,
     pub timed_out: u64,
     /// Those that the service throttled.
     pub throttled: u64,
-    /// Those that count nowhere.
     pub ignored: u64,
 }
 
@@ -37,7 +35,7 @@ impl OutcomeCounts {
         self.succeeded + self.failed + self.timed_out + self.throttled + self.ignored
     }
 
-    /// So many more ended so.
+    /// Adds `calls` calls with this outcome.
     pub fn count(&mut self, outcome: Outcome, calls: u32) {
         let count = match outcome {
             Outcome::Success => &mut self.succeeded,

@@ -1,4 +1,4 @@
-//! What was counted lately, in slices of time that are numbered from the beginning of the clock, the newest first.
+//! Recent counts in time slices, newest first. Slices are numbered from the start of the clock.
 
 /// The newest slices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -8,7 +8,7 @@ pub struct Trailing<T, const N: usize> {
 }
 
 impl<T: Copy + Default, const N: usize> Trailing<T, N> {
-    /// The slice of that number, which is the newest from now on; the newest there is if the number is older.
+    /// Advances to slice `number` and returns it. For an older number, returns the newest slice.
     pub fn at(&mut self, number: u64) -> &mut T {
         pass(&mut self.slices, number.saturating_sub(self.newest));
         self.newest = self.newest.max(number);
@@ -20,20 +20,20 @@ impl<T: Copy + Default, const N: usize> Trailing<T, N> {
         &self.slices
     }
 
-    /// The slice so many before that of this number, which may be newer than all there are.
+    /// Returns the slice `ago` before slice `number`, which may be newer than all stored ones.
     pub fn ago(&self, number: u64, ago: u64) -> T {
         let place = (self.newest + ago).checked_sub(number).and_then(|place| usize::try_from(place).ok());
         place.and_then(|place| self.slices.get(place)).copied().unwrap_or_default()
     }
 
-    /// Those that are not forgotten when the slice of that number is the newest.
+    /// Returns the slices that would remain after advancing to `number`.
     pub fn left(&self, number: u64) -> &[T] {
         &self.slices[..N - most::<N>(number.saturating_sub(self.newest))]
     }
 }
 
 impl<T, const N: usize> From<[T; N]> for Trailing<T, N> {
-    /// The first is that of number 0, and the others are older.
+    /// The first slice has number 0, and the others are older.
     fn from(slices: [T; N]) -> Self {
         Self { newest: 0, slices }
     }
@@ -45,7 +45,7 @@ impl<T: Copy + Default, const N: usize> Default for Trailing<T, N> {
     }
 }
 
-/// Makes room for so many new slices in front; as many of the oldest are forgotten.
+/// Shifts in `passed` empty slices at the front, and drops as many of the oldest.
 pub fn pass<T: Copy + Default, const N: usize>(slices: &mut [T; N], passed: u64) {
     let passed = most::<N>(passed);
     slices.copy_within(..N - passed, passed);

@@ -27,7 +27,7 @@ pub enum Window {
 }
 
 impl Window {
-    /// An empty window with counters for so many kinds of failure.
+    /// An empty window with counters for `kinds` kinds of failure.
     pub fn new(shape: WindowShape, kinds: usize) -> Self {
         match shape {
             WindowShape::Count { size } => {
@@ -158,7 +158,7 @@ impl TimeWindow {
     }
 
     fn roll(&mut self, now: MonoTime) {
-        // Without a division where the bucket is still the same one.
+        // Avoids a division while the bucket is unchanged.
         if now.as_nanos().wrapping_sub(self.head * self.width_nanos) < self.width_nanos {
             return;
         }

@@ -1,4 +1,4 @@
-//! A cluster of checks without a network: what each tells, the others hear at once, unless they are apart.
+//! A cluster of checks without a network: reports arrive at once, except across a partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,7 +104,7 @@ fn a_service_is_pinged_about_twice_an_interval_by_however_many_hosts() {
     }
 }
 
-/// Hosts die and are cut off by chance; in what hears each other no service waits for longer than two intervals.
+/// Hosts die and are cut off at random. Among the connected hosts no service goes unpinged for over two intervals.
 #[test]
 fn no_service_stops_being_pinged_where_hosts_die() {
     let mut cluster = Cluster::of(30, 20);
@@ -152,7 +152,7 @@ fn a_service_is_ill_for_all_when_all_who_ping_it_find_it_so() {
     assert!(cluster.hosts.iter().all(|(checks, _, peers)| checks.complained_of(peers).is_empty()));
 }
 
-/// One of the two who ping cannot reach the service: its network is broken, not the service.
+/// One of the two pingers cannot reach the service: its network is broken, not the service.
 #[test]
 fn one_host_alone_makes_no_service_ill() {
     let mut cluster = Cluster::of(5, 1);
@@ -192,7 +192,7 @@ fn hosts_without_the_check_are_passed_over() {
     assert!(cluster.pings.iter().all(|(_, host, _)| *host >= 7));
 }
 
-/// While they were apart, one part could not reach the service. What its hosts found then convicts nobody afterwards.
+/// One side of a partition could not reach the service. Its failed pings must not count after the partition heals.
 #[test]
 fn pings_of_hosts_that_were_cut_off_count_only_once_they_are_made_anew() {
     let (me, service) = (HostId::new("me"), ServiceName::parse("s0").unwrap());

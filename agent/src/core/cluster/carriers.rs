@@ -1,12 +1,12 @@
-//! Which few hosts pass a thing on, so that it outlives the one it comes from and not every host needs to carry it.
+//! Picks the few hosts that relay an item, so that it outlives its origin without every host carrying it.
 //!
-//! They are those whose names, hashed with that of the thing, come first: hosts that know the same others agree on them without
-//! a word, and for another thing they are others.
+//! This is rendezvous hashing: hosts are ranked by a hash of the item's name and their own. Hosts with the same member
+//! list agree without coordination, and each item gets different carriers.
 
 use crate::core::fnv::Fnv;
 use crate::core::name::HostId;
 
-/// Whether this host is among so many that pass it on.
+/// Whether this host is among the first `most` carriers of `thing`.
 pub fn is_carrier(most: usize, thing: &str, me: &HostId, others: &[HostId]) -> bool {
     let place = |host: &HostId| Fnv::of(thing.as_bytes()).with(host.as_str().as_bytes()).mixed();
     others.iter().filter(|other| place(other) < place(me)).count() < most

@@ -1,10 +1,9 @@
-//! The cluster's judgement on a service: who is in which opening, what was seen, and what follows here.
+//! Decides from the cluster's evidence whether a service enters an opening on this host.
 //!
-//! A judgement is a pure function of what is known now ([`Callers::decide`]); carrying it out is apart from it. There are
-//! three ways into an opening: starting one, joining one that a peer is in, both by one's own judgement; and adopting the
-//! one that enough of the others are in. None is taken by a host that an operator decides for, or whose own calls go well,
-//! and none back into a number that was left. But for one: a host whose opening was closed by hand in the middle of an outage
-//! goes back to the others as soon as a call fails.
+//! The decision is a pure function of current knowledge ([`EligibleCallers::decide`]); `participant` applies it. There
+//! are three ways into an opening. By its own judgement a host starts one, or joins a peer's. Or it adopts one that
+//! enough peers are in. It enters none while it is overridden or its own calls succeed, and never re-enters a number it
+//! has left. The exception is an opening closed by hand during an outage: the host rejoins it as soon as a call fails.
 //!
 //! **Invariant:** a host moves to higher numbers only, and leaves the last one only by closing it.
 
@@ -30,7 +29,7 @@ use crate::core::time::MonoTime;
 pub(super) struct Callers<'a> {
     cluster: &'a Cluster,
     callers: Vec<CallingPeer<'a>>,
-    /// What this host knows by itself.
+    /// This host's own evidence.
     own: Witness<'a>,
     /// The opening it is in.
     opening: Option<&'a Opening>,
@@ -43,12 +42,12 @@ pub(super) struct Callers<'a> {
     inside: BTreeMap<u64, usize>,
 }
 
-/// What follows from a judgement.
+/// The action that a judgement calls for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// An opening is entered.
     Enter(Entering),
-    /// The own breaker trips, by the word of peers.
+    /// The local breaker trips early because of peer reports.
     Trip(Reason),
     /// Most of the others ramp, and this host has only begun to call.
     Ramp(SharedRamp),
@@ -58,12 +57,12 @@ pub enum Decision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SharedRamp {
     pub number: u64,
-    /// The share in the middle of theirs.
+    /// The median of their shares.
     pub share: Rate,
 }
 
 impl<'a> Callers<'a> {
-    /// The callers of a service now, from where it is tracked or not, with what this host has seen of it.
+    /// Collects the current callers of a service and this host's evidence. The service need not be tracked.
     pub(super) fn of(cluster: &'a Cluster, now: MonoTime, name: &'a ServiceName, services: &'a Services) -> Self {
         let service = services.view(name.as_str());
         let numbers = cluster.peers.of(name).map(|known| known.numbers).unwrap_or_default();
@@ -90,7 +89,7 @@ impl<'a> Callers<'a> {
         Self { cluster, callers, own, opening, is_fit, criteria, numbers, cutoff, inside }
     }
 
-    /// What follows from all that is known of a service now.
+    /// Returns the action that the current evidence calls for, if any.
     pub(super) fn decide(&self, now: MonoTime, place: u32, service: &Service) -> Option<Decision> {
         let enter = |(number, how), judged| Some(Decision::Enter(self.entering(number, how, judged)));
         let advisory = self.cluster.settings.authority == Authority::Advisory;
@@ -105,7 +104,7 @@ impl<'a> Callers<'a> {
         if let Some(along) = may_follow.then(|| self.to_ramp_along(now, service)).flatten() {
             return Some(Decision::Ramp(along));
         }
-        // Two broken hosts may be all the callers it knows of, among many that fare well and do not say that they call.
+        // The only known callers may be two broken hosts, while many healthy ones publish no rate for the service.
         if self.cluster.promises.may_be_unknown(place) && !self.fails_here() {
             return None;
         }
@@ -123,14 +122,14 @@ impl<'a> Callers<'a> {
             Authority::Authoritative if judged.trips => enter(self.to_enter(), judged),
             Authority::Authoritative => {
                 let number = adopted?;
-                // What others judged is not believed against own calls that have gone well since.
+                // Local calls that have succeeded since then overrule the peers' judgement.
                 let judged = Some(self.judged_since(number, &judged)).filter(|judged| !judged.first_hand_good)?;
                 enter((number, WayIn::Adopted), judged)
             }
         }
     }
 
-    /// Where peers only lower the own threshold, own calls must fail too: two of them, at the rate.
+    /// If peers may only accelerate a trip, at least two local calls must fail, at the threshold rate.
     fn trip_sooner(&self, judged: &Judgement) -> Option<Decision> {
         let own = self.own_calls(judged.span);
         let fails = self.criteria.threshold.is_reached_by(own.failed.into(), own.calls.into());
@@ -141,7 +140,7 @@ impl<'a> Callers<'a> {
         Some(Decision::Trip(Reason::ClusterHastened { failed: own.failed, calls: own.calls, failing_hosts, callers }))
     }
 
-    /// Whether there are enough hosts that can fail at all: most outcomes need no more than this.
+    /// Whether enough hosts have any failures. This cheap check settles most outcomes.
     fn may_trip(&self) -> bool {
         let own = self.is_fit && self.fails_here();
         let failing = self.callers.iter().filter(|caller| caller.fails(self.cutoff));
@@ -158,14 +157,14 @@ impl<'a> Callers<'a> {
         self.enterable().next().is_some() || self.opening.is_none() && self.may_trip()
     }
 
-    /// What the callers have seen together.
+    /// Judges the pooled evidence of all callers.
     pub(super) fn judged(&self) -> Judgement {
         self.judged_by(&self.criteria)
     }
 
-    /// What they have seen since the first of them entered this opening, and in the judged span at least. In that a busy host
-    /// has too few calls now and then: of twelve that call a hundred times a second, and of which eight do not reach the
-    /// service, one or two of the other four would refuse it as well.
+    /// Judges the calls since the first host entered this opening, over at least the judged span. That span alone
+    /// sometimes has too few calls even on a busy host: if twelve hosts call a hundred times a second and eight cannot
+    /// reach the service, one or two of the other four would refuse it too.
     fn judged_since(&self, number: u64, judged: &Judgement) -> Judgement {
         let been = self.been(number);
         let since = (0..SPANS).rev().find(|index| span(*index) <= been).unwrap_or_default();
@@ -179,8 +178,8 @@ impl<'a> Callers<'a> {
         judge(criteria, self.own.zone, &witnesses)
     }
 
-    /// The ramp that more than half of the callers are on, for one that has only begun to call. How its own calls go says
-    /// nothing: they would go well for each alone.
+    /// Returns the ramp that over half of the callers are on, if this host has just begun to call. Its own outcomes are
+    /// ignored, because any single host's calls would succeed.
     fn to_ramp_along(&self, now: MonoTime, service: &Service) -> Option<SharedRamp> {
         if service.evidence.spans.calling_for(now) >= NEWCOMER {
             return None;
@@ -193,9 +192,9 @@ impl<'a> Callers<'a> {
         Some(SharedRamp { number, share: ramps[ramps.len() / 2].1 })
     }
 
-    /// The highest number that enough of the callers are in, of those this host may enter: as many as would convince it that
-    /// the service fails, or two where its own calls have failed since. It counts itself with them where it is in a lower one,
-    /// or returns to one that was closed by hand: else the other of two hosts would never be enough.
+    /// Returns the highest enterable opening with enough callers in it: a quorum, or two if local calls have failed
+    /// since it began. This host counts too if it is in a lower opening or returns to one closed by hand. Otherwise a
+    /// cluster of two could never adopt.
     fn to_adopt(&self) -> Option<u64> {
         let is_enough = |number: &u64| {
             let (there, all) = self.count(|caller| caller.stay().is_some_and(|stay| stay.number == *number));
@@ -205,7 +204,7 @@ impl<'a> Callers<'a> {
         self.enterable().rev().filter(|_| self.criteria.guards.adoption).find(is_enough)
     }
 
-    /// How many of the callers that are judged together are such, and how many there are.
+    /// Returns how many callers in the judged scope match `is_such`, and the size of that scope.
     fn count(&self, is_such: impl Fn(&CallingPeer<'_>) -> bool) -> (usize, usize) {
         let is_near = |caller: &&CallingPeer<'_>| caller.word.zone.as_deref() == self.own.zone;
         let here = self.callers.iter().filter(is_near).count() + usize::from(self.is_fit);
@@ -224,14 +223,12 @@ impl<'a> Callers<'a> {
         failed > 0 && self.criteria.threshold.is_reached_by(failed.into(), calls.into())
     }
 
-    /// The number of the opening to enter where own judgement says so: the highest that anybody is in and this host may enter, or a
-    /// new one.
+    /// Returns the opening to enter by this host's own judgement: the highest enterable one, or a new one.
     fn to_enter(&self) -> (u64, WayIn) {
         let started = || (self.numbers.highest.saturating_add(1), WayIn::Started);
         self.enterable().next_back().map_or_else(started, |number| (number, WayIn::Joined))
     }
 
-    /// What brings this host into an opening.
     fn entering(&self, number: u64, how: WayIn, judged: Judgement) -> Entering {
         let own_failed = self.own_calls(judged.span).failed > 0 || self.own.standing;
         let before = self.opening.map(|opening| opening.entering.on_hearsay);
@@ -245,7 +242,7 @@ impl<'a> Callers<'a> {
         self.own.spans[usize::from(index_of(length))]
     }
 
-    /// How long the first of those in an opening has been there.
+    /// Returns how long ago the first peer entered an opening.
     fn been(&self, number: u64) -> Duration {
         let stays = self.callers.iter().filter_map(|caller| Some((caller.stay()?, caller.told?.1)));
         let there = stays.filter(|(stay, _)| stay.number == number);
@@ -256,7 +253,7 @@ impl<'a> Callers<'a> {
         been.max().unwrap_or_default()
     }
 
-    /// Openings that somebody is in and this host may enter, in order: those after its own that are not over.
+    /// Returns the occupied openings that are newer than this host's and not over, in ascending order.
     fn enterable(&self) -> impl DoubleEndedIterator<Item = u64> + '_ {
         let own = self.opening.map(Opening::number);
         let is_over = |number: u64| self.criteria.guards.reentry && self.is_over(number);
@@ -266,10 +263,11 @@ impl<'a> Callers<'a> {
     /// Whether an opening is over for this host.
     fn is_over(&self, number: u64) -> bool {
         let OpeningNumbers { left, closed, closed_by_hand, .. } = self.numbers;
-        // Once one host has closed it the others soon will, though they have not said so yet. A host that is in an opening
-        // itself may still gather with them.
+        // Once one host has closed it the others soon will, though they have not said so yet. A host that is in an
+        // opening itself may still join them.
         let others_close = self.opening.is_none() && number <= closed;
-        // An operator has closed it here and own calls have failed since: without him this host would still be in it.
+        // An operator has closed it here and own calls have failed since: without the override this host would still be
+        // in it.
         let goes_on = closed_by_hand == Some(number) && self.own.spans[SPANS - 1].failed > 0;
         others_close || number <= left && !goes_on
     }
@@ -301,8 +299,8 @@ fn criteria(settings: &ClusterSettings, service: Option<&Service>) -> Criteria {
     Criteria { threshold, minimum, shortest_span, guards: settings.guards }
 }
 
-/// One failed call is no trend, whoever says so.
+/// One local failure is not a trend, whatever peers report.
 const OWN_FAILURES_MIN: u32 = 2;
 
-/// Who has called a service for less than this has only begun to.
+/// A host that has called a service for less than this adopts its peers' ramp.
 const NEWCOMER: Duration = Duration::from_secs(10);

@@ -1,5 +1,5 @@
-//! What the callers of a service have seen together, and whether that is a trip: a pure function of what each of them
-//! has told, how old that is, and what it would take.
+//! Decides whether the pooled calls of a service's callers trip it. This is a pure function of their reports, the age
+//! of each, and the criteria.
 //!
 //! **The rule.** On the shortest span whose pooled calls reach the minimum the service fails if there are
 //! `threshold x calls + 1.5 x sqrt(calls)` failures, found by enough hosts. The root is three standard deviations of
@@ -7,16 +7,17 @@
 //! thresholds calls cannot fail that often: there the margin is three quarters of what is left. A shorter span trips too
 //! where so many calls have failed that good ones up to the minimum would change nothing.
 //!
-//! **Enough hosts** are 30 % of all callers, and two at least. In a short span few callers of a quiet service have a call at
-//! all. So a host that calls once in four spans counts as four, up to a fifth of those needed; one that calls in each span, or
-//! whose own breaker is open, counts as one. (Compared with those
-//! who would have had a call instead, two busy sick hosts of ten decided for all.)
-//! Hosts whose own breaker stands open on the service suffice without a rate: two hosts that call ten times a second both
-//! trip before their calls are enough to judge by, and would come back one by one, up to 20 s later.
+//! **Enough hosts** are 30 % of all callers, and two at least. In a short span few callers of a quiet service have a
+//! call at all. So a host that calls once in four spans counts as four, up to a fifth of those needed; one that calls
+//! in each span, or whose own breaker is open, counts as one. (A quorum of only the hosts expected to call would let
+//! two busy sick hosts of ten decide for all.) Hosts whose own breaker is Open on the service's failures suffice
+//! without a rate: two hosts that call ten times a second both trip before their calls are enough to judge by, and
+//! would come back one by one, up to 20 s later.
 //!
-//! **Over whom**: the callers of one's own zone if there are three, so that one zone's trouble stays in it; else all.
+//! **Scope:** the callers in this host's zone if there are at least three, so that a zone's outage stays there;
+//! otherwise all.
 //!
-//! There is no floating point, so all hosts that heard the same come to the same. `pool` adds up what is judged here.
+//! There is no floating point, so hosts with the same reports reach the same result. `pool` computes the sums.
 
 mod pool;
 
@@ -28,10 +29,10 @@ use crate::core::judgement::{Judgement, Scope};
 use crate::core::policy::Rate;
 use pool::{Agreement, Witnesses};
 
-/// One caller of the service, as it is heard.
+/// One caller's evidence about the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Witness<'a> {
-    /// Its own calls, as it told them. More failures than calls, or more calls in a shorter span, do no harm.
+    /// Its own calls, as reported. Inconsistent counts (more failures than calls, spans that do not nest) are harmless.
     pub spans: Spans,
     pub age: Duration,
     pub zone: Option<&'a str>,
@@ -39,17 +40,17 @@ pub struct Witness<'a> {
     pub rate: u32,
     /// Its own breaker is Open, by the service's failures.
     pub standing: bool,
-    /// It is in an opening and makes no calls: its silence says nothing.
+    /// It is in an opening and makes no calls, so its silence does not imply successes.
     pub in_opening: bool,
-    /// It is this host: what it has not counted was not called.
+    /// It is this host, so its counts are complete.
     pub myself: bool,
 }
 
-/// What it takes.
+/// The thresholds of a cluster trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Criteria {
     pub threshold: Rate,
-    /// Fewest pooled calls a rate is taken of.
+    /// Fewest pooled calls for which a rate is defined.
     pub minimum: u64,
     /// The shortest span judged: an index into the spans.
     pub shortest_span: usize,
@@ -64,7 +65,7 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
     witnesses.retain(|witness| scope == Scope::All || witness.zone == zone);
     let callers = Witnesses { criteria, witnesses: &witnesses };
     let (index, pool) = callers.judged();
-    // Calls that are missing to the minimum count as good ones.
+    // The shortfall to the minimum counts as successes.
     let failed_needed = criteria.failed_needed(pool.calls.max(criteria.minimum));
     let (failing, standing) = (callers.failing(index), callers.standing(index));
     let by_rate = pool.failed >= failed_needed && failing.is_reached();
@@ -84,20 +85,20 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
     }
 }
 
-/// How many of so many callers must agree: more than the sick or lying hosts we mean to bear, and never one alone.
+/// Returns how many of `callers` must agree: more than the sick or lying hosts we tolerate, and at least two.
 pub fn quorum(callers: usize) -> usize {
     (callers * QUORUM_PERCENT).div_ceil(100).max(QUORUM_MIN)
 }
 
 impl Scope {
-    /// Over whom to judge where so many of all callers are of this host's zone.
+    /// Returns the scope when `here` of `all` callers are in this host's zone.
     pub fn of(here: usize, all: usize) -> Self {
         if here < all && here >= ZONE_MIN { Self::Zone } else { Self::All }
     }
 }
 
 impl Criteria {
-    /// How many of so many calls must fail.
+    /// Returns how many of `calls` must fail for a trip.
     fn failed_needed(&self, calls: u64) -> u64 {
         let at_threshold = u64::from(self.threshold.ppm()).saturating_mul(calls);
         let left = calls.saturating_mul(MILLION).saturating_sub(at_threshold);
@@ -108,7 +109,7 @@ impl Criteria {
     }
 }
 
-/// Fewer callers of one zone decide nothing by themselves.
+/// Fewest callers for a zone to be judged on its own.
 const ZONE_MIN: usize = 3;
 
 /// The share of all callers that must find a service failing.

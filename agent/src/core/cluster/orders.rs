@@ -1,14 +1,13 @@
-//! What operators say for the whole cluster: one word a service, numbered; the newest holds.
+//! Cluster-wide overrides, called orders. They are numbered per service, and the newest wins.
 //!
-//! A word that holds (force-open, disable, metrics-only) is followed by each host once, also by one that starts later. A
-//! word that lets go (force-close, reset) is followed by hosts that lived when it was said, and by those that still have
-//! what it takes back. What an operator does on one host afterwards stands, until a newer word for all comes.
+//! Each host applies a lasting order (force-open, disable, metrics-only) once, even if it starts later. A releasing
+//! order (force-close, reset) is applied by hosts that were running when it was issued, and by those that still have
+//! the order it revokes. A later local override stands until a newer order arrives.
 //!
-//! That a service is being deployed is a word beside these: it changes no state, and takes nothing back.
+//! A deploy announcement is numbered separately. It changes no state and revokes nothing.
 //!
-//! Words are passed on by the host where they were said and by three others, so that they outlive it and hundreds of hosts need
-//! not carry each. They are remembered for a week after they ended: a host that was cut off for so long would else bring back
-//! what was taken back.
+//! The issuing host and three others relay each order, so it outlives its origin without hundreds of hosts carrying it.
+//! Orders are kept for a week after they end. Otherwise a host that was cut off could bring back a revoked one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,33 +18,32 @@ use crate::core::breaker::state::{Action, Hold};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::{Moment, MonoTime};
 
-/// An operator's word on a service, for the whole cluster.
+/// A cluster-wide override of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Order {
     pub service: ServiceName,
-    /// Its number among those on this service.
+    /// Its sequence number within its subject.
     pub number: u64,
-    /// The host where it was said.
+    /// The host where it was issued.
     pub host: HostId,
-    /// The user who said it there.
+    /// The user who issued it.
     pub uid: u32,
     pub command: Command,
     pub reason: Option<Arc<str>>,
-    /// How long ago it was said.
+    /// How long ago it was issued.
     pub age: Duration,
-    /// How long it holds from when it was said; `None` until another.
+    /// How long it lasts from being issued; `None` until it is replaced.
     pub lasting: Option<Duration>,
 }
 
-/// What a word is on: of two words on the same the newer holds.
+/// The key of an order. A newer order replaces an older one with the same subject.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subject {
     pub service: ServiceName,
-    /// Whether it says that the service is being deployed, or what is done with its calls.
+    /// Whether it announces a deploy rather than overrides the state.
     pub is_deploy: bool,
 }
 
-/// What can be said for the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Refuse every call.
@@ -62,7 +60,7 @@ pub enum Command {
     Deploy,
 }
 
-/// There are as many words as there may be.
+/// The limit of [`ORDERS_MAX`] is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooMany;
 
@@ -78,12 +76,12 @@ struct StoredOrder {
 }
 
 impl Command {
-    /// Whether it holds until it is taken back.
+    /// Whether it stays in force until it expires or is revoked.
     pub fn holds(self) -> bool {
         matches!(self, Self::ForceOpen | Self::Disable | Self::MetricsOnly | Self::Deploy)
     }
 
-    /// What is done where that is said.
+    /// Returns the matching breaker action.
     pub fn action(self, hold: Hold) -> Action {
         match self {
             Self::ForceOpen => Action::ForceOpen(hold),
@@ -101,18 +99,17 @@ impl Order {
         Subject { service: self.service.clone(), is_deploy: self.command == Command::Deploy }
     }
 
-    /// Which of two words on a service holds: that with the higher number; of two said at once on two hosts, that of the host
-    /// whose name comes later.
+    /// The higher number wins. Between concurrent orders, the host whose name sorts later wins.
     fn rank(&self) -> (u64, &HostId) {
         (self.number, &self.host)
     }
 
-    /// When it ends, if it was said then.
+    /// Returns its expiry, given when it was issued.
     fn until(&self, said: Moment) -> Option<MonoTime> {
         self.lasting.map(|lasting| said.after(lasting))
     }
 
-    /// What a host does that follows it.
+    /// Returns the action that applies it on a host.
     fn action(&self, said: Moment) -> Action {
         let told = self.reason.as_deref().map(|reason| format!("{reason} ")).unwrap_or_default();
         let reason = Some(Arc::from(format!("{told}(for the whole cluster, said on {})", self.host)));
@@ -121,7 +118,7 @@ impl Order {
 }
 
 impl Orders {
-    /// Takes in a word that is said here, now; its number is given to it. What is to be done.
+    /// Numbers and stores an order issued on this host. Returns the action to apply.
     pub fn say(&mut self, now: MonoTime, order: Order) -> Result<Action, TooMany> {
         self.forget(now);
         let number = self.known.get(&order.subject()).map_or(0, |known| known.order.number) + 1;
@@ -131,7 +128,7 @@ impl Orders {
         self.keep(StoredOrder { order, said }).map(|()| action)
     }
 
-    /// Takes in a word that a peer passes on. What is to be done, if anything is.
+    /// Stores an order relayed by a peer. Returns the action to apply, if any.
     pub fn hear(&mut self, now: MonoTime, order: Order) -> Option<Action> {
         self.forget(now);
         let said = Moment::before(now, order.age);
@@ -146,12 +143,12 @@ impl Orders {
         let is_of_this_life = said.age(now) <= now.since(MonoTime::START);
         let follows = if known.order.command.holds() { !is_over } else { is_of_this_life || is_held };
         let action = known.order.action(said);
-        // One that finds no room is followed all the same, and passed on by others.
+        // If the store is full, the order is still applied, and other hosts relay it.
         self.keep(known).ok();
         follows.then_some(action)
     }
 
-    /// What this host passes on, with its age now: what was said here, and what it is among the first for of all that are there.
+    /// Returns the orders to relay, with their current ages: those issued here, and those this host is a carrier of.
     pub fn passed_on(&self, now: MonoTime, me: &HostId, others: &[HostId]) -> BTreeMap<Subject, Order> {
         let passes = |order: &Order| order.host == *me || is_carrier(CARRIERS, order.service.as_str(), me, others);
         let known = self.known.values().filter(|known| passes(&known.order) && !known.is_old(now));
@@ -159,13 +156,13 @@ impl Orders {
         told.map(|order| (order.subject(), order)).collect()
     }
 
-    /// What is to be remembered, with the ages of now. Which services are being deployed peers will say.
+    /// Returns the orders to save, with their current ages. Deploys are left out, because peers send them again.
     pub fn kept(&self, now: MonoTime) -> Vec<Order> {
         let kept = self.known.values().filter(|known| known.order.command != Command::Deploy);
         kept.map(|StoredOrder { order, said }| Order { age: said.age(now), ..order.clone() }).collect()
     }
 
-    /// Knows again what the last life knew and has followed.
+    /// Restores the orders that the previous incarnation had already applied.
     pub fn restore(&mut self, now: MonoTime, orders: Vec<Order>) {
         for order in orders {
             let known = StoredOrder { said: Moment::before(now, order.age), order };
@@ -190,7 +187,7 @@ impl Orders {
 }
 
 impl StoredOrder {
-    /// Whether it ended so long ago that nobody needs to know.
+    /// Whether it ended long enough ago to be forgotten.
     fn is_old(&self, now: MonoTime) -> bool {
         let remembered = if self.order.command == Command::Deploy { DEPLOY_REMEMBERED } else { REMEMBERED };
         let age = self.said.age(now);
@@ -199,19 +196,20 @@ impl StoredOrder {
     }
 }
 
-/// Most words kept, with those that have ended: nobody overrides hundreds of services by hand, and each is carried by four hosts.
+/// Most orders kept, including those that have ended: nobody overrides hundreds of services by hand, and each is
+/// carried by four hosts.
 pub const ORDERS_MAX: usize = 256;
 
-/// Hosts that pass a word on beside the one where it was said.
+/// Hosts that relay an order, besides the one that issued it.
 const CARRIERS: usize = 3;
 
-/// How long a word is remembered that has ended.
+/// How long an order is kept after it has ended.
 const REMEMBERED: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-/// The same of a deploy: it ends by itself, and a busy cluster has hundreds in a week.
+/// The same for a deploy: it ends by itself, and a busy cluster has hundreds in a week.
 const DEPLOY_REMEMBERED: Duration = Duration::from_secs(60);
 
-/// Highest number that is believed: no cluster comes to it.
+/// The highest number accepted. No real cluster reaches it.
 const NUMBER_MAX: u64 = 1 << 48;
 
 #[cfg(test)]

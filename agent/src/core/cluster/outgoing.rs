@@ -15,8 +15,8 @@ use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
 
 impl Cluster {
-    /// What to tell peers: the services that are not plainly healthy, in order of name, `most` of them. Operators'
-    /// states are this host's own affair and are not among them.
+    /// Returns up to `most` digests of services that are not plainly healthy, worst state first, then by name.
+    /// Overrides are local and are not reported.
     pub fn digests(&mut self, now: MonoTime, services: &Services, most: usize) -> Vec<FailureDigest> {
         let (mut unwell, mut digests) = (std::mem::take(&mut self.unwell), Vec::new());
         unwell.retain(|place| {
@@ -68,11 +68,11 @@ impl Cluster {
         self.sequence
     }
 
-    /// What to tell of a service; nothing of one that is plainly healthy or that an operator decides for.
+    /// Returns a service's digest, or `None` if it is plainly healthy, forced open or disabled.
     fn digest(&self, now: MonoTime, service: &Service, spans: Spans) -> Option<FailureDigest> {
         let state = match service.state() {
             StateKind::ForcedOpen | StateKind::Disabled => return None,
-            // It lets calls through and its testimony is as good as any; the operator's word is its own affair.
+            // MetricsOnly lets calls through, so its testimony is valid. The override itself is not reported.
             StateKind::MetricsOnly | StateKind::Closed => StateKind::Closed,
             state @ (StateKind::Open | StateKind::HalfOpen | StateKind::Ramping) => state,
         };
@@ -80,7 +80,7 @@ impl Cluster {
         let failed = counts.failed - counts.host_faults;
         let since = service.breaker.since();
         let stay = service.told_opening().map(|opening| opening.told(now, &service.breaker));
-        // What rests on health checks peers know from the pings, and no call of this host says it.
+        // Peers learn of failed health checks from the pings, and no local call backs this state.
         let by_checks = state == StateKind::Open && matches!(service.breaker.reason(), Some(Reason::ChecksFail { .. }));
         let is_quiet = state == StateKind::Closed || by_checks;
         if is_quiet && failed == 0 && spans[SPANS - 1].failed == 0 && stay.is_none() {
@@ -118,6 +118,6 @@ fn trouble(digest: &FailureDigest) -> u8 {
     }
 }
 
-/// Least time between two alerts about failures of one service: they are gathered into datagrams for a millisecond or
-/// two, and of one service the newest says all.
+/// The shortest time between two failure alerts for one service. Alerts are batched into datagrams for a millisecond or
+/// two, and the newest supersedes the others.
 const ALERT_EVERY: Duration = Duration::from_millis(5);

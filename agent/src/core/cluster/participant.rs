@@ -1,6 +1,6 @@
 //! One service's way through an opening on this host: it enters, stays Open, shares probes, leaves, and ramps.
 //!
-//! Each verb changes that one service only, and leaves a list of [`Change`]s. The registry carries them out, because
+//! Each method changes that one service only, and leaves a list of [`Change`]s. The registry carries them out, because
 //! they also concern the service's ancestors, its deadline and the peers.
 //!
 //! During a ramp a host reports to a few random peers five times a second, and they do not relay it. So each host hears
@@ -33,7 +33,7 @@ pub struct Participant<'a> {
     pub changes: Vec<Change>,
 }
 
-/// What is left to carry out.
+/// A side effect for the registry to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// The breaker moved with the opening. Without a notice only its times changed.
@@ -98,7 +98,7 @@ impl Participant<'_> {
         self.changes.push(Change::Shared(notice));
     }
 
-    /// An operator has closed a service, which is no word for others.
+    /// Leaves the opening because an operator closed the service. Peers are not told that it closed.
     pub fn leave_by_hand(&mut self, reason: Reason) {
         self.service.evidence.forget();
         self.cluster.peers.close_by_hand(self.now, &self.service.name);
@@ -109,7 +109,7 @@ impl Participant<'_> {
         self.changes.push(Change::Released);
     }
 
-    /// Does what time alone does to a stay.
+    /// Applies the opening's timers.
     pub fn expire(&mut self) {
         if self.service.told_until().is_some_and(|until| until <= self.now) {
             self.service.evidence.opening = None;
@@ -125,7 +125,7 @@ impl Participant<'_> {
         }
     }
 
-    /// Where the time of an operator's word is over, the service is in its opening again, unless that is known to be closed.
+    /// Rejoins the opening when an override expires, unless the opening is known to be closed.
     pub fn resume(&mut self) {
         let held_until = self.service.breaker.state().hold().and_then(|hold| hold.until);
         let is_over = held_until.is_some_and(|until| until <= self.now);
@@ -139,7 +139,7 @@ impl Participant<'_> {
         self.changes.push(Change::Shared(notice));
     }
 
-    /// Where the Open of an opening is over, shared probes may go.
+    /// Begins shared probing if the opening's Open has expired.
     pub fn half_open_if_over(&mut self) {
         let Some(change) = self.service.breaker.probe_together(self.now) else { return };
         let number = self.service.opening().map_or(0, Opening::number);
@@ -162,7 +162,7 @@ impl Participant<'_> {
         Grant::Probe(serial)
     }
 
-    /// A probe has come to an end: what became of it.
+    /// Records the outcome of a shared probe, and returns how it was counted.
     #[cold]
     pub fn settle_probe(&mut self, serial: u32, judged: Classified) -> Fate {
         let judged = match judged {
@@ -182,7 +182,7 @@ impl Participant<'_> {
             Classified::Counts(sample) if !sample.is_host_fault() => {
                 (Fate::Probe(sample), !sample.is_failure(), sample.duration())
             }
-            // Whoever answers is there, though this may not be how long its calls take.
+            // Any answer shows that the service is up, but its latency may not be typical.
             Classified::Answered => (Fate::Answered, true, None),
             Classified::Counts(_) | Classified::Nowhere | Classified::Vanished(_) => return Fate::Nowhere,
         };
@@ -202,7 +202,7 @@ impl Participant<'_> {
         fate
     }
 
-    /// Takes in what a peer knows of the opening a service is in here.
+    /// Merges a peer's probe results for this host's opening.
     pub fn learn(&mut self, testimony: &Testimony) {
         let Some(stay) = &testimony.digest.stay else { return };
         let opening = self.service.evidence.opening.as_mut();
@@ -213,7 +213,7 @@ impl Participant<'_> {
         }
     }
 
-    /// Closes where enough probes have succeeded, whoever sent them, once Open is over here too.
+    /// Leaves the opening once enough probes of any hosts have succeeded and Open has expired here.
     fn decide_by_probes(&mut self) {
         let needed = self.service.breaker.policy().half_open.verdict.in_a_row();
         let told = self.cluster.peers.of(&self.service.name).into_iter().flat_map(|known| known.testimonies());
@@ -231,7 +231,7 @@ impl Participant<'_> {
         }
     }
 
-    /// Looks at a ramp, and tells peers of it.
+    /// Adjusts the ramp, and reports it to peers.
     pub fn steer(&mut self) -> Option<Notice> {
         let heard = self.cluster.peer_ramps(self.now, &self.service.name);
         let notice = self.service.breaker.steer(self.now, &heard, self.rng);
@@ -243,7 +243,7 @@ impl Participant<'_> {
         notice
     }
 
-    /// Goes along with the others.
+    /// Adopts the peers' ramp.
     fn ramp_along(&mut self, along: SharedRamp) {
         let name = self.service.name.clone();
         let told = self.cluster.testified(self.now, &name);
@@ -257,5 +257,5 @@ impl Participant<'_> {
     }
 }
 
-/// How often peers are told of a ramp at most: with every third look, so five or six times a second.
+/// The shortest time between ramp reports: every third check, so five or six a second.
 const TELL_EVERY: Duration = Duration::from_millis(150);

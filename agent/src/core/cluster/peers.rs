@@ -1,15 +1,15 @@
-//! What this host has heard of the others: who they are, what they say of themselves, and of each service.
+//! What this host knows about its peers: membership, their status, and their reports on each service.
 //!
-//! Of each host and service only the newest testimony counts, by incarnation and then by sequence, so that repeats, delay
-//! and disorder end in the same knowledge. Of the same one heard twice, the older reading of its age is believed:
-//! ages get lost on the way, never added. A higher incarnation replaces everything of a host's former life.
+//! Only the newest testimony per host and service counts, by incarnation and then by sequence, so duplicates, delay and
+//! reordering converge. Of two copies, the one that implies the greater age wins, because transit time can only be
+//! undercounted. A higher incarnation replaces everything from the previous one.
 //!
-//! A peer counts while something from it was processed within three seconds (six turns of a slower gossip), and is known
-//! for a minute. What it last said is kept for as long as it is known; spans fade by their age, places do not. What came
-//! by an alert alone nobody will withdraw, and so it goes after a minute if the state plane never says it.
+//! A peer counts for three seconds after its last message was processed (six rounds if gossip is slower), and stays
+//! known for a minute. Its reports are kept while it is known; spans fade with age, stays in openings do not. Alerts
+//! are never withdrawn, so they expire after a minute unless the state plane confirms them.
 //!
-//! Bounded: hosts, and what they say. Past a limit what is new is dropped and counted, and the newest of what is known
-//! still replaces the older.
+//! Hosts and testimonies are bounded. At a limit, new entries are dropped and counted, but existing ones are still
+//! updated.
 
 mod calling_peer;
 mod hosts;
@@ -33,16 +33,16 @@ pub struct Peers {
     services: BTreeMap<ServiceName, ServiceReports>,
     testimonies: usize,
     dropped: u64,
-    /// Services nobody speaks of, kept for the numbers of their openings.
+    /// Services without reports, kept only for their opening numbers.
     quiet: VecDeque<ServiceName>,
 }
 
-/// For how long a peer counts that is not heard any more.
+/// How long a silent peer still counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerTimeouts {
-    /// As one that is heard.
+    /// For this long its reports are evidence.
     pub heard_for: Duration,
-    /// As one that is known.
+    /// For this long it counts towards the cluster's size.
     pub known_for: Duration,
 }
 
@@ -60,10 +60,10 @@ impl Peers {
         Self { reach, ..Self::default() }
     }
 
-    /// A testimony reached us. Whether it was news.
+    /// Stores a peer's testimony. Returns whether it was new.
     pub fn hear(&mut self, now: MonoTime, testimony: &Testimony, way: Channel) -> bool {
         let made = Moment::before(now, testimony.age);
-        // Numbers no cluster comes to are a lie or a fault, and would never be outgrown.
+        // An impossibly high number is a lie or a fault, and no later opening could exceed it.
         if testimony.digest.stay.is_some_and(|stay| !(1..=NUMBER_MAX).contains(&stay.number)) {
             self.dropped += 1;
             return false;
@@ -87,7 +87,7 @@ impl Peers {
         is_news
     }
 
-    /// A peer no longer speaks of a service.
+    /// Withdraws a peer's testimony on a service.
     pub fn withdrawn(&mut self, now: MonoTime, host: &HostId, service: &ServiceName) {
         let Some(of_service) = self.services.get_mut(service) else { return };
         self.testimonies -= of_service.withdraw(now, host);
@@ -113,7 +113,7 @@ impl Peers {
         }
     }
 
-    /// Everybody known to membership.
+    /// Replaces the member list.
     pub fn update(&mut self, now: MonoTime, views: Vec<HostView>) {
         self.hosts.values_mut().for_each(|host| host.is_listed = false);
         for view in views {
@@ -129,8 +129,7 @@ impl Peers {
         self.sweep(now);
     }
 
-    /// Drops what was withdrawn long ago, or is nowhere to be withdrawn: services whose instances come and go must not use
-    /// up the room of others.
+    /// Drops old withdrawn testimonies and unconfirmed alerts, so that short-lived instances cannot fill the store.
     fn sweep(&mut self, now: MonoTime) {
         let mut swept = Vec::new();
         for (service, of_service) in &mut self.services {
@@ -172,17 +171,15 @@ impl Peers {
         (heard.count() + 1) * 2 < known.count() + 1
     }
 
-    /// What each host says of itself, and in which life.
+    /// Returns each host's incarnation and status.
     pub fn words(&self) -> impl Iterator<Item = (&HostId, u64, &HostStatus)> {
         self.hosts.iter().map(|(name, host)| (name, host.incarnation, &host.word))
     }
 
-    /// What is heard of a service.
     pub fn of(&self, service: &ServiceName) -> Option<&ServiceReports> {
         self.services.get(service)
     }
 
-    /// The numbers of a service's openings, to note one.
     pub fn numbers_mut(&mut self, service: &ServiceName) -> &mut OpeningNumbers {
         &mut self.services.entry(service.clone()).or_default().numbers
     }
@@ -194,10 +191,10 @@ impl Peers {
         }
     }
 
-    /// The heard callers of a service, whatever they are fit for, in order of their ids.
+    /// Returns the recently heard callers of a service in order of id, including sick and overridden ones.
     pub fn callers(&self, now: MonoTime, service: &ServiceName) -> impl Iterator<Item = CallingPeer<'_>> + use<'_> {
         let spoken = self.services.get(service).into_iter().flat_map(ServiceReports::spoken);
-        // Who has spoken is among the hosts, and both are in the same order.
+        // Every reporter is in `hosts`, and both maps have the same order.
         let mut hosts = self.hosts.iter();
         spoken.filter_map(move |(name, spoken)| {
             let (_, host) = hosts.find(|(host, _)| *host == name)?;
@@ -208,7 +205,7 @@ impl Peers {
         })
     }
 
-    /// Services that peers speak of whose name sorts after `after`, in order.
+    /// Returns the reported services whose name sorts after `after`, in order.
     pub fn services_after(&self, after: Option<&ServiceName>) -> impl Iterator<Item = &ServiceName> + use<'_> {
         use std::ops::Bound;
         let from = after.map_or(Bound::Unbounded, |name| Bound::Excluded(name.clone()));
@@ -216,22 +213,22 @@ impl Peers {
         services.filter(|(_, of_service)| of_service.testimonies().next().is_some()).map(|(name, _)| name)
     }
 
-    /// Whether any peer speaks of a service.
+    /// Whether any peer has a testimony on the service.
     pub fn report_on(&self, service: &ServiceName) -> bool {
         self.services.get(service).is_some_and(|of_service| of_service.testimonies().next().is_some())
     }
 
-    /// How many testimonies found no room, or were of a host for which there was none.
+    /// How many testimonies and hosts were dropped at a limit.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }
 
-    /// The id of a host as it is kept here: to compare two of one host takes no look at their letters.
+    /// Returns the stored copy of an id, so that equal ids compare by pointer.
     fn known_as(&self, name: &HostId) -> HostId {
         self.hosts.get_key_value(name).map_or(name, |(known, _)| known).clone()
     }
 
-    /// A host that we may hear of, because it has or finds room. A new life of it replaces the former one.
+    /// Finds or adds a host; `None` at the limit. A higher incarnation replaces the previous one.
     fn meet(&mut self, name: &HostId, incarnation: u64) -> Option<&mut Host> {
         match self.hosts.get(name) {
             Some(host) if host.incarnation >= incarnation => return self.hosts.get_mut(name),
@@ -247,7 +244,7 @@ impl Peers {
         Some(host)
     }
 
-    /// Takes away all a host has said.
+    /// Removes all reports of a host.
     fn forget(&mut self, name: &HostId) {
         for of_service in self.services.values_mut() {
             self.testimonies -= of_service.forget(name);
@@ -258,7 +255,7 @@ impl Peers {
         }
     }
 
-    /// Forgets a service nobody speaks of, but for the numbers of its openings while there is room for these.
+    /// Forgets a service without reports, but keeps its opening numbers while there is room.
     fn tidy(&mut self, service: &ServiceName) {
         let Some(known) = self.services.get_mut(service).filter(|known| known.is_quiet()) else { return };
         if known.numbers == OpeningNumbers::default() {
@@ -281,24 +278,24 @@ impl Peers {
 }
 
 impl PeerTimeouts {
-    /// Of gossip that takes a turn every `interval`.
+    /// Returns the timeouts for one gossip round every `interval`.
     pub fn of_gossip_every(interval: Duration) -> Self {
         let heard_for = (interval * TURNS).max(HEARD_FOR_MIN);
         Self { heard_for, known_for: (heard_for * 2).max(KNOWN_FOR_MIN) }
     }
 }
 
-/// So many turns of gossip a peer counts after something from it was processed: it takes three lost ones in a row with
-/// each of its partners to be silent.
+/// Gossip rounds for which a peer counts after its last message. To fall silent it must lose three in a row with each
+/// of its partners.
 const TURNS: u32 = 6;
 
-/// However fast gossip is, a busy host may be silent for so long.
+/// However fast gossip is, a busy host may be silent for this long.
 pub const HEARD_FOR_MIN: Duration = Duration::from_secs(3);
 
-/// How long a peer that is not heard is known, and counts for whether this host hears enough.
+/// How long a silent peer stays known, and counts when this host checks whether it hears enough peers.
 pub const KNOWN_FOR_MIN: Duration = Duration::from_secs(60);
 
-/// Most testimonies kept: 200 services in trouble on 500 hosts; about 400 bytes each, 40 MB.
+/// Most testimonies kept: 200 failing services on 500 hosts; about 400 bytes each, 40 MB.
 pub const TESTIMONIES_MAX: usize = 100_000;
 
 /// Most hosts heard of: twice what gossip's own messages can carry.
@@ -307,7 +304,7 @@ pub const HOSTS_MAX: usize = 2_048;
 /// Most services kept for nothing but the numbers of their openings: more than an agent tracks; about 2 MB.
 pub const QUIET_MAX: usize = 16_384;
 
-/// Highest number of an opening that is believed: one a millisecond for 8,000 years.
+/// Highest number of an opening that is accepted: one a millisecond for 8,000 years.
 pub const NUMBER_MAX: u64 = 1 << 48;
 
 #[cfg(test)]

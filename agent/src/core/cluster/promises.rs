@@ -19,7 +19,7 @@ pub(super) struct Promises {
     renewed: Option<MonoTime>,
 }
 
-/// A rate that is told: so many calls peers may count as good while this host says nothing.
+/// A published rate, which peers count as successes while this host is silent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Promise {
     service: ServiceName,
@@ -30,7 +30,7 @@ struct Promise {
 }
 
 impl Promises {
-    /// Looks at the promise for a service, after a failure: it may have to be withdrawn.
+    /// Rechecks a service's promise after a failure, and withdraws it if it is broken.
     pub(super) fn check(&mut self, now: MonoTime, place: u32, service: &Service) {
         // The place may have been another service's when the promise was made.
         if let Some(promise) = self.by_place.get_mut(&place).filter(|promise| promise.service == service.name) {
@@ -38,7 +38,7 @@ impl Promises {
         }
     }
 
-    /// Makes the rates of the busiest services anew.
+    /// Recomputes the rates of the busiest services.
     pub(super) fn renew(&mut self, now: MonoTime, services: &Services) {
         if self.renewed.is_some_and(|at| now.since(at) < PROMISE_EVERY) {
             return;
@@ -53,7 +53,7 @@ impl Promises {
         busiest.truncate(RATES_MAX);
         let before = std::mem::take(&mut self.by_place);
         for (rank, (rate, place, service)) in busiest.into_iter().enumerate() {
-            // What was promised is what has to be kept, until the next promise is made.
+            // The check uses the previous rate, because peers rely on it until the new one is published.
             let promised = before.get(&place).filter(|before| before.service == service.name);
             let promised = promised.map_or(rate, |before| before.rate);
             let is_kept = is_kept(now, promised, &service.evidence.spans);
@@ -61,8 +61,8 @@ impl Promises {
         }
     }
 
-    /// Whether peers may not know that this host calls a service, because it calls too many others more often. Then it does
-    /// not know all callers either, for others are like it.
+    /// Whether the service may rank too low for its rate to be published. Peers are likely to omit it too, so this host
+    /// may not know all its callers.
     pub(super) fn may_be_unknown(&self, place: u32) -> bool {
         let is_told = self.by_place.get(&place).is_some_and(|promise| promise.rank < TOLD_SURELY);
         !is_told && self.by_place.len() >= TOLD_SURELY
@@ -77,8 +77,8 @@ impl Promises {
     }
 }
 
-/// Whether a rate, in calls per 1,000 s, is what these spans show. What lies before the first call is no part of them: a
-/// host that has just begun would take its word back for as long as its longest span is not full.
+/// Whether the spans support `rate`, in calls per 1,000 s. Time before the first call is excluded, or a new host would
+/// withdraw its rate until its longest span had filled.
 fn is_kept(now: MonoTime, rate: u32, own: &OwnSpans) -> bool {
     let (spans, calling_for) = (own.counted(now), own.calling_for(now));
     let promised = |index: usize| {
@@ -90,10 +90,10 @@ fn is_kept(now: MonoTime, rate: u32, own: &OwnSpans) -> bool {
     u64::from(good) * 4 >= promised(index)
 }
 
-/// So many rates fit into what a host tells of itself, unless names are very long.
+/// This many rates fit into a host's status, unless names are very long.
 const TOLD_SURELY: usize = 100;
 
-/// How often rates are made anew: they are means over a minute.
+/// How often rates are recomputed: they are means over a minute.
 const PROMISE_EVERY: Duration = Duration::from_secs(1);
 
 /// Fewest promised calls by which a promise is judged: with fewer, a quarter of them is a matter of chance.

@@ -17,7 +17,7 @@ use crate::core::services::opening::Opening;
 use crate::core::time::MonoTime;
 
 impl Cluster {
-    /// Whether it is this host's turn to probe; if not, when it will be, where that can be told.
+    /// Whether it is this host's turn to probe; if not, when it will be, if known.
     pub(crate) fn probe_turn(
         &self,
         now: MonoTime,
@@ -30,7 +30,7 @@ impl Cluster {
         if self.is_sick() {
             return Err(None);
         }
-        // Where Open is over and nobody has asked since, HalfOpen would begin with this call.
+        // If Open has expired with no acquire since, HalfOpen would begin with this call.
         let is_open = service.breaker.state().refuses_until().is_some();
         let due = if is_open { now } else { opening.probes.due(service.breaker.since()) };
         if now < due {
@@ -47,8 +47,8 @@ impl Cluster {
         if now < at { Err(Some(at)) } else { Ok(()) }
     }
 
-    /// Whether a peer may take the next probe of this opening: it is in it, or its calls fail and it soon will be; and somebody
-    /// there wants to call.
+    /// Whether a peer may take the next probe. It must have demand, and be in this opening or failing and about to
+    /// enter it.
     fn may_probe(&self, caller: CallingPeer<'_>, opening: &Opening) -> bool {
         let Some((told, _)) = caller.told.filter(|_| !caller.is_held()) else { return false };
         let Flags { wanted, advisory, .. } = told.digest.flags;
@@ -61,20 +61,20 @@ impl Cluster {
         wanted && !advisory && is_there
     }
 
-    /// What is known of a service that comes back here, whose fastest probe took so long.
+    /// Collects the inputs for a ramp, given the latency of the fastest probe.
     pub(crate) fn comeback(&self, now: MonoTime, service: &Service, fastest: Option<Duration>) -> Comeback {
         let theirs = self.testified(now, &service.name).map(|(digest, _)| u64::from(digest.demand));
         let demand = u64::from(service.breaker.demand.rate(now)) + theirs.sum::<u64>();
         Comeback { usual: fastest.unwrap_or_default(), demand, guards: self.settings.guards }
     }
 
-    /// What peers that ramp have told.
+    /// Returns the reports of ramping peers.
     pub(super) fn peer_ramps(&self, now: MonoTime, name: &ServiceName) -> Vec<PeerRamp> {
         let told = self.testified(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
         told.map(|(word, age)| PeerRamp { seen: word.seen, usual: word.usual, age }).collect()
     }
 
-    /// What peers that count have told last, and how long ago.
+    /// Returns the latest digest of each eligible peer, with its age.
     pub(super) fn testified(
         &self,
         now: MonoTime,

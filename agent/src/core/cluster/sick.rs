@@ -1,12 +1,12 @@
-//! Whether this host fails where others do not: a sick host counts nowhere and is told so.
+//! Detects that this host is sick: its calls fail where others' succeed. A sick host's evidence is excluded.
 //!
-//! A broken network card, a full disk, a wrong clock make every call of one host fail. Its testimony is honest and
-//! useless. It finds that out by itself: for five seconds it fails on three services at least, and on half of those it
-//! calls, that its peers do not find failing. Slow on purpose: below 30 % such hosts can open nothing anyhow, and a rule
-//! that is quick to disbelieve would disbelieve the first hosts that see a real outage.
+//! A broken network card, a full disk or a wrong clock makes every call of one host fail, so its testimony is honest
+//! but useless. The host diagnoses itself: for five seconds, at least three services and half of those it calls fail
+//! here but not on its peers. The rule is slow on purpose. Below 30 % of the callers such hosts can open nothing
+//! anyway, and a faster rule would discount the first hosts that see a real outage.
 //!
-//! Instances of a service count for the service they are of, or one dead instance with a breaker on three levels would
-//! be three services. What nobody else calls says nothing: perhaps it is down for all.
+//! Instances count as their top-level service, or one dead instance with breakers on three levels would count three
+//! times. A service that no peer calls is no symptom, because it may really be down.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -77,7 +77,7 @@ impl Cluster {
 }
 
 impl Health {
-    /// Looks at the host; what there is to tell.
+    /// Updates the state from the symptoms. Returns a notice if the host became sick or well.
     pub fn look(&mut self, now: MonoTime, symptoms: Symptoms) -> Option<HostNotice> {
         let was = self.is_sick();
         *self = match (*self, symptoms.are_of_a_sick_host()) {
@@ -102,8 +102,8 @@ impl Symptoms {
     }
 }
 
-/// Whether the service fails here, and is in no opening. On probation after failing, it has shown nothing better yet: a
-/// sick host whose own breakers half-open in turn would seem well each time.
+/// Whether the service fails here and is in no opening. HalfOpen after failures still counts, or a sick host would seem
+/// well whenever its breakers probe.
 fn fails(now: MonoTime, service: &Service) -> bool {
     let part = &service.evidence;
     let seen = || part.spans.counted(now)[SEEN_IN];
@@ -121,26 +121,26 @@ fn is_called(now: MonoTime, service: &Service) -> bool {
     asked || service.evidence.spans.counted(now)[CALLED_IN].calls > 0
 }
 
-/// The span of 4 s: what is seen now, and yet some calls of a service called once a second.
+/// The 4 s span: recent, yet long enough for a service that is called once a second.
 const SEEN_IN: usize = 4;
 
-/// The span of a minute: a service called in it is one the host calls. One that it no longer calls stays Open for an hour,
-/// and would keep it sick for as long.
+/// The one-minute span, in which a service must have been called to count. An unused breaker stays Open for an hour,
+/// and would keep the host sick for as long.
 const CALLED_IN: usize = 6;
 
 /// Fewest own failures by which a service fails here.
 const FAILURES_MIN: u32 = 2;
 
-/// How long it must have lasted.
+/// How long the symptoms must last.
 pub const SICK_AFTER: Duration = Duration::from_secs(5);
 
-/// How long it must be over.
+/// How long the symptoms must be absent.
 pub const WELL_AFTER: Duration = Duration::from_secs(1);
 
-/// How often it is looked at, while own calls fail.
+/// The interval between checks while local calls fail.
 pub const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Fewest services: what fails on one or two is more likely these services, or the way to them.
+/// Fewest failing services. With one or two, the fault more likely lies with them or the route to them.
 pub const SERVICES_MIN: usize = 3;
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
-//! Characters of a name that nobody can see.
+//! Invisible characters in names.
 //!
-//! Two names that look alike are two services, each with a policy and a breaker: a zero-width space that came along with
-//! a copied name would leave `payments` without its policy. So a name with such a character is refused. Some of them do
-//! show between others: joiners in Persian, Hindi and emoji, selectors of a variant behind what they select. There they
-//! are part of the writing, and allowed.
+//! Two names that look alike are two services, each with a policy and a breaker: a zero-width space that came along
+//! with a copied name would leave `payments` without its policy. So a name with such a character is refused. Some of
+//! them do show between others: joiners in Persian, Hindi and emoji, variation selectors after their base character.
+//! There they are part of the writing, and allowed.
 //!
 //! The characters are those of Unicode's property `Default_Ignorable_Code_Point` and a few that are drawn as nothing.
 
-/// The first character of a text that nobody can see.
+/// Returns the first invisible character of a text.
 pub fn invisible_in(text: &str) -> Option<char> {
     let mut before = None;
     let mut chars = text.chars().peekable();
@@ -27,7 +27,7 @@ fn is_invisible(c: char) -> bool {
         | '\u{1bca0}'..='\u{1bca3}' | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}')
 }
 
-/// Whether it changes what is seen of its neighbours.
+/// Whether it changes how its neighbours are rendered.
 fn shows(character: char, before: Option<char>, after: Option<char>) -> bool {
     let Some(before) = before else { return false };
     match character {
@@ -35,7 +35,7 @@ fn shows(character: char, before: Option<char>, after: Option<char>) -> bool {
         '\u{200c}' | '\u{200d}' if is_arabic(before) => after.is_some_and(is_arabic),
         '\u{200c}' | '\u{200d}' if is_indic(before) => true,
         '\u{200d}' => is_symbol(before) && after.is_some_and(is_symbol),
-        // 1 and a keycap, ❤ in colour, an ideograph in its bearer's own form.
+        // 1 and a keycap, ❤ in colour, a variant ideograph in a personal name.
         '\u{fe00}'..='\u{fe0f}' | '\u{e0100}'..='\u{e01ef}' => {
             is_symbol(before) || is_ideograph(before) || after == Some('\u{20e3}')
         }

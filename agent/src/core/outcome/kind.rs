@@ -1,13 +1,13 @@
-//! Kinds of failure, and which of them a word in a policy stands for.
+//! Kinds of failure, and how the names in a policy match them.
 //!
-//! Every language and library has its own word for a refused connection, and people write lists by heart. So a kind keeps its
-//! word for people and is compared by what it means: the letters and digits alone, without the package before it and
-//! `Error` or `Exception` behind it, and then by families. A general word such as `connect` stands for all of its family.
-//! A special one such as `connection_refused` stands for itself, and for the general word where a client says no more and
-//! that is what it nearly always means. The names are those of Python, requests, httpx, aiohttp, Java, Node, errno, HTTP and
+//! Every language and library has its own name for a refused connection, and people write lists from memory. So a kind
+//! keeps its spelling for display, but is matched by meaning: only letters and digits count, without a package prefix
+//! or an `Error` or `Exception` suffix, and names are grouped into families. A general name such as `connect` matches
+//! its whole family. A specific one such as `connection_refused` matches itself, and also the general name if that
+//! nearly always means the same. The names come from Python, requests, httpx, aiohttp, Java, Node, errno, HTTP and
 //! gRPC.
 //!
-//! All of it is worked out once, when a word is read: comparing two takes a few instructions.
+//! The meaning is computed once, when a name is parsed, so a comparison takes a few instructions.
 
 use std::sync::Arc;
 
@@ -32,22 +32,22 @@ pub struct KindError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Meaning {
-    /// Something with a connection, not said what: nearly always that there was none to be had.
+    /// An unspecified connection error; nearly always a failure to connect.
     Connection,
-    /// Nobody listens.
+    /// The connection was refused.
     Refused,
     /// A connection broke off, in the way this word says.
     BrokeOff(&'static str),
-    /// No connection in time: trouble of both families.
+    /// Belongs to both the connection and the timeout family.
     ConnectTimeout,
-    /// No answer in time, not said to what.
+    /// An unspecified timeout.
     Timeout,
-    /// No answer in time to what the word with this hash says.
+    /// A specific timeout, identified by the hash of its name.
     TimeoutOf(u64),
-    /// An HTTP status from the first to the last.
+    /// An inclusive range of HTTP statuses.
     Http(u16, u16),
     Grpc(usize),
-    /// A word of the application's own, by its hash.
+    /// An application-defined name, by its hash.
     Other(u64),
 }
 
@@ -78,7 +78,7 @@ impl Kind {
         self.cause
     }
 
-    /// Whether this word in a policy stands for what a call met.
+    /// Whether this kind, listed in a policy, matches a call's cause.
     pub fn covers(&self, met: Cause) -> bool {
         use Meaning::{BrokeOff, ConnectTimeout, Connection, Http, Refused, Timeout, TimeoutOf};
         match (self.cause.0, met.0) {
@@ -90,7 +90,7 @@ impl Kind {
         }
     }
 
-    /// Whether it stands for less than the other, and all of that is the other's too.
+    /// Whether it is strictly more specific than `other`.
     pub fn is_within(&self, other: &Self) -> bool {
         other.covers(self.cause) && !self.covers(other.cause)
     }
@@ -100,12 +100,11 @@ impl Cause {
     /// No answer in time.
     pub const TIMEOUT: Self = Self(Meaning::Timeout);
 
-    /// Whether it is that there was no answer in time.
     pub fn is_timeout(self) -> bool {
         matches!(self.0, Meaning::Timeout | Meaning::TimeoutOf(_) | Meaning::ConnectTimeout)
     }
 
-    /// Whether the service answered at all, as far as the word says: not where there was no connection, or no answer in time.
+    /// Whether the service answered: the cause is neither a connection error nor a timeout.
     pub fn is_answer(self) -> bool {
         !self.is_timeout() && !matches!(self.0, Meaning::Connection | Meaning::Refused | Meaning::BrokeOff(_))
     }
@@ -135,7 +134,7 @@ fn without_package(word: &str) -> &str {
     }
 }
 
-/// Words that mean more than themselves.
+/// Returns the meaning of a well-known name.
 fn named(plain: &str) -> Option<Meaning> {
     Some(match plain {
         "connect" | "connection" | "conn" | "connector" | "clientconnector" | "clientconnection" | "newconnection" => {
@@ -144,7 +143,7 @@ fn named(plain: &str) -> Option<Meaning> {
         "connectfailed" | "connectfailure" | "connectionfailed" | "connectionfailure" | "httphostconnect" => {
             Meaning::Connection
         }
-        // Python says no more than that of a connection that nobody takes.
+        // Python reports a refused connection under these general names.
         "url" | "os" | "maxretry" => Meaning::Connection,
         "connectionrefused" | "connectrefused" | "connrefused" | "econnrefused" | "refused" => Meaning::Refused,
         "connectionreset" | "connectionresetbypeer" | "connreset" | "econnreset" => Meaning::BrokeOff("reset"),
@@ -185,10 +184,10 @@ fn grpc_status(plain: &str) -> Option<Meaning> {
 /// Longest kind in bytes: exception names are rarely longer, and a report must stay small.
 pub const KIND_MAX: usize = 64;
 
-/// What languages put behind the name of what went wrong.
+/// The suffixes of error type names.
 const ENDINGS: [&str; 2] = ["exception", "error"];
 
-/// The names of gRPC's statuses, each at the place that is its code.
+/// The names of gRPC statuses, indexed by code.
 const GRPC: [&str; 17] = [
     "ok",
     "cancelled",

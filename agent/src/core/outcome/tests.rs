@@ -1,4 +1,4 @@
-//! Finished calls: what a failed one met.
+//! The cause of a failed call.
 
 use super::{Call, Cause, Kind, Outcome};
 

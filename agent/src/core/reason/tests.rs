@@ -1,4 +1,4 @@
-//! Each reason has a word of its own and says its figures.
+//! Each reason has its own code, and shows its figures.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

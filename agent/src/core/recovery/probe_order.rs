@@ -1,7 +1,7 @@
-//! Whose turn it is to probe: an order of hosts that all of a cluster know without a word.
+//! Whose turn it is to probe: an order of hosts that all hosts compute without coordination.
 //!
-//! A host's rank is a hash of the cluster, the service, the opening, the probe and the host. Hosts that hear the same
-//! therefore agree whose probe is next, and the next one falls to another. Nobody is harmed by who probes, so the hash need
+//! A host's rank is a hash of the cluster, the service, the opening, the probe and the host. Hosts with the same
+//! reports therefore agree whose probe is next, and the next one falls to another. Any order is safe, so the hash need
 //! not resist an attacker (`fnv`, mixed).
 
 use crate::core::fnv::Fnv;
@@ -12,7 +12,7 @@ use crate::core::name::{HostId, ServiceName};
 pub struct ProbeOrder(Fnv);
 
 impl ProbeOrder {
-    /// That of the opening of this number of a service; `cluster` is alike on all hosts of it.
+    /// Returns the order for opening `number` of a service. `cluster` is the seed that all hosts share.
     pub fn of(cluster: u64, service: &ServiceName, number: u64) -> Self {
         Self(Fnv::of(&cluster.to_le_bytes()).with(service.as_str().as_bytes()).with(&number.to_le_bytes()))
     }

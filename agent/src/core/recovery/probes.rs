@@ -1,12 +1,11 @@
 //! What a host knows of the probes of an opening, and when the next one may go.
 //!
-//! Probes are a budget of the whole cluster, so they are numbered, and whoever grants one claims its number. Each host
-//! keeps the highest number it has heard of and when, which is all that a pace needs: no clocks, no slots. Hosts that hear of
-//! a claim late err towards fewer probes.
+//! Probes are a cluster-wide budget, so they are numbered, and the host that grants one claims its number. Each host
+//! keeps the highest number it has seen and when, so pacing needs no shared clock or time slots. Hosts that learn of a
+//! claim late err towards fewer probes.
 //!
-//! What is pooled only grows, so that repeats and disorder do no harm: the highest failed probe is a maximum, and each
-//! host counts its own successes above that. Successes of hosts that know of an earlier failed probe only are left out
-//! until these have heard of it too.
+//! The merged values only grow, so duplicates and reordering are harmless: the highest failed probe is a maximum, and
+//! each host counts its own successes above it. A host's successes are left out until it knows of the latest failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -19,11 +18,11 @@ use crate::core::time::MonoTime;
 pub struct ProbeBudget {
     /// The highest own claim, and what is known of the probes of all. Its `good` is not kept here.
     known: Probes,
-    /// When the highest number that anybody claimed was heard of.
+    /// When this host learned of the highest claim.
     heard: MonoTime,
     /// Own probes that succeeded, above the highest that failed.
     good: BTreeSet<u32>,
-    /// Own probes that are out, by their serial numbers.
+    /// Own probes in flight, by serial number.
     out: BTreeMap<u32, u32>,
     /// Successes of all hosts since the last failure.
     pooled: u64,
@@ -34,7 +33,7 @@ pub struct ProbeBudget {
 pub struct Probes {
     /// The number of the last probe it claimed itself; 0 for none.
     pub claimed: u32,
-    /// The highest number anybody claimed, as far as it has heard.
+    /// The highest known claim of any host.
     pub highest: u32,
     /// The highest number of a probe that failed, as far as it has heard; 0 for none.
     pub failed: u32,
@@ -42,7 +41,7 @@ pub struct Probes {
     pub failures: u32,
     /// Its own probes that succeeded, of those numbered above `failed`.
     pub good: u32,
-    /// What the fastest good probe took that it has heard of, in microseconds.
+    /// The latency of the fastest known successful probe, in microseconds.
     pub fastest_us: Option<NonZeroU32>,
 }
 
@@ -51,7 +50,7 @@ impl ProbeBudget {
         Probes { good: u32::try_from(self.good.len()).unwrap_or(u32::MAX), ..self.known }
     }
 
-    /// Takes in what a peer knows. Numbers that no cluster can come to are not believed.
+    /// Merges a peer's view. Impossibly high numbers are ignored.
     pub fn learn(&mut self, now: MonoTime, told: &Probes) {
         let highest = told.highest.max(told.claimed).max(told.failed);
         if highest.max(told.failures) > PROBES_MAX {
@@ -75,12 +74,12 @@ impl ProbeBudget {
         self.known.highest
     }
 
-    /// A probe has come back: its number, unless it is of another opening.
+    /// Ends a probe. Returns its number, or `None` if it belongs to another opening.
     pub fn returned(&mut self, serial: u32) -> Option<u32> {
         self.out.remove(&serial)
     }
 
-    /// What the fastest good probe took that is known of.
+    /// The latency of the fastest known successful probe.
     pub fn fastest(&self) -> Option<Duration> {
         self.known.fastest_us.map(|took| Duration::from_micros(took.get().into()))
     }
@@ -89,7 +88,7 @@ impl ProbeBudget {
         self.known.fastest_us = self.known.fastest_us.into_iter().chain(took_us).min();
     }
 
-    /// An own probe succeeded, in such a time if that is known.
+    /// Records a successful local probe, with its latency if known.
     pub fn succeeded(&mut self, probe: u32, took: Option<Duration>) {
         let took_us = took.map(|took| u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
         self.took(took_us.and_then(NonZeroU32::new));
@@ -103,14 +102,14 @@ impl ProbeBudget {
         self.raise_failed(probe);
     }
 
-    /// Adds up the successes of all, own and told, since the last failure.
+    /// Sums the local and the reported successes since the last failure.
     pub fn pool<'a>(&mut self, told: impl Iterator<Item = &'a Probes>) -> u64 {
         let theirs = told.filter(|told| told.failed == self.known.failed).map(|told| u64::from(told.good));
         self.pooled = theirs.fold(self.good.len() as u64, u64::saturating_add);
         self.pooled
     }
 
-    /// How many of all have succeeded since the last failure, as last added up.
+    /// The successes of all hosts since the last failure, as last summed.
     pub fn good(&self) -> u64 {
         self.pooled
     }
@@ -119,7 +118,7 @@ impl ProbeBudget {
         self.known.highest.saturating_add(1)
     }
 
-    /// From when on the next probe may go, in a HalfOpen that began at `begun`.
+    /// When the next probe is due, in a HalfOpen that began at `begun`.
     pub fn due(&self, begun: MonoTime) -> MonoTime {
         if self.known.highest == 0 {
             return begun;
@@ -129,7 +128,7 @@ impl ProbeBudget {
         begun.max(self.heard + gap)
     }
 
-    /// The next one may go at once.
+    /// Makes the next probe due at once.
     pub fn wait_no_more(&mut self) {
         self.heard = MonoTime::START;
     }
@@ -149,30 +148,30 @@ impl ProbeBudget {
     }
 }
 
-/// How long after so many probes, none of which has shown that the service is back, the next one goes: half as much later
-/// each time, so that a short trouble ends soon after it is over.
+/// Returns the pause after `sent` probes without a recovery. It starts short and grows by half each time, so that the
+/// end of a short outage is noticed quickly.
 fn gap(sent: u32) -> Duration {
     (1..sent.min(GAP_STEPS)).fold(GAP_FIRST, |gap, _| gap * 3 / 2).min(GAP_MAX)
 }
 
-/// The first few go in a moment.
+/// The first few probes follow each other quickly.
 pub const GAP_FIRST: Duration = Duration::from_millis(50);
 
-/// Two or three failed calls a second from a whole cluster harm nobody, and half a second later back costs it all calls of
-/// half a second.
+/// Two or three failed calls a second from a whole cluster are harmless, while recovering half a second later loses all
+/// calls of that time.
 pub const GAP_MAX: Duration = Duration::from_millis(400);
 
-/// From here on the longest is reached.
+/// The gap reaches its maximum after this many probes.
 const GAP_STEPS: u32 = 7;
 
-/// How long the first in line is waited for, and each doubling after it: long for a claim to go round.
+/// The wait for the first host in line, and for each doubling after it: long enough for a claim to spread.
 const TURN: Duration = Duration::from_millis(100);
 
-/// The same after a success. A claim may not have gone round by then, but a probe too many does no harm to a service that
-/// answers, and each tenth of a second costs all calls of it.
+/// The same after a success. A claim may not have spread by then, but an extra probe does not harm a service that
+/// answers, and all calls are refused during the wait.
 const TURN_GOOD: Duration = Duration::from_millis(20);
 
-/// Highest number of a probe that is believed: more than two months of HalfOpen.
+/// Highest number of a probe that is accepted: more than two months of HalfOpen.
 pub const PROBES_MAX: u32 = 1 << 24;
 
 #[cfg(test)]

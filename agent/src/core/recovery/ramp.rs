@@ -1,25 +1,24 @@
 //! The way from the last probe to all calls: recovery as congestion control.
 //!
-//! A service that comes back is rarely what it was: caches are cold, connections gone, and whoever sends it everything
-//! at once keeps it down for good. So a growing share of the calls goes, and what they meet says how fast it may grow.
-//! Failures say so too late: a queue is as long as callers are patient before the first of them gives up. The sign that
-//! comes in time is *delay*: how much longer calls take than the fastest of the first ones, as a part of what can be borne.
-//! A call that is under way counts with the delay that it has so far.
+//! A recovering service has cold caches and no connections, and full load at once can keep it down. So a growing share
+//! of the calls is admitted, and their outcomes control the growth. Failures signal overload too late: the queue is as
+//! long as the callers' timeout before the first call fails. The timely signal is *delay*: latency above that of the
+//! fastest early calls, as a fraction of the tolerable delay. A call in flight counts with its delay so far.
 //!
-//! A share is a *stage*, and each stage lasts a dwell at least. Each dwell changes the share by a tenth of what the delay is
-//! about to be short of the one sought, so that the service always has a little to do, and by a push that grows while there
-//! is no delay at all, so that capacity that has come back is found. The push begins at its largest, a half. A delay met then
-//! takes the last stage back, and a little more, and the push begins anew, small. A few calls say little: on their word a step
-//! is half as large at most. Where more calls fail than usual, own ones too, a stage takes a fifth of the share. A host whose
-//! own calls are late sends no other until they are back, because a share follows a queue only after half a second.
-//! Where no call is under way there is nothing to wait for, and the share grows; and no stage lasts longer than [`STAY_MAX`],
-//! whatever peers meet. Nearly full for [`FULL_FOR`], it is over.
+//! The time at one share is a *stage*, and lasts at least one dwell. Each dwell changes the share by a tenth of the gap
+//! between the predicted and the target delay, which keeps the service slightly busy. While there is no delay, a
+//! growing *push* is added to find recovered capacity. The push starts at its maximum of 50 % (the *climb*). The first
+//! delay undoes a little more than the last stage, and the push restarts small. With few calls, the largest step is
+//! halved. If more calls fail than usual, local ones included, each stage cuts the share by a fifth. A host whose calls
+//! are late sends no more until they return, because the share takes half a second to react to a queue. With no call in
+//! flight the share grows, and no stage lasts longer than [`STAY_MAX`], whatever peers report. The ramp ends after
+//! [`FULL_FOR`] at nearly full share.
 //!
-//! It is judged by own calls and by those of peers that ramp too, over the last quarter of a second. So hosts rise together
-//! without a look at each other's shares.
+//! The input is the last quarter of a second of calls, local and from ramping peers. So hosts rise together without
+//! comparing their shares.
 //!
-//! The numbers below were found with a model of 20 and 100 hosts that call a cold service, a warm one, and one that loses
-//! half of its capacity, and hold in the simulator with whole agents. They are not sharp.
+//! The numbers below were found with a model of 20 and 100 hosts that call a cold service, a warm one, and one that
+//! loses half of its capacity, and hold in the simulator with whole agents. The exact values are not critical.
 
 mod delays;
 mod normal;
@@ -45,25 +44,25 @@ pub use signals::{CallEnd, PeerRamp, RampStart, RampStep, StepCause};
 pub struct Ramp {
     start: RampStart,
     share: Rate,
-    /// What is to go if this share is too much: the one of the stage before, if that was lower, for it was borne.
+    /// The share to fall back to: that of the previous stage if it was lower, because the service tolerated it.
     before: Rate,
     stage: Stage,
-    /// Since when nearly all calls go, if they do.
+    /// When the share became nearly full, if it is.
     full_since: Option<MonoTime>,
     /// Which of [`PUSHES`] is next.
     pace: usize,
-    /// The delay it was last steered by.
+    /// The delay at the last decision.
     delay: u32,
     /// When the share was last decided on.
     decided: MonoTime,
     looked: MonoTime,
-    /// What the share has saved up for the next call, in parts per million of one.
+    /// Credit towards the next call, in millionths of a call.
     credit: u32,
     out: Outstanding,
     normal: Normal,
-    /// What calls that have ended met.
+    /// The delays and failures of recently completed calls.
     recent: Trailing<Delays, BUCKETS>,
-    /// Whether a call was answered since the share was last decided on, with what says no more than that.
+    /// Whether an ignored answer has arrived since the last decision.
     is_answered: bool,
 }
 
@@ -84,7 +83,7 @@ impl Ramp {
             pace: CLIMBING,
             delay: 0,
             decided: now,
-            // Hosts that ramp began together, and need not look together.
+            // Hosts start their ramps together, so their checks are staggered.
             looked: MonoTime::from_nanos(now.as_nanos().saturating_sub(u64::from(start.credit) % LOOKS_NANOS)),
             credit: start.credit % Rate::ALL.ppm(),
             out: Outstanding::default(),
@@ -95,13 +94,13 @@ impl Ramp {
         }
     }
 
-    /// Somebody asks: the share saves up for it. One that is picked is among the share already.
+    /// Adds the share to the credit for one acquire. A call that the client has already picked earns full credit.
     pub fn asked(&mut self, is_picked: bool) {
         let part = if is_picked { Rate::ALL } else { self.share };
         self.credit = self.credit.min(Rate::ALL.ppm()) + part.ppm();
     }
 
-    /// Whether a call may go, where so many per 1,000 s are wanted here; else why not. Changes nothing.
+    /// Checks whether a call is admitted, given the local `demand` in calls per 1,000 s. Changes nothing.
     pub fn admits(&self, demand: u32) -> Result<(), Reason> {
         if self.share == Rate::ALL {
             return Ok(());
@@ -116,19 +115,19 @@ impl Ramp {
         if self.out.is_late {
             return busy;
         }
-        // As many as are under way if each takes as long as it may, and one.
+        // The limit is the number in flight if every call took the longest tolerable time, plus one.
         let wanted = u128::from(demand) * u128::from(self.share.ppm()) * self.out.limit.as_micros();
         let most = wanted.div_ceil(1_000 * 1_000_000 * 1_000_000) + 1;
         if (self.out.len() as u128) < most { Ok(()) } else { busy }
     }
 
-    /// A call goes, under a number that no other of this ramp has.
+    /// Records a granted call. `number` must be unique in this ramp.
     pub fn granted(&mut self, now: MonoTime, number: u64, limits: CallLimits) {
         self.credit = self.credit.saturating_sub(Rate::ALL.ppm());
         self.out.begin(now, number, self.normal.time(), limits);
     }
 
-    /// A call of that number has ended. Whether it was one of this ramp.
+    /// Records the end of a call. Returns whether it belonged to this ramp.
     pub fn ended(&mut self, now: MonoTime, number: u64, met: CallEnd) -> bool {
         let Some(call) = self.out.end(now, number) else { return false };
         let delay = call.delay(now, self.normal.time());
@@ -136,7 +135,7 @@ impl Ramp {
             self.normal.took(now.since(call.at), self.is_quiet());
         }
         let newest = self.recent.at(now.count_of(BUCKET));
-        // Whoever gave it up early says nothing, but late is late.
+        // A cancelled or ignored call counts only if it was already too late.
         if matches!(met, CallEnd::Success | CallEnd::Failure) || delay >= delays::BORNE {
             *newest = *newest + Delays::delayed_by(delay);
         }
@@ -145,18 +144,18 @@ impl Ramp {
         true
     }
 
-    /// How long a call with this patience may take before it counts as too late.
+    /// Returns the tolerable latency of a call with this timeout.
     pub fn slow_limit(&self, timeout: Option<Duration>) -> Duration {
         bearable(self.normal.time(), timeout)
     }
 
-    /// What own calls have met lately, those under way too.
+    /// Returns the recent local delays and failures, including calls in flight.
     pub fn seen(&self, now: MonoTime) -> Delays {
         let ended = self.recent.left(now.count_of(BUCKET)).iter().fold(Delays::default(), |sum, seen| sum + *seen);
         if self.start.guards.early_signal { ended + self.out.so_far(now, self.normal.time()) } else { ended }
     }
 
-    /// How long a call takes when there is no queue, as far as is known.
+    /// The estimated latency without a queue.
     pub fn usual(&self) -> Duration {
         self.normal.time()
     }
@@ -165,7 +164,7 @@ impl Ramp {
         self.share
     }
 
-    /// When the share is decided on next, if calls say something; at full share, when it is over.
+    /// When the next decision is due; at nearly full share, when the ramp ends.
     pub fn next_step(&self) -> MonoTime {
         self.full_since.map_or(self.decided + self.start.dwell, |since| since + FULL_FOR)
     }
@@ -174,7 +173,7 @@ impl Ramp {
         self.looked + self.start.dwell / LOOKS
     }
 
-    /// Looks at what was met, here and where peers ramp, and does what follows.
+    /// Evaluates local and peer delays. Returns the resulting step, if any.
     pub fn look(&mut self, now: MonoTime, heard: &[PeerRamp]) -> Option<RampStep> {
         self.looked = now;
         self.out.look(now);
@@ -197,7 +196,7 @@ impl Ramp {
         self.decide(now, own, all)
     }
 
-    /// Once a dwell: another share, if it should be another. Calls that are under way are waited for.
+    /// Adjusts the share once per dwell. Without any outcome yet, it waits for the calls in flight.
     fn decide(&mut self, now: MonoTime, own: Delays, all: Delays) -> Option<RampStep> {
         let has_stayed = now.since(self.stage.since) >= STAY_MAX;
         let is_told = all.calls() > 0 || self.is_answered || self.out.len() == 0;
@@ -227,12 +226,12 @@ impl Ramp {
         (share != self.share).then(|| self.go_to(now, share, why))
     }
 
-    /// Whether nothing is overloaded yet.
+    /// Whether the ramp is in its first stages, before any overload.
     fn is_quiet(&self) -> bool {
         self.pace == CLIMBING && self.stage.number <= QUIET_STAGES
     }
 
-    /// The share that this delay of so many calls asks for.
+    /// Returns the next share for a `delay` measured over `calls` calls.
     fn sought(&mut self, delay: u32, calls: u32) -> Rate {
         if self.start.steps.is_some() {
             return if delay < DELAY_SOUGHT {
@@ -241,16 +240,16 @@ impl Ramp {
                 self.start.lower(self.share, self.share)
             };
         }
-        // A queue goes on growing while a share is too large, however little: who goes by its length alone swings.
+        // Even a slight overload keeps a queue growing, so steering by length alone would oscillate.
         let ahead = 2 * i64::from(delay) - i64::from(std::mem::replace(&mut self.delay, delay));
         let steer = (i64::from(DELAY_SOUGHT) - ahead) * STEERING;
         if delay >= DELAY_NONE {
-            // It may be chance: two back.
+            // The delay may be noise, so the push drops by only two steps.
             self.pace = self.pace.saturating_sub(2);
             return times(self.share, steer.min(STEP_MAX));
         }
         let push = PUSHES[self.pace];
-        // Silence holds nothing back, and in the first stage others have had no time to tell.
+        // Having no calls does not slow the ramp, and in the first stage peers have had no time to report.
         let says_enough = calls == 0 || calls >= ENOUGH || self.stage.number == 1;
         // It never climbs again, which would overrun a cold service.
         if says_enough && self.pace + 1 < CLIMBING {
@@ -269,44 +268,44 @@ impl Ramp {
     }
 }
 
-/// A share changed by a part of itself, in parts per million.
+/// Applies a relative change, in parts per million, to a share.
 fn times(share: Rate, change: i64) -> Rate {
     let all = i64::from(Rate::ALL.ppm());
     let changed = i64::from(share.ppm()) * (all + change) / all;
     u32::try_from(changed.max(0)).ok().and_then(Rate::from_ppm).unwrap_or(Rate::ALL)
 }
 
-/// A share below this is none: the service is to be probed again.
+/// Below this share the ramp fails, and the service is probed again.
 const SHARE_LEAST: Rate = Rate::percent(2);
 
-/// How long a stage lasts at least, before jitter: what calls met in the last quarter of a second is then its own doing.
+/// The shortest stage, before jitter: long enough that the last quarter of a second reflects only this stage.
 pub const DWELL: Duration = Duration::from_millis(300);
 
-/// How long a stage lasts at most: peers that are in trouble themselves hold nobody back for good.
+/// The longest stage, so that peers with problems of their own cannot stall a ramp.
 pub const STAY_MAX: Duration = Duration::from_secs(10);
 
-/// So long at nearly full share, and the breaker is Closed.
+/// The breaker closes after this long at nearly full share.
 pub const FULL_FOR: Duration = Duration::from_secs(10);
 
-/// A service whose calls take a large part of their callers' patience on good days is never quite without a delay.
+/// Counts as full, because a service whose normal latency is close to its callers' timeout always shows some delay.
 const NEARLY_ALL: Rate = Rate::percent(95);
 
-/// It looks so often in a dwell: every twentieth of a second, a fifth of what it looks at.
+/// Checks per dwell: one every 50 ms, a fifth of the observed span.
 const LOOKS: u32 = 6;
 const LOOKS_NANOS: u64 = DWELL.as_nanos() as u64 / LOOKS as u64;
 
-/// In the first stages there is no queue yet: what is fast there is what is usual.
+/// The first stages have no queue yet, so their latency is the baseline.
 const QUIET_STAGES: u32 = 2;
 
-/// Full for so long without a delay, it has not climbed too far: only a queue is a reason to go back, and not what delays some
-/// calls now and then.
+/// After this long at full share without delay, the climb has not overshot. Only a real queue then reverses it, not
+/// occasional slow calls.
 const PROVEN_AFTER: Duration = Duration::from_secs(1);
 
 /// The largest step, as a part of the share in parts per million. Doubling overshoots a cold service by a third.
 pub const STEP_MAX: i64 = 500_000;
 
-/// A dwell changes the share by a tenth of what the delay will be short of the one sought a dwell later, if it goes on
-/// changing as it did: parts per million by a thousandth.
+/// The controller's gain of one tenth: parts per million of the share for each thousandth by which the delay,
+/// extrapolated one dwell ahead, is below the target.
 const STEERING: i64 = 100;
 
 /// What is added in a stage without a delay, in parts per million of the share: 3 %, and half more each time; from one half to full
@@ -314,21 +313,23 @@ const STEERING: i64 = 100;
 const PUSHES: [i64; 6] = [30_000, 45_000, 67_500, 101_300, 151_900, STEP_MAX];
 const CLIMBING: usize = PUSHES.len() - 1;
 
-/// So many calls of one peer count, as of a host that makes a thousand a second: a wrong word must not drown all others.
+/// Most calls counted per peer, enough for a host with a thousand a second. One bad report must not outweigh all
+/// others.
 const OF_ONE_PEER: u32 = 500;
 
-/// Fewer calls may miss a delay by chance. Without this a service that bears 30 calls a second is sent 1.5 times that.
+/// Fewer calls may miss a delay by chance. Without this a service that can serve 30 calls a second is sent 1.5 times
+/// that.
 const ENOUGH: u32 = 6;
 
-/// What is taken back beyond the last stage at the end of a climb, because a queue is there already …
+/// The extra cut below the previous stage when a climb ends, because a queue has already formed.
 const BACK: i64 = -150_000;
 
-/// … and what a stage takes while more calls fail than usual, in parts per million of the share. Without this a service that
-/// refuses what it cannot serve is sent 1.5 times that instead of 1.4.
+/// The cut per stage while more calls fail than usual, in parts per million of the share. Without this a service that
+/// refuses what it cannot serve is sent 1.5 times its capacity instead of 1.4.
 const FAILING: i64 = -200_000;
 
-/// What is taken from a first share that was too much. It is large after a short trouble, and a service that has lost half of its
-/// capacity has short ones. Without this its calls wait in vain for 3 s.
+/// The cut to a first share that was too large. That share is large after a short outage, which is typical of a service
+/// that has lost half its capacity. Without this cut its calls wait in vain for 3 s.
 const HALF: i64 = -500_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! One call asks along the path of its service: every level grants it, or none does.
+//! Admission of a call along its service's path: every level grants it, or none does.
 
 use std::time::Duration;
 
@@ -45,7 +45,7 @@ impl Registry {
         answer
     }
 
-    /// Somebody wants a call.
+    /// Records demand on every level of the path.
     fn note_asked(&mut self, turn: &mut Turn<'_>, path: Path, is_picked: bool) {
         for place in path.places() {
             let service = self.services.at_mut(*place);
@@ -57,7 +57,7 @@ impl Registry {
         }
     }
 
-    /// Asks each level, the top first: where it refuses, nobody below need be bothered.
+    /// Checks each level from the top down, and stops at the first enforced refusal.
     fn asked_along(
         &mut self,
         turn: &Turn<'_>,
@@ -70,7 +70,7 @@ impl Registry {
             if let Err(refusal) = self.admission(*place, turn.now, turn.caller, has_room) {
                 if let Some(by) = path.enforced_by(&self.services, level) {
                     let breaker = &mut self.services.at_mut(by).breaker;
-                    // Who has picked the call himself has picked it for what is not enforced, too.
+                    // A client that picked the call has already applied the enforced share.
                     let is_unenforced = is_picked && breaker.policy().enforce < Rate::ALL;
                     if !is_unenforced && breaker.enforce() {
                         return Err(Rejected { service: self.services.name_at(*place).clone(), refusal });
@@ -82,7 +82,7 @@ impl Registry {
         path.saturation(&self.services).map_or(Ok(how), Err)
     }
 
-    /// Would a call be let through, and how? Changes nothing; a service nobody has asked for would be.
+    /// Returns whether and how a call would be admitted. Changes nothing. An untracked service counts as Closed.
     pub fn query(
         &self,
         now: MonoTime,
@@ -103,8 +103,8 @@ impl Registry {
         Ok(path.saturation(&self.services).map_or(Ok(how), Err))
     }
 
-    /// Finds the place of a service, which is created if need be. `None` if there is no room, or if several limits say which
-    /// calls to it are slow, so that whoever counts them cannot tell.
+    /// Finds or creates a service. Returns `None` if there is no room, or if its path has different slow-call
+    /// thresholds, because a client can count against only one.
     pub fn locate(&mut self, turn: &mut Turn<'_>, name: &str) -> Result<Option<Located>, Unserved> {
         self.advance(turn);
         let Some(place) = self.resolve(turn, name)? else { return Ok(None) };
@@ -120,7 +120,7 @@ impl Registry {
         Ok(Some(Located { place, timeout, slow }))
     }
 
-    /// So many calls went, and so many were refused, by the outlook that was told.
+    /// Records calls that a client granted and rejected by itself, following the published outlook.
     pub fn used(&mut self, turn: &mut Turn<'_>, name: &str, granted: u32, rejected: u32) -> Result<(), Unserved> {
         self.advance(turn);
         let Some(place) = self.resolve(turn, name)? else { return Ok(()) };
@@ -129,7 +129,7 @@ impl Registry {
         for place in path.places() {
             let service = self.services.at_mut(*place);
             service.last_asked = Some(turn.now);
-            // What went all the same went because the policy enforces only a part, or nothing.
+            // Calls granted while Open were unenforced refusals.
             would_refuse |= matches!(service.state(), StateKind::Open | StateKind::ForcedOpen);
             if service.state() != StateKind::Closed {
                 service.breaker.demand.asked(turn.now, granted.saturating_add(rejected).min(WANTED_MAX));
@@ -144,8 +144,8 @@ impl Registry {
         Ok(())
     }
 
-    /// As the breaker says, and in an opening the order of probes. Without room for one more permit only states that need
-    /// none let a call through.
+    /// Checks the breaker and, in an opening, the probe order. When permits run out, only states that need none admit a
+    /// call.
     fn admission(&self, place: u32, now: MonoTime, caller: Caller, has_room: bool) -> Result<(), Refusal> {
         let service = self.services.at(place);
         if service.goes_on_for(caller) {
@@ -173,7 +173,7 @@ impl Registry {
     ) -> Granted {
         let policy = self.services.at(path.places()[0]).breaker.policy();
         let timeout = ask.timeout.or(policy.timeout);
-        // A lease never ends before the call may.
+        // A lease is never shorter than the call's timeout.
         let lease = policy.half_open.permit_lease.max(timeout.unwrap_or(Duration::ZERO));
         let known_for = if ask.holder.is_there() { Duration::MAX } else { lease };
         let limits = CallLimits { timeout, lease: known_for };
@@ -181,7 +181,7 @@ impl Registry {
         let mut is_probe = false;
         for (level, place) in path.places().iter().enumerate() {
             let service = self.services.at_mut(*place);
-            // The calls of whoever goes on are none of those that the state lets through.
+            // An exempt user's calls bypass the state, and need no grant.
             if how[level] == Admission::WouldRefuse || service.goes_on_for(turn.caller) {
                 continue;
             }
@@ -218,8 +218,8 @@ impl Registry {
     }
 }
 
-/// Most calls that one word of a client adds to the demand: two million a second, as often as clients speak.
+/// Most calls that one client report adds to the demand: two million a second at the clients' reporting rate.
 const WANTED_MAX: u32 = 10_000;
 
-/// Two steps for each grant: the hand comes round before the table can have doubled.
+/// Permit cells swept per acquire. With two, the sweep completes before the table can double.
 const HAND_STEPS: usize = 2;

@@ -1,8 +1,8 @@
-//! What is done to breakers from outside: operators' actions, another configuration, and transitions that recorded sequences
-//! ask for.
+//! External changes to breakers: operators' actions, reloads, restored snapshots, and transitions requested by a
+//! replay.
 //!
-//! An operator's word beats everything for as long as it lasts, and then the service is in its opening again, if that still
-//! goes on. Who closes by hand means all openings that are known by then, and their numbers are left.
+//! An override takes precedence while it lasts. Afterwards the service rejoins its opening, if that continues. Closing
+//! by hand leaves all openings known at that time.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl Registry {
         if let (Some(reason), Some(place)) = (closes, self.services.find(name)) {
             self.take_part(turn, place, |part| part.leave_by_hand(reason));
         }
-        // All below it is deployed with it.
+        // A deploy also covers all descendants.
         if let (Some(hold), Some(place)) = (deploy, self.services.find(name)) {
             let below: Vec<u32> = self.services.below(place).collect();
             for place in below {
@@ -64,8 +64,8 @@ impl Registry {
         Ok(ReportFate::Counted)
     }
 
-    /// From now on these rules hold, for services that are tracked too. Returns how many of them begin a new window, because theirs
-    /// has another shape or counts other kinds of failure; all others go on where they are.
+    /// Applies a new configuration, including to tracked services. Returns how many windows were reset because their
+    /// shape or their kinds of failure changed.
     pub fn reconfigure(&mut self, turn: &mut Turn<'_>, settings: ClusterSettings) -> usize {
         self.advance(turn);
         self.cluster.settings = ClusterSettings { guards: self.cluster.settings.guards, ..settings };
@@ -77,13 +77,13 @@ impl Registry {
             service.is_admitted = ruling.is_admitted;
             service.users.apply_policy(&ruling.policy);
             begun_anew += usize::from(service.breaker.apply_policy(&ruling.policy));
-            // Its deadlines and what is decided about its calls may be others.
+            // Its deadline and outlook may have changed.
             self.propagate(turn, place, None);
         }
         begun_anew
     }
 
-    /// Goes on with a service where the last life stopped, so long ago. Nothing comes of one that is not served any more.
+    /// Restores a service from a snapshot saved `away` ago. A service that is no longer admitted is skipped.
     pub fn restore(&mut self, turn: &mut Turn<'_>, kept: Snapshot, away: Duration) {
         self.advance(turn);
         let Ok(Some(place)) = self.resolve(turn, kept.service.as_str()) else { return };
@@ -99,7 +99,7 @@ impl Registry {
         self.cluster.unwell.insert(place);
     }
 
-    /// Knows of a service and all below it what others know who are told of the same calls.
+    /// Copies the breakers and latencies of a service and its descendants from another registry's services.
     pub fn learn_from(&mut self, turn: &mut Turn<'_>, known: &Services, name: &ServiceName) {
         self.advance(turn);
         for theirs in known.views_from(name.as_str()) {
@@ -107,7 +107,7 @@ impl Registry {
             let service = self.services.at_mut(place);
             service.breaker = theirs.breaker.clone();
             if theirs.opening().is_some() {
-                // Which only the real one is in.
+                // Only the real registry takes part in that opening.
                 service.breaker.forget_all(turn.now);
             }
             (service.answer_times, service.latency) = (theirs.answer_times.clone(), theirs.latency.clone());

@@ -1,7 +1,7 @@
-//! What follows from a change of state: for the ancestors, for testimony, for the deadline, and for who looks on.
+//! Propagates a change of state to the ancestors, the testimony, the deadline and the watchers.
 //!
-//! All changes pass through here, those of own breakers and those of openings, so that a service is always withdrawn
-//! from its ancestors when it opens and always entered under the deadline it has.
+//! All changes pass through here, local ones and those of openings. So a service that opens is always withdrawn from
+//! its ancestors, and its deadline is always current.
 
 use super::Registry;
 use crate::core::breaker::notice::Notice;
@@ -11,7 +11,7 @@ use crate::core::digest::Urgency;
 use crate::core::services::Turn;
 
 impl Registry {
-    /// Passes on what the breaker has to tell of the judgement of this host alone, or of its operator.
+    /// Propagates a change caused by this host's own judgement or by an operator.
     #[inline(never)]
     pub(super) fn own_change(&mut self, turn: &mut Turn<'_>, place: u32, notice: Option<Notice>) {
         let service = self.services.at_mut(place);
@@ -26,7 +26,7 @@ impl Registry {
         }
     }
 
-    /// Passes on a change, and what follows from it for its ancestors and its deadline.
+    /// Emits the notice, and updates the service's ancestors, deadline and outlook.
     #[inline(never)]
     pub(super) fn propagate(&mut self, turn: &mut Turn<'_>, place: u32, notice: Option<Notice>) {
         if let Some(change) = notice.as_ref().and_then(Notice::opening) {
@@ -43,7 +43,7 @@ impl Registry {
             self.effects.notices.push((self.services.at(place).name.clone(), notice));
         }
         self.services.arm(place, self.services.at(place).deadline(turn.now, self.open_ends));
-        // Looked at after every outcome where a condition must hold for a while, and all below it with it.
+        // With `sustained` this runs after every outcome. Publishing covers all descendants, so only changes count.
         let service = self.services.at_mut(place);
         let level = service.level(turn.now, service.breaker.policy().enforce);
         if service.decided.replace(level) != Some(level) {

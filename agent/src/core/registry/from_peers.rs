@@ -20,7 +20,7 @@ impl Registry {
             self.take_part(turn, place, |part| part.learn(testimony));
             let FailureDigest { spans, flags, stay, ramp, .. } = &testimony.digest;
             if ramp.is_some() && !flags.standing {
-                // Of those there are many, and none is urgent.
+                // Ramp reports are frequent and not urgent.
                 self.cluster.judge_soon(turn.now, place);
             } else if flags.standing || stay.is_some() || spans[SPANS - 1].failed > 0 {
                 self.consider(turn, place);
@@ -28,13 +28,13 @@ impl Registry {
         }
     }
 
-    /// A peer no longer speaks of a service: it is plainly healthy there, or the peer is gone.
+    /// Withdraws a peer's testimony: the service is plainly healthy there, or the peer is gone.
     pub fn withdrawn(&mut self, turn: &mut Turn<'_>, host: &HostId, name: &ServiceName) {
         self.advance(turn);
         self.cluster.peers.withdrawn(turn.now, host, name);
     }
 
-    /// What a peer says of itself; replaces what it said before, unless that was in a later life.
+    /// Replaces a peer's status, unless the stored one is from a later incarnation.
     pub fn hear_status(&mut self, turn: &mut Turn<'_>, host: &HostId, incarnation: u64, word: HostStatus) {
         self.advance(turn);
         if *host != self.cluster.settings.me {

@@ -1,4 +1,4 @@
-//! What follows from health checks for calls.
+//! How health checks affect breakers.
 //!
 //! - Failed pings open a service, unless real calls go well: calls of this host since the pings began to fail (`driver/checks` looks
 //!   at these), or calls of others.
@@ -13,7 +13,7 @@ use crate::core::reason::Reason;
 use crate::core::services::Turn;
 
 impl Registry {
-    /// All pings of a service fail, and no call of this host has gone well since they do.
+    /// Handles a service whose pings all fail, with no successful local call since they began to.
     pub fn pings_fail(&mut self, turn: &mut Turn<'_>, name: &ServiceName, reason: Reason) {
         self.advance(turn);
         let Ok(Some(place)) = self.resolve(turn, name.as_str()) else { return };
@@ -35,7 +35,7 @@ impl Registry {
         self.own_change(turn, place, notice);
     }
 
-    /// A ping of a service was good.
+    /// Ends the wait in Open after a successful ping.
     pub fn ping_succeeded(&mut self, turn: &mut Turn<'_>, name: &ServiceName) {
         self.advance(turn);
         let Some(place) = self.services.find(name.as_str()) else { return };

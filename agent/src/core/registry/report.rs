@@ -1,4 +1,4 @@
-//! How a call went is told along the path of its service, the deepest first.
+//! Records the outcome of a call along its service's path, deepest level first.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::core::services::users::Caller;
 use crate::core::services::{Path, Turn, Unserved};
 use crate::core::time::MonoTime;
 
-/// Calls that have ended: one with a permit, or several that were made without asking, all alike.
+/// One completed call with a permit, or several identical ones without.
 #[derive(Clone, Copy, Debug)]
 struct Ended<'a> {
     permit: Option<&'a Permit>,
@@ -22,18 +22,18 @@ struct Ended<'a> {
     said: Said<'a>,
 }
 
-/// What is known of how they went.
+/// What is known about their outcome.
 #[derive(Clone, Copy, Debug)]
 enum Said<'a> {
     By(&'a Call),
-    /// The lease is over, and nobody is there who could say it.
+    /// The lease expired and the caller is gone.
     Nobody,
-    /// A service below is out of order, by this outcome or since before.
+    /// A lower level withholds the outcome, because it has just opened or did not count it.
     CountsNowhere,
 }
 
 impl Registry {
-    /// How a permitted call went. Uses the permit up.
+    /// Records the outcome of a permitted call, and consumes the permit.
     pub fn report(&mut self, turn: &mut Turn<'_>, permit: PermitId, call: &Call) -> Result<ReportFate, UnknownPermit> {
         self.advance(turn);
         let permit = self.permits.take_valid(permit, turn.now).ok_or(UnknownPermit)?;
@@ -47,8 +47,8 @@ impl Registry {
         Ok(self.settle_permit(turn, &permit, Said::By(&call)))
     }
 
-    /// How calls went that were made without asking: so many, all alike, one after the other. How many were taken in; the
-    /// others were dropped. `None` where the service is not tracked.
+    /// Records `calls` identical, consecutive calls made without permits. Returns how many were counted (the rest were
+    /// dropped), or `None` if the service is not tracked.
     pub fn report_unasked(
         &mut self,
         turn: &mut Turn<'_>,
@@ -67,7 +67,7 @@ impl Registry {
         let service = self.services.at_mut(place);
         service.note_end(turn.now, &call, calls);
         service.totals.unasked += u64::from(calls);
-        // Successes come by the million, and all others are taken in one by one.
+        // Successes arrive by the million and are recorded in batches; other outcomes one by one.
         let is_good = call.outcome == Outcome::Success;
         let taken = if is_good { calls } else { calls.min(ONE_BY_ONE_MAX) };
         service.totals.dropped += u64::from(calls - taken);
@@ -76,7 +76,7 @@ impl Registry {
             let some = if is_good { path.at_once(&self.services, turn.now, left) } else { 1 };
             match self.settle_along(turn, path, Ended { permit: None, calls: some, said: Said::By(&call) }) {
                 ReportFate::Counted => counted += u32::from(some),
-                // What drops one success drops all.
+                // If one success is dropped, the rest would be too.
                 ReportFate::Dropped | ReportFate::Untracked if is_good => break,
                 ReportFate::Dropped | ReportFate::Untracked => {}
             }
@@ -104,8 +104,7 @@ impl Registry {
         }
     }
 
-    /// Looks at so many places where permits are kept, the next ones in turn, and takes back those whose lease has run
-    /// out without a verdict.
+    /// Sweeps the next `places` cells of the permit table, and releases expired permits without recording an outcome.
     pub fn reclaim(&mut self, now: MonoTime, places: usize) {
         for _ in 0..places {
             if let Some(permit) = self.permits.take_stale(now, self.permits_max) {
@@ -127,8 +126,8 @@ impl Registry {
         told
     }
 
-    /// Tells every level of a path, the deepest first. Once one opens by this outcome, or has dropped it while it was Open,
-    /// HalfOpen, Ramping or Disabled, the outcome counts at none above.
+    /// Records the outcome on every level of a path, the deepest first. Once one opens by this outcome, or has dropped
+    /// it while it was Open, HalfOpen, Ramping or Disabled, the outcome is not counted above it.
     fn settle_along(&mut self, turn: &mut Turn<'_>, path: Path, mut ended: Ended<'_>) -> ReportFate {
         let mut told = ReportFate::Counted;
         for level in 0..path.places().len() {
@@ -147,7 +146,7 @@ impl Registry {
         told
     }
 
-    /// Tells one level of a path. Whether it has opened by this.
+    /// Records the outcome on one level. Returns how it was counted, and whether it opened that level.
     #[inline]
     fn settle_at(&mut self, turn: &mut Turn<'_>, path: Path, level: usize, ended: Ended<'_>) -> (Fate, bool) {
         let place = path.places()[level];
@@ -185,7 +184,7 @@ impl Registry {
             Fate::InWindow(sample) | Fate::Probe(sample) => path.testify(&mut self.services, turn.now, level, sample),
             Fate::Answered | Fate::Nowhere | Fate::Dropped => None,
         };
-        // Without a notice only what holds for a while can have moved the deadline.
+        // Without a notice, only a sustained condition can have moved the deadline.
         if notice.is_some() || self.services.at(place).breaker.policy().conditions.sustained.is_some() {
             self.own_change(turn, place, notice);
         }
@@ -193,7 +192,7 @@ impl Registry {
         (fate, fails && self.judge_failure(turn, place) || opens)
     }
 
-    /// An own call failed: what is judged now, and what is told. Whether the service has opened by this.
+    /// Judges the service and alerts peers after a local failure. Returns whether the service opened.
     #[cold]
     fn judge_failure(&mut self, turn: &mut Turn<'_>, place: u32) -> bool {
         let before = self.services.at(place).state();
@@ -204,7 +203,7 @@ impl Registry {
         before != StateKind::Open && self.services.at(place).state() == StateKind::Open
     }
 
-    /// Somebody calls a service, and so all above it.
+    /// Registers the caller as a user of every service on the path.
     #[inline]
     pub(super) fn meet(&mut self, turn: &mut Turn<'_>, path: Path) {
         for place in path.places() {
@@ -215,7 +214,7 @@ impl Registry {
         }
     }
 
-    /// Takes in how a call went of a user whose calls go on while the service is refused to others.
+    /// Records the outcome of an exempt user's call while other users are refused.
     #[cold]
     fn settle_aside(&mut self, turn: &mut Turn<'_>, place: u32, judged: Classified) -> Settled {
         let sample = match judged {
@@ -250,6 +249,6 @@ impl Ended<'_> {
     }
 }
 
-/// Most calls of one report that are taken in one by one; what is beyond that is dropped. No client may report more that were no
-/// successes, but a million successes may have taken too long, and would hold up everybody else.
+/// Most calls of one report that are recorded one by one; the rest are dropped. Clients may not report more failures
+/// than this, but a million slow successes can turn into timeouts and would stall the agent.
 const ONE_BY_ONE_MAX: u32 = 16_384;

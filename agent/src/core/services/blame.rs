@@ -1,11 +1,10 @@
-//! Whether one service below is to blame for what fails above it.
+//! Decides whether a single child is to blame for its parent's failures.
 //!
-//! The breaker of `payments` counts the calls to all of its instances, and opens for all of them. A child that opens takes its
-//! outcomes along; but one that fails a little too seldom to open, that an operator holds closed, or that only measures would
-//! still open its parent for healthy siblings. So a parent opens only where two thirds of what trips are left without any one
-//! of its children.
-//! What the host testifies about it leaves out the child with the most failures, so that the cluster's judgement keeps to the
-//! same rule though it knows no parts.
+//! The breaker of `payments` counts the calls to all its instances, and opens for all of them. A child that opens
+//! withdraws its outcomes. But one that fails just below its threshold, is held closed or only measures could still
+//! open its parent for healthy siblings. So a parent opens only if two thirds of the required counts remain without any
+//! one child. The parent's testimony omits the child with the most failures, so the cluster follows the same rule
+//! without knowing about children.
 
 use super::service::Service;
 use super::{Services, Turn};
@@ -15,7 +14,7 @@ use crate::core::calls::spans::{SPANS, Span, Spans};
 use crate::core::time::MonoTime;
 
 impl Services {
-    /// Has a breaker trip that would, unless one service below is to blame.
+    /// Carries out a parent's pending trip, unless a single child is to blame.
     #[cold]
     pub fn trip_unless_child_to_blame(&mut self, turn: &mut Turn<'_>, place: u32) -> Option<Notice> {
         let reason = self.at_mut(place).breaker.would_trip.take()?;
@@ -40,7 +39,7 @@ impl Services {
             if let Some(spans) = &share.spans {
                 above.evidence.spans.withdraw(now, spans);
             }
-            // They were within the shares of those between, too.
+            // The contributions of the levels in between include these outcomes too.
             for depth in 1..level {
                 self.at_mut(path.places()[depth]).contributions[level - depth - 1].forget(now, &share);
             }
@@ -49,14 +48,14 @@ impl Services {
                 self.find_suspect(now, ancestor);
             }
         }
-        // What came through services below it has gone with its own.
+        // The contributions of its descendants were removed along with its own.
         for below in self.below(place).collect::<Vec<_>>() {
             let depth = self.path(below).places().iter().position(|at| *at == place).unwrap_or_default();
             self.at_mut(below).contributions[depth..].fill_with(Contribution::default);
         }
     }
 
-    /// A call has failed that came through this child.
+    /// After a failure through `child`, makes it the suspect if it has more failures than the current one.
     pub(super) fn suspect(&mut self, now: MonoTime, place: u32, child: u32) {
         let suspect = self.suspect_of(self.at(place));
         let failed = |service: &Service| service.part_above(now)[SPANS - 1].failed;
@@ -66,7 +65,7 @@ impl Services {
         }
     }
 
-    /// Finds the child with the most failures anew, after the one before took its outcomes along.
+    /// Finds the child with the most failures, after the previous suspect withdrew its outcomes.
     fn find_suspect(&mut self, now: MonoTime, place: u32) {
         let children = self.below(place).filter(|below| self.at(*below).parent == Some(place)).take(LOOKED_AT_MAX);
         let failed = |child: &u32| self.at(*child).part_above(now)[SPANS - 1].failed;
@@ -75,7 +74,7 @@ impl Services {
         self.at_mut(place).suspect = worst;
     }
 
-    /// What the host has seen of a service, less what came through the child with the most failures.
+    /// Returns the host's calls to a service, without those of the child with the most failures.
     pub fn seen(&self, now: MonoTime, service: &Service) -> Spans {
         let all = service.evidence.spans.counted(now);
         let Some(suspect) = self.suspect_of(service) else { return all };
@@ -87,7 +86,7 @@ impl Services {
     }
 
     fn suspect_of(&self, service: &Service) -> Option<&Service> {
-        // Its place may be another's by now.
+        // The place may have been reused.
         let (place, serial) = service.suspect?;
         self.get(place).filter(|child| child.serial == serial)
     }
@@ -105,11 +104,11 @@ impl Services {
     }
 }
 
-/// So many children are looked at to find another suspect: a tenth of a millisecond, where a thousand instances open at once.
+/// Most children scanned for a new suspect: 0.1 ms per scan, which matters when a thousand instances open at once.
 const LOOKED_AT_MAX: usize = 1_000;
 
 impl Service {
-    /// What its calls are in the testimony about its parent.
+    /// Returns its contribution to its parent's testimony.
     fn part_above(&self, now: MonoTime) -> Spans {
         let spans = self.contributions.first().and_then(|share| share.spans.as_ref());
         spans.map(|spans| spans.counted(now)).unwrap_or_default()

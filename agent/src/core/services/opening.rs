@@ -1,8 +1,8 @@
 //! One stay in an opening: from the entry to Closed, numbered and shared by hosts.
 //!
-//! Evidence can start an opening; only time, then probes, end it. The breaker is Open until its time is over, and HalfOpen until
-//! enough probes of the whole cluster have succeeded; then it ramps. The closed stay is told for a while, because others may still
-//! need its probes. A failed probe holds all hosts back, and starts no new number.
+//! Evidence can start an opening; only time, then probes, end it. The breaker is Open until its time is over, and
+//! HalfOpen until enough probes of the whole cluster have succeeded; then it ramps. The closed stay is reported for a
+//! while, because others may still need its probes. A failed probe holds all hosts back, and starts no new number.
 //!
 //! Open ends on all hosts together: one that comes later waits only for the rest.
 //!
@@ -23,18 +23,17 @@ use crate::core::time::MonoTime;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opening {
     pub entering: Entering,
-    /// Who probes first.
     pub order: ProbeOrder,
     pub probes: ProbeBudget,
-    /// Whose affair this host's failed probes are.
+    /// The child whose failed probes are excused on this host.
     pub blame: Blame,
-    /// When it began, for those who were in it first.
+    /// When the first host entered it.
     began: MonoTime,
     /// When it was left by closing, if it was.
     closed: Option<MonoTime>,
 }
 
-/// What brings a host into an opening.
+/// How and why a host enters an opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entering {
     pub number: u64,
@@ -44,20 +43,20 @@ pub struct Entering {
     pub judged: Judgement,
     /// Whether none of the host's own calls had failed.
     pub on_hearsay: bool,
-    /// How long the others have been there.
+    /// How long ago the first peer entered it.
     pub been: Duration,
 }
 
-/// A host's place in an opening.
+/// A host's stay in an opening, for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpeningView {
     /// The opening, and how long it has been in its phase.
     pub stay: Stay,
-    /// Whether the host's own calls said nothing of the sort when it was entered.
+    /// Whether none of the host's own calls had failed on entry.
     pub on_hearsay: bool,
-    /// What was judged when it was entered.
+    /// The judgement on entry.
     pub entered_by: Judgement,
-    /// How long until its phase ends, where that is a matter of time.
+    /// How long until its phase ends, if known.
     pub ends_in: Option<Duration>,
 }
 
@@ -67,7 +66,7 @@ impl Opening {
         Self { entering, order, probes: ProbeBudget::default(), blame: Blame::default(), began, closed: None }
     }
 
-    /// For how long hosts have been in it.
+    /// The time since the first host entered it.
     pub fn been(&self, now: MonoTime) -> Duration {
         now.since(self.began)
     }
@@ -80,7 +79,7 @@ impl Opening {
         self.closed.is_some()
     }
 
-    /// When it need no longer be told, if it is closed.
+    /// When reporting it stops, if it is closed.
     pub fn told_until(&self) -> Option<MonoTime> {
         self.closed.map(|at| at + TOLD_FOR)
     }
@@ -122,7 +121,7 @@ impl Entering {
     }
 }
 
-/// How long a closed stay is told: twenty turns of gossip, so that nobody has to probe for himself what is known.
+/// How long a closed stay is reported: twenty gossip rounds, so that no peer has to repeat its probes.
 const TOLD_FOR: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

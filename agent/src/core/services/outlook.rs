@@ -1,8 +1,8 @@
-//! What will be done with the next calls to a service, as far as it can be said beforehand.
+//! The outlook: how the next calls to a service will be admitted, as far as that is known in advance.
 //!
-//! Clients decide by it without asking. It covers the whole path of a service: what goes is what every level lets go, less
-//! the refusals that its policy does not enforce. Where few go, or each has to be watched, only the agent can tell which, so
-//! there a call needs a permit. An Open that is over needs one too: whoever asks next begins HalfOpen.
+//! Clients decide by it without asking the agent. It covers the whole path: the share is the product of all levels'
+//! shares, counting only enforced refusals. If few calls are admitted or each must be tracked, only the agent can
+//! decide, so a call needs a permit. An expired Open needs one too, because the next acquire begins HalfOpen.
 
 use std::time::Duration;
 
@@ -14,44 +14,43 @@ use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
 use crate::core::time::MonoTime;
 
-/// What will be done with the next calls to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outlook {
     pub share: Rate,
     pub needs_permit: bool,
     pub may_retry: bool,
-    /// The state that decides: of the service, or of the ancestor that lets the least go.
+    /// The state of the most restrictive level of the path.
     pub state: StateKind,
     /// The part of that state's refusals that is enforced.
     pub enforced: Rate,
-    /// Whose state that is.
+    /// The service that is in that state.
     pub by: ServiceName,
-    /// When refused calls may be tried again, where that is a matter of time.
+    /// When refused calls may be tried again, if known.
     pub until: Option<MonoTime>,
-    /// A number that no other service of this life has.
+    /// The service's serial number, unique in this incarnation.
     pub serial: u32,
 }
 
-/// A service whose outlook somebody wants to follow.
+/// A service whose outlook a client follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Located {
-    /// Where it is kept: no two services at a time have the same place.
+    /// Its index in the store, unique among the tracked services.
     pub place: u32,
     /// How long its policy lets a call take.
     pub timeout: Option<Duration>,
-    /// After how long a call is slow, if anything on its path is judged by how long calls take.
+    /// The slow-call threshold, if any rule on its path depends on latency.
     pub slow: Option<Duration>,
 }
 
 impl Services {
-    /// What will be done with the next calls to the service at a place; `None` if none is there.
+    /// Returns the outlook of the service at `place`, or `None` if the place is vacant.
     pub fn outlook(&self, now: MonoTime, place: u32) -> Option<Outlook> {
         let leaf = self.get(place)?;
         let path = self.path(place);
         let (mut share, mut needs_permit) = (Rate::ALL, false);
         let mut least = Level { state: leaf.state(), share: Rate::ALL, needs_permit: false, until: None };
         let (mut enforced, mut by) = (Rate::ALL, &leaf.name);
-        // The top is asked first, and tells why.
+        // Top down, so that on a tie the highest level gives the reason.
         for (depth, place) in path.places().iter().enumerate().rev() {
             let service = self.at(*place);
             let enforce = path.enforced_by(self, depth).map(|by| self.at(by).breaker.policy().enforce);
@@ -76,7 +75,7 @@ impl Services {
         })
     }
 
-    /// What will be done with the next calls to a service, if it is tracked.
+    /// Returns the outlook of a service, if it is tracked.
     pub fn outlook_of(&self, now: MonoTime, service: &str) -> Option<Outlook> {
         self.outlook(now, self.find(service)?)
     }

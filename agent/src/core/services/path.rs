@@ -34,9 +34,9 @@ impl Path {
         &self.places[..self.len]
     }
 
-    /// Whose policy says for which part of the calls a refusal by this level of a path is enforced; `None` if none is. What is
-    /// said of a path holds for it: the smallest part that it or a level between has is the most that is enforced, and nothing is
-    /// where an operator lets all through. Only where an operator refuses all above, that holds for all below.
+    /// Returns the place whose `enforce` share applies to a refusal at `level`: the smallest share from the called
+    /// service up to that level. Returns `None` if an override on a lower level lets all calls through. A forced-open
+    /// level ignores the levels below it.
     pub fn enforced_by(self, services: &Services, level: usize) -> Option<u32> {
         let place = self.places()[level];
         if services.at(place).state() == StateKind::ForcedOpen {
@@ -49,8 +49,8 @@ impl Path {
         self.places()[..=level].iter().copied().rev().min_by_key(enforce)
     }
 
-    /// Refuses where a level of a path has as many calls under way as it may have. That is not a matter of enforcement: the policy
-    /// is about the application, not about the service. But where an operator lets all through, all go.
+    /// Returns a rejection if a level has reached `max_concurrent`. `enforce` does not apply, because this limit
+    /// protects the application, not the service. An override that lets all calls through lifts it.
     pub fn saturation(self, services: &Services) -> Option<Rejected> {
         self.places().iter().enumerate().rev().find_map(|(level, place)| {
             let service = services.at(*place);
@@ -61,8 +61,8 @@ impl Path {
         })
     }
 
-    /// Whether a call that goes now may be tried again: not where a service on its path is not Closed at full share, and has no
-    /// room for the same call twice.
+    /// Whether a call may be retried. Every level must admit all calls; otherwise there is no capacity for a second
+    /// attempt.
     pub fn may_retry(self, services: &Services, caller: Caller) -> bool {
         let has_room = |place: &u32| {
             let service = services.at(*place);
@@ -78,16 +78,15 @@ impl Path {
         self.places().iter().all(has_room)
     }
 
-    /// After how long a call that goes now counts as slow, if anything on its path is judged by that: where a service
-    /// ramps, by what it bears.
+    /// Returns the lowest slow-call threshold on the path, if any. A ramp's tolerable latency takes precedence.
     pub fn slow(self, services: &Services, timeout: Option<Duration>) -> Option<Duration> {
         let breakers = || self.places().iter().map(|place| &services.at(*place).breaker);
         let ramping = breakers().filter_map(|breaker| breaker.ramp()).map(|ramp| ramp.slow_limit(timeout)).min();
         ramping.or_else(|| breakers().flat_map(|breaker| breaker.policy().slow_limits()).min())
     }
 
-    /// How many successes can be taken in at once, of so many that are alike: up to where a rate is first defined on any
-    /// level, because that is where it is worst; after that each makes it better.
+    /// Returns how many of `calls` identical successes can be recorded as one batch. It ends where any level reaches
+    /// its minimum throughput, because the rate is worst there and each further success improves it.
     pub fn at_once(self, services: &Services, now: MonoTime, calls: u32) -> u16 {
         let missing = self.places().iter().filter_map(|place| {
             let breaker = &services.at(*place).breaker;
@@ -106,13 +105,13 @@ impl Path {
         lineage
     }
 
-    /// A permit for a call to a service has gone out.
+    /// Counts an issued permit on every level.
     pub fn call_began(self, services: &mut Services) {
         services.at_mut(self.places()[0]).in_flight += 1;
         self.places().iter().for_each(|place| services.at_mut(*place).under_way += 1);
     }
 
-    /// It is used up.
+    /// Releases that count.
     pub fn call_ended(self, services: &mut Services) {
         services.at_mut(self.places()[0]).in_flight -= 1;
         self.places().iter().for_each(|place| services.at_mut(*place).under_way -= 1);

@@ -1,16 +1,15 @@
-//! Permits that are out: who holds them, what they were granted, and until when.
+//! The table of outstanding permits, with their holders, grants and leases.
 //!
-//! A permit is used up by exactly one of: a report, a cancellation, the loss of its holder, the end of its lease. Ids
-//! carry a serial number, so that a used one stays unknown when its place is taken again.
+//! Exactly one event consumes a permit: a report, a cancellation, the loss of its holder, or the end of its lease. Ids
+//! carry a serial number, so a used id stays invalid when its cell is reused.
 //!
-//! Leases are for callers that vanish. A connection that lives is a caller who is still there, and keeps its permits however
-//! long the calls take; only where the table is full, and more must go out, do those go whose lease is over. A user's permit
-//! that belongs to no connection has nobody, and its lease holds.
+//! Leases cover callers that vanish. A live connection keeps its permits however long the calls take, and loses expired
+//! ones only when the table is full. A user's permit has no connection, so its lease always applies.
 //!
-//! The lease of a probe ends exactly on time, because a probe that is not heard of has failed. Nothing waits for the others,
-//! so a hand that looks at two places with every grant is enough to take them back: the table never holds more than
-//! about twice what is alive. The permits of a holder are found through lists that run through the table, one for all
-//! holders with the same remainder: giving a permit out and taking it back moves a few numbers and no tree.
+//! A probe's lease ends exactly on time, because an unreported probe has failed. Nothing waits for other permits, so a
+//! clock hand that sweeps two cells per grant reclaims them, and the table holds at most about twice the live permits.
+//! A holder's permits are found through linked lists inside the table, one per hash bucket of holders, so issuing and
+//! releasing a permit updates a few indexes and no tree.
 
 use std::collections::BTreeSet;
 
@@ -117,13 +116,13 @@ impl Permits {
         cell.permit.as_ref().filter(|_| cell.serial == id.serial())
     }
 
-    /// Uses one up.
+    /// Consumes a permit.
     pub fn take(&mut self, id: PermitId) -> Option<Permit> {
         self.peek(id)?;
         self.take_from(id.place())
     }
 
-    /// Uses one up that is worth something: its lease has not run out, or its caller is still there.
+    /// Consumes a permit if its lease is still valid or its holder is connected.
     #[inline]
     pub fn take_valid(&mut self, id: PermitId, now: MonoTime) -> Option<Permit> {
         self.peek(id).filter(|permit| permit.until > now || permit.holder.is_there())?;
@@ -154,8 +153,7 @@ impl Permits {
         (until <= now).then(|| PermitId::new(place, self.cells[place as usize].serial))
     }
 
-    /// The end of a probe's lease has had its effect, and its caller is still there: it is a plain permit from now on, with
-    /// these grants.
+    /// Turns an overdue probe whose caller is still connected into a plain permit with these grants.
     pub fn outlive_lease(&mut self, id: PermitId, grants: [Grant; SEGMENTS_MAX]) {
         let cell = self.cells.get_mut(id.place() as usize).filter(|cell| cell.serial == id.serial());
         if let Some(permit) = cell.and_then(|cell| cell.permit.as_mut()) {
@@ -164,8 +162,8 @@ impl Permits {
         }
     }
 
-    /// Moves the hand one place on and uses up the plain permit there, if its lease has run out and nobody is there who holds
-    /// it. With `limit` permits out it goes even if somebody does.
+    /// Advances the hand by one cell, and consumes the plain permit there if it has expired. A connected holder keeps
+    /// it unless `limit` permits are outstanding.
     pub fn take_stale(&mut self, now: MonoTime, limit: usize) -> Option<Permit> {
         self.hand = if self.hand + 1 < self.cells.len() { self.hand + 1 } else { 0 };
         let permit = self.cells.get(self.hand)?.permit.as_ref()?;
@@ -198,7 +196,7 @@ impl Permits {
 }
 
 impl Holder {
-    /// Whether somebody is there for as long as the permit is out.
+    /// Whether the holder stays connected while it has the permit.
     pub fn is_there(self) -> bool {
         matches!(self, Self::Connection(_))
     }

@@ -1,4 +1,4 @@
-//! Looking at services. Nothing here changes anything.
+//! Read-only queries on services.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -29,7 +29,7 @@ impl Services {
         places.flat_map(|own| std::iter::once(own).chain(self.below(own))).map(|place| self.at(place))
     }
 
-    /// How long the calls of the last minute or two to a service and all below it took.
+    /// Returns the latency histogram of a service and its descendants over the last minute or two.
     pub fn latency_of(&self, now: MonoTime, name: &ServiceName) -> Durations {
         let mut sum = Durations::default();
         self.views_from(name.as_str()).for_each(|service| service.latency.add_to(now, &mut sum));
@@ -52,8 +52,7 @@ impl Services {
         &self.at(place).name
     }
 
-    /// A call as its service takes it: one that was abandoned was a timeout, or did not happen, and so was one that took longer than
-    /// any may. `out` is how long it was out, where the report does not say.
+    /// As [`Service::interpret`], by name. The service need not be tracked.
     pub fn interpret<'c>(&self, now: MonoTime, name: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
         match self.find(name) {
             Some(place) => self.at(place).interpret(now, call, out),

@@ -1,4 +1,4 @@
-//! One tracked service: its breaker, who calls it, and what is counted of it.
+//! One tracked service: its breaker, its users and its counters.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -27,11 +27,11 @@ use crate::core::time::MonoTime;
 pub struct Service {
     pub name: ServiceName,
     pub breaker: Breaker,
-    /// Whether it may be asked for itself.
+    /// Whether clients may call it directly.
     pub is_admitted: bool,
     /// Its part in each ancestor's window, the nearest first.
     pub contributions: Vec<Contribution>,
-    /// A number no other service of this life has; never 0.
+    /// Unique in this incarnation; never 0.
     pub serial: u32,
     pub parent: Option<u32>,
     /// The child that is to blame for most of its failures, as far as is known: its place and its serial number.
@@ -39,48 +39,47 @@ pub struct Service {
     pub children: u32,
     pub users: Users,
     pub answer_times: AnswerTimes,
-    /// How long the calls to itself took lately.
+    /// The recent latency of direct calls.
     pub latency: Latency,
-    /// Permits out for calls to itself.
+    /// Outstanding permits for direct calls.
     pub in_flight: u64,
-    /// Permits out for calls to itself and to all below it.
+    /// Outstanding permits, including those of its descendants.
     pub under_way: u64,
     /// When it was last asked for.
     pub last_asked: Option<MonoTime>,
     /// The number of its last use, among those of all services.
     pub last_use: u64,
-    /// Whether it is in the line of those that may go.
+    /// Whether it is in the eviction queue.
     pub is_in_line: bool,
-    /// What was last told of what it lets go.
+    /// The level that was last published.
     pub decided: Option<Level>,
-    /// The deadline it is entered under.
+    /// Its currently scheduled deadline.
     pub armed: Option<MonoTime>,
     pub totals: Totals,
     pub evidence: Box<OwnEvidence>,
 }
 
-/// What one level of a path lets go.
+/// How one level of a path admits calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Level {
     pub state: StateKind,
-    /// The share of its calls that goes.
+    /// The share of calls admitted.
     pub share: Rate,
     /// Whether those need a permit.
     pub needs_permit: bool,
-    /// Until when calls are refused, where that is a matter of time.
+    /// When refusing ends, if known.
     pub until: Option<MonoTime>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenEnds {
-    /// Only when somebody asks.
+    /// Only on the next acquire.
     OnAcquire,
-    /// Also at its time, for a service that was asked for in the last `DEMAND_SECONDS` seconds.
+    /// Also on a timer, for a service that was asked for in the last `DEMAND_SECONDS` seconds.
     InTime,
 }
 
 impl Service {
-    /// One that nobody has called yet, under this serial number and parent.
     pub fn new(
         now: MonoTime,
         name: ServiceName,
@@ -113,7 +112,7 @@ impl Service {
         }
     }
 
-    /// Whether as many calls are under way as may be; how many that is.
+    /// Returns `max_concurrent` if that limit is reached.
     pub fn saturated(&self) -> Option<u64> {
         self.breaker.policy().max_concurrent.filter(|most| self.under_way >= *most)
     }
@@ -128,12 +127,11 @@ impl Service {
         self.is_together().then_some(self.evidence.opening.as_deref()).flatten()
     }
 
-    /// The opening to tell of: the one it is in, or has just left.
+    /// The opening to report: the one it is in, or has just left.
     pub fn told_opening(&self) -> Option<&Opening> {
         self.evidence.opening.as_deref().filter(|opening| opening.is_closed() || self.is_together())
     }
 
-    /// The opening it is in, to change it.
     pub fn opening_mut(&mut self) -> Option<&mut Opening> {
         self.is_together().then_some(self.evidence.opening.as_deref_mut()).flatten()
     }
@@ -142,18 +140,18 @@ impl Service {
         matches!(self.breaker.state(), State::Together { .. })
     }
 
-    /// Whether it is refused, or comes back, by the judgement of this host alone.
+    /// Whether it is Open, HalfOpen or Ramping outside a cluster opening.
     fn is_own_affair(&self) -> bool {
         matches!(self.breaker.state(), State::Open { .. } | State::HalfOpen { .. } | State::Ramping(_))
     }
 
-    /// Whether it has opened by other users' calls, and this one's go on.
+    /// Whether other users' calls opened it, and `caller` is exempt.
     #[inline]
     pub fn goes_on_for(&self, caller: Caller) -> bool {
         self.users.goes_on(caller) && self.is_own_affair()
     }
 
-    /// Whether it has opened, and the calls of some users go on.
+    /// Whether it has opened and some users are exempt.
     pub fn goes_on_for_some(&self) -> bool {
         self.users.somebody_goes_on() && self.is_own_affair()
     }
@@ -163,7 +161,7 @@ impl Service {
         matches!(self.state(), StateKind::Disabled | StateKind::MetricsOnly)
     }
 
-    /// Whether anybody on this host has called it, or wanted to, or has told of a call.
+    /// Whether any client on this host has acquired or reported a call.
     pub fn was_called(&self) -> bool {
         let Totals { granted, rejected, unasked, .. } = self.totals;
         granted > 0 || rejected > 0 || unasked > 0
@@ -173,7 +171,7 @@ impl Service {
     pub fn level(&self, now: MonoTime, enforce: Rate) -> Level {
         let (state, until) = (self.state(), self.breaker.state().refuses_until());
         let (share, needs_permit) = match state {
-            // Only the agent knows whose.
+            // Only the agent knows which users are exempt.
             _ if self.goes_on_for_some() => (Rate::ALL, true),
             StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => (Rate::ALL, false),
             StateKind::Open if until.is_none_or(|until| until <= now) => (Rate::ALL, true),
@@ -187,9 +185,9 @@ impl Service {
         Level { state, share, needs_permit, until: until.filter(|until| *until > now) }
     }
 
-    /// Has testimony follow a change of the own breaker. Whether it has just opened against the service.
+    /// Updates the testimony after a local transition. Returns whether the service's failures just opened the breaker.
     pub fn follow(&mut self, now: MonoTime, change: &Transition) -> bool {
-        // What was seen in a ramp is what is seen now.
+        // Evidence from a completed ramp is still current.
         if change.from != StateKind::Ramping || change.to != StateKind::Closed {
             self.evidence.follow(now, &self.breaker);
         }
@@ -199,24 +197,25 @@ impl Service {
         change.to == StateKind::Open && self.evidence.standing
     }
 
-    /// Whether an outcome that it has not taken in counts at none above it either: it is out of order, or records nothing.
+    /// Whether an outcome is hidden from the ancestors: it was not counted here, and the service is tripped or
+    /// disabled.
     pub fn withholds(&self, fate: Fate) -> bool {
         let taken_in = matches!(fate, Fate::InWindow(_) | Fate::Probe(_) | Fate::Answered);
         // Nothing is recorded of a disabled one, here or above.
         !taken_in && !matches!(self.state(), StateKind::Closed | StateKind::ForcedOpen | StateKind::MetricsOnly)
     }
 
-    /// Whether somebody has asked for it lately.
+    /// Whether a client has asked for it recently.
     pub fn is_wanted(&self, now: MonoTime) -> bool {
         self.last_asked.is_some_and(|at| now.since(at).as_secs() < DEMAND_SECONDS)
     }
 
-    /// When an opening is forgotten that nobody here asks for any more. Instances come and go.
+    /// When an opening without local demand is forgotten, because instances come and go.
     pub fn forgotten_at(&self) -> MonoTime {
         self.last_asked.unwrap_or_default().max(self.breaker.since()) + FORGOTTEN_AFTER
     }
 
-    /// When a closed opening need not be told any more. While its service ramps that is never: somebody may begin to call.
+    /// When reporting a closed opening stops. It never stops during the ramp, which a new caller may need to adopt.
     pub fn told_until(&self) -> Option<MonoTime> {
         let opening = self.evidence.opening.as_ref()?;
         opening.told_until().filter(|_| self.breaker.ramp().is_none())
@@ -234,7 +233,7 @@ impl Service {
         self.breaker.deadline().or(open_over).into_iter().chain(self.told_until()).min()
     }
 
-    /// Does what is due of the host's own breaker, outside a ramp.
+    /// Fires the local breaker's due timer, outside a ramp.
     pub fn expire(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         let Some(due) = self.breaker.half_open_due() else { return self.breaker.expire(now, rng) };
         if due <= now && self.is_wanted(now) {
@@ -262,8 +261,8 @@ impl Service {
         self.breaker.trip_for(turn.now, reason, turn.rng)
     }
 
-    /// A call as the service takes it: one that was abandoned was a timeout, or did not happen; and as long as calls take longer than
-    /// any may, those that do are timeouts. `out` is how long it was out, where the report does not say.
+    /// Reclassifies a call. An abandoned one becomes timed out or cancelled. While the critical latency limit is
+    /// exceeded, a success above it becomes a timeout. `out` is used if the report has no duration.
     #[inline]
     pub fn interpret<'c>(&self, now: MonoTime, call: &'c Call, out: Duration) -> Cow<'c, Call> {
         match call.outcome {
@@ -275,7 +274,7 @@ impl Service {
         }
     }
 
-    /// Notes how calls ended, and how long the service took, if it has answered and that is known.
+    /// Adds completed calls to the totals and the latency statistics.
     #[inline]
     pub fn note_end(&mut self, now: MonoTime, call: &Call, calls: u32) {
         let outcome = self.breaker.policy().classify(call);
@@ -303,10 +302,10 @@ impl Service {
     }
 }
 
-/// A service that nobody has asked for since its time in Open was over, for so long: it is as good as new. Addresses that come
-/// and go would else fill all places with breakers that are open for good.
+/// A breaker is reset if it sees no acquire for this long after Open expired. Otherwise short-lived addresses would
+/// fill the store with breakers that stay Open for ever.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3_600);
 
-/// For how many seconds a call counts as demand: a service asked for so lately is probed when its Open is over, and
-/// one nobody asks for waits.
+/// How long an acquire counts as demand. A service with demand enters HalfOpen when Open expires; any other waits for
+/// the next acquire.
 const DEMAND_SECONDS: u64 = 10;

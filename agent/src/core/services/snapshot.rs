@@ -12,7 +12,7 @@ use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
 impl Services {
-    /// What there is to keep of the next services after this one, and the last that was looked at; none at the end.
+    /// Returns snapshots of up to `most` services after `after`, and the cursor for the next page (`None` at the end).
     pub fn kept(
         &self,
         now: MonoTime,
@@ -25,7 +25,7 @@ impl Services {
     }
 }
 
-/// What there is to keep; nothing of a service nobody has called.
+/// Returns a service's snapshot, or `None` if it is Closed and was never called.
 fn kept(now: MonoTime, service: &Service) -> Option<Snapshot> {
     let breaker = &service.breaker;
     let state = service.state();

@@ -1,4 +1,4 @@
-//! What one service has beside its breaker where hosts judge together: the host's own testimony, and its stay in an opening.
+//! A service's cluster state on this host: the host's own testimony, and its stay in an opening.
 //!
 //! Testimony is the host's own calls and nothing else: what peers say never gets in here, and being in an opening is no
 //! testimony. It is emptied when the breaker closes and when an opening is left, because calls from before that say
@@ -13,7 +13,6 @@ use crate::core::calls::spans::{OwnSpans, SPANS, Span};
 use crate::core::reason::{RateOf, Reason};
 use crate::core::time::MonoTime;
 
-/// A service's part in what hosts judge together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnEvidence {
     pub spans: OwnSpans,
@@ -22,14 +21,14 @@ pub struct OwnEvidence {
     pub standing: bool,
     /// Its stay in an opening, if it is in one or has lately left one.
     pub opening: Option<Box<Opening>>,
-    /// When peers were last told of a failure.
+    /// When the last failure alert was sent.
     pub alerted: Option<MonoTime>,
-    /// When they were last told of a ramp.
+    /// When the last ramp report was sent.
     pub polled: Option<MonoTime>,
 }
 
 impl OwnEvidence {
-    /// Takes in how an own call went. What was the host's own fault says nothing.
+    /// Records a local call, unless it failed by the host's own fault.
     #[inline]
     pub fn testify(&mut self, now: MonoTime, sample: Sample) -> Option<Span> {
         if sample.is_host_fault() {
@@ -41,26 +40,26 @@ impl OwnEvidence {
         Some(span)
     }
 
-    /// The breaker has changed its state, by the judgement of this host alone.
+    /// Updates the evidence after a local transition of the breaker.
     pub fn follow(&mut self, now: MonoTime, breaker: &Breaker) {
         match breaker.state().kind() {
             StateKind::Open => self.standing = self.stands(now, breaker),
             StateKind::Closed | StateKind::Ramping => self.forget(),
-            // On probation after a trip that spoke against the service or did not.
+            // HalfOpen keeps the `standing` of the trip before it.
             StateKind::HalfOpen => {}
             StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => self.standing = false,
         }
     }
 
-    /// Back to no testimony.
+    /// Clears the testimony.
     pub fn forget(&mut self) {
         self.spans = OwnSpans::default();
         self.row = 0;
         self.standing = false;
     }
 
-    /// Whether the breaker is Open on the service's failures, or was when it entered an opening that is still Open: others judge
-    /// by it what this host judged by it. With HalfOpen that is over, so that nothing echoes.
+    /// Whether the breaker is Open on the service's failures, or was when it entered an opening that is still Open, so
+    /// that peers judge by the same evidence. It ends with HalfOpen, so that old evidence cannot reopen the service.
     pub fn is_standing(&self, breaker: &Breaker) -> bool {
         self.standing && breaker.state().kind() == StateKind::Open
     }

@@ -1,13 +1,13 @@
-//! How each user of the host fares at a service: the failures of one do not have the calls of another refused.
+//! Isolates the users of a host: one user's failures do not get another's calls refused.
 //!
-//! Applications of several users may ask one agent, and may have other rights at the service. All their calls are counted
-//! together, so that a service that is down is refused soon. Where more than one user calls, each also has a breaker of his own,
-//! with the same policy, that counts his calls only:
+//! Applications of several users may ask one agent, and may have different rights at the service. All their calls are
+//! counted together, so that a service that is down is refused soon. Where more than one user calls, each also has a
+//! separate breaker with the same policy:
 //!
-//! - Once a service opens, a user whose own calls do not fail goes on. Two failures in a row, without a good call since it
-//!   opened, and the service is refused to him too; so are his calls where they trip his own breaker.
-//! - Where his own breaker trips first, the service opens, though the calls of all together would not do it yet: another's
-//!   good calls are no reason to let his go on failing.
+//! - When a service opens, a user whose calls do not fail is *exempt*. The exemption ends after two consecutive
+//!   failures with no success since the trip, or when the user's breaker trips.
+//! - If a user's breaker trips first, the service opens even though the combined calls would not trip it. One user's
+//!   successes must not hide another's failures.
 //!
 //! An opening of the cluster holds for all users, because it rests on several hosts.
 
@@ -26,12 +26,12 @@ use crate::core::time::MonoTime;
 /// On whose behalf something is done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Caller {
-    /// On nobody's: time has passed.
+    /// No user: a timer fired.
     #[default]
     Nobody,
-    /// A user without a number on this host.
+    /// A user without a uid on this host.
     Unnumbered,
-    /// The user of this number.
+    /// The user with this uid.
     User(u32),
 }
 
@@ -43,14 +43,14 @@ pub struct Users {
     each: Vec<User>,
     /// Whether the service has opened by calls of this host, and has not closed since.
     has_opened: bool,
-    /// Whether it did so for one user's calls, though those of all together were no reason.
+    /// Whether one user's calls opened it, although the combined calls would not have.
     pub for_one: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct User {
     caller: Caller,
-    /// His own calls while the service is not refused to him.
+    /// Counts this user's calls while they are admitted.
     breaker: Breaker,
     since_opening: Went,
 }
@@ -59,14 +59,14 @@ struct User {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Went {
     Unknown,
-    /// One went well.
+    /// A call succeeded.
     Well,
-    /// They fail: the service is refused to him.
+    /// The calls fail, so the user is refused.
     Refused,
 }
 
 impl Users {
-    /// Somebody calls the service. Whether he is new, and not the first.
+    /// Registers a caller. Returns whether it is a new user other than the first.
     #[inline]
     pub fn meet(&mut self, now: MonoTime, caller: Caller, breaker: &Breaker) -> bool {
         self.only != Some(caller) && caller != Caller::Nobody && self.meet_another(now, caller, breaker)
@@ -75,7 +75,7 @@ impl Users {
     #[cold]
     fn meet_another(&mut self, now: MonoTime, caller: Caller, breaker: &Breaker) -> bool {
         if let Some(only) = self.only.take() {
-            // All calls so far were his.
+            // All calls so far came from this user.
             let since_opening = if self.has_opened { Went::Refused } else { Went::Unknown };
             self.each.push(User { caller: only, breaker: breaker.split(now), since_opening });
         } else if self.each.is_empty() {
@@ -95,7 +95,7 @@ impl Users {
         }
     }
 
-    /// Whether a user's calls go on though the service has opened by those of others.
+    /// Whether a user is exempt from a trip caused by other users.
     pub fn goes_on(&self, caller: Caller) -> bool {
         self.has_opened
             && caller != Caller::Nobody
@@ -105,7 +105,7 @@ impl Users {
             }
     }
 
-    /// Whether the calls of anybody known do.
+    /// Whether any known user is exempt.
     pub fn somebody_goes_on(&self) -> bool {
         self.has_opened && self.each.iter().any(|user| user.since_opening != Went::Refused)
     }
@@ -115,7 +115,7 @@ impl Users {
         self.has_opened && self.for_one
     }
 
-    /// How a call of one of several users went. Why the service must open for him, if it must.
+    /// Records a call for its user, if there are several. Returns the reason if that user's breaker trips.
     #[inline]
     pub fn note(&mut self, now: MonoTime, caller: Caller, sample: Sample, rng: &mut dyn Rng) -> Option<Reason> {
         if self.each.is_empty() {
@@ -146,13 +146,13 @@ impl Users {
             } else if user.caller == by {
                 user.since_opening = Went::Refused;
             } else if by != Caller::Nobody && user.since_opening == Went::Refused {
-                // A probe that fails tells of the user who made it. For others the service may be well by now.
+                // A failed probe is evidence only for its own user. The service may work for the others by now.
                 user.begin_anew(now);
             }
         }
     }
 
-    /// The service is refused to nobody any more, or to everybody for another reason.
+    /// Resets the users, because the service is now refused to none of them, or to all for another reason.
     pub fn closed(&mut self, now: MonoTime) {
         if self.has_opened {
             (self.has_opened, self.for_one) = (false, false);
@@ -160,20 +160,20 @@ impl Users {
         }
     }
 
-    /// What trips a user's own breaker is no reason for the service's.
+    /// Resets a user's breaker whose trip must not open the service.
     pub fn excuse(&mut self, now: MonoTime, caller: Caller) {
         if let Some(place) = self.find(caller) {
             self.each[place].begin_anew(now);
         }
     }
 
-    /// How many calls of a user have gone well lately, if none of the last failed.
+    /// Returns the number of calls in a user's window, or 0 during a failure streak.
     pub fn good_calls(&self, now: MonoTime, caller: Caller) -> u64 {
         let user = self.find(caller).map(|place| &self.each[place]).filter(|user| user.row() == 0);
         user.map_or(0, |user| user.breaker.tally(now).counts().total)
     }
 
-    /// Where a user is kept. Those beyond the last share his place.
+    /// Returns a user's index. Users beyond the limit share the last one.
     fn find(&self, caller: Caller) -> Option<usize> {
         let place = self.each.iter().position(|user| user.caller == caller);
         place.or((self.each.len() == USERS_MAX).then_some(USERS_MAX - 1))
@@ -196,7 +196,7 @@ impl User {
         trips
     }
 
-    /// Whether the service fails for him, as far as his own calls tell.
+    /// Whether this user's own calls show the service failing.
     fn fails(&self, now: MonoTime) -> bool {
         let counts = *self.breaker.tally(now).counts();
         let half = counts.failed >= HALF_OF_MIN && 2 * counts.failed >= counts.total;
@@ -213,12 +213,12 @@ impl User {
     }
 }
 
-/// So many failures in a row agree with an opening. One may be chance: where a call in twenty fails at all times, two in a row are
-/// one in 400.
+/// Consecutive failures that end a user's exemption. One may be chance: where a call in twenty fails at all times, two
+/// in a row are one in 400.
 const ROW_SURE: u64 = 2;
 
-/// One failure does not count as half of a user's calls: it may have been his only call.
+/// One failure does not count as half of a user's calls: it may have been the only call.
 const HALF_OF_MIN: u64 = 2;
 
-/// So many users of a service are told apart; each takes as much memory as a service. A host has few that run applications.
+/// Most users tracked per service; each takes as much memory as a service. A host has few that run applications.
 const USERS_MAX: usize = 8;

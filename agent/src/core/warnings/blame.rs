@@ -1,8 +1,8 @@
-//! Who is to blame when calls are slow: the service that is called, the caller, or a service further down.
+//! Finds the cause of slow calls: the called service, the caller, or a service further downstream.
 //!
-//! A service without processor time answers late, and it also sees late answers of all that it calls. So a caller whose calls to
-//! several services are slow says nothing against one of them. A service that waits for another one is slow too, and the one it
-//! waits for began it.
+//! A service that is starved of CPU answers late, and also sees all its own calls as slow. So a caller that finds
+//! several services slow is no evidence against any of them. A service that waits for a slow dependency is slow too,
+//! but the dependency is the first cause.
 
 use super::link::Link;
 use super::{WARN_AT, Warnings};
@@ -22,7 +22,7 @@ impl Warnings {
         slow > 0 && slow >= well
     }
 
-    /// The service that a slow one waits for, that this one waits for, and so on to the last.
+    /// Follows the chain of slow dependencies from `service`, and returns the last.
     pub(super) fn first_cause<'a>(&'a self, service: &'a str, now: MonoTime) -> &'a str {
         let (mut last, mut passed) = (service, vec![service]);
         while let Some(next) = self.waits_for(last, &passed, now) {
@@ -49,7 +49,7 @@ impl Warnings {
             .filter(|callee| !self.is_slow_itself(service, callee, now))
     }
 
-    /// Whether at least half of the other services that a caller calls, and two, are slower than usual to it.
+    /// Whether a caller finds at least two, and at least half, of its other services slower than usual.
     fn is_slow_itself(&self, caller: &str, but: &str, now: MonoTime) -> bool {
         let others = self.calls_of(caller).filter(|(callee, _)| *callee != but);
         let others: Vec<_> = others.filter_map(|(_, link)| link.unusual(now)).collect();
@@ -67,11 +67,12 @@ impl Warnings {
     }
 }
 
-/// A caller finds a service slow when so many of its last sixteen calls were unusual.
+/// A caller finds a service slow when this many of its last sixteen calls were unusual.
 const SLOW: u32 = 6;
 
-/// It finds it slower than usual when these were.
+/// The same threshold for "slower than usual".
 const SLOWER: u32 = 2;
 
-/// The score of a service that others may be waiting for: it is called after them, and its own warning comes later.
+/// The score at which a dependency may be blamed. It is below `WARN_AT`, because its own warning comes after its
+/// callers'.
 const SUSPECT_AT: i32 = WARN_AT * 2 / 5;

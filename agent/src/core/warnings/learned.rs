@@ -1,4 +1,4 @@
-//! How long the calls of one caller to one service usually take, and how many fail: in the last days, and at this time of the day.
+//! The baseline latency and failure rate of one caller's calls to one service: over the last days, and by time of day.
 
 use std::time::Duration;
 
@@ -7,42 +7,41 @@ use crate::core::calls::durations::Durations;
 use crate::core::calls::trailing::Trailing;
 use crate::core::time::MonoTime;
 
-/// See the file's head.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Learned {
-    /// Of the present day, and of the one before.
+    /// The current day and the previous one.
     days: [Period; 2],
     since: MonoTime,
-    /// What is learned soon.
+    /// Recent calls that are not yet in the baseline.
     fresh: Period,
     fresh_since: MonoTime,
-    /// Of the present hour, and its number.
+    /// The current hour; `number` is its index.
     hour: Period,
     number: u64,
-    /// What was usual in each of the last hours, once one is over.
+    /// The baselines of past hours, allocated when the first one ends.
     hours: Option<Box<Trailing<UsualHour, HOURS>>>,
     limit: Option<Limit>,
 }
 
-/// Some calls.
+/// The calls of a period.
 #[derive(Clone, Debug, Default)]
 struct Period {
     calls: u64,
     failed: u64,
-    /// Of those that did not fail.
+    /// The durations of the calls that did not fail.
     durations: Durations,
 }
 
-/// What was usual in an hour.
+/// The baseline of one hour.
 #[derive(Clone, Copy, Debug, Default)]
 struct UsualHour {
-    /// Nine in ten calls took no longer, in microseconds.
+    /// The 90th percentile, in microseconds.
     took: u32,
-    /// So many calls of a thousand failed.
+    /// Failures per thousand calls.
     failing: i32,
 }
 
-/// Longer than this is unusual, as found in this hour when so many calls were known.
+/// The cached latency threshold, with the hour and the number of calls for which it was computed.
 #[derive(Clone, Copy, Debug)]
 struct Limit {
     at: Duration,
@@ -52,7 +51,7 @@ struct Limit {
 
 impl Learned {
     pub(super) fn learn(&mut self, now: MonoTime, calls: &Observation<'_>) {
-        // Few calls are learned at once, or nothing would be known for long. Not every client says how long each took.
+        // The first calls are learned at once, to get a baseline quickly. Not every client reports durations.
         let known = if self.fresh.durations.total() > 0 { self.timed() } else { self.calls() };
         if now.since(self.fresh_since) > SOON || known < FEW {
             if now.since(self.since) > DAY {
@@ -76,12 +75,12 @@ impl Learned {
         if calls.failed {
             self.fresh.failed += u64::from(calls.calls);
         } else if let Some(took) = calls.took {
-            // Of many calls that is the mean, which says no more than one of them.
+            // A batch reports only its mean, so it counts as one sample.
             self.fresh.durations.note(took, 1);
         }
     }
 
-    /// Forgets what was usual of late. What is so at some hours stays: a service may be slow each night.
+    /// Forgets the recent baseline. The hourly ones stay, because a service may be slow every night.
     pub(super) fn begin_anew(&mut self) {
         *self = Self { hours: std::mem::take(&mut self.hours), number: self.number, ..Self::default() };
     }
@@ -90,7 +89,7 @@ impl Learned {
         self.days[0].calls + self.days[1].calls
     }
 
-    /// Longer than this is unusual; nothing while too little is known.
+    /// Returns the latency above which a call is unusual, or `None` with too few samples.
     pub(super) fn limit(&mut self, now: MonoTime) -> Option<Duration> {
         let known = self.timed();
         if known < LEAST {
@@ -105,7 +104,7 @@ impl Learned {
         }
         let mut all = self.days[0].durations.clone();
         all.merge(&self.days[1].durations);
-        // Of a few calls the longest says little yet.
+        // A few samples are unreliable, so the threshold is doubled.
         let longest = all.quantile(NINE_IN_TEN)? * if known < FEW { 2 } else { 1 };
         let at_this_time = self.at_this_time(hour).map(|usual| usual.took).max().unwrap_or(0);
         let at = longest.max(Duration::from_micros(at_this_time.into())) + HARMLESS;
@@ -113,19 +112,19 @@ impl Learned {
         Some(at)
     }
 
-    /// So many calls of a thousand usually fail.
+    /// Returns the baseline failures per thousand calls.
     pub(super) fn failing(&self, now: MonoTime) -> i32 {
         let lately = per_mille(self.days[0].failed + self.days[1].failed, self.calls());
         self.at_this_time(now.count_of(HOUR)).map(|usual| usual.failing.min(FAILING_MAX)).fold(lately, i32::max)
     }
 
-    /// Calls of which is known how long they took.
+    /// The number of calls with a known duration.
     fn timed(&self) -> u64 {
         self.days.iter().map(|day| day.durations.total()).sum()
     }
 
-    /// What was usual yesterday in this hour, the one before and the two that followed. Not every night begins on time, and of
-    /// the first hour of one nothing may have been learned, because there was a warning.
+    /// Returns yesterday's baselines for this hour, the one before and the two after. Nightly load does not always
+    /// start on time, and a warning may have kept its first hour from being learned.
     fn at_this_time(&self, hour: u64) -> impl Iterator<Item = UsualHour> {
         self.hours.iter().flat_map(move |hours| (22..=25).map(move |ago| hours.ago(hour, ago)))
     }
@@ -147,32 +146,32 @@ impl Period {
     }
 }
 
-/// So many of a thousand.
 pub(super) fn per_mille(some: u64, all: u64) -> i32 {
     i32::try_from(some.saturating_mul(1_000).checked_div(all).unwrap_or(0)).unwrap_or(1_000)
 }
 
-/// With fewer calls nothing is usual yet.
+/// Fewest calls for a baseline.
 pub(super) const LEAST: u64 = 3;
 
-/// With fewer calls nobody knows what nine in ten take.
+/// Fewest calls for a 90th percentile.
 const FEW: u64 = 9;
 
 const NINE_IN_TEN: u32 = 900;
 
-/// More than so many failures of a thousand were a trouble, however long it lasted, and are none of the day's habits.
+/// The highest hourly baseline, in failures per thousand. More is an outage, not a daily pattern, however long it
+/// lasts.
 const FAILING_MAX: i32 = 500;
 
-/// What is usual was seen in the last one or two days, so that quiet nights do not make busy days unusual.
+/// The baseline covers the last one or two days, so that quiet nights do not make busy days unusual.
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
-/// So many are remembered: a day, and the hour before.
+/// Hours kept: a day, and the hour before.
 const HOURS: usize = 25;
 
-/// Calls are learned so late: a service that is slow from now on must not teach that this is usual before it is noticed.
+/// The delay before calls are learned, so that a slowdown is detected before it enters the baseline.
 const SOON: Duration = Duration::from_secs(20);
 
-/// Waiting so much longer harms nobody.
+/// Extra latency that is too small to warn about.
 const HARMLESS: Duration = Duration::from_millis(25);

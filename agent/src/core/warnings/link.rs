@@ -1,4 +1,4 @@
-//! What is usual between one caller and one service, and how their last calls went.
+//! One edge of the call graph: the baseline and the latest calls between a caller and a service.
 
 use std::time::Duration;
 
@@ -23,7 +23,6 @@ pub(super) struct Score {
 }
 
 impl Score {
-    /// The stronger of both.
     pub(super) fn strongest(self) -> i32 {
         self.slow.max(self.failing)
     }
@@ -36,7 +35,7 @@ impl Score {
         Self { slow: self.slow - other.slow, failing: self.failing - other.failing }
     }
 
-    /// None below zero, and none above this.
+    /// Clamps both scores to `0..=most`.
     pub(super) fn within(self, most: i32) -> Self {
         Self { slow: self.slow.clamp(0, most), failing: self.failing.clamp(0, most) }
     }
@@ -48,10 +47,10 @@ struct Slot {
     since: Option<MonoTime>,
     calls: u64,
     failed: u64,
-    /// What is known of how long they took: that of one, or the mean of many.
+    /// The number of reported durations. A batch's mean counts as one.
     timed: u64,
     slow: u64,
-    /// What of it is in the score.
+    /// The part already added to the score.
     counted: Score,
 }
 
@@ -64,7 +63,7 @@ struct Latest {
 }
 
 impl Link {
-    /// Takes in calls, which may change the score of the service.
+    /// Records calls, and updates the service's score.
     pub(super) fn note(&mut self, now: MonoTime, calls: &Observation<'_>, learns: bool, score: &mut Score) {
         self.last_call = now;
         if self.usual.calls() >= LEAST {
@@ -75,7 +74,7 @@ impl Link {
             }
             let before = *score;
             *score = before.plus(self.slot.note(now, calls, slow, self.usual.failing(now))).within(SCORE_MAX);
-            // It may have met a limit.
+            // The score may have been clamped.
             self.slot.counted = self.slot.counted.plus(score.minus(before));
         }
         if learns {
@@ -83,7 +82,7 @@ impl Link {
         }
     }
 
-    /// How many of the last sixteen calls were unusual; nothing if it has not called for a while.
+    /// How many of the last sixteen calls were unusual; `None` without recent calls.
     pub(super) fn unusual(&self, now: MonoTime) -> Option<u32> {
         let is_recent = self.latest.known > 0 && now.since(self.latest.at) <= super::SILENCE;
         is_recent.then(|| self.latest.unusual.count_ones() * LATEST / self.latest.known)
@@ -100,7 +99,7 @@ impl Slot {
         self.failed += count(calls.failed);
         self.timed += u64::from(slow.is_some());
         self.slow += u64::from(slow == Some(true));
-        // Where nobody says how long calls took, they say nothing of it.
+        // Untimed calls are no evidence about latency.
         let slow = if self.timed == 0 { 0 } else { per_mille(self.slow, self.timed) - TOLERATED };
         let failing = per_mille(self.failed, self.calls) - TOLERATED - usually_failing;
         Score { slow, failing }.minus(self.counted)
@@ -115,11 +114,11 @@ impl Latest {
     }
 }
 
-/// So many calls are remembered one by one.
+/// The number of calls remembered individually.
 const LATEST: u32 = u16::BITS;
 
 /// Calls that end within this time are one piece of evidence.
 const SLOT: Duration = Duration::from_millis(500);
 
-/// So many unusual calls of a thousand say nothing: by definition there are a hundred, and they come in clusters.
+/// Unusual calls per thousand that are tolerated: by definition there are a hundred, and they come in clusters.
 const TOLERATED: i32 = 350;

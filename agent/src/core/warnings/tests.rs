@@ -13,7 +13,7 @@ struct Calls {
 }
 
 impl Calls {
-    /// Plays so many seconds of calls, `caller > service: ms` each, and says which warnings began and ended.
+    /// Plays `seconds` of calls, `caller > service: ms` each, and returns which warnings began and ended.
     fn play(&mut self, seconds: u64, calls: &[(&str, &str, u64)]) -> Vec<String> {
         let mut changes = Vec::new();
         for _ in 0..seconds * 10 {
@@ -127,7 +127,8 @@ fn what_lasts_for_an_hour_is_the_new_usual() {
     assert_eq!(calls.play(3_500, &[("shop", "ads", 100)]), ["ads is well"]);
 }
 
-/// Warnings that begin in each of five nights, of eight hours with a call a minute that takes `ms`, and of which so many in ten fail.
+/// Warnings that begin in each of five nights, of eight hours with a call a minute that takes `ms`, and of which
+/// `failing` in ten fail.
 fn warnings_by_night(ms: u64, failing: u64) -> [usize; 5] {
     let mut calls = Calls::default();
     [0, 1, 2, 3, 4].map(|day| {

@@ -1,4 +1,4 @@
-//! What is known of peers, and what it may do: the fold over their newest words, and that hearsay adds nothing to it.
+//! Peer knowledge is a fold over the newest reports, and hearsay adds nothing to it.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ fn hear(stand: &mut Stand, testimony: &Testimony) {
     stand.turn(|registry, turn| registry.hear(turn, testimony, Channel::State));
 }
 
-/// Tells a host at `at`, when so much time has passed since they were made.
+/// Delivers each testimony at its time, aged by its time in transit.
 fn tell(stand: &mut Stand, told: &[(u64, &(u64, Testimony))]) {
     for (at, (made, testimony)) in told {
         stand.at_ms(*at);
@@ -162,7 +162,7 @@ fn a_service_nobody_asked_for_here_is_known_and_judged_on_its_first_ask() {
     assert!(place.on_hearsay);
 }
 
-// Where thousands of places end at once, some hosts hear of the beginning after the end.
+// When thousands of stays end at once, some hosts learn of the beginning after the end.
 #[test]
 fn what_one_peer_has_closed_is_not_adopted_any_more_and_another_opening_is() {
     let in_it = |number, phase| Some(Stay { number, phase, age: Duration::ZERO, probes: Probes::default() });
@@ -197,7 +197,7 @@ fn who_has_reached_the_service_since_most_entered_an_opening_does_not_adopt_it()
     }
 }
 
-/// Ten peers call the service, and nothing was heard of what some of them judged by.
+/// Ten peers call the service, and the evidence behind some of their judgements never arrived.
 #[test]
 fn as_many_as_judge_together_are_joined_and_two_where_own_calls_fail() {
     let joins = |there: usize, outcome: Outcome| {
@@ -218,7 +218,7 @@ fn as_many_as_judge_together_are_joined_and_two_where_own_calls_fail() {
     assert_eq!(joins(2, Outcome::Failure), Some(4));
 }
 
-/// One that has called the service once, and so many others nine times.
+/// A host that has called the service once, and `others` other services nine times.
 fn host_that_calls_more_often(others: usize) -> Stand {
     let mut stand = host();
     stand.call(S, Outcome::Success);
@@ -229,7 +229,8 @@ fn host_that_calls_more_often(others: usize) -> Stand {
     stand
 }
 
-// Nobody tells that he calls it, for all call a hundred others more often: two broken hosts are all the callers there seem to be.
+// No host publishes a rate for it, because all call a hundred others more often. So two broken hosts seem to be the
+// only callers.
 #[test]
 fn on_a_service_among_the_least_called_of_many_nobody_is_followed_until_an_own_call_fails() {
     for (others, followed) in [(99, true), (100, false)] {

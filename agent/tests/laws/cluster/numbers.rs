@@ -14,7 +14,7 @@ use crate::stand::S;
 
 const HOSTS: usize = 5;
 
-/// For so long: how the service fares, whom it fails for, who is cut off, who stands still.
+/// One period of a scenario: the service's health, and the hosts that fail, are cut off or are paused.
 #[derive(Clone, Debug)]
 struct Chapter {
     ms: u64,
@@ -98,12 +98,12 @@ proptest! {
         world.cut.clear();
         world.still.clear();
         world.step_ms = 50;
-        // Everybody may take in what has been seen until then; the longest span is over after a minute.
+        // Hosts may still act on earlier evidence until the longest span ends, after a minute.
         let now = world.now.as_nanos() / 1_000_000;
         world.run_to(now + 70_000, |_, _| {});
         let highest = |world: &World| world.entered.iter().map(|(_, _, _, number)| *number).max();
         let before = highest(&world);
-        // Who was kept out by his own good calls may still adopt what there is, for these fade too.
+        // A host kept out by its own successes may still adopt an opening, because those fade too.
         world.run_to(now + 200_000, |_, _| {});
         prop_assert_eq!(highest(&world), before, "{:?}", world.entered);
     }
@@ -120,8 +120,7 @@ proptest! {
         prop_assert!(keep_the_pace(&probes), "{:?}", probes);
     }
 
-    // Stays are believed younger than they are by the time they took, so that who is known to be in it has not been Open
-    // for long enough by what is known of it.
+    // Transit time is missing from a stay's age, so a peer seems not to have been Open long enough.
     #[test]
     fn each_probe_is_claimed_by_one_host_though_news_is_older_than_it_tells(
         lost_ms in 0_u64..20,

@@ -68,7 +68,7 @@ fn an_operators_word_beats_an_opening_and_when_it_ends_the_opening_decides_again
     assert_eq!(stand.path_of_states(), path);
 }
 
-/// The other of two hosts alone would not convince it, nor would nobody where all were held.
+/// A single peer would not convince it to rejoin, and if all hosts were overridden there would be none.
 #[test]
 fn after_an_operators_word_one_of_two_hosts_is_in_the_opening_again_unless_that_was_closed() {
     for closed in [false, true] {
@@ -219,7 +219,7 @@ fn accelerate_trips_the_own_breaker_at_the_second_own_failure_and_enters_nothing
     assert_eq!(entered(&stand), 0);
 }
 
-/// Whatever a host has not called it refuses by the word of others, however many services that are.
+/// A host refuses services that it has not called on peer reports alone, however many there are.
 #[test]
 fn all_that_others_find_failing_is_refused() {
     let mut stand = host(|_| {});

@@ -101,7 +101,7 @@ fn a_sick_host_stays_sick_while_its_own_breakers_try_again_in_turn() {
     let each_calls = |world: &mut World, to, sick: Option<usize>| {
         world.run_to(to, |world, at| {
             for host in world.ids() {
-                // The sick host soon asks so seldom for a probe that it is on probation for seconds.
+                // The sick host soon asks so seldom for a probe that it is HalfOpen for seconds.
                 let every = if sick == Some(host) && at >= 12_000 { 4_000 } else { 100 };
                 for service in services.iter().filter(|_| (at + 40 * host as u64).is_multiple_of(every)) {
                     world.hosts[host].call(service, outcome(sick == Some(host)));

@@ -1,4 +1,4 @@
-//! Probes of an opening: on whom they go, who stays away from them, and what their ends mean.
+//! Probes of an opening: which hosts send them, which do not, and what their outcomes mean.
 
 use std::time::Duration;
 
@@ -140,8 +140,8 @@ fn successes_of_one_who_closed_it_count_for_those_who_know_of_a_failure_before_t
     assert_eq!(good(&mut stand), Some(Probes { failed: 2, failures: 1, ..closed }));
 }
 
-/// A host whose next probe is due at 50 ms, and what becomes of its first ask then, where twenty peers whose calls
-/// fail tell this beside.
+/// Returns the answer to a host's first acquire at 50 ms, when its next probe is due, after twenty failing peers have
+/// reported this stay and demand.
 fn ask_beside(told: (Option<Stay>, Demand)) -> Answer {
     let mut stand = half_open();
     // It adopts, and its probe is spent.

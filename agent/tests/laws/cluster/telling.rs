@@ -1,4 +1,4 @@
-//! What a host tells of itself: alerts that matter by what they say, sequences that rise, promises that are kept.
+//! What a host sends: the urgency of alerts, rising sequence numbers, and promises that are kept.
 
 use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::digest::{Phase, Urgency};
@@ -127,8 +127,8 @@ fn a_service_that_only_measures_testifies_like_a_closed_one() {
     );
 }
 
-/// A failure leaves the longest span when more than half of its bucket, a quarter of the span, has: so it is told for
-/// seven eighths to nine eighths of 65.536 s, whether it was the last or the first of its bucket.
+/// A failure leaves the longest span when more than half of its bucket, a quarter of the span, has: so it is reported
+/// for seven eighths to nine eighths of 65.536 s, whether it was the last or the first of its bucket.
 #[test]
 fn a_long_gone_failure_is_told_no_more() {
     for failed_at in [0, 16_380] {

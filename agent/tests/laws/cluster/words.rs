@@ -1,4 +1,4 @@
-//! Anything peers may say, for laws that must hold whatever it is.
+//! Arbitrary peer reports, for laws that must hold for all of them.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub(crate) fn any_stay() -> impl Strategy<Value = Stay> {
     })
 }
 
-/// What a well or a failing host may say: not of itself that it counts nowhere.
+/// Any digest of a healthy or failing host that does not exclude itself from the evidence.
 pub(crate) fn any_digest() -> impl Strategy<Value = FailureDigest> {
     let state = prop_oneof![Just(StateKind::Closed), Just(StateKind::Open), Just(StateKind::HalfOpen)];
     let said = (state, any_spans(), any::<(bool, bool)>(), prop::option::of(any_stay()));
@@ -52,7 +52,7 @@ pub(crate) fn any_digest() -> impl Strategy<Value = FailureDigest> {
     })
 }
 
-/// Of so many hosts, each digest with when it was made. Each host makes one a millisecond at most, in order.
+/// Digests of `hosts` hosts, each with when it was made. Each host makes one a millisecond at most, in order.
 pub(crate) fn any_testimonies(hosts: usize) -> impl Strategy<Value = Vec<(u64, Testimony)>> {
     prop::collection::vec((0..hosts, 0_u64..3_000, any_digest()), 1..30).prop_map(|all| {
         let testimony = |(host, made, digest)| {

@@ -1,7 +1,8 @@
 //! Several hosts that judge together: a registry each, and between them links that are worked by hand.
 //!
-//! Time goes in steps of a millisecond, or of more where it has to go far. What a host tells (alerts at once, digests and its word on itself twice a second)
-//! reaches every host it is connected to two milliseconds later, unless the case says otherwise. Calls take no time.
+//! Time goes in steps of a millisecond, or of more where it has to go far. What a host sends (alerts at once, digests
+//! and its status twice a second) reaches every host it is connected to two milliseconds later, unless the case says
+//! otherwise. Calls take no time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,14 +23,13 @@ use breaker_agent::core::time::MonoTime;
 
 use crate::stand::Stand;
 
-/// See the file's head.
 pub(crate) struct World {
     pub(crate) hosts: Vec<Stand>,
     pub(crate) now: MonoTime,
     pub(crate) step_ms: u64,
-    /// From whom to whom nothing gets through.
+    /// Directed links that drop everything.
     pub(crate) cut: Vec<(usize, usize)>,
-    /// How much longer news is under way than its age tells.
+    /// Transit time that is not added to a report's age.
     pub(crate) lost_on_the_way: Duration,
     /// Hosts that do nothing: crashed or paused.
     pub(crate) still: Vec<usize>,
@@ -43,7 +43,7 @@ pub(crate) struct World {
     pub(crate) entered: Vec<(MonoTime, usize, String, u64)>,
 }
 
-/// Judged here is when services are refused and probed: a ramp would follow each time.
+/// These tests cover refusing and probing, so the ramp that would follow is off.
 pub(crate) fn without_ramp() -> Policy {
     Policy { ramp: RampPlan::Off, ..Policy::default() }
 }
@@ -132,7 +132,7 @@ impl World {
         self.push();
     }
 
-    /// Steps until so many milliseconds after the start, doing something each millisecond.
+    /// Steps until `ms` milliseconds after the start, doing something each millisecond.
     pub(crate) fn run_to(&mut self, ms: u64, mut each: impl FnMut(&mut Self, u64)) {
         while self.now < MonoTime::from_millis(ms) {
             self.step();
@@ -249,7 +249,7 @@ impl World {
     }
 }
 
-/// Whether each probe went as much later than the one before as the pace says, but for the time that news takes.
+/// Whether the gaps between probes follow the pace, allowing for transit time.
 pub(crate) fn keep_the_pace(probes: &[MonoTime]) -> bool {
     let waits = [50, 75, 112, 168, 253, 379].into_iter().chain(std::iter::repeat(400));
     probes.windows(2).zip(waits).all(|(pair, wait)| pair[1].since(pair[0]) >= Duration::from_millis(wait - 10))

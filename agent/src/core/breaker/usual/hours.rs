@@ -5,20 +5,19 @@ use std::time::Duration;
 use crate::core::calls::trailing::Trailing;
 use crate::core::time::MonoTime;
 
-/// Calls of an hour, or of another while.
+/// The calls of an hour or another period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Hour {
     pub calls: u64,
     pub failures: u64,
-    /// The highest score that led to nothing.
+    /// The highest score that proved harmless.
     pub highest: u32,
 }
 
-/// See the file's head.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Hours {
     hours: Trailing<Hour, HOURS>,
-    /// Since when, and for how long in the lives before.
+    /// The start of this incarnation's history. `before` is the length of the history from earlier ones.
     since: Option<MonoTime>,
     before: Duration,
 }
@@ -39,7 +38,7 @@ impl Hour {
 }
 
 impl Hours {
-    /// Takes in calls of now.
+    /// Adds calls to the current hour.
     pub(super) fn add(&mut self, now: MonoTime, calls: Hour) {
         self.since.get_or_insert(now);
         self.hours.at(now.count_of(HOUR)).add(calls);
@@ -49,37 +48,37 @@ impl Hours {
         Hour::sum(self.hours.all().iter().copied())
     }
 
-    /// For how long they are known; a day at most.
+    /// Returns the length of the history, a day at most.
     pub(super) fn known_for(&self, now: MonoTime) -> Duration {
         (self.before + self.since.map_or(Duration::ZERO, |since| now.since(since))).min(DAY)
     }
 
-    /// Those of a day, the present one first, then the one before.
+    /// Returns the last 24 hours, newest first.
     pub(super) fn backwards(&self) -> Vec<Hour> {
         self.hours.all()[..HOURS - 1].to_vec()
     }
 
-    /// Those of an agent that ended so long ago, in the same order.
+    /// Restores hours, newest first, that were saved `away` ago.
     pub(super) fn restored(hours: &[Hour], away: Duration, known_for: Duration) -> Self {
-        // The life that begins now is in an hour of its own.
+        // A new incarnation starts a new hour.
         let away = (away.as_secs() / HOUR.as_secs()) as usize + 1;
         let mut restored = [Hour::default(); HOURS];
         restored.iter_mut().skip(away).zip(hours).for_each(|(hour, kept)| *hour = *kept);
         Self { hours: Trailing::from(restored), since: None, before: known_for }
     }
 
-    /// Those of the present hour and the one before, and of yesterday at this time and in the hour after.
+    /// Returns the current hour, the previous one, this hour yesterday, and the one after that.
     pub(super) fn around(&self, now: MonoTime) -> [Hour; 4] {
         [0, 1, 24, 23].map(|ago| self.hours.ago(now.count_of(HOUR), ago))
     }
 
-    /// When the next one begins.
+    /// When the next hour begins.
     pub(super) fn turns_at(now: MonoTime) -> MonoTime {
         MonoTime::START + HOUR * u32::try_from(now.count_of(HOUR) + 1).unwrap_or(u32::MAX)
     }
 }
 
-/// The present one and a day.
+/// The current hour plus a day.
 const HOURS: usize = 25;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);

@@ -25,7 +25,7 @@ impl Service {
         }
     }
 
-    /// One of which so many calls in a thousand have failed in the last hours.
+    /// A service with a baseline of `failing` failures per thousand calls.
     fn known(failing: u32) -> Self {
         let mut service = Self::new(failing);
         assert_eq!(service.calls(200_000, failing), None);
@@ -40,7 +40,7 @@ impl Service {
             .expect("it is dead")
     }
 
-    /// Makes calls of which so many in a thousand fail; after how many failures it trips.
+    /// Makes calls that fail at `failing` per thousand. Returns the number of failures until it trips.
     fn calls(&mut self, calls: u32, failing: u32) -> Option<u64> {
         (0..calls).find_map(|_| {
             self.now = self.now + Duration::from_millis(100);

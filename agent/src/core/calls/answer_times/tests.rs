@@ -1,4 +1,4 @@
-//! When a caller who gives up speaks against the service: laws first.
+//! When an abandoned call counts as a timeout: laws first.
 
 use std::time::Duration;
 

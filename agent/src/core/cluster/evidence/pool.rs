@@ -1,14 +1,14 @@
-//! The calls of many hosts, added up as if one had made them: what silence adds, and who finds the service failing.
+//! Pools the calls of many hosts as if one had made them, and counts the hosts that find the service failing.
 //!
-//! **Silence.** Hosts that fare well say little, so a caller that tells a rate and has told fewer calls than that is
-//! taken to have made the missing ones, and well. But calls are whole and come by chance: of callers with a quarter
-//! of a call each in a span, a quarter have one, and the others none to miss. So the pool is filled up to the calls
-//! that all rates promise together; a caller above its own makes up for others by one call at most, or one that is
-//! loud for being sick would drown their silence. (Filled up host by host, a service called once a minute by each of
-//! 100 hosts and dead would seem to fail at half its calls, and never open.)
+//! **Silence.** Healthy hosts send few reports. If a caller reports fewer calls than its published rate implies, the
+//! missing ones count as successes. But calls are discrete and random: among callers that average a quarter of a call
+//! per span, three quarters have none to report. So the pool as a whole is filled up to the sum of all rates. A caller
+//! above its rate offsets at most one call of the others, or a busy sick host would cancel their silence. (Filled up
+//! host by host, a dead service that 100 hosts each call once a minute would seem to fail half its calls, and never
+//! open.)
 //!
 //! Calls and rates are in millionths here, so that many small fractions make a whole. Sums saturate: no count a peer
-//! could tell overflows them, and their order does not matter.
+//! could send overflows them, and their order does not matter.
 
 use super::{Criteria, QUORUM_MIN, QUORUM_PERCENT, Witness};
 use crate::core::calls::spans::{SPANS, Span, aged_span, span};
@@ -27,7 +27,7 @@ pub(super) struct Pool {
     pub(super) failed: u64,
 }
 
-/// Hosts of one mind, and how many like these it takes.
+/// How many hosts agree, and how many such hosts are needed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Agreement {
     pub(super) hosts: u32,
@@ -41,7 +41,7 @@ impl Agreement {
 }
 
 impl<'a> Witnesses<'a> {
-    /// The shortest span with enough calls, or that trips without them, and what is in it; the longest if none does.
+    /// Returns the shortest span that has enough calls or trips without them, else the longest, with its pool.
     pub(super) fn judged(&self) -> (usize, Pool) {
         let shortest = self.criteria.shortest_span.min(SPANS - 1);
         let mut pools = (shortest..SPANS).map(|index| (index, self.pool(index)));
@@ -60,33 +60,33 @@ impl<'a> Witnesses<'a> {
     fn pool(&self, index: usize) -> Pool {
         let heard: Vec<SpanEvidence> = self.heard(index).map(|(_, heard)| heard).collect();
         let sum = |of: fn(&SpanEvidence) -> u64| heard.iter().map(of).fold(0, u64::saturating_add);
-        // Calls promised and not told; and calls told and not promised, one of each at most.
+        // `owed` calls were promised but not reported. `spare` calls exceed a promise, at most one per host.
         let owed = sum(|heard| heard.promised.saturating_sub(heard.calls));
         let spare = sum(|heard| heard.calls.saturating_sub(heard.promised).min(PARTS));
         let calls = sum(|heard| heard.calls).saturating_add(owed.saturating_sub(spare));
         Pool { calls: calls / PARTS, failed: sum(|heard| heard.failed) / PARTS }
     }
 
-    /// Those who find it failing.
+    /// Counts the hosts that find the service failing.
     pub(super) fn failing(&self, index: usize) -> Agreement {
         self.agreement(index, |heard| heard.failing)
     }
 
-    /// Those of them whose own breaker stands open.
+    /// Counts the hosts whose own breaker is Open on its failures.
     pub(super) fn standing(&self, index: usize) -> Agreement {
         self.agreement(index, |heard| heard.standing)
     }
 
-    /// How many such hosts there are, and how many it takes to stand for enough of all callers. Whoever calls but once in
-    /// several such spans stands for as many as must call for one to be heard. Of 100 callers 30 must agree; if each has a
-    /// call in one span of four, eight who find the service failing stand for 32.
+    /// Counts the matching hosts, and how many are needed to represent a quorum. A host that calls once in n spans
+    /// represents n hosts. For example, 30 of 100 callers must agree; if each has a call in one span of four, eight
+    /// failing hosts represent 32.
     fn agreement(&self, index: usize, is_such: impl Fn(&SpanEvidence) -> bool) -> Agreement {
         let of_all = (u64::from(self.count()) * QUORUM_PERCENT as u64).div_ceil(100) * PARTS;
         let most = (of_all / QUORUM_HEARD_MIN).max(PARTS);
         let stand_for = self.heard(index).filter(|(_, heard)| is_such(heard)).map(|(witness, heard)| {
             let told = aged_span(&witness.spans, SPANS - 1, witness.age).calls;
             let told = (u64::from(told) * PARTS) >> (2 * (SPANS - 1 - index));
-            // One call may be luck; what is more is its own doing.
+            // One call may be chance; further calls show the host's real rate.
             let often = heard.expected.max(told).max(heard.calls.saturating_sub(PARTS));
             let chance = if heard.standing { PARTS } else { often };
             (PARTS * PARTS / chance.clamp(1, PARTS)).min(most)
@@ -128,7 +128,7 @@ impl<'a> Witnesses<'a> {
 }
 
 impl Witness<'_> {
-    /// What is older than the longest span says nothing.
+    /// Evidence expires after the longest span.
     fn is_fresh(&self) -> bool {
         self.age < span(SPANS - 1)
     }
@@ -147,20 +147,20 @@ impl Witness<'_> {
 struct SpanEvidence {
     calls: u64,
     failed: u64,
-    /// What its rate makes one expect.
+    /// The calls expected from its published rate.
     expected: u64,
-    /// What of that its silence speaks for.
+    /// The expected calls that count as successes unless reported.
     promised: u64,
     failing: bool,
     standing: bool,
 }
 
-/// So many are one call or one host: rates make small fractions of both.
+/// The fixed-point scale of calls and hosts: rates produce small fractions of both.
 const PARTS: u64 = 1_000_000;
 
-/// Fewest hosts, heard in one span, that can stand for the others of the quorum. Chosen by feel: two unlucky calls of seldom
-/// callers must not complete the quorum of a few busy sick hosts.
+/// Fewest hosts, heard in one span, that can stand for the others of the quorum. Chosen by feel: two unlucky calls of
+/// infrequent callers must not complete the quorum of a few busy sick hosts.
 const QUORUM_HEARD_MIN: u64 = 5;
 
-/// Fewest own calls that say something: two may both be luck.
+/// Fewest local calls that can overrule peers: two successes may be luck.
 const FIRST_HAND_MIN: u64 = 3;

@@ -123,7 +123,7 @@ fn those_who_called_stand_for_those_who_would_have() {
     assert!(!judged(&crowd(20)).trips, "the silence of the others counts");
 }
 
-// Who fares well says little: two of six fail, and of the others there is nothing but how often they call.
+// Healthy hosts send little: two of six fail, and the others publish only their rates.
 #[test]
 fn the_silence_of_those_who_fare_well_outweighs_two_that_do_not() {
     let bad = now(20, 20);

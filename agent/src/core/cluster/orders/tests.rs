@@ -1,4 +1,4 @@
-//! Words for the whole cluster, heard in any order, late, twice, and by hosts that were not there.
+//! Cluster-wide overrides, received in any order, late, twice, and by hosts that started later.
 
 use proptest::prelude::*;
 
@@ -23,19 +23,19 @@ fn at(seconds: u64) -> MonoTime {
     MonoTime::START + Duration::from_secs(seconds)
 }
 
-/// What a host passes on that carries everything.
+/// The order that a host relays if it is a carrier of everything.
 fn told(orders: &Orders, now: MonoTime) -> Option<Order> {
     orders.passed_on(now, &HostId::new("me"), &[]).into_values().next()
 }
 
-/// Whichever way words travel, all hosts end with the same one.
+/// Whichever way orders travel, all hosts end with the same one.
 #[test]
 fn the_order_in_which_words_are_heard_does_not_matter() {
     proptest!(ProptestConfig::with_cases(64), |(words in prop::collection::vec((1..4_u64, 0..3_usize, 0..5_usize), 1..8), seed in 0..1_000_usize)| {
         let commands = [Command::ForceOpen, Command::Disable, Command::MetricsOnly, Command::ForceClose, Command::Reset];
         let words: Vec<Order> = words
             .iter()
-            // A host says one word with one number.
+            // A host issues only one order per number.
             .map(|(number, host, _)| Order { number: *number, ..order(["a", "b", "c"][*host], commands[(*number as usize + host) % 5], None) })
             .collect();
         let (mut one, mut other) = (Orders::default(), Orders::default());

@@ -1,8 +1,8 @@
-//! One peer as a caller of a service: what it saw, in which opening it is, and what it is fit for.
+//! One peer as a caller of a service: its calls, its opening, and whether it counts.
 //!
-//! Calls from before this host closed an opening say nothing of how the service is now: probes have shown better since. Taken
-//! for evidence, they would open the service again in the moment it is closed, and once more for each peer that hears late. So
-//! they are left out of what a peer tells.
+//! Calls from before this host closed an opening are stale, because probes have succeeded since. As evidence they would
+//! reopen the service as soon as it closed, and again for each peer that learns late. So they are filtered out of a
+//! peer's report.
 
 use std::time::Duration;
 
@@ -16,16 +16,15 @@ use crate::core::policy::Rate;
 #[derive(Clone, Copy, Debug)]
 pub struct CallingPeer<'a> {
     pub host: &'a HostId,
-    /// What it says of itself.
     pub word: &'a HostStatus,
     /// How often it calls, in calls per 1,000 s; 0 if it does not say.
     pub rate: u32,
-    /// What it told last, and when that was made.
+    /// Its latest testimony, with its age.
     pub told: Option<(&'a Testimony, Duration)>,
 }
 
 impl<'a> CallingPeer<'a> {
-    /// Its calls, as it told them, without those from before we closed an opening; and how long ago it told them.
+    /// Returns its reported calls since this host last closed an opening, and the report's age.
     pub fn spans(self, cutoff: Cutoff) -> (Spans, Duration) {
         let Some((told, age)) = self.told else { return (Spans::default(), Duration::ZERO) };
         let mut spans = told.digest.spans;
@@ -58,8 +57,8 @@ impl<'a> CallingPeer<'a> {
         self.word.sick || self.told.is_some_and(|(told, _)| told.digest.flags.sick)
     }
 
-    /// Whether its own breaker is open on the service's failures. What an opening that was left here rests on is over
-    /// here, as is what opened a breaker before we closed one.
+    /// Whether its own breaker is Open on the service's failures. A trip is ignored if it belongs to an opening that
+    /// this host has left, or predates the last close here.
     pub fn is_standing(self, cutoff: Cutoff) -> bool {
         let Some((told, age)) = self.told.filter(|(told, _)| told.digest.flags.standing) else { return false };
         match self.stay() {
@@ -80,7 +79,7 @@ impl<'a> CallingPeer<'a> {
         Some((digest.stay?.number, digest.ramp.as_ref()?.share))
     }
 
-    /// Whether an operator there lets nothing or everything through.
+    /// Whether the peer's breaker is forced open or disabled.
     pub fn is_held(self) -> bool {
         self.told.is_some_and(|(told, _)| matches!(told.digest.state, StateKind::ForcedOpen | StateKind::Disabled))
     }

@@ -1,4 +1,4 @@
-//! One peer: the life it is in, when it was heard, and what it says of itself.
+//! One peer: its incarnation, when it was last heard, and its status.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::core::time::{Moment, MonoTime};
 pub struct Host {
     pub(super) incarnation: u64,
     heard: Option<Moment>,
-    /// It said goodbye; only another life of it comes back.
+    /// It announced its departure, and can only return as a new incarnation.
     has_left: bool,
     /// Whether membership knows it.
     pub(super) is_listed: bool,
@@ -51,7 +51,7 @@ impl Host {
         !self.is_listed && self.heard.is_none_or(|heard| heard.age(now) > known_for)
     }
 
-    /// Whether something from it was processed within such a time.
+    /// Whether a message from it was processed in the last `within`.
     pub fn is_heard(&self, now: MonoTime, within: Duration) -> bool {
         !self.has_left && self.heard.is_some_and(|heard| heard.age(now) <= within)
     }

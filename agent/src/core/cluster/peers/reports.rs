@@ -1,4 +1,4 @@
-//! What is heard of one service: each peer's rate and newest testimony, and the numbers of its openings.
+//! Peer reports on one service: each peer's rate and newest testimony, and the opening numbers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,13 +8,11 @@ use crate::core::digest::{Phase, Stay, Testimony};
 use crate::core::name::HostId;
 use crate::core::time::{Moment, MonoTime};
 
-/// What is heard of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceReports {
     spoken: BTreeMap<HostId, PeerReport>,
-    /// The numbers of its openings.
     pub numbers: OpeningNumbers,
-    /// Whether it is in the queue of those that were quiet, the oldest of which are forgotten.
+    /// Whether it is in the eviction queue of services without reports.
     pub(super) is_in_line: bool,
 }
 
@@ -28,7 +26,6 @@ pub struct PeerReport {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LatestTestimony {
-    /// What was told last.
     pub testimony: Testimony,
     pub made: Moment,
     validity: Validity,
@@ -38,9 +35,9 @@ pub struct LatestTestimony {
 enum Validity {
     /// Until it is withdrawn.
     Holds,
-    /// Told by alerts alone, which nobody withdraws.
+    /// Received only by alerts, which are never withdrawn.
     Alerted,
-    /// The peer speaks of the service no more; kept so that what is older and comes late is known to be older.
+    /// A tombstone, kept so that older testimony that arrives late is recognised.
     Withdrawn,
 }
 
@@ -50,14 +47,14 @@ pub struct OpeningNumbers {
     pub left: u64,
     /// The highest ever heard.
     pub highest: u64,
-    /// The highest that somebody says is closed.
+    /// The highest that a peer reports as closed.
     pub closed: u64,
     /// The one that an operator has closed here by hand, if none was left since.
     pub closed_by_hand: Option<u64>,
     closed_here: Option<MonoTime>,
 }
 
-/// What is over here, and says nothing of how a service is now.
+/// The boundary before which evidence is stale on this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cutoff {
     /// The highest opening this host has left.
@@ -67,17 +64,17 @@ pub struct Cutoff {
 }
 
 impl Cutoff {
-    /// Nothing is over.
+    /// Excludes no evidence.
     pub const NONE: Self = Self { left_number: 0, closed_ago: Duration::MAX };
 }
 
 impl ServiceReports {
-    /// What all peers say.
+    /// Returns each peer's report.
     pub fn spoken(&self) -> impl Iterator<Item = (&HostId, &PeerReport)> {
         self.spoken.iter()
     }
 
-    /// What all peers testify, heard or not.
+    /// Returns all testimonies that are not withdrawn, including those of silent peers.
     pub fn testimonies(&self) -> impl Iterator<Item = &LatestTestimony> {
         self.spoken.values().filter_map(PeerReport::testimony)
     }
@@ -87,7 +84,7 @@ impl ServiceReports {
         self.spoken.get(host).is_some_and(|spoken| spoken.told.is_some())
     }
 
-    /// Takes in a testimony. Whether it was news.
+    /// Stores a testimony. Returns whether it was new.
     pub(super) fn hear(&mut self, host: &HostId, made: Moment, testimony: &Testimony, way: Channel) -> bool {
         let validity = if way == Channel::Alert { Validity::Alerted } else { Validity::Holds };
         let mut told = LatestTestimony { testimony: testimony.clone(), made, validity };
@@ -115,7 +112,7 @@ impl ServiceReports {
         }
     }
 
-    /// Returns how many testimonies went.
+    /// Returns how many testimonies were removed.
     pub(super) fn withdraw(&mut self, now: MonoTime, host: &HostId) -> usize {
         if let Some(told) = self.spoken.get_mut(host).and_then(|spoken| spoken.told.as_mut()) {
             told.validity = Validity::Withdrawn;
@@ -123,8 +120,7 @@ impl ServiceReports {
         self.sweep(now)
     }
 
-    /// Drops what was withdrawn so long ago that nothing older can still come, and what only an alert ever told. Returns
-    /// how many testimonies went.
+    /// Drops expired tombstones and unconfirmed alerts. Returns how many testimonies were removed.
     pub(super) fn sweep(&mut self, now: MonoTime) -> usize {
         let mut gone = 0;
         for spoken in self.spoken.values_mut() {
@@ -148,12 +144,12 @@ impl ServiceReports {
         self.clean();
     }
 
-    /// Returns how many testimonies went.
+    /// Returns how many testimonies were removed.
     pub(super) fn forget(&mut self, host: &HostId) -> usize {
         self.spoken.remove(host).map_or(0, |spoken| usize::from(spoken.told.is_some()))
     }
 
-    /// Whether nobody says anything of it any more.
+    /// Whether no peer reports on it any more.
     pub(super) fn is_quiet(&self) -> bool {
         self.spoken.is_empty()
     }
@@ -164,7 +160,7 @@ impl ServiceReports {
 }
 
 impl PeerReport {
-    /// Its testimony, if it has one that holds.
+    /// Its testimony, unless withdrawn.
     pub fn testimony(&self) -> Option<&LatestTestimony> {
         self.told.as_deref().filter(|told| told.validity != Validity::Withdrawn)
     }
@@ -177,7 +173,7 @@ impl LatestTestimony {
 }
 
 impl OpeningNumbers {
-    /// Somebody tells of its stay.
+    /// Records a peer's stay.
     pub fn told(&mut self, stay: &Stay) {
         self.hear(stay.number);
         if stay.phase == Phase::Closed {
@@ -185,18 +181,18 @@ impl OpeningNumbers {
         }
     }
 
-    /// Somebody is or was in this one.
+    /// Records that an opening with this number exists.
     pub fn hear(&mut self, number: u64) {
         self.highest = self.highest.max(number);
     }
 
-    /// This host has closed this one.
+    /// Records that this host closed an opening.
     pub fn close(&mut self, now: MonoTime, number: u64) {
         self.leave(number);
         self.closed_here = Some(now);
     }
 
-    /// An operator has closed all of them by hand, which says nothing about the service.
+    /// Records that an operator closed all known openings. That is no evidence of recovery.
     pub fn close_by_hand(&mut self, now: MonoTime) {
         if self.highest > 0 {
             self.close(now, self.highest);
@@ -204,13 +200,12 @@ impl OpeningNumbers {
         }
     }
 
-    /// What is over by now.
     pub fn cutoff(&self, now: MonoTime) -> Cutoff {
         let closed_ago = self.closed_here.map_or(Cutoff::NONE.closed_ago, |at| now.since(at));
         Cutoff { left_number: self.left, closed_ago }
     }
 
-    /// This host has left this one.
+    /// Records that this host left an opening.
     pub fn leave(&mut self, number: u64) {
         self.hear(number);
         self.left = self.left.max(number);
@@ -218,9 +213,9 @@ impl OpeningNumbers {
     }
 }
 
-/// How much later than made a testimony may still arrive, by a few relays and the repair of the state plane.
+/// The longest delay of a testimony, through a few relays and the repair of the state plane.
 const LATE_MAX: Duration = Duration::from_secs(10);
 
-/// For how long an alert is believed that the state plane never confirms: a host in trouble with 200 services needs
-/// fifty seconds to write them all.
+/// How long an alert counts unless the state plane confirms it. A host with 200 failing services needs fifty seconds to
+/// publish them all.
 const ALERTED_FOR: Duration = Duration::from_secs(60);

@@ -16,7 +16,7 @@ fn a_kind_is_a_word_of_limited_length_without_control_characters() {
     }
 }
 
-/// What one client reports for a trouble must be met by what another one's documentation calls it.
+/// One client's name for a failure must match another client's name for it.
 #[test]
 fn the_words_of_a_family_stand_for_one_another() {
     for family in [

@@ -1,24 +1,24 @@
-//! What calls have met in the last quarter of a second: how long each was delayed, and how many failed.
+//! The delays and failures of the calls in the last quarter of a second.
 //!
-//! Delays are kept as a histogram of six classes, because hosts must be able to add up theirs, and because the mean says
-//! little: one call in ten that takes ten times as long is every day's business, while a queue delays *all* calls. So
-//! what counts is the delay that a third of the calls stayed below.
+//! Delays are kept as a histogram of six classes, because hosts must be able to add up theirs, and because the mean
+//! says little: one call in ten that takes ten times as long is normal, while a queue delays *all* calls. So what
+//! counts is the delay that a third of the calls stayed below.
 //!
-//! A quarter of a second, in eight buckets on whole multiples of 32 ms, is long enough for hosts to have something to say
-//! together, and short enough that a queue is noticed while it is short.
+//! A quarter of a second, in eight buckets on whole multiples of 32 ms, is long enough for hosts to pool enough calls,
+//! and short enough that a queue is noticed while it is short.
 
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Delays {
-    /// Calls by how long they were delayed, as a part of what can be borne: below 5, 10, 20, 40, 100 %, and longer or
-    /// still outstanding.
+    /// Calls by how long they were delayed, as a fraction of the tolerable delay: below 5, 10, 20, 40, 100 %, and
+    /// longer or still outstanding.
     pub delayed: [u32; DELAY_CLASSES],
     pub failed: u32,
 }
 
 impl Delays {
-    /// A call that was delayed by so many thousandths of what can be borne.
+    /// One call, delayed by `permille` thousandths of the tolerable delay.
     pub fn delayed_by(permille: u32) -> Self {
         let class = DELAYS.iter().position(|most| permille < *most).unwrap_or(DELAY_CLASSES - 1);
         let mut seen = Self::default();
@@ -31,7 +31,7 @@ impl Delays {
         self.delayed.iter().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// The same in proportion, of so many calls at most.
+    /// Scales the counts down to at most `most` calls.
     pub fn at_most(self, most: u32) -> Self {
         let calls = self.calls();
         if calls <= most {
@@ -41,20 +41,21 @@ impl Delays {
         Self { delayed: self.delayed.map(part), failed: part(self.failed.min(calls)) }
     }
 
-    /// The delay that a third of the calls stayed below, in thousandths of what can be borne; nothing where nobody called. Few calls
-    /// are no reason to take any from others.
+    /// Returns the delay that a third of the calls stayed below, in thousandths of the tolerable delay; zero without
+    /// calls. With few calls it is capped below the target, so that they do not cut the share.
     pub fn delay(self) -> u32 {
         let third = self.below(THIRD_PERCENT);
         if self.calls() < FEW { third.min(DELAY_SOUGHT - 1) } else { third }
     }
 
-    /// Whether it ends a climb: by half of six calls, or by as much more of fewer. It is fast, and must end in time.
+    /// Whether the median delay ends a climb, which is fast and must stop in time. Fewer than six calls need a
+    /// proportionally larger delay.
     pub(super) fn ends_a_climb(self) -> bool {
         let (half, calls) = (self.below(50), self.calls());
         calls >= FEW && half >= DELAY_NONE && half.saturating_mul(calls) >= DELAY_SURE
     }
 
-    /// Whether half of the calls are delayed by more than is sought.
+    /// Whether the median delay reaches the target.
     pub(super) fn is_a_queue(self) -> bool {
         self.below(50) >= DELAY_SOUGHT
     }
@@ -88,21 +89,21 @@ impl std::ops::Add for Delays {
 
 pub const DELAY_CLASSES: usize = 6;
 
-/// Up to which delay each class goes, in thousandths of what can be borne. The last has no end; twice what can be borne
-/// says all there is to say.
+/// The upper bound of each class, in thousandths of the tolerable delay. The last class is unbounded, and is treated as
+/// ending at twice the tolerable delay.
 const DELAYS: [u32; DELAY_CLASSES] = [50, 100, 200, 400, BORNE, 2 * BORNE];
 
-/// What can be borne, in thousandths of it.
+/// The tolerable delay, on the scale of thousandths.
 pub(super) const BORNE: u32 = 1_000;
 
 /// A third of the calls: more than are ever fast by luck, and enough left out that a service with two sorts of calls is
 /// judged by the faster one.
 const THIRD_PERCENT: u64 = 35;
 
-/// Less than this is no delay …
+/// A smaller delay counts as none.
 pub(super) const DELAY_NONE: u32 = 100;
 
-/// … and this much is sought: a service with a short queue is never idle.
+/// The target delay: a service with a short queue is never idle.
 pub(super) const DELAY_SOUGHT: u32 = 350;
 
 const DELAY_SURE: u32 = 600;
@@ -113,5 +114,5 @@ const FEW: u32 = 3;
 pub(super) const BUCKETS: usize = 8;
 pub(super) const BUCKET: Duration = Duration::from_millis(32);
 
-/// How long that is.
+/// The time that all buckets cover.
 pub const SPAN: Duration = Duration::from_millis(32 * BUCKETS as u64);

@@ -1,15 +1,15 @@
-//! What is normal for a service: how long its calls take where there is no queue, and the part of them that fails anyhow.
+//! A ramp's baseline: the service's latency without a queue, and its background failure rate.
 //!
 //! Both are learnt in the first stages of a ramp, where nothing is overloaded yet.
 //!
-//! **Time.** The probes say it first, but all three may have been unlucky, and what is added to a slow one hides a queue. So
-//! the first calls of a ramp are looked at too, here and on all other hosts. But hosts differ: one is farther from the service,
-//! another asks it for more, and a third lies. So what the fastest of the own calls took is no queue, whatever others say; and
-//! until there were some, less than half of what the probes say is not believed.
+//! **Latency.** The probes give the first estimate, but all three may have been slow, and a high estimate hides a
+//! queue. So the ramp's first calls refine it, here and on all other hosts. But hosts differ: one is farther away,
+//! another sends heavier requests, a third lies. So the baseline is never below the fastest local call, whatever peers
+//! report, nor below half of the probes' estimate.
 //!
-//! **Failures.** A service that comes back with 15 % errors is late by 2 s, and by 8 if that is learnt slowly. What begins to
-//! fail later may well be too much, and is normal after seconds only: else a service that refuses what it cannot serve would be
-//! sent 1.5 times that.
+//! **Failures.** A service with 15 % errors recovers 2 s late, or 8 s if that rate is learnt slowly. Failures that
+//! begin later may mean overload, so they take seconds to enter the baseline. Otherwise a service that sheds load would
+//! be sent 1.5 times its capacity.
 
 use std::time::Duration;
 
@@ -18,21 +18,21 @@ use crate::core::policy::Rate;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Normal {
-    /// How long calls take, as far as is known; nothing stands for not known.
+    /// The estimated latency; zero if unknown.
     time: Duration,
-    /// Less is not believed.
+    /// The lowest estimate accepted.
     least: Duration,
-    /// What the fastest own call took …
+    /// The latency of the fastest local call.
     fastest: Duration,
-    /// … of so many.
+    /// The number of successful local calls.
     calls: u32,
     /// Failures in a million calls.
     failing: u32,
 }
 
 impl Normal {
-    /// What probes say, who are alone with the service, and what was so before the trouble: a service that always works on many
-    /// calls at once takes longer for each.
+    /// Starts from the latency of the probes and that from before the outage. Probes have the service to themselves,
+    /// and a service that always handles many calls at once takes longer for each.
     pub(super) fn of(probes: Duration, before: Duration) -> Self {
         Self { time: probes.max(before), least: before.max(probes / 2), fastest: Duration::MAX, calls: 0, failing: 0 }
     }
@@ -47,7 +47,7 @@ impl Normal {
         u64::from(all.failed.saturating_sub(1)) * u64::from(Rate::ALL.ppm()) > most * u64::from(all.calls())
     }
 
-    /// An own call went well and took so long; perhaps in a ramp where nothing is overloaded yet.
+    /// Records the latency of a successful local call. `is_quiet` means that the ramp is in its first stages.
     pub(super) fn took(&mut self, time: Duration, is_quiet: bool) {
         self.fastest = self.fastest.min(time);
         self.calls = self.calls.saturating_add(1);
@@ -56,14 +56,14 @@ impl Normal {
         }
     }
 
-    /// Somebody knows this.
+    /// Lowers the estimate to `time`, but not below `least`.
     pub(super) fn is_said_to_take(&mut self, time: Duration) {
         if !time.is_zero() && (self.time.is_zero() || time < self.time) {
             self.time = time.max(self.least);
         }
     }
 
-    /// Takes in what calls met here and elsewhere, at every look. One call or two say nothing of what is normal.
+    /// Updates the failure rate from the pooled calls, at every check. Very small samples are ignored.
     pub(super) fn see(&mut self, all: Delays, is_quiet: bool) {
         let learns = if is_quiet { AT_ONCE } else { SLOWLY };
         let failing = Rate::of(all.failed.into(), all.calls().into()).filter(|_| all.calls() >= CALLS_MIN);
@@ -74,20 +74,20 @@ impl Normal {
     }
 }
 
-/// Of some dozens of calls the fastest takes a little more than half as long as most: in tenths.
+/// The ratio of the typical latency to the fastest of a few dozen calls, in tenths.
 const FASTEST_OF_MANY: u32 = 18;
 
-/// The fastest of fewer may have been unlucky, too.
+/// Fewest local calls for their fastest to count: one or two may be slow by chance.
 const OWN_MIN: u32 = 3;
 
-/// Fewest calls of all that say something.
+/// Fewest pooled calls that update the failure rate.
 const CALLS_MIN: u32 = 4;
 
-/// So much more than normal is too much.
+/// How far the failure rate may exceed the baseline.
 const MARGIN: Rate = Rate::percent(15);
 
-/// A look changes what is known of failures by one part in so many of the difference: a mean of a quarter of a second …
+/// The smoothing divisor of the failure rate in the first stages: a mean over a quarter of a second.
 const AT_ONCE: i64 = 5;
 
-/// … or of twenty.
+/// The divisor in later stages: a mean over twenty seconds.
 const SLOWLY: i64 = 400;

@@ -9,9 +9,9 @@ use crate::core::time::MonoTime;
 /// How long a granted call may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallLimits {
-    /// Before its caller gives up, where that is known.
+    /// The caller's timeout, if known.
     pub timeout: Option<Duration>,
-    /// Before its permit is worth nothing; without an end where its caller would be missed.
+    /// The permit's lease; unlimited if the agent would notice the caller disconnect.
     pub lease: Duration,
 }
 
@@ -19,9 +19,9 @@ pub struct CallLimits {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Outstanding {
     calls: BTreeMap<u64, PendingCall>,
-    /// How long one of them may take before it is too late: whoever waits for little must not hold up all others.
+    /// The longest tolerable latency among them, so that one short timeout does not throttle all other callers.
     pub(super) limit: Duration,
-    /// Whether half of the calls are late by half of what can be borne. Another one would only wait behind them.
+    /// Whether half of the calls have used half their tolerable delay. Another call would only queue behind them.
     pub(super) is_late: bool,
 }
 
@@ -31,8 +31,8 @@ pub(super) struct PendingCall {
     /// How much later than usual it may end.
     borne: Duration,
     slow_at: MonoTime,
-    /// When nobody will say any more how it ended: its permit is worth nothing, or it takes four times what is too late.
-    /// Somebody who only asked, and never called, must not keep the place of others for long.
+    /// When the call is given up: at the end of its lease, or at four times its tolerable latency. A client that
+    /// acquires but never calls must not block others for long.
     until: MonoTime,
 }
 
@@ -56,7 +56,7 @@ impl Outstanding {
         Some(call)
     }
 
-    /// What the calls under way have met so far. One that is not late yet says nothing.
+    /// Returns the delays so far of the calls in flight. Calls that are not yet delayed are left out.
     pub(super) fn so_far(&self, now: MonoTime, usual: Duration) -> Delays {
         let delays = self.awaited(now).map(|call| call.delay(now, usual));
         delays
@@ -64,7 +64,7 @@ impl Outstanding {
             .fold(Delays::default(), |seen, delay| seen + Delays::delayed_by(delay))
     }
 
-    /// Looks how late the calls are, and forgets those that nobody will report any more.
+    /// Drops the calls that are given up, and updates `is_late`.
     pub(super) fn look(&mut self, now: MonoTime) {
         self.calls.retain(|_, call| call.until > now);
         self.is_late = self.are_late(now);
@@ -76,7 +76,7 @@ impl Outstanding {
         late > 0 && late * 2 >= all
     }
 
-    /// Nobody waits for long for a call that hangs.
+    /// Returns the calls younger than twice their tolerable latency. Older ones are assumed to hang.
     fn awaited(&self, now: MonoTime) -> impl Iterator<Item = &PendingCall> {
         self.calls.values().filter(move |call| now < call.slow_at + call.slow_at.since(call.at))
     }
@@ -87,22 +87,22 @@ impl PendingCall {
         now + self.borne / 2 >= self.slow_at
     }
 
-    /// How much longer than usual it is under way at `now`, in thousandths of what can be borne.
+    /// Returns its time above the baseline at `now`, in thousandths of the tolerable delay.
     pub(super) fn delay(&self, now: MonoTime, usual: Duration) -> u32 {
         let late = now.since(self.at).saturating_sub(usual).as_nanos();
         u32::try_from(late * u128::from(BORNE) / self.borne.as_nanos().max(1)).unwrap_or(u32::MAX)
     }
 }
 
-/// How long a call may take before it counts at once, whether it has ended or not: two fifths of its caller's patience, but
-/// no more than ten times as long as usual, and no less than twice.
+/// Returns the latency at which a call is too late, even if it has not ended: two fifths of its timeout, but between
+/// two and ten times the baseline.
 pub(super) fn bearable(usual: Duration, timeout: Option<Duration>) -> Duration {
     let most = (usual * 10).max(BORNE_MIN);
     timeout.map_or(most, |timeout| (timeout * 2 / 5).min(most).max(usual * 2).min(timeout))
 }
 
-/// Nobody misses a call before this, however fast others are.
+/// The shortest wait before a call with a valid lease is given up, however fast other calls are.
 const MISSED_MIN: Duration = Duration::from_secs(10);
 
-/// However fast the probes were, a call that is late by less than this part of a second is not delayed by load alone.
+/// A floor for the tolerable latency: however fast the probes were, shorter delays are not caused by load alone.
 const BORNE_MIN: Duration = Duration::from_millis(100);

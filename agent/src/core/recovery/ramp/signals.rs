@@ -1,4 +1,4 @@
-//! What a ramp begins with, what it is told by peers, and what it answers.
+//! The inputs and outputs of a ramp.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,30 +10,29 @@ use crate::core::policy::Rate;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RampStart {
     pub share: Rate,
-    /// Shares to take one after the other, up while calls are not delayed and down while they are; `None` to be steered.
+    /// Fixed shares to step through: up while calls are not delayed, down while they are. `None` for an adaptive ramp.
     pub steps: Option<Arc<[Rate]>>,
-    /// How long a call takes when nobody else calls: what the fastest good probe took.
+    /// The latency without load, estimated from the fastest successful probe.
     pub usual: Duration,
-    /// How long the faster ones of its calls took before the trouble. That is no queue, or one that was borne.
+    /// The latency of the faster calls before the outage. Any queueing in it was tolerable.
     pub before: Duration,
     /// How long a stage lasts at least on this host: [`super::DWELL`], give or take a tenth, so that hosts do not step together.
     pub dwell: Duration,
-    /// What the share has saved up, in parts per million of a call: chance, so that hosts do not send their first calls
-    /// together.
+    /// The initial credit, in millionths of a call. It is random, so that hosts do not send their first calls together.
     pub credit: u32,
     pub guards: Guards,
 }
 
 impl RampStart {
-    /// The first share after a service was away for so long, where all who ramp want so many calls per 1,000 s. All, if that
-    /// is no more than a service bears that has just answered probes: one that is called a few times a second needs no ramp.
+    /// Returns the first share after an outage of length `away`, for a total `demand` in calls per 1,000 s. It is 100 %
+    /// if that demand is harmless: a service that is called a few times a second needs no ramp.
     pub fn first_share(away: Duration, demand: u64, steps: Option<&[Rate]>) -> Rate {
         let least = steps.and_then(<[Rate]>::first).copied().unwrap_or_else(|| after(away));
         let harmless = u32::try_from(HARMLESS * 1_000_000 / demand.max(1)).ok().and_then(Rate::from_ppm);
         least.max(harmless.unwrap_or(Rate::ALL))
     }
 
-    /// The share a step above this one: the next that is given, or half as much again.
+    /// Returns the next higher fixed step, or 1.5 times `share` in an adaptive ramp.
     pub(super) fn above(&self, share: Rate) -> Rate {
         match &self.steps {
             Some(steps) => steps.iter().find(|step| **step > share).copied().unwrap_or(Rate::ALL),
@@ -41,7 +40,7 @@ impl RampStart {
         }
     }
 
-    /// A share below this one: the next that is given, or `free` where none are.
+    /// Returns the next lower fixed step, or `free` in an adaptive ramp.
     pub(super) fn lower(&self, share: Rate, free: Rate) -> Rate {
         match &self.steps {
             Some(steps) => steps.iter().rev().find(|step| **step < share).copied().unwrap_or(share),
@@ -54,36 +53,35 @@ impl RampStart {
 pub enum CallEnd {
     Success,
     Failure,
-    /// An answer that says nothing but that the service is there: it may come from somewhere before any queue.
+    /// An ignored answer. It shows that the service is up, but may have bypassed the queue.
     Answer,
-    /// Nothing that says anything.
+    /// The call gives no evidence.
     Nothing,
 }
 
-/// What a peer that ramps too has told.
+/// The report of a ramping peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerRamp {
     pub seen: Delays,
-    /// How long a call takes when there is no queue, as far as it knows.
+    /// Its estimate of the latency without a queue.
     pub usual: Duration,
-    /// How long ago it said so.
     pub age: Duration,
 }
 
-/// What follows from a look.
+/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RampStep {
-    /// It has another share.
+    /// The share changed.
     To { share: Rate, why: StepCause },
     /// It has been full for long enough.
     Done,
-    /// So little is borne that it is none.
+    /// The share fell below the minimum.
     Failed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepCause {
-    /// Its calls were borne, or there were none for too long.
+    /// The service tolerated the calls, or there were none for too long.
     Borne,
     Delay,
     /// Its calls failed, or never came back.
@@ -100,8 +98,8 @@ impl StepCause {
     }
 }
 
-/// What goes first after so long: a service has not become cold within a second, and a cold one serves some tenths of what it
-/// did. With 30 % of its calls at once the queue of a cold one is 30 ms longer; with 20 % a warm one is full 0.3 s later.
+/// Returns the first share after an outage. A service stays warm for a second, and a cold one has a few tenths of its
+/// capacity. Starting at 30 % adds 30 ms to a cold one's queue; at 20 % a warm one is full 0.3 s later.
 fn after(away: Duration) -> Rate {
     let warm = Rate::of(WARM_FOR.as_millis() as u64, away.max(WARM_FOR).as_millis() as u64);
     warm.unwrap_or_default().max(SHARE_COLD)
@@ -110,5 +108,5 @@ fn after(away: Duration) -> Rate {
 const WARM_FOR: Duration = Duration::from_secs(1);
 pub(super) const SHARE_COLD: Rate = Rate::percent(23);
 
-/// So many calls in 1,000 s harm nobody who has just answered probes faster than that.
+/// Calls per 1,000 s that are safe for a service that has just answered probes at a higher rate.
 const HARMLESS: u64 = 5_000;

@@ -1,4 +1,4 @@
-//! Laws of the ramp, whatever calls meet and peers say; then what it does about delays, failures and silence.
+//! Laws of the ramp, for any outcomes and peer reports; then what it does about delays, failures and silence.
 
 use proptest::prelude::*;
 
@@ -35,7 +35,7 @@ fn ramp(share: u32) -> Ramp {
 
 const LIMITS: CallLimits = CallLimits { timeout: Some(Duration::from_millis(500)), lease: Duration::from_secs(30) };
 
-/// What peers met, as told just now.
+/// A fresh peer report.
 fn heard(delay: u32, failed: u32) -> PeerRamp {
     let seen = (0..10).fold(Delays::default(), |seen, _| seen + Delays::delayed_by(delay));
     PeerRamp { seen: Delays { failed, ..seen }, usual: Duration::from_millis(20), age: Duration::from_millis(10) }
@@ -50,10 +50,10 @@ fn look(ramp: &mut Ramp, ms: std::ops::Range<u64>, heard: &[PeerRamp]) -> Vec<(u
 #[derive(Clone, Debug)]
 enum Step {
     Ask,
-    /// The so-manyth call that is out ends.
+    /// The n-th call in flight ends.
     End(usize, bool),
     Wait(u64),
-    /// Peers have this delay and so many failures of ten calls.
+    /// Peers report this delay, and this many failures in ten calls.
     Hear(u32, u32),
 }
 

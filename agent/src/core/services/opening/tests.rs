@@ -1,4 +1,4 @@
-//! What is told of one stay.
+//! How a stay is reported.
 
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@ use crate::core::breaker::Grant;
 use crate::core::name::SEGMENTS_MAX;
 use crate::core::time::MonoTime;
 
-/// So many permits and no more, in these tests.
+/// The permit limit in these tests.
 const LIMIT: usize = 20;
 
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! What of a peer's word is still evidence after an opening was closed here.
+//! Which part of a peer's report is still evidence after an opening was closed here.
 
 use super::*;
 use crate::core::calls::spans::SPANS;

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Calls ten times a second for so many seconds, each of which takes what `took` says, beside these peers.
+/// Calls ten times a second for the given time, with latencies from `took`, beside these peers.
 fn call(
     ramp: &mut Ramp,
     seconds: u64,
@@ -30,7 +30,7 @@ fn patient_for(ms: u64) -> CallLimits {
     CallLimits { timeout: Some(Duration::from_millis(ms)), ..LIMITS }
 }
 
-/// As the probes of somebody nearer say, and peers that go on saying so.
+/// A ramp whose baseline comes from a nearer host's probes, and peers that keep reporting that baseline.
 fn near(usual: u64) -> (Ramp, Vec<PeerRamp>) {
     let usual = Duration::from_millis(usual);
     let ramp = Ramp::begin(at(0), RampStart { usual, ..start(Rate::percent(30)) });
