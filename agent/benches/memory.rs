@@ -52,7 +52,7 @@ fn main() {
 }
 
 /// Starts an agent, does something with it, prints how large it is then.
-fn line(name: &str, target_mb: Option<u64>, act: impl FnOnce(&Agent) -> Vec<Line>) {
+fn line(name: &str, target_mb: Option<u64>, act: impl FnOnce(&Agent) -> Vec<Connection>) {
     let agent = Agent::start();
     let lines = act(&agent);
     let services = agent.services();
@@ -66,7 +66,7 @@ fn line(name: &str, target_mb: Option<u64>, act: impl FnOnce(&Agent) -> Vec<Line
 }
 
 /// Calls every service once, on a connection that stays open.
-fn touch(agent: &Agent, services: impl Iterator<Item = String>, how: fn() -> CallReport) -> Vec<Line> {
+fn touch(agent: &Agent, services: impl Iterator<Item = String>, how: fn() -> CallReport) -> Vec<Connection> {
     let mut line = agent.connect();
     let services: Vec<String> = services.collect();
     for services in services.chunks(PIPELINED) {
@@ -105,8 +105,8 @@ impl Agent {
         Self { process, directory }
     }
 
-    fn connect(&self) -> Line {
-        Line::open(&self.directory.join("agent.sock"))
+    fn connect(&self) -> Connection {
+        Connection::open(&self.directory.join("agent.sock"))
     }
 
     fn services(&self) -> u64 {
@@ -133,12 +133,12 @@ impl Drop for Agent {
     }
 }
 
-struct Line {
+struct Connection {
     stream: UnixStream,
     read: BytesMut,
 }
 
-impl Line {
+impl Connection {
     fn open(path: &Path) -> Self {
         // Until the agent listens.
         let stream = std::iter::repeat_with(|| UnixStream::connect(path)).find_map(Result::ok);

@@ -62,12 +62,12 @@ impl Shape {
 }
 
 /// A connection and the bytes that came last.
-struct Line {
+struct Connection {
     stream: UnixStream,
     answers: Vec<u8>,
 }
 
-impl Line {
+impl Connection {
     fn open<const N: usize>(path: &Path, hello: [u8; N]) -> Self {
         let stream = std::iter::repeat_with(|| UnixStream::connect(path)).find_map(Result::ok);
         let mut line = Self { stream: stream.expect("it tries for ever"), answers: Vec::new() };
@@ -99,7 +99,7 @@ impl Line {
 
 /// Pipelined acquires. The reports that follow are not measured.
 pub(crate) struct Acquires {
-    line: Line,
+    line: Connection,
     requests: Vec<u8>,
     answers_len: usize,
     /// Exchanges before the calls are reported.
@@ -110,7 +110,7 @@ impl Acquires {
     pub(crate) fn new(path: &Path, pipelined: usize) -> Self {
         let (requests, answers_len) = Shape::ACQUIRE.exchange(pipelined);
         let exchanges = (REPORTED_TOGETHER / pipelined) as u64;
-        Self { line: Line::open::<HELLO_LEN>(path, VERSIONS.to_hello()), requests, answers_len, exchanges }
+        Self { line: Connection::open::<HELLO_LEN>(path, VERSIONS.to_hello()), requests, answers_len, exchanges }
     }
 
     pub(crate) fn measure(&mut self, times: u64) -> Duration {
@@ -133,7 +133,7 @@ impl Acquires {
 
 /// Acquire, and then the report of the call, as two round trips.
 pub(crate) struct AcquireAndReport {
-    line: Line,
+    line: Connection,
     acquire: Vec<u8>,
     granted_len: usize,
     reported_len: usize,
@@ -142,7 +142,7 @@ pub(crate) struct AcquireAndReport {
 impl AcquireAndReport {
     pub(crate) fn new(path: &Path) -> Self {
         let (acquire, granted_len) = Shape::ACQUIRE.exchange(1);
-        let line = Line::open::<HELLO_LEN>(path, VERSIONS.to_hello());
+        let line = Connection::open::<HELLO_LEN>(path, VERSIONS.to_hello());
         Self { line, acquire, granted_len, reported_len: Shape::REPORT.answer_len() }
     }
 
@@ -162,20 +162,20 @@ impl AcquireAndReport {
 
 /// Exchanges that ask for nothing afterwards, one after the other.
 pub(crate) struct Exchanges {
-    lines: Vec<(Line, Vec<u8>, usize)>,
+    lines: Vec<(Connection, Vec<u8>, usize)>,
 }
 
 impl Exchanges {
     pub(crate) fn with_agent(path: &Path, shape: Shape) -> Self {
         let (requests, answers_len) = shape.exchange(1);
-        Self { lines: vec![(Line::open::<HELLO_LEN>(path, VERSIONS.to_hello()), requests, answers_len)] }
+        Self { lines: vec![(Connection::open::<HELLO_LEN>(path, VERSIONS.to_hello()), requests, answers_len)] }
     }
 
     /// Exchanges of the sizes of these shapes.
     pub(crate) fn with_echo(path: &Path, shapes: &[Shape], pipelined: usize) -> Self {
         let line = |shape: &Shape| {
             let (requests, answers_len) = shape.exchange(pipelined);
-            (Line::open(path, shape.hello()), requests, answers_len)
+            (Connection::open(path, shape.hello()), requests, answers_len)
         };
         Self { lines: shapes.iter().map(line).collect() }
     }

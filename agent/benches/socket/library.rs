@@ -21,7 +21,7 @@ pub(crate) struct Library<T> {
 }
 
 /// A connection to the echo.
-pub(crate) struct Line {
+pub(crate) struct Connection {
     stream: UnixStream,
     shape: Shape,
 }
@@ -53,18 +53,18 @@ impl Library<Service> {
     }
 }
 
-impl Library<Line> {
+impl Library<Connection> {
     pub(crate) fn of_echo(path: &Path, shape: Shape) -> Self {
         on_runtime(async move {
             let mut stream = UnixStream::connect(path).await.expect("the echo is there");
             stream.write_all(&shape.hello()).await.expect("the echo reads");
             stream.read_exact(&mut shape.hello()).await.expect("the echo answers");
-            Line { stream, shape }
+            Connection { stream, shape }
         })
     }
 
     pub(crate) fn echoes(&mut self, times: u64, at_once: usize) -> Duration {
-        let Line { stream, shape } = &mut self.of;
+        let Connection { stream, shape } = &mut self.of;
         let (requests, answers_len) = shape.exchange(at_once);
         let mut answers = vec![0; answers_len];
         self.runtime.block_on(async {

@@ -34,7 +34,7 @@ use super::reason::Reason;
 use super::recovery::ramp::CallLimits;
 use super::time::MonoTime;
 use backoff::Backoff;
-use conditions::{Subset, Sustained};
+use conditions::{Subset, SustainedTimers};
 use notice::Notice;
 use state::{Hold, State, StateKind};
 use usual::Usual;
@@ -49,7 +49,7 @@ pub struct Breaker {
     reason: Option<Reason>,
     window: Window,
     streak: Streak,
-    pub sustained: Sustained,
+    pub sustained: SustainedTimers,
     /// The baseline failure rate, if the policy uses adaptive detection.
     pub usual: Option<Box<Usual>>,
     /// The announced deploy: its operator and its end.
@@ -58,9 +58,9 @@ pub struct Breaker {
     /// When it left Closed, by its own decision or the cluster's.
     away_since: Option<MonoTime>,
     /// Inputs for the next ramp, collected while probing.
-    pub back: Comeback,
+    pub back: RampInputs,
     /// The latency of the faster calls before it opened; zero if unknown.
-    pub took_before: Duration,
+    pub latency_before: Duration,
     /// The rate of acquires while calls may be refused.
     pub demand: Demand,
     /// The serial number of the last call granted in a ramp.
@@ -92,7 +92,7 @@ pub enum Grant {
 
 /// What a ramp needs to know about the recovering service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Comeback {
+pub struct RampInputs {
     /// The latency of the fastest successful probe.
     pub usual: Duration,
     /// The total demand of all hosts that recover together, in calls per 1,000 s.
@@ -117,12 +117,12 @@ pub struct Refusal {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settled {
-    pub fate: Fate,
+    pub fate: Disposition,
     pub notice: Option<Notice>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Disposition {
     InWindow(Sample),
     Probe(Sample),
     /// Not counted in any window, but the service did answer.
@@ -142,13 +142,13 @@ impl Breaker {
             reason: None,
             window: Window::new(policy.window, policy.conditions.kinds.len()),
             streak: Streak::default(),
-            sustained: Sustained::default(),
+            sustained: SustainedTimers::default(),
             usual: policy.detection.map(|_| Box::default()),
             deploy: None,
             backoff: Backoff::default(),
             away_since: None,
-            back: Comeback::default(),
-            took_before: Duration::ZERO,
+            back: RampInputs::default(),
+            latency_before: Duration::ZERO,
             demand: Demand::default(),
             ramped: 0,
             enforce_debt: 0,
@@ -175,7 +175,7 @@ impl Breaker {
     }
 
     /// Returns a new Closed breaker with the same policy, which is not a parent.
-    pub fn beside(&self, now: MonoTime) -> Self {
+    pub fn sibling(&self, now: MonoTime) -> Self {
         Self::new(Arc::clone(&self.policy), now)
     }
 
@@ -183,7 +183,7 @@ impl Breaker {
     pub fn split(&self, now: MonoTime) -> Self {
         match self.state {
             State::Closed => Self { is_parent: false, ..self.clone() },
-            _ => self.beside(now),
+            _ => self.sibling(now),
         }
     }
 
@@ -234,10 +234,10 @@ impl Breaker {
     /// Records the outcome of a permitted call.
     pub fn settle(&mut self, now: MonoTime, grant: Grant, call: Classified, rng: &mut dyn Rng) -> Settled {
         if matches!(call, Classified::Vanished(_)) && grant != Grant::State(self.generation) {
-            return Settled::quietly(Fate::Nowhere);
+            return Settled::quietly(Disposition::Nowhere);
         }
         let generation = match grant {
-            Grant::Unenforced => return Settled::quietly(Fate::Nowhere),
+            Grant::Unenforced => return Settled::quietly(Disposition::Nowhere),
             Grant::Ramped(number) => return self.settle_ramped(now, number, call, rng),
             Grant::Probe(_) => return Settled::uncounted(call),
             Grant::State(generation) | Grant::Overdue(generation) => generation,
@@ -251,8 +251,8 @@ impl Breaker {
                 self.settle_probe(now, call, rng)
             }
             State::Closed | State::MetricsOnly { .. } => self.settle_in_window(now, call, rng),
-            State::Open { .. } | State::Together { .. } | State::Ramping(_) => Settled::quietly(Fate::Nowhere),
-            State::ForcedOpen(_) | State::Disabled(_) => Settled::quietly(Fate::Nowhere),
+            State::Open { .. } | State::Together { .. } | State::Ramping(_) => Settled::quietly(Disposition::Nowhere),
+            State::ForcedOpen(_) | State::Disabled(_) => Settled::quietly(Disposition::Nowhere),
         }
     }
 
@@ -267,7 +267,7 @@ impl Breaker {
 
     /// Handles an expired lease whose caller is still connected: a probe continues, but another may now start. Returns
     /// the call's new grant.
-    pub fn make_room(&mut self, grant: Grant) -> Grant {
+    pub fn mark_overdue(&mut self, grant: Grant) -> Grant {
         match &mut self.state {
             State::HalfOpen { out, overdue, .. } if grant == Grant::State(self.generation) => {
                 *out -= 1;
@@ -279,7 +279,7 @@ impl Breaker {
     }
 
     /// Releases the grant of a call that will never be reported, so that HalfOpen stops waiting for it.
-    pub fn give_back(&mut self, grant: Grant) {
+    pub fn release_overdue(&mut self, grant: Grant) {
         if let State::HalfOpen { overdue, .. } = &mut self.state {
             *overdue -= u64::from(grant == Grant::Overdue(self.generation));
         }
@@ -298,23 +298,23 @@ impl Breaker {
     fn settle_in_window(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         let sample = match call {
             Classified::Counts(sample) => sample,
-            Classified::Answered => return Settled::quietly(Fate::Answered),
-            Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Fate::Nowhere),
+            Classified::Answered => return Settled::quietly(Disposition::Answered),
+            Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Disposition::Nowhere),
         };
         let begun = || now.before(sample.duration().unwrap_or_default());
-        let told = matches!(self.state, State::MetricsOnly { is_told: true, .. });
+        let told = matches!(self.state, State::MetricsOnly { is_notified: true, .. });
         if told || !self.sustained.is_idle() {
             // A condition that lapsed as the window rolled restarts with this outcome. None can be due to trip, or its
             // deadline would have fired first.
             self.window.roll(now);
             let row = self.row(begun());
             let reason = self.sustained.look(now, &self.policy, self.window.rolled(), row);
-            if let (State::MetricsOnly { is_told, .. }, None) = (&mut self.state, reason) {
-                *is_told = false;
+            if let (State::MetricsOnly { is_notified, .. }, None) = (&mut self.state, reason) {
+                *is_notified = false;
             }
         }
         self.window.record(now, sample);
-        if sample.is_in_row() {
+        if sample.extends_streak() {
             if self.row(begun()) == 0 {
                 self.streak.end();
             }
@@ -329,7 +329,7 @@ impl Breaker {
             .as_mut()
             .zip(self.policy.detection)
             .and_then(|(usual, sensitivity)| usual.note(now, sample.span(), sensitivity, is_deployed));
-        Settled { fate: Fate::InWindow(sample), notice: self.look(now, unusual, rng) }
+        Settled { fate: Disposition::InWindow(sample), notice: self.look(now, unusual, rng) }
     }
 
     /// Evaluates the conditions, and trips if one holds.
@@ -339,9 +339,9 @@ impl Breaker {
         if !self.is_parent && self.usual.as_ref().is_some_and(|usual| usual.is_known()) {
             reason = unusual.or(reason.filter(|reason| !reason.is_of_failures()));
         }
-        if let State::MetricsOnly { is_told, .. } = &mut self.state {
-            let was_told = std::mem::replace(is_told, reason.is_some());
-            return reason.filter(|_| !was_told).map(Notice::Exceeded);
+        if let State::MetricsOnly { is_notified, .. } = &mut self.state {
+            let was_notified = std::mem::replace(is_notified, reason.is_some());
+            return reason.filter(|_| !was_notified).map(Notice::Exceeded);
         }
         if self.is_parent {
             self.would_trip = reason.map(Box::new);
@@ -352,20 +352,20 @@ impl Breaker {
 
     fn settle_probe(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
         let State::HalfOpen { probes, fastest, answered, blame, .. } = &mut self.state else {
-            return Settled::quietly(Fate::Nowhere);
+            return Settled::quietly(Disposition::Nowhere);
         };
         let (sample, if_failed) = match call {
             Classified::Counts(sample) => (sample, Reason::ProbeFailed),
             Classified::Vanished(lineage) => (Sample::lease_over(lineage), Reason::ProbeLeaseOver),
             Classified::Answered => {
                 *answered += 1;
-                let notice = if self.is_there(now) { self.come_through(now, rng) } else { None };
-                return Settled { fate: Fate::Answered, notice };
+                let notice = if self.has_enough_answers(now) { self.recover_after_probes(now, rng) } else { None };
+                return Settled { fate: Disposition::Answered, notice };
             }
-            Classified::Nowhere => return Settled::quietly(Fate::Nowhere),
+            Classified::Nowhere => return Settled::quietly(Disposition::Nowhere),
         };
         if sample.is_failure() && blame.excuses(sample.lineage) {
-            return Settled::quietly(Fate::Nowhere);
+            return Settled::quietly(Disposition::Nowhere);
         }
         if let Some(took) = sample.duration().filter(|_| !sample.is_failure()) {
             *fastest = Some(fastest.map_or(took, |fastest| fastest.min(took)));
@@ -381,15 +381,15 @@ impl Breaker {
         };
         let notice = match against {
             Some(reason) => self.trip(now, reason, rng),
-            None if over || self.is_there(now) => self.come_through(now, rng),
+            None if over || self.has_enough_answers(now) => self.recover_after_probes(now, rng),
             None => None,
         };
-        Settled { fate: Fate::Probe(sample), notice }
+        Settled { fate: Disposition::Probe(sample), notice }
     }
 
     /// Whether enough probes were answered and none failed, ignored answers included. Those decide only after a wait,
     /// because counted answers may still arrive.
-    fn is_there(&self, now: MonoTime) -> bool {
+    fn has_enough_answers(&self, now: MonoTime) -> bool {
         let State::HalfOpen { probes, answered, .. } = &self.state else { return false };
         let enough = probes.counts().total + answered >= self.policy.half_open.verdict.probes();
         enough && now.since(self.since) >= ANSWERS_DECIDE_AFTER && self.all_went_well()
@@ -413,12 +413,12 @@ impl Settled {
     /// An unrecorded outcome counts as dropped, unless it would not have been counted anyway.
     fn uncounted(call: Classified) -> Self {
         Self::quietly(match call {
-            Classified::Counts(_) => Fate::Dropped,
-            Classified::Answered | Classified::Nowhere | Classified::Vanished(_) => Fate::Nowhere,
+            Classified::Counts(_) => Disposition::Dropped,
+            Classified::Answered | Classified::Nowhere | Classified::Vanished(_) => Disposition::Nowhere,
         })
     }
 
-    pub fn quietly(fate: Fate) -> Self {
+    pub fn quietly(fate: Disposition) -> Self {
         Self { fate, notice: None }
     }
 }

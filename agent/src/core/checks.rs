@@ -26,7 +26,7 @@ pub struct Checks {
     me: HostId,
     /// A hash of the cluster's name.
     seed: u64,
-    checked: BTreeMap<ServiceName, Checked>,
+    checked: BTreeMap<ServiceName, CheckState>,
     due: BTreeSet<(MonoTime, ServiceName)>,
     marks: BTreeMap<HostId, BTreeSet<Mark>>,
     told: BTreeMap<(ServiceName, HostId), Pings>,
@@ -56,7 +56,7 @@ pub struct Pings {
 pub struct Mark(pub u32);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Checked {
+struct CheckState {
     plan: CheckPlan,
     next: MonoTime,
     /// Whether other hosts were the pingers at the last ranking.
@@ -81,7 +81,7 @@ impl Checks {
         self.checked.retain(|service, _| plans.contains_key(service));
         for (service, plan) in plans {
             let next = settled + part_of(plan.interval / LOOKS, rng);
-            let new = Checked { plan, next, was_others: false, is_out: false, number: 0, told: None };
+            let new = CheckState { plan, next, was_others: false, is_out: false, number: 0, told: None };
             self.checked.entry(service).or_insert(new).plan = plan;
         }
         self.due = self.checked.iter().map(|(service, checked)| (checked.next, service.clone())).collect();

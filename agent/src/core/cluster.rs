@@ -27,13 +27,13 @@ use super::judgement::Judgement;
 use super::name::ServiceName;
 use super::services::{OpeningView, Services};
 use super::time::MonoTime;
-use decision::Callers;
+use decision::EligibleCallers;
 use peers::{CallingPeer, Peers};
 use promises::Promises;
 use sick::Health;
 
-pub use decision::Decision;
-pub use participant::{Change, Participant};
+pub use decision::ClusterDecision;
+pub use participant::{Participant, SideEffect};
 pub use settings::{Authority, ClusterSettings};
 
 /// What an agent needs to judge together with others.
@@ -74,12 +74,12 @@ impl Cluster {
     }
 
     /// Judges a service by all that is known now.
-    pub fn judge(&mut self, now: MonoTime, services: &Services, place: u32) -> Option<Decision> {
+    pub fn judge(&mut self, now: MonoTime, services: &Services, place: u32) -> Option<ClusterDecision> {
         let service = services.at(place);
         if self.peers.of(&service.name).is_none() && self.settings.guards.quorum {
             return None;
         }
-        let callers = Callers::of(self, now, &service.name, services);
+        let callers = EligibleCallers::of(self, now, &service.name, services);
         let decision = callers.decide(now, place, service);
         if callers.may_change() {
             self.judge_soon(now, place);
@@ -122,8 +122,8 @@ impl Cluster {
         let name = service.map(|service| service.name.clone()).or_else(reported)?;
         let peers = self.peers.of(&name).into_iter().flat_map(|known| known.testimonies());
         Some(ClusterView {
-            judgement: Callers::of(self, now, &name, services).judged(),
-            place: service.and_then(|service| Some(service.told_opening()?.view(now, &service.breaker))),
+            judgement: EligibleCallers::of(self, now, &name, services).judged(),
+            place: service.and_then(|service| Some(service.reported_opening()?.view(now, &service.breaker))),
             peers: peers.map(|told| Testimony { age: told.made.age(now), ..told.testimony.clone() }).collect(),
         })
     }

@@ -53,7 +53,7 @@ pub struct Drill {
     /// When the ramp reached full share.
     full_since: Option<MonoTime>,
     /// The drill's state for each real permit.
-    twins: BTreeMap<PermitId, Twin>,
+    shadows: BTreeMap<PermitId, ShadowCall>,
     /// Injected failures that are not yet due.
     coming: BTreeMap<(MonoTime, PermitId), Call>,
 }
@@ -81,7 +81,7 @@ pub enum Injected {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Twin {
+struct ShadowCall {
     /// The permit of the drill's own registry, if it gave one.
     permit: Option<PermitId>,
     /// How much longer the call takes.
@@ -148,7 +148,7 @@ impl Drill {
             registry: Registry::new(Settings { services_max, permits_max, open_ends, index_seed, cluster }),
             refusing: BTreeSet::new(),
             full_since: None,
-            twins: BTreeMap::new(),
+            shadows: BTreeMap::new(),
             coming: BTreeMap::new(),
         }
     }
@@ -186,7 +186,7 @@ impl Drill {
             None if is_failing && is_drawn(turn.rng, self.plan.fail) => (Outcome::Failure, delay),
             None => {
                 let delay = if can_wait { delay } else { Duration::ZERO };
-                self.twins.insert(permit_of, Twin { permit, delay });
+                self.shadows.insert(permit_of, ShadowCall { permit, delay });
                 return Injected::Goes(delay);
             }
         };
@@ -208,7 +208,7 @@ impl Drill {
         out: Duration,
     ) -> (Call, Duration) {
         self.advance(turn);
-        let Some(Twin { permit, delay }) = self.twins.remove(&permit) else {
+        let Some(ShadowCall { permit, delay }) = self.shadows.remove(&permit) else {
             self.unasked(turn, service, call, 1);
             return (call.clone(), out);
         };

@@ -26,7 +26,7 @@ use super::breaker::state::StateKind;
 use super::name::{NameError, ServiceName};
 use super::policy::Rulings;
 use super::time::MonoTime;
-use index::{NameIndex, Seed};
+use index::{HashSeed, NameIndex};
 use users::Caller;
 
 pub use opening::OpeningView;
@@ -41,7 +41,7 @@ pub struct Services {
     index: NameIndex,
     names: BTreeMap<ServiceName, u32>,
     /// The eviction queue, ordered by last use at the time of queueing. `uses` numbers the uses.
-    line: BTreeSet<(u64, u32)>,
+    eviction_queue: BTreeSet<(u64, u32)>,
     uses: u64,
     deadlines: BTreeSet<(MonoTime, u32)>,
     limit: usize,
@@ -76,7 +76,7 @@ pub enum Unserved {
 
 impl Services {
     pub fn new(limit: usize, index_seed: u64) -> Self {
-        Self { index: NameIndex::with_hasher(Seed(index_seed)), limit, ..Self::default() }
+        Self { index: NameIndex::with_hasher(HashSeed(index_seed)), limit, ..Self::default() }
     }
 
     pub fn tracked(&self) -> usize {
@@ -137,8 +137,8 @@ impl Services {
         let (last_use, is_idle) = (self.uses, self.is_idle(place));
         let service = self.at_mut(place);
         service.last_use = last_use;
-        if is_idle && !std::mem::replace(&mut service.is_in_line, true) {
-            self.line.insert((last_use, place));
+        if is_idle && !std::mem::replace(&mut service.is_queued, true) {
+            self.eviction_queue.insert((last_use, place));
         }
     }
 
@@ -197,11 +197,11 @@ impl Services {
 
     /// Evicts one idle service. Returns whether there was one.
     fn evict_one(&mut self) -> bool {
-        while let Some((last_use, place)) = self.line.pop_first() {
+        while let Some((last_use, place)) = self.eviction_queue.pop_first() {
             if !self.is_idle(place) {
-                self.at_mut(place).is_in_line = false;
+                self.at_mut(place).is_queued = false;
             } else if self.at(place).last_use > last_use {
-                self.line.insert((self.at(place).last_use, place));
+                self.eviction_queue.insert((self.at(place).last_use, place));
             } else {
                 self.remove(place);
                 return true;

@@ -7,8 +7,8 @@
 //!
 //! `blame` finds the first cause from the surrounding call graph.
 
+mod baseline;
 mod blame;
-mod learned;
 mod link;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use super::cluster::peers::Peers;
 use super::latency::Exceeded;
 use super::name::HostId;
 use super::time::MonoTime;
-use link::{Link, Score};
+use link::{CallLink, Score};
 
 /// Maps each caller to the slow service that it waits for. Hosts send this to their peers.
 pub type Waits = BTreeMap<Box<str>, Box<str>>;
@@ -26,7 +26,7 @@ pub type Waits = BTreeMap<Box<str>, Box<str>>;
 /// The call graph, with baselines and active warnings.
 #[derive(Clone, Debug, Default)]
 pub struct Warnings {
-    services: BTreeMap<Box<str>, Watched>,
+    services: BTreeMap<Box<str>, WatchedService>,
     /// Which services each caller calls.
     called: BTreeMap<Box<str>, BTreeSet<Box<str>>>,
     warned: BTreeSet<Box<str>>,
@@ -61,9 +61,9 @@ pub struct WarningChange {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Watched {
+struct WatchedService {
     /// The link from each caller. Boxed, because a map node has room for eleven, and most services have one or two.
-    callers: BTreeMap<Box<str>, Box<Link>>,
+    callers: BTreeMap<Box<str>, Box<CallLink>>,
     score: Score,
     last_called: MonoTime,
     warning: Option<Warning>,
@@ -86,7 +86,7 @@ impl Warnings {
     pub fn ended(&mut self, now: MonoTime, calls: &Observation<'_>) -> Option<WarningChange> {
         let name = calls.service;
         let is_known = self.services.get(name).is_some_and(|of| of.callers.contains_key(calls.caller));
-        if !is_known && !self.meet(now, calls) {
+        if !is_known && !self.add_link(now, calls) {
             return None;
         }
         let service = self.services.get_mut(name)?;
@@ -206,7 +206,7 @@ impl Warnings {
     }
 
     /// Adds a new pair of caller and service. Returns whether there was room.
-    fn meet(&mut self, now: MonoTime, calls: &Observation<'_>) -> bool {
+    fn add_link(&mut self, now: MonoTime, calls: &Observation<'_>) -> bool {
         // The cleanup scans all links, so a flood of new names must not trigger it each time.
         if self.links >= LINKS_MAX && now.since(self.tidied_at) > SILENCE {
             self.tidied_at = now;

@@ -15,7 +15,7 @@ use breaker_agent::core::services::permits::Holder;
 use breaker_agent::core::time::MonoTime;
 use proptest::prelude::*;
 
-use crate::model::{DETACHED, Fate, Model};
+use crate::model::{DETACHED, Disposition, Model};
 use crate::stand::{S, Stand, hold, settings};
 use crate::steps::{Step, any_policy, any_step, call_of};
 
@@ -53,9 +53,9 @@ impl Pair {
 
     fn report(&mut self, at: usize, done: crate::conditions::Done) -> Result<(), TestCaseError> {
         let expected = match self.model.report(self.real.now, at, done) {
-            Fate::Counted => Ok(ReportFate::Counted),
-            Fate::Dropped => Ok(ReportFate::Dropped),
-            Fate::Unknown => Err(UnknownPermit),
+            Disposition::Counted => Ok(ReportFate::Counted),
+            Disposition::Dropped => Ok(ReportFate::Dropped),
+            Disposition::Unknown => Err(UnknownPermit),
         };
         prop_assert_eq!(self.real.report_call(self.model.permits[at].id, &call_of(done)), expected);
         Ok(())
@@ -78,7 +78,7 @@ impl Pair {
                 let fate = self.model.report_unasked(now, *done);
                 let call = call_of(*done);
                 let told = self.real.turn(|registry, turn| registry.report_unasked(turn, S, &call, 1));
-                prop_assert_eq!(told == Ok(Some(0)), fate == Fate::Dropped);
+                prop_assert_eq!(told == Ok(Some(0)), fate == Disposition::Dropped);
             }
             Step::Lose(holder) => {
                 self.model.lose(now, *holder);

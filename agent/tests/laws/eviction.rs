@@ -33,12 +33,12 @@ fn any_step() -> impl Strategy<Value = Step> {
 }
 
 /// Tracked names, the least recently used first.
-struct Line {
+struct Lru {
     names: Vec<&'static str>,
     limit: usize,
 }
 
-impl Line {
+impl Lru {
     /// Makes room for a name that is not tracked by the removal of the first that is idle. Whether it is tracked now.
     fn touch(&mut self, name: &'static str, is_idle: impl Fn(&str) -> bool) -> bool {
         if !self.names.contains(&name) && self.names.len() == self.limit {
@@ -66,7 +66,7 @@ proptest! {
     ) {
         let settings = Settings { services_max: limit, permits_max: 1_000, ..settings() };
         let mut stand = Stand::with(three_in_a_row(), settings);
-        let mut line = Line { names: Vec::new(), limit };
+        let mut lru = Lru { names: Vec::new(), limit };
         let mut out: Vec<(&str, PermitId)> = Vec::new();
         let mut untracked = 0;
         for step in steps {
@@ -74,7 +74,7 @@ proptest! {
             let idle = |name: &str| is_idle(&before, name);
             match step {
                 Step::Ask(at) => {
-                    let tracked = line.touch(NAMES[at], idle);
+                    let tracked = lru.touch(NAMES[at], idle);
                     let answer = stand.ask(NAMES[at]);
                     prop_assert_eq!(answer == Answer::Untracked, !tracked);
                     untracked += u64::from(!tracked);
@@ -86,25 +86,25 @@ proptest! {
                 Step::Report(at) => {
                     let (name, permit) = out.remove(at.index(out.len()));
                     if stand.report(permit, Outcome::Failure).is_ok() {
-                        line.touch(name, idle);
+                        lru.touch(name, idle);
                     }
                 }
                 Step::Unasked(at) => {
-                    untracked += u64::from(!line.touch(NAMES[at], idle));
+                    untracked += u64::from(!lru.touch(NAMES[at], idle));
                     stand.report_unasked(NAMES[at], Outcome::Failure);
                 }
                 Step::ForceOpen(at) => {
-                    line.touch(NAMES[at], idle);
+                    lru.touch(NAMES[at], idle);
                     stand.operate(NAMES[at], Action::ForceOpen(hold(None)));
                 }
                 Step::ForceClose(at) => {
-                    line.touch(NAMES[at], idle);
+                    lru.touch(NAMES[at], idle);
                     stand.operate(NAMES[at], Action::ForceClose(None));
                 }
                 Step::Wait => drop(stand.wait_ms(100).advance()),
             }
             let tracked: Vec<_> = stand.registry.services().views_after(None).map(|view| view.name.to_string()).collect();
-            let mut expected = line.names.clone();
+            let mut expected = lru.names.clone();
             expected.sort_unstable();
             prop_assert_eq!(tracked, expected);
             prop_assert!(stand.registry.services().tracked() <= limit);

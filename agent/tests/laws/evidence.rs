@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 /// The owned data behind a witness.
 #[derive(Clone, Debug)]
-struct Told {
+struct OwnedWitness {
     spans: Spans,
     age: Duration,
     zone: Option<&'static str>,
@@ -49,12 +49,12 @@ fn any_rate() -> impl Strategy<Value = u32> {
     prop_oneof![4 => Just(0), 4 => 0_u32..20_000, 1 => any::<u32>()]
 }
 
-fn any_told() -> impl Strategy<Value = Told> {
+fn any_witness() -> impl Strategy<Value = OwnedWitness> {
     let age_ms = prop_oneof![4 => Just(0), 4 => 0_u64..1_000, 1 => 0_u64..100_000];
     let zone = prop_oneof![2 => Just(None), 2 => Just(Some("east")), 1 => Just(Some("west"))];
     let flag = || prop::bool::weighted(0.2);
     (any_spans(), age_ms, zone, any_rate(), flag(), flag()).prop_map(
-        |(spans, age_ms, zone, rate, standing, in_opening)| Told {
+        |(spans, age_ms, zone, rate, standing, in_opening)| OwnedWitness {
             spans,
             age: Duration::from_millis(age_ms),
             zone,
@@ -79,26 +79,26 @@ fn with_quorum(bar: Criteria) -> Criteria {
     Criteria { guards: Guards { quorum: true, ..bar.guards }, ..bar }
 }
 
-impl Told {
-    fn voice(&self) -> Witness<'_> {
+impl OwnedWitness {
+    fn witness(&self) -> Witness<'_> {
         let Self { spans, age, zone, rate, standing, in_opening } = *self;
         Witness { spans, age, zone, rate, standing, in_opening, myself: false }
     }
 }
 
 /// The first is ourselves.
-fn voices(told: &[Told]) -> Vec<Witness<'_>> {
-    let mut voices: Vec<Witness<'_>> = told.iter().map(Told::voice).collect();
-    voices[0] = Witness { age: Duration::ZERO, myself: true, ..voices[0] };
-    voices
+fn witnesses(told: &[OwnedWitness]) -> Vec<Witness<'_>> {
+    let mut witnesses: Vec<Witness<'_>> = told.iter().map(OwnedWitness::witness).collect();
+    witnesses[0] = Witness { age: Duration::ZERO, myself: true, ..witnesses[0] };
+    witnesses
 }
 
-fn judged(bar: &Criteria, told: &[Told]) -> Judgement {
-    judge(bar, told[0].zone, &voices(told))
+fn judged(bar: &Criteria, told: &[OwnedWitness]) -> Judgement {
+    judge(bar, told[0].zone, &witnesses(told))
 }
 
-fn crowd(most: usize) -> impl Strategy<Value = Vec<Told>> {
-    prop::collection::vec(any_told(), 1..most)
+fn crowd(most: usize) -> impl Strategy<Value = Vec<OwnedWitness>> {
+    prop::collection::vec(any_witness(), 1..most)
 }
 
 proptest! {
@@ -109,21 +109,21 @@ proptest! {
         let order = Just((0..told.len()).collect::<Vec<_>>()).prop_shuffle();
         (Just(told), order)
     })) {
-        let voices = voices(&told);
-        let shuffled: Vec<_> = order.iter().map(|index| voices[*index]).collect();
-        prop_assert_eq!(judge(&bar, told[0].zone, &shuffled), judge(&bar, told[0].zone, &voices));
+        let witnesses = witnesses(&told);
+        let shuffled: Vec<_> = order.iter().map(|index| witnesses[*index]).collect();
+        prop_assert_eq!(judge(&bar, told[0].zone, &shuffled), judge(&bar, told[0].zone, &witnesses));
     }
 
     #[test]
     fn a_good_call_that_had_failed_instead_would_only_add_to_the_evidence(
         bar in any_bar(),
-        crowd in prop::collection::vec((any_told(), any_steps(), 0_u32..=100), 1..10),
+        crowd in prop::collection::vec((any_witness(), any_steps(), 0_u32..=100), 1..10),
     ) {
-        let told: Vec<Told> =
-            crowd.iter().map(|(told, steps, _)| Told { spans: spans_of(steps), ..told.clone() }).collect();
-        let worse: Vec<Told> = crowd.iter().map(|(told, steps, percent)| {
+        let told: Vec<OwnedWitness> =
+            crowd.iter().map(|(told, steps, _)| OwnedWitness { spans: spans_of(steps), ..told.clone() }).collect();
+        let worse: Vec<OwnedWitness> = crowd.iter().map(|(told, steps, percent)| {
             let steps = steps.map(|(good, failed)| (good - good * percent / 100, failed + good * percent / 100));
-            Told { spans: spans_of(&steps), ..told.clone() }
+            OwnedWitness { spans: spans_of(&steps), ..told.clone() }
         }).collect();
         let (before, after) = (judged(&bar, &told), judged(&bar, &worse));
         prop_assert!(after.trips || !before.trips, "{before:?} {after:?}");
@@ -132,12 +132,14 @@ proptest! {
     }
 
     #[test]
-    fn testimony_older_than_the_longest_span_is_as_good_as_none(bar in any_bar(), told in crowd(10), more in any_told()) {
-        let old = Told { age: span(SPANS - 1), ..more };
-        let silent = Told { spans: Spans::default(), standing: false, ..old };
-        let with = |one: &Told| [told.clone(), vec![one.clone()]].concat();
+    fn testimony_older_than_the_longest_span_is_as_good_as_none(
+        bar in any_bar(), told in crowd(10), more in any_witness(),
+    ) {
+        let old = OwnedWitness { age: span(SPANS - 1), ..more };
+        let silent = OwnedWitness { spans: Spans::default(), standing: false, ..old };
+        let with = |one: &OwnedWitness| [told.clone(), vec![one.clone()]].concat();
         prop_assert_eq!(judged(&bar, &with(&old)), judged(&bar, &with(&silent)));
-        let without_zone = Told { rate: 0, zone: told[0].zone, ..old };
+        let without_zone = OwnedWitness { rate: 0, zone: told[0].zone, ..old };
         prop_assert_eq!(judged(&bar, &with(&without_zone)), judged(&bar, &told));
     }
 
@@ -159,13 +161,13 @@ proptest! {
         sick in prop::collection::vec((any_steps(), any::<bool>()), 1..12),
     ) {
         let fewer = (3 * well.len() - 1) / 7;
-        let voice = |spans, rate, standing| Told {
+        let witness = |spans, rate, standing| OwnedWitness {
             spans, age: Duration::ZERO, zone: None, rate, standing, in_opening: false,
         };
-        let well = well.iter().map(|(steps, rate)| voice(spans_of(&steps.map(|(good, _)| (good, 0))), *rate, false));
+        let well = well.iter().map(|(steps, rate)| witness(spans_of(&steps.map(|(good, _)| (good, 0))), *rate, false));
         // Loud: more than once in the shortest span.
-        let sick = sick.iter().take(fewer).map(|(steps, standing)| voice(spans_of(steps), 100_000, *standing));
-        let told: Vec<Told> = well.chain(sick).collect();
+        let sick = sick.iter().take(fewer).map(|(steps, standing)| witness(spans_of(steps), 100_000, *standing));
+        let told: Vec<OwnedWitness> = well.chain(sick).collect();
         let judged = judged(&with_quorum(bar), &told);
         prop_assert!(!judged.trips, "{judged:?}");
     }
@@ -187,12 +189,12 @@ proptest! {
         told in prop::collection::vec(any_steps(), 1..12),
         times in 2_u32..50,
     ) {
-        let crowd = |times: u32| -> Vec<Told> {
-            let voice = |steps: &Steps| Told {
+        let crowd = |times: u32| -> Vec<OwnedWitness> {
+            let witness = |steps: &Steps| OwnedWitness {
                 spans: spans_of(&steps.map(|(good, failed)| (good * times, failed * times))),
                 age: Duration::ZERO, zone: None, rate: 0, standing: false, in_opening: false,
             };
-            told.iter().map(voice).collect()
+            told.iter().map(witness).collect()
         };
         let bar = Criteria { guards: Guards { quorum: false, ..bar.guards }, ..bar };
         let more = Criteria { minimum: bar.minimum * u64::from(times), ..bar };
@@ -203,11 +205,11 @@ proptest! {
     fn being_in_an_opening_adds_nothing_and_its_silence_says_nothing(
         bar in any_bar(),
         told in crowd(10),
-        more in any_told(),
+        more in any_witness(),
     ) {
-        let fresh = Told { age: more.age.min(Duration::from_secs(1)), ..more };
+        let fresh = OwnedWitness { age: more.age.min(Duration::from_secs(1)), ..more };
         let with = |rate, in_opening| {
-            let more = Told { rate, in_opening, ..fresh.clone() };
+            let more = OwnedWitness { rate, in_opening, ..fresh.clone() };
             judged(&bar, &[told.clone(), vec![more]].concat())
         };
         prop_assert_eq!(with(fresh.rate, true), with(0, false));

@@ -68,7 +68,7 @@ pub(crate) struct Model {
 
 /// What became of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Disposition {
     Counted,
     Dropped,
     Unknown,
@@ -321,7 +321,7 @@ impl Model {
     }
 
     /// Whether ten seconds have passed and enough probes were answered, ignored answers included.
-    fn is_there(&self, now: MonoTime) -> bool {
+    fn has_enough_answers(&self, now: MonoTime) -> bool {
         let (Verdict::Permits(enough) | Verdict::Successes(enough)) = self.policy.half_open.verdict;
         let answered = self.probes.len() as u64 + self.answered;
         answered >= enough && now.since(self.entered) >= Duration::from_secs(10) && self.all_went_well()
@@ -378,23 +378,23 @@ impl Model {
         self.permits.push(Out { id, holder, generation, since, until, how, probe, overdue: false, used: false });
     }
 
-    pub(crate) fn report(&mut self, now: MonoTime, at: usize, call: Done) -> Fate {
+    pub(crate) fn report(&mut self, now: MonoTime, at: usize, call: Done) -> Disposition {
         self.advance(now);
         let Out { used, holder, until, .. } = self.permits[at];
         if used || holder == DETACHED && until <= now {
-            return Fate::Unknown;
+            return Disposition::Unknown;
         }
         let call = self.interpret(call, now.since(self.permits[at].since));
         let permit = &mut self.permits[at];
         permit.used = true;
         match permit.how {
-            Admission::WouldRefuse => Fate::Counted,
+            Admission::WouldRefuse => Disposition::Counted,
             Admission::Allowed if permit.generation == self.generation => self.take_in(now, call),
             Admission::Allowed => late(call),
         }
     }
 
-    pub(crate) fn report_unasked(&mut self, now: MonoTime, call: Done) -> Fate {
+    pub(crate) fn report_unasked(&mut self, now: MonoTime, call: Done) -> Disposition {
         self.advance(now);
         let call = self.interpret(call, Duration::ZERO);
         match self.state {
@@ -433,20 +433,20 @@ impl Model {
         call
     }
 
-    fn take_in(&mut self, now: MonoTime, call: Done) -> Fate {
+    fn take_in(&mut self, now: MonoTime, call: Done) -> Disposition {
         let counts = !matches!(call.outcome, Outcome::Ignored | Outcome::Cancelled);
         match self.state {
             StateKind::HalfOpen if counts => self.probed(now, call, "probe_failed"),
             StateKind::HalfOpen if call.outcome == Outcome::Ignored => {
                 self.answered += 1;
-                if self.is_there(now) {
+                if self.has_enough_answers(now) {
                     self.close(now, "probes_succeeded");
                 }
             }
             StateKind::Closed | StateKind::MetricsOnly if counts => self.record(now, call),
             _ => {}
         }
-        Fate::Counted
+        Disposition::Counted
     }
 
     fn record(&mut self, now: MonoTime, call: Done) {
@@ -478,15 +478,17 @@ impl Model {
         let (Verdict::Permits(enough) | Verdict::Successes(enough)) = self.policy.half_open.verdict;
         match against {
             Some(reason) => self.open(now, None, reason),
-            None if probes.len() as u64 >= enough || self.is_there(now) => self.close(now, "probes_succeeded"),
+            None if probes.len() as u64 >= enough || self.has_enough_answers(now) => {
+                self.close(now, "probes_succeeded")
+            }
             None => {}
         }
     }
 }
 
-fn late(call: Done) -> Fate {
+fn late(call: Done) -> Disposition {
     match call.outcome {
-        Outcome::Ignored | Outcome::Cancelled => Fate::Counted,
-        _ => Fate::Dropped,
+        Outcome::Ignored | Outcome::Cancelled => Disposition::Counted,
+        _ => Disposition::Dropped,
     }
 }

@@ -20,7 +20,7 @@ const NAMES: [&str; 7] = ["a", "a/b", "a/b/c", "a/b/c/d", "a/b/e", "a/f", "g"];
 
 #[derive(Clone, Debug)]
 enum Step {
-    Told(usize, Outcome),
+    Report(usize, Outcome),
     Wait(u64),
     Open(usize),
     ForceClose(usize),
@@ -30,7 +30,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     let name = || 0..NAMES.len();
     prop_oneof![
         20 => (name(), prop_oneof![3 => Just(Success), 3 => Just(Failure), 1 => Just(Throttled)])
-            .prop_map(|(at, outcome)| Step::Told(at, outcome)),
+            .prop_map(|(at, outcome)| Step::Report(at, outcome)),
         4 => (0_u64..700).prop_map(Step::Wait),
         2 => name().prop_map(Step::Open),
         3 => name().prop_map(Step::ForceClose),
@@ -140,7 +140,7 @@ proptest! {
             let closed: Vec<_> = NAMES.into_iter().filter(|name| stand.state(name) == StateKind::Closed).collect();
             let noticed = stand.notices.len();
             let told = match step {
-                Step::Told(at, outcome) => {
+                Step::Report(at, outcome) => {
                     stand.report_unasked(NAMES[at], outcome);
                     Some((NAMES[at], outcome))
                 }

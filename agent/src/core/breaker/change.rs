@@ -27,10 +27,12 @@ impl Breaker {
             State::HalfOpen { deadline, .. } => Some(*deadline),
             State::Open { .. } | State::Together { .. } => None,
             State::Ramping(ramp) => self.sustained.deadline(&self.policy).into_iter().chain([ramp.next_look()]).min(),
-            State::MetricsOnly { hold, is_told: false } => {
+            State::MetricsOnly { hold, is_notified: false } => {
                 [hold.until, self.sustained.deadline(&self.policy)].into_iter().flatten().min()
             }
-            State::MetricsOnly { hold, is_told: true } | State::ForcedOpen(hold) | State::Disabled(hold) => hold.until,
+            State::MetricsOnly { hold, is_notified: true } | State::ForcedOpen(hold) | State::Disabled(hold) => {
+                hold.until
+            }
         }
     }
 
@@ -58,7 +60,9 @@ impl Breaker {
                 AfterMaxWait::Closed => self.close(now, Reason::MaxWaitOver),
                 // There were too few probes, but all succeeded. Without this arm, a client that calls once a minute
                 // would be refused every other time for ever.
-                AfterMaxWait::Open if *out + *overdue == 0 && self.all_went_well() => self.come_through(now, rng),
+                AfterMaxWait::Open if *out + *overdue == 0 && self.all_went_well() => {
+                    self.recover_after_probes(now, rng)
+                }
                 AfterMaxWait::Open => {
                     let wait = self.backoff.repeat(&self.policy, rng);
                     self.enter(now, State::Open { until: now + wait }, Reason::MaxWaitOver)
@@ -74,11 +78,11 @@ impl Breaker {
     pub(super) fn all_went_well(&self) -> bool {
         let State::HalfOpen { answered, probes, .. } = &self.state else { return false };
         let counts = probes.counts();
-        let is_borne = match self.policy.half_open.verdict {
+        let is_acceptable = match self.policy.half_open.verdict {
             Verdict::Successes(_) => true,
             Verdict::Permits(_) => conditions::first_of(&self.policy, Subset::Probes, probes, 0).is_none(),
         };
-        counts.total + answered > 0 && counts.failed == 0 && is_borne
+        counts.total + answered > 0 && counts.failed == 0 && is_acceptable
     }
 
     /// Rolls the window and evaluates the conditions again.
@@ -94,7 +98,7 @@ impl Breaker {
     }
 
     /// If Open, stays Open for at least one `recovery_timeout` from now.
-    pub fn wait_on(&mut self, now: MonoTime) {
+    pub fn extend_open(&mut self, now: MonoTime) {
         let wait = self.policy.recovery_timeout;
         if let State::Open { until } = &mut self.state {
             *until = (*until).max(now + wait);
@@ -102,7 +106,7 @@ impl Breaker {
     }
 
     /// If Open, ends the wait so that the next call probes.
-    pub fn wait_no_more(&mut self, now: MonoTime) {
+    pub fn end_wait(&mut self, now: MonoTime) {
         if let State::Open { until } | State::Together { open_until: Some(until) } = &mut self.state {
             *until = (*until).min(now);
         }
@@ -123,11 +127,11 @@ impl Breaker {
             Action::ForceOpen(hold) => State::ForcedOpen(hold),
             Action::Disable(hold) => State::Disabled(hold),
             Action::MetricsOnly(hold) => {
-                let is_told = matches!(self.state, State::MetricsOnly { is_told: true, .. });
+                let is_notified = matches!(self.state, State::MetricsOnly { is_notified: true, .. });
                 if self.state.kind() != StateKind::MetricsOnly {
                     self.empty();
                 }
-                State::MetricsOnly { hold, is_told }
+                State::MetricsOnly { hold, is_notified }
             }
             Action::ForceClose(word) => return self.close(now, Reason::Operator(word)),
             Action::Reset(word) => {
@@ -167,7 +171,7 @@ impl Breaker {
     pub fn join(&mut self, now: MonoTime, reason: Reason, been: Duration, whole: Duration) -> Option<Notice> {
         self.away_since.get_or_insert(now.before(been));
         if let Some(usual) = &mut self.usual {
-            usual.was_right();
+            usual.confirm_trip();
         }
         self.empty();
         let been = been.min(whole);
@@ -198,7 +202,7 @@ impl Breaker {
 
     pub(super) fn trip(&mut self, now: MonoTime, reason: Reason, rng: &mut dyn Rng) -> Option<Notice> {
         if let Some(usual) = self.usual.as_mut().filter(|_| self.state.kind() != StateKind::Closed) {
-            usual.was_right();
+            usual.confirm_trip();
         }
         let wait = self.backoff.open(now, &self.policy, None, rng);
         self.enter(now, State::Open { until: now + wait }, reason)
@@ -207,7 +211,7 @@ impl Breaker {
     pub(super) fn close(&mut self, now: MonoTime, reason: Reason) -> Option<Notice> {
         self.empty();
         if let Some(usual) = &mut self.usual {
-            usual.led_to_nothing(now);
+            usual.learn_false_trip(now);
         }
         let notice = self.enter(now, State::Closed, reason);
         self.away_since = None;

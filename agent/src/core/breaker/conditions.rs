@@ -93,11 +93,11 @@ pub fn first_of(policy: &Policy, of: Subset, tally: &Tally, row: u64) -> Option<
 /// A condition is evaluated after every outcome, just before one (the window may have rolled), and at its deadline. Its
 /// timer restarts whenever it does not hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sustained {
+pub struct SustainedTimers {
     since: Vec<Option<MonoTime>>,
 }
 
-impl Sustained {
+impl SustainedTimers {
     /// Returns the reason of the first condition that has held long enough. Without `sustained`, a condition counts at
     /// once and no timers are kept.
     #[inline]

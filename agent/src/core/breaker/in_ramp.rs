@@ -9,7 +9,7 @@ use rand_core::Rng;
 
 use super::notice::Notice;
 use super::state::State;
-use super::{Breaker, Comeback, Settled};
+use super::{Breaker, RampInputs, Settled};
 use crate::core::calls::counts::Classified;
 use crate::core::policy::{RampPlan, Rate};
 use crate::core::reason::Reason;
@@ -50,7 +50,7 @@ impl Breaker {
         &mut self,
         now: MonoTime,
         number: u64,
-        back: Comeback,
+        back: RampInputs,
         share: Rate,
         rng: &mut dyn Rng,
     ) -> Option<Notice> {
@@ -59,16 +59,16 @@ impl Breaker {
     }
 
     /// Starts the recovery after local probes succeeded. Does nothing outside HalfOpen.
-    pub(super) fn come_through(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
+    pub(super) fn recover_after_probes(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         let State::HalfOpen { probes, answered, fastest, .. } = &self.state else { return None };
         let probes = probes.counts().total + answered;
         let (reason, usual) = (Reason::ProbesSucceeded { probes }, fastest.unwrap_or_default());
         let demand = self.back.demand.max(self.demand.rate(now).into());
-        self.come_back(now, reason, Comeback { usual, demand, ..self.back }, rng)
+        self.recover(now, reason, RampInputs { usual, demand, ..self.back }, rng)
     }
 
     /// Starts a ramp after successful probes, or closes if no ramp is needed.
-    pub fn come_back(&mut self, now: MonoTime, reason: Reason, back: Comeback, rng: &mut dyn Rng) -> Option<Notice> {
+    pub fn recover(&mut self, now: MonoTime, reason: Reason, back: RampInputs, rng: &mut dyn Rng) -> Option<Notice> {
         match self.start(now, back, None, rng) {
             Some(start) => self.enter_ramp(now, start, reason),
             None => self.close(now, reason),
@@ -98,7 +98,7 @@ impl Breaker {
     }
 
     /// Returns the ramp's parameters, or `None` if no ramp is needed. The default share depends on the outage's length.
-    fn start(&self, now: MonoTime, back: Comeback, share: Option<Rate>, rng: &mut dyn Rng) -> Option<RampStart> {
+    fn start(&self, now: MonoTime, back: RampInputs, share: Option<Rate>, rng: &mut dyn Rng) -> Option<RampStart> {
         let steps = match &self.policy.ramp {
             RampPlan::Off => return None,
             RampPlan::Adaptive => None,
@@ -113,6 +113,6 @@ impl Breaker {
         let dwell = DWELL * (900 + jitter % 201) / 1_000;
         // Most calls are slower than the fastest probe, but a larger margin on a slow probe would hide a queue.
         let usual = back.usual * 13 / 10;
-        Some(RampStart { share, steps, usual, before: self.took_before, dwell, credit, guards: back.guards })
+        Some(RampStart { share, steps, usual, before: self.latency_before, dwell, credit, guards: back.guards })
     }
 }

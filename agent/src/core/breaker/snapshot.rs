@@ -86,7 +86,7 @@ impl Breaker {
             SnapshotState::Away { left } => State::Open { until: now + *left },
             SnapshotState::Held { state, uid, said, left } => match state {
                 StateKind::Disabled => State::Disabled(hold(uid, said, left)),
-                StateKind::MetricsOnly => State::MetricsOnly { hold: hold(uid, said, left), is_told: false },
+                StateKind::MetricsOnly => State::MetricsOnly { hold: hold(uid, said, left), is_notified: false },
                 _ => State::ForcedOpen(hold(uid, said, left)),
             },
         };

@@ -47,7 +47,7 @@ pub enum State {
     MetricsOnly {
         hold: Hold,
         /// Whether a notice was already sent that a condition holds.
-        is_told: bool,
+        is_notified: bool,
     },
 }
 

@@ -28,9 +28,9 @@ pub use hours::Hour;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usual {
     hours: Hours,
-    more: Suspicion,
-    half: Suspicion,
-    dead: Suspicion,
+    more: SequentialTest,
+    half: SequentialTest,
+    dead: SequentialTest,
     /// The number of known calls when the tests were tuned, and when that tuning expires.
     set_for: (u64, MonoTime),
     /// The calls since all scores were last zero.
@@ -50,7 +50,7 @@ pub struct UsualSnapshot {
 
 /// One sequential test. Values are in thousandths of a natural logarithm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Suspicion {
+struct SequentialTest {
     score: u32,
     for_failure: u32,
     for_success: u32,
@@ -116,13 +116,13 @@ impl Usual {
     }
 
     /// Confirms the last trip, so that its failures are not learned as usual.
-    pub fn was_right(&mut self) {
+    pub fn confirm_trip(&mut self) {
         self.tripped_for = Hour::default();
     }
 
     /// Learns the failures of an unconfirmed trip as usual, so that the next trip takes more. The score that they would
     /// have reached without the trip is unknown; 1.5 times the observed one is a guess.
-    pub fn led_to_nothing(&mut self, now: MonoTime) {
+    pub fn learn_false_trip(&mut self, now: MonoTime) {
         let row = std::mem::take(&mut self.tripped_for);
         self.hours.add(now, Hour { highest: row.highest.saturating_add(row.highest / 2), ..row });
         self.set_tests(now);
@@ -176,7 +176,7 @@ impl Usual {
     }
 }
 
-impl Suspicion {
+impl SequentialTest {
     fn set(&mut self, usual: f64, then: f64) {
         self.for_failure = milli((then / usual).ln());
         self.for_success = milli(((1.0 - usual) / (1.0 - then)).ln());

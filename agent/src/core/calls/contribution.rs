@@ -28,7 +28,7 @@ impl Contribution {
             self.window = None;
         }
         let before = if self.streak.serial == ancestor.serial { self.streak.failures } else { 0 };
-        self.streak = Streak { failures: before + u64::from(sample.is_in_row()), ..ancestor };
+        self.streak = Streak { failures: before + u64::from(sample.extends_streak()), ..ancestor };
         if let WindowShape::Time { bucket, buckets } = policy.window {
             let kinds = policy.conditions.kinds.len();
             self.window.get_or_insert_with(|| TimeWindow::new(bucket, buckets, kinds)).record(now, sample);

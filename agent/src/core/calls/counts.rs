@@ -137,7 +137,7 @@ impl Sample {
     }
 
     /// Whether it extends a failure streak. A throttled call leaves the streak unchanged.
-    pub fn is_in_row(self) -> bool {
+    pub fn extends_streak(self) -> bool {
         self.flags & (FAILED | SOFT) == FAILED
     }
 

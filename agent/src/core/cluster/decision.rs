@@ -21,12 +21,12 @@ use crate::core::judgement::{Judgement, Scope};
 use crate::core::name::ServiceName;
 use crate::core::policy::{DEFAULT_ERROR_RATE, Policy, Rate};
 use crate::core::reason::Reason;
-use crate::core::services::opening::{Entering, Opening};
+use crate::core::services::opening::{Opening, OpeningEntry};
 use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
 
 /// The callers of one service that count: those that are not sick or overridden, this host among them.
-pub(super) struct Callers<'a> {
+pub(super) struct EligibleCallers<'a> {
     cluster: &'a Cluster,
     callers: Vec<CallingPeer<'a>>,
     /// This host's own evidence.
@@ -44,9 +44,9 @@ pub(super) struct Callers<'a> {
 
 /// The action that a judgement calls for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub enum ClusterDecision {
     /// An opening is entered.
-    Enter(Entering),
+    Enter(OpeningEntry),
     /// The local breaker trips early because of peer reports.
     Trip(Reason),
     /// Most of the others ramp, and this host has only begun to call.
@@ -61,7 +61,7 @@ pub struct SharedRamp {
     pub share: Rate,
 }
 
-impl<'a> Callers<'a> {
+impl<'a> EligibleCallers<'a> {
     /// Collects the current callers of a service and this host's evidence. The service need not be tracked.
     pub(super) fn of(cluster: &'a Cluster, now: MonoTime, name: &'a ServiceName, services: &'a Services) -> Self {
         let service = services.view(name.as_str());
@@ -90,8 +90,8 @@ impl<'a> Callers<'a> {
     }
 
     /// Returns the action that the current evidence calls for, if any.
-    pub(super) fn decide(&self, now: MonoTime, place: u32, service: &Service) -> Option<Decision> {
-        let enter = |(number, how), judged| Some(Decision::Enter(self.entering(number, how, judged)));
+    pub(super) fn decide(&self, now: MonoTime, place: u32, service: &Service) -> Option<ClusterDecision> {
+        let enter = |(number, how), judged| Some(ClusterDecision::Enter(self.entering(number, how, judged)));
         let advisory = self.cluster.settings.authority == Authority::Advisory;
         if advisory || service.breaker.state().hold().is_some() {
             return None;
@@ -102,7 +102,7 @@ impl<'a> Callers<'a> {
         let may_follow = service.breaker.state().kind() == StateKind::Closed
             && self.cluster.settings.authority == Authority::Authoritative;
         if let Some(along) = may_follow.then(|| self.to_ramp_along(now, service)).flatten() {
-            return Some(Decision::Ramp(along));
+            return Some(ClusterDecision::Ramp(along));
         }
         // The only known callers may be two broken hosts, while many healthy ones publish no rate for the service.
         if self.cluster.promises.may_be_unknown(place) && !self.fails_here() {
@@ -130,14 +130,19 @@ impl<'a> Callers<'a> {
     }
 
     /// If peers may only accelerate a trip, at least two local calls must fail, at the threshold rate.
-    fn trip_sooner(&self, judged: &Judgement) -> Option<Decision> {
+    fn trip_sooner(&self, judged: &Judgement) -> Option<ClusterDecision> {
         let own = self.own_calls(judged.span);
         let fails = self.criteria.threshold.is_reached_by(own.failed.into(), own.calls.into());
         if own.failed < OWN_FAILURES_MIN || !fails {
             return None;
         }
         let Judgement { failing_hosts, callers, .. } = *judged;
-        Some(Decision::Trip(Reason::ClusterHastened { failed: own.failed, calls: own.calls, failing_hosts, callers }))
+        Some(ClusterDecision::Trip(Reason::ClusterHastened {
+            failed: own.failed,
+            calls: own.calls,
+            failing_hosts,
+            callers,
+        }))
     }
 
     /// Whether enough hosts have any failures. This cheap check settles most outcomes.
@@ -206,7 +211,7 @@ impl<'a> Callers<'a> {
 
     /// Returns how many callers in the judged scope match `is_such`, and the size of that scope.
     fn count(&self, is_such: impl Fn(&CallingPeer<'_>) -> bool) -> (usize, usize) {
-        let is_near = |caller: &&CallingPeer<'_>| caller.word.zone.as_deref() == self.own.zone;
+        let is_near = |caller: &&CallingPeer<'_>| caller.status.zone.as_deref() == self.own.zone;
         let here = self.callers.iter().filter(is_near).count() + usize::from(self.is_fit);
         let such = self.callers.iter().filter(|caller| is_such(caller));
         match Scope::of(here, self.size()) {
@@ -229,12 +234,12 @@ impl<'a> Callers<'a> {
         self.enterable().next_back().map_or_else(started, |number| (number, WayIn::Joined))
     }
 
-    fn entering(&self, number: u64, how: WayIn, judged: Judgement) -> Entering {
+    fn entering(&self, number: u64, how: WayIn, judged: Judgement) -> OpeningEntry {
         let own_failed = self.own_calls(judged.span).failed > 0 || self.own.standing;
         let before = self.opening.map(|opening| opening.entering.on_hearsay);
         let on_hearsay = before.unwrap_or(!own_failed);
         let hosts = u32::try_from(self.inside.get(&number).copied().unwrap_or(0)).unwrap_or(u32::MAX);
-        Entering { number, how, hosts, judged, on_hearsay, been: self.been(number) }
+        OpeningEntry { number, how, hosts, judged, on_hearsay, been: self.been(number) }
     }
 
     /// The own calls of a span.
@@ -282,7 +287,7 @@ impl<'a> Callers<'a> {
         Witness {
             spans,
             age,
-            zone: caller.word.zone.as_deref(),
+            zone: caller.status.zone.as_deref(),
             rate: caller.rate,
             standing: caller.is_standing(self.cutoff),
             in_opening: caller.stay().is_some(),

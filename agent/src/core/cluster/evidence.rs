@@ -27,7 +27,7 @@ use crate::core::calls::spans::{Spans, span};
 use crate::core::guards::Guards;
 use crate::core::judgement::{Judgement, Scope};
 use crate::core::policy::Rate;
-use pool::{Agreement, Witnesses};
+use pool::{Quorum, Witnesses};
 
 /// One caller's evidence about the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,7 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
     let failed_needed = criteria.failed_needed(pool.calls.max(criteria.minimum));
     let (failing, standing) = (callers.failing(index), callers.standing(index));
     let by_rate = pool.failed >= failed_needed && failing.is_reached();
-    let Agreement { hosts, needed } = if !by_rate && standing.is_reached() { standing } else { failing };
+    let Quorum { hosts, needed } = if !by_rate && standing.is_reached() { standing } else { failing };
     Judgement {
         trips: by_rate || standing.is_reached(),
         scope,

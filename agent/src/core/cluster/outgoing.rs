@@ -26,7 +26,7 @@ impl Cluster {
             ill
         });
         self.unwell = unwell;
-        digests.sort_by(|a: &FailureDigest, b| (trouble(a), &a.service).cmp(&(trouble(b), &b.service)));
+        digests.sort_by(|a: &FailureDigest, b| (priority(a), &a.service).cmp(&(priority(b), &b.service)));
         digests.truncate(most);
         digests.iter_mut().for_each(|digest| digest.sequence = self.next_sequence());
         self.promises.renew(now, services);
@@ -79,7 +79,7 @@ impl Cluster {
         let counts = *service.breaker.tally(now).counts();
         let failed = counts.failed - counts.host_faults;
         let since = service.breaker.since();
-        let stay = service.told_opening().map(|opening| opening.told(now, &service.breaker));
+        let stay = service.reported_opening().map(|opening| opening.told(now, &service.breaker));
         // Peers learn of failed health checks from the pings, and no local call backs this state.
         let by_checks = state == StateKind::Open && matches!(service.breaker.reason(), Some(Reason::ChecksFail { .. }));
         let is_quiet = state == StateKind::Closed || by_checks;
@@ -110,7 +110,7 @@ impl Cluster {
 }
 
 /// Services that stopped calls come first where there is no room for all.
-fn trouble(digest: &FailureDigest) -> u8 {
+fn priority(digest: &FailureDigest) -> u8 {
     match digest.state {
         StateKind::Open => 0,
         StateKind::HalfOpen | StateKind::Ramping => 1,

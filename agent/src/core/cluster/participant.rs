@@ -1,7 +1,7 @@
 //! One service's way through an opening on this host: it enters, stays Open, shares probes, leaves, and ramps.
 //!
-//! Each method changes that one service only, and leaves a list of [`Change`]s. The registry carries them out, because
-//! they also concern the service's ancestors, its deadline and the peers.
+//! Each method changes that one service only, and leaves a list of [`SideEffect`]s. The registry carries them out,
+//! because they also concern the service's ancestors, its deadline and the peers.
 //!
 //! During a ramp a host reports to a few random peers five times a second, and they do not relay it. So each host hears
 //! about twenty others a second, however large the cluster is. A host that has just begun to call joins the ramp of the
@@ -12,15 +12,15 @@ use std::time::Duration;
 use rand_core::Rng;
 
 use super::decision::SharedRamp;
-use super::{Cluster, Decision};
+use super::{Cluster, ClusterDecision};
 use crate::core::breaker::notice::{ClusterNotice, Notice, WayIn};
-use crate::core::breaker::{Fate, Grant};
+use crate::core::breaker::{Disposition, Grant};
 use crate::core::calls::counts::{Classified, Sample};
 use crate::core::digest::{Testimony, Urgency};
 use crate::core::reason::Reason;
 use crate::core::recovery::probe_order::ProbeOrder;
 use crate::core::services::Service;
-use crate::core::services::opening::{Entering, Opening};
+use crate::core::services::opening::{Opening, OpeningEntry};
 use crate::core::services::testimony::OwnEvidence;
 use crate::core::time::MonoTime;
 
@@ -30,12 +30,12 @@ pub struct Participant<'a> {
     pub service: &'a mut Service,
     pub now: MonoTime,
     pub rng: &'a mut dyn Rng,
-    pub changes: Vec<Change>,
+    pub changes: Vec<SideEffect>,
 }
 
 /// A side effect for the registry to carry out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum SideEffect {
     /// The breaker moved with the opening. Without a notice only its times changed.
     Shared(Option<Notice>),
     /// The breaker moved outside an opening.
@@ -48,17 +48,17 @@ pub enum Change {
 }
 
 impl Participant<'_> {
-    pub fn follow(&mut self, decision: Decision) {
+    pub fn follow(&mut self, decision: ClusterDecision) {
         match decision {
-            Decision::Enter(entering) => self.enter(entering),
-            Decision::Ramp(along) => self.ramp_along(along),
-            Decision::Trip(reason) => {
-                self.changes.push(Change::Own(self.service.breaker.trip_for(self.now, reason, self.rng)))
+            ClusterDecision::Enter(entering) => self.enter(entering),
+            ClusterDecision::Ramp(along) => self.ramp_along(along),
+            ClusterDecision::Trip(reason) => {
+                self.changes.push(SideEffect::Own(self.service.breaker.trip_for(self.now, reason, self.rng)))
             }
         }
     }
 
-    fn enter(&mut self, entering: Entering) {
+    fn enter(&mut self, entering: OpeningEntry) {
         let (now, cluster) = (self.now, &mut self.cluster);
         let (name, number) = (self.service.name.clone(), entering.number);
         let mut opening = Opening::enter(now, entering, ProbeOrder::of(cluster.settings.seed, &name, number));
@@ -75,12 +75,12 @@ impl Participant<'_> {
         self.service.evidence.opening = Some(Box::new(opening));
         let notice =
             self.service.breaker.join(now, entering.reason(), entering.been, cluster.settings.recovery_timeout);
-        let Entering { how, on_hearsay, judged, .. } = entering;
+        let OpeningEntry { how, on_hearsay, judged, .. } = entering;
         let entered = ClusterNotice::Entered { number, from: before, how, on_hearsay, judged };
-        self.changes.push(Change::Step(entered));
-        self.changes.push(Change::Shared(notice));
+        self.changes.push(SideEffect::Step(entered));
+        self.changes.push(SideEffect::Shared(notice));
         if how != WayIn::Adopted {
-            self.changes.push(Change::Alert(Urgency::Opening));
+            self.changes.push(SideEffect::Alert(Urgency::Opening));
         }
     }
 
@@ -92,10 +92,10 @@ impl Participant<'_> {
         self.service.evidence.forget();
         self.cluster.peers.numbers_mut(&self.service.name).close(self.now, number);
         let left = ClusterNotice::Left { number, reason: reason.clone() };
-        self.changes.push(Change::Step(left));
-        let back = self.cluster.comeback(self.now, self.service, fastest);
-        let notice = self.service.breaker.come_back(self.now, reason, back, self.rng);
-        self.changes.push(Change::Shared(notice));
+        self.changes.push(SideEffect::Step(left));
+        let back = self.cluster.ramp_inputs(self.now, self.service, fastest);
+        let notice = self.service.breaker.recover(self.now, reason, back, self.rng);
+        self.changes.push(SideEffect::Shared(notice));
     }
 
     /// Leaves the opening because an operator closed the service. Peers are not told that it closed.
@@ -104,20 +104,20 @@ impl Participant<'_> {
         self.cluster.peers.close_by_hand(self.now, &self.service.name);
         if let Some(opening) = self.service.evidence.opening.take_if(|opening| !opening.is_closed()) {
             let left = ClusterNotice::Left { number: opening.number(), reason };
-            self.changes.push(Change::Step(left));
+            self.changes.push(SideEffect::Step(left));
         }
-        self.changes.push(Change::Released);
+        self.changes.push(SideEffect::Released);
     }
 
     /// Applies the opening's timers.
     pub fn expire(&mut self) {
-        if self.service.told_until().is_some_and(|until| until <= self.now) {
+        if self.service.reported_until().is_some_and(|until| until <= self.now) {
             self.service.evidence.opening = None;
-            self.changes.push(Change::Released);
+            self.changes.push(SideEffect::Released);
         } else if self.service.opening().is_some() && self.service.forgotten_at() <= self.now {
             self.service.breaker.forget_all(self.now);
             *self.service.evidence = OwnEvidence::default();
-            self.changes.push(Change::Released);
+            self.changes.push(SideEffect::Released);
         } else if self.service.is_wanted(self.now) {
             self.half_open_if_over();
         } else {
@@ -136,15 +136,15 @@ impl Participant<'_> {
         }
         let (been, whole) = (opening.been(self.now), self.cluster.settings.recovery_timeout);
         let notice = self.service.breaker.join(self.now, opening.entering.reason(), been, whole);
-        self.changes.push(Change::Shared(notice));
+        self.changes.push(SideEffect::Shared(notice));
     }
 
     /// Begins shared probing if the opening's Open has expired.
     pub fn half_open_if_over(&mut self) {
         let Some(change) = self.service.breaker.probe_together(self.now) else { return };
         let number = self.service.opening().map_or(0, Opening::number);
-        self.changes.push(Change::Step(ClusterNotice::HalfOpen { number }));
-        self.changes.push(Change::Shared(Some(change)));
+        self.changes.push(SideEffect::Step(ClusterNotice::HalfOpen { number }));
+        self.changes.push(SideEffect::Shared(Some(change)));
         // Others may have probed enough while it was Open here.
         self.decide_by_probes();
     }
@@ -157,14 +157,14 @@ impl Participant<'_> {
         let serial = self.cluster.probes;
         let probe = opening.probes.claim(self.now, serial);
         let notice = ClusterNotice::Probe { number: opening.number(), probe };
-        self.changes.push(Change::Step(notice));
-        self.changes.push(Change::Alert(Urgency::Opening));
+        self.changes.push(SideEffect::Step(notice));
+        self.changes.push(SideEffect::Alert(Urgency::Opening));
         Grant::Probe(serial)
     }
 
     /// Records the outcome of a shared probe, and returns how it was counted.
     #[cold]
-    pub fn settle_probe(&mut self, serial: u32, judged: Classified) -> Fate {
+    pub fn settle_probe(&mut self, serial: u32, judged: Classified) -> Disposition {
         let judged = match judged {
             Classified::Vanished(lineage) => Classified::Counts(Sample::lease_over(lineage)),
             judged => judged,
@@ -176,29 +176,29 @@ impl Participant<'_> {
             .as_mut()
             .and_then(|opening| Some((opening.probes.returned(serial)?, opening)));
         let Some((probe, opening)) = returned else {
-            return if matches!(judged, Classified::Counts(_)) { Fate::Dropped } else { Fate::Nowhere };
+            return if matches!(judged, Classified::Counts(_)) { Disposition::Dropped } else { Disposition::Nowhere };
         };
         let (fate, good, took) = match judged {
             Classified::Counts(sample) if !sample.is_host_fault() => {
-                (Fate::Probe(sample), !sample.is_failure(), sample.duration())
+                (Disposition::Probe(sample), !sample.is_failure(), sample.duration())
             }
             // Any answer shows that the service is up, but its latency may not be typical.
-            Classified::Answered => (Fate::Answered, true, None),
-            Classified::Counts(_) | Classified::Nowhere | Classified::Vanished(_) => return Fate::Nowhere,
+            Classified::Answered => (Disposition::Answered, true, None),
+            Classified::Counts(_) | Classified::Nowhere | Classified::Vanished(_) => return Disposition::Nowhere,
         };
         if good {
             opening.probes.succeeded(probe, took);
-        } else if let Fate::Probe(sample) = fate
+        } else if let Disposition::Probe(sample) = fate
             && opening.blame.excuses(sample.lineage)
         {
-            return Fate::Nowhere;
+            return Disposition::Nowhere;
         } else {
             opening.probes.failed(probe);
         }
         let notice = ClusterNotice::Probed { number: opening.number(), probe, good };
-        self.changes.push(Change::Step(notice));
+        self.changes.push(SideEffect::Step(notice));
         self.decide_by_probes();
-        self.changes.push(Change::Alert(Urgency::Opening));
+        self.changes.push(SideEffect::Alert(Urgency::Opening));
         fate
     }
 
@@ -236,9 +236,9 @@ impl Participant<'_> {
         let heard = self.cluster.peer_ramps(self.now, &self.service.name);
         let notice = self.service.breaker.steer(self.now, &heard, self.rng);
         let ramps = self.service.breaker.ramp().is_some();
-        if ramps && self.service.evidence.polled.is_none_or(|at| self.now.since(at) >= TELL_EVERY) {
+        if ramps && self.service.evidence.polled.is_none_or(|at| self.now.since(at) >= REPORT_EVERY) {
             self.service.evidence.polled = Some(self.now);
-            self.changes.push(Change::Alert(Urgency::Poll));
+            self.changes.push(SideEffect::Alert(Urgency::Poll));
         }
         notice
     }
@@ -246,16 +246,16 @@ impl Participant<'_> {
     /// Adopts the peers' ramp.
     fn ramp_along(&mut self, along: SharedRamp) {
         let name = self.service.name.clone();
-        let told = self.cluster.testified(self.now, &name);
+        let told = self.cluster.peer_digests(self.now, &name);
         let fastest_us = told.filter_map(|(digest, _)| digest.stay?.probes.fastest_us).min();
         let fastest = fastest_us.map(|took| Duration::from_micros(took.get().into()));
-        let back = self.cluster.comeback(self.now, self.service, fastest);
+        let back = self.cluster.ramp_inputs(self.now, self.service, fastest);
         self.cluster.peers.numbers_mut(&name).leave(along.number);
         let breaker = &mut self.service.breaker;
         let notice = breaker.follow(self.now, along.number, back, along.share, self.rng);
-        self.changes.push(Change::Own(notice));
+        self.changes.push(SideEffect::Own(notice));
     }
 }
 
 /// The shortest time between ramp reports: every third check, so five or six a second.
-const TELL_EVERY: Duration = Duration::from_millis(150);
+const REPORT_EVERY: Duration = Duration::from_millis(150);

@@ -23,13 +23,13 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::time::{Moment, MonoTime};
 
 pub use calling_peer::CallingPeer;
-pub use hosts::Host;
+pub use hosts::Member;
 pub use reports::{Cutoff, LatestTestimony, OpeningNumbers, PeerReport, ServiceReports};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peers {
     reach: PeerTimeouts,
-    hosts: BTreeMap<HostId, Host>,
+    hosts: BTreeMap<HostId, Member>,
     services: BTreeMap<ServiceName, ServiceReports>,
     testimonies: usize,
     dropped: u64,
@@ -68,10 +68,10 @@ impl Peers {
             self.dropped += 1;
             return false;
         }
-        let host = self.meet(&testimony.host, testimony.incarnation);
+        let host = self.find_or_add(&testimony.host, testimony.incarnation);
         let Some(host) = host.filter(|host| host.incarnation == testimony.incarnation) else { return false };
         host.heard_at(made);
-        let name = self.known_as(&testimony.host);
+        let name = self.interned(&testimony.host);
         let service = self.services.entry(testimony.digest.service.clone()).or_default();
         if let Some(stay) = &testimony.digest.stay {
             service.numbers.told(stay);
@@ -94,12 +94,12 @@ impl Peers {
         self.tidy(service);
     }
 
-    pub fn said(&mut self, name: &HostId, incarnation: u64, mut word: HostStatus) {
-        let host = self.meet(name, incarnation).filter(|host| host.incarnation == incarnation);
+    pub fn said(&mut self, name: &HostId, incarnation: u64, mut status: HostStatus) {
+        let host = self.find_or_add(name, incarnation).filter(|host| host.incarnation == incarnation);
         let Some(host) = host else { return };
-        word.rates.truncate(RATES_MAX);
-        let before = std::mem::replace(&mut host.word, word).rates;
-        let name = &self.known_as(name);
+        status.rates.truncate(RATES_MAX);
+        let before = std::mem::replace(&mut host.status, status).rates;
+        let name = &self.interned(name);
         for (service, _) in before {
             if let Some(of_service) = self.services.get_mut(&service) {
                 of_service.calls_at(name, 0);
@@ -107,7 +107,7 @@ impl Peers {
             self.tidy(&service);
         }
         if let Some(host) = self.hosts.get(name) {
-            for (service, rate) in &host.word.rates {
+            for (service, rate) in &host.status.rates {
                 self.services.entry(service.clone()).or_default().calls_at(name, *rate);
             }
         }
@@ -117,7 +117,7 @@ impl Peers {
     pub fn update(&mut self, now: MonoTime, views: Vec<HostView>) {
         self.hosts.values_mut().for_each(|host| host.is_listed = false);
         for view in views {
-            if let Some(host) = self.meet(&view.host, view.incarnation) {
+            if let Some(host) = self.find_or_add(&view.host, view.incarnation) {
                 host.view(now, &view);
             }
         }
@@ -151,7 +151,7 @@ impl Peers {
     }
 
     pub fn is_live(&self, host: &HostId) -> bool {
-        self.hosts.get(host).is_some_and(Host::is_live)
+        self.hosts.get(host).is_some_and(Member::is_live)
     }
 
     /// The live members, in order of id.
@@ -173,7 +173,7 @@ impl Peers {
 
     /// Returns each host's incarnation and status.
     pub fn words(&self) -> impl Iterator<Item = (&HostId, u64, &HostStatus)> {
-        self.hosts.iter().map(|(name, host)| (name, host.incarnation, &host.word))
+        self.hosts.iter().map(|(name, host)| (name, host.incarnation, &host.status))
     }
 
     pub fn of(&self, service: &ServiceName) -> Option<&ServiceReports> {
@@ -193,15 +193,15 @@ impl Peers {
 
     /// Returns the recently heard callers of a service in order of id, including sick and overridden ones.
     pub fn callers(&self, now: MonoTime, service: &ServiceName) -> impl Iterator<Item = CallingPeer<'_>> + use<'_> {
-        let spoken = self.services.get(service).into_iter().flat_map(ServiceReports::spoken);
+        let reports = self.services.get(service).into_iter().flat_map(ServiceReports::reports);
         // Every reporter is in `hosts`, and both maps have the same order.
         let mut hosts = self.hosts.iter();
-        spoken.filter_map(move |(name, spoken)| {
+        reports.filter_map(move |(name, report)| {
             let (_, host) = hosts.find(|(host, _)| *host == name)?;
             let host = Some(host).filter(|host| host.is_heard(now, self.reach.heard_for))?;
-            let told = spoken.testimony().map(|told| (&told.testimony, told.made.age(now)));
-            let counts = told.is_some() || spoken.rate > 0;
-            counts.then_some(CallingPeer { host: name, word: &host.word, rate: spoken.rate, told })
+            let told = report.testimony().map(|told| (&told.testimony, told.made.age(now)));
+            let counts = told.is_some() || report.rate > 0;
+            counts.then_some(CallingPeer { host: name, status: &host.status, rate: report.rate, told })
         })
     }
 
@@ -224,12 +224,12 @@ impl Peers {
     }
 
     /// Returns the stored copy of an id, so that equal ids compare by pointer.
-    fn known_as(&self, name: &HostId) -> HostId {
+    fn interned(&self, name: &HostId) -> HostId {
         self.hosts.get_key_value(name).map_or(name, |(known, _)| known).clone()
     }
 
     /// Finds or adds a host; `None` at the limit. A higher incarnation replaces the previous one.
-    fn meet(&mut self, name: &HostId, incarnation: u64) -> Option<&mut Host> {
+    fn find_or_add(&mut self, name: &HostId, incarnation: u64) -> Option<&mut Member> {
         match self.hosts.get(name) {
             Some(host) if host.incarnation >= incarnation => return self.hosts.get_mut(name),
             Some(_) => self.forget(name),
@@ -262,14 +262,14 @@ impl Peers {
             self.services.remove(service);
             return;
         }
-        if !std::mem::replace(&mut known.is_in_line, true) {
+        if !std::mem::replace(&mut known.is_queued, true) {
             self.quiet.push_back(service.clone());
         }
         if self.quiet.len() > QUIET_MAX
             && let Some(oldest) = self.quiet.pop_front()
             && let Some(known) = self.services.get_mut(&oldest)
         {
-            known.is_in_line = false;
+            known.is_queued = false;
             if known.is_quiet() {
                 self.services.remove(&oldest);
             }

@@ -64,8 +64,8 @@ impl Promises {
     /// Whether the service may rank too low for its rate to be published. Peers are likely to omit it too, so this host
     /// may not know all its callers.
     pub(super) fn may_be_unknown(&self, place: u32) -> bool {
-        let is_told = self.by_place.get(&place).is_some_and(|promise| promise.rank < TOLD_SURELY);
-        !is_told && self.by_place.len() >= TOLD_SURELY
+        let is_told = self.by_place.get(&place).is_some_and(|promise| promise.rank < PUBLISHED_MIN);
+        !is_told && self.by_place.len() >= PUBLISHED_MIN
     }
 
     /// The rates that still hold, in order of name.
@@ -91,7 +91,7 @@ fn is_kept(now: MonoTime, rate: u32, own: &OwnSpans) -> bool {
 }
 
 /// This many rates fit into a host's status, unless names are very long.
-const TOLD_SURELY: usize = 100;
+const PUBLISHED_MIN: usize = 100;
 
 /// How often rates are recomputed: they are means over a minute.
 const PROMISE_EVERY: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Cluster;
 use super::peers::{CallingPeer, Cutoff};
-use crate::core::breaker::Comeback;
+use crate::core::breaker::RampInputs;
 use crate::core::digest::{FailureDigest, Flags};
 use crate::core::name::ServiceName;
 use crate::core::recovery::ramp::PeerRamp;
@@ -62,20 +62,20 @@ impl Cluster {
     }
 
     /// Collects the inputs for a ramp, given the latency of the fastest probe.
-    pub(crate) fn comeback(&self, now: MonoTime, service: &Service, fastest: Option<Duration>) -> Comeback {
-        let theirs = self.testified(now, &service.name).map(|(digest, _)| u64::from(digest.demand));
+    pub(crate) fn ramp_inputs(&self, now: MonoTime, service: &Service, fastest: Option<Duration>) -> RampInputs {
+        let theirs = self.peer_digests(now, &service.name).map(|(digest, _)| u64::from(digest.demand));
         let demand = u64::from(service.breaker.demand.rate(now)) + theirs.sum::<u64>();
-        Comeback { usual: fastest.unwrap_or_default(), demand, guards: self.settings.guards }
+        RampInputs { usual: fastest.unwrap_or_default(), demand, guards: self.settings.guards }
     }
 
     /// Returns the reports of ramping peers.
     pub(super) fn peer_ramps(&self, now: MonoTime, name: &ServiceName) -> Vec<PeerRamp> {
-        let told = self.testified(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
+        let told = self.peer_digests(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
         told.map(|(word, age)| PeerRamp { seen: word.seen, usual: word.usual, age }).collect()
     }
 
     /// Returns the latest digest of each eligible peer, with its age.
-    pub(super) fn testified(
+    pub(super) fn peer_digests(
         &self,
         now: MonoTime,
         name: &ServiceName,

@@ -129,7 +129,7 @@ impl ProbeBudget {
     }
 
     /// Makes the next probe due at once.
-    pub fn wait_no_more(&mut self) {
+    pub fn end_wait(&mut self) {
         self.heard = MonoTime::START;
     }
 

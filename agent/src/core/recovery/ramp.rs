@@ -20,8 +20,8 @@
 //! The numbers below were found with a model of 20 and 100 hosts that call a cold service, a warm one, and one that
 //! loses half of its capacity, and hold in the simulator with whole agents. The exact values are not critical.
 
+mod baseline;
 mod delays;
-mod normal;
 mod outstanding;
 mod signals;
 
@@ -31,9 +31,9 @@ use crate::core::calls::trailing::Trailing;
 use crate::core::policy::Rate;
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
-use delays::{BUCKET, BUCKETS, DELAY_NONE, DELAY_SOUGHT};
-use normal::Normal;
-use outstanding::{Outstanding, bearable};
+use baseline::RampBaseline;
+use delays::{BUCKET, BUCKETS, DELAY_NONE, DELAY_TARGET};
+use outstanding::{Outstanding, tolerable_latency};
 use signals::SHARE_COLD;
 
 pub use delays::{DELAY_CLASSES, Delays, SPAN};
@@ -46,7 +46,7 @@ pub struct Ramp {
     share: Rate,
     /// The share to fall back to: that of the previous stage if it was lower, because the service tolerated it.
     before: Rate,
-    stage: Stage,
+    stage: RampStage,
     /// When the share became nearly full, if it is.
     full_since: Option<MonoTime>,
     /// Which of [`PUSHES`] is next.
@@ -59,7 +59,7 @@ pub struct Ramp {
     /// Credit towards the next call, in millionths of a call.
     credit: u32,
     out: Outstanding,
-    normal: Normal,
+    baseline: RampBaseline,
     /// The delays and failures of recently completed calls.
     recent: Trailing<Delays, BUCKETS>,
     /// Whether an ignored answer has arrived since the last decision.
@@ -67,7 +67,7 @@ pub struct Ramp {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Stage {
+struct RampStage {
     /// Its number: the first is 1.
     number: u32,
     since: MonoTime,
@@ -78,7 +78,7 @@ impl Ramp {
         Self {
             share: start.share,
             before: times(start.share, HALF).max(start.share.min(SHARE_COLD)),
-            stage: Stage { number: 1, since: now },
+            stage: RampStage { number: 1, since: now },
             full_since: None,
             pace: CLIMBING,
             delay: 0,
@@ -87,7 +87,7 @@ impl Ramp {
             looked: MonoTime::from_nanos(now.as_nanos().saturating_sub(u64::from(start.credit) % LOOKS_NANOS)),
             credit: start.credit % Rate::ALL.ppm(),
             out: Outstanding::default(),
-            normal: Normal::of(start.usual, start.before),
+            baseline: RampBaseline::of(start.usual, start.before),
             recent: Trailing::default(),
             is_answered: false,
             start,
@@ -124,19 +124,19 @@ impl Ramp {
     /// Records a granted call. `number` must be unique in this ramp.
     pub fn granted(&mut self, now: MonoTime, number: u64, limits: CallLimits) {
         self.credit = self.credit.saturating_sub(Rate::ALL.ppm());
-        self.out.begin(now, number, self.normal.time(), limits);
+        self.out.begin(now, number, self.baseline.time(), limits);
     }
 
     /// Records the end of a call. Returns whether it belonged to this ramp.
     pub fn ended(&mut self, now: MonoTime, number: u64, met: CallEnd) -> bool {
         let Some(call) = self.out.end(now, number) else { return false };
-        let delay = call.delay(now, self.normal.time());
+        let delay = call.delay(now, self.baseline.time());
         if met == CallEnd::Success {
-            self.normal.took(now.since(call.at), self.is_quiet());
+            self.baseline.took(now.since(call.at), self.is_quiet());
         }
         let newest = self.recent.at(now.count_of(BUCKET));
         // A cancelled or ignored call counts only if it was already too late.
-        if matches!(met, CallEnd::Success | CallEnd::Failure) || delay >= delays::BORNE {
+        if matches!(met, CallEnd::Success | CallEnd::Failure) || delay >= delays::TOLERABLE {
             *newest = *newest + Delays::delayed_by(delay);
         }
         newest.failed = newest.failed.saturating_add(u32::from(met == CallEnd::Failure));
@@ -146,18 +146,18 @@ impl Ramp {
 
     /// Returns the tolerable latency of a call with this timeout.
     pub fn slow_limit(&self, timeout: Option<Duration>) -> Duration {
-        bearable(self.normal.time(), timeout)
+        tolerable_latency(self.baseline.time(), timeout)
     }
 
     /// Returns the recent local delays and failures, including calls in flight.
     pub fn seen(&self, now: MonoTime) -> Delays {
         let ended = self.recent.left(now.count_of(BUCKET)).iter().fold(Delays::default(), |sum, seen| sum + *seen);
-        if self.start.guards.early_signal { ended + self.out.so_far(now, self.normal.time()) } else { ended }
+        if self.start.guards.early_signal { ended + self.out.so_far(now, self.baseline.time()) } else { ended }
     }
 
     /// The estimated latency without a queue.
     pub fn usual(&self) -> Duration {
-        self.normal.time()
+        self.baseline.time()
     }
 
     pub fn share(&self) -> Rate {
@@ -177,11 +177,11 @@ impl Ramp {
     pub fn look(&mut self, now: MonoTime, heard: &[PeerRamp]) -> Option<RampStep> {
         self.looked = now;
         self.out.look(now);
-        heard.iter().for_each(|peer| self.normal.is_said_to_take(peer.usual));
+        heard.iter().for_each(|peer| self.baseline.lower_to(peer.usual));
         let own = self.seen(now);
         let fresh = heard.iter().filter(|peer| peer.age < SPAN);
         let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
-        self.normal.see(all, self.is_quiet());
+        self.baseline.see(all, self.is_quiet());
         let is_proven = self.share == Rate::ALL && now.since(self.stage.since) >= PROVEN_AFTER;
         if self.pace == CLIMBING && if is_proven { all.is_a_queue() } else { all.ends_a_climb() } {
             self.pace = 0;
@@ -203,7 +203,7 @@ impl Ramp {
         if now < self.decided + self.start.dwell || !is_told && !has_stayed {
             return None;
         }
-        let fails = self.normal.is_exceeded_by(all);
+        let fails = self.baseline.is_exceeded_by(all);
         let share = if has_stayed {
             self.start.above(self.share)
         } else {
@@ -212,7 +212,7 @@ impl Ramp {
                 true if own.failed == 0 => self.share,
                 true => self.start.lower(self.share, times(self.share, FAILING)),
             };
-            self.sought(all.delay(), all.calls()).min(most)
+            self.next_share(all.delay(), all.calls()).min(most)
         };
         (self.decided, self.is_answered) = (now, false);
         if self.start.steps.is_none() && share < self.share.min(SHARE_LEAST) {
@@ -232,9 +232,9 @@ impl Ramp {
     }
 
     /// Returns the next share for a `delay` measured over `calls` calls.
-    fn sought(&mut self, delay: u32, calls: u32) -> Rate {
+    fn next_share(&mut self, delay: u32, calls: u32) -> Rate {
         if self.start.steps.is_some() {
-            return if delay < DELAY_SOUGHT {
+            return if delay < DELAY_TARGET {
                 self.start.above(self.share)
             } else {
                 self.start.lower(self.share, self.share)
@@ -242,7 +242,7 @@ impl Ramp {
         }
         // Even a slight overload keeps a queue growing, so steering by length alone would oscillate.
         let ahead = 2 * i64::from(delay) - i64::from(std::mem::replace(&mut self.delay, delay));
-        let steer = (i64::from(DELAY_SOUGHT) - ahead) * STEERING;
+        let steer = (i64::from(DELAY_TARGET) - ahead) * STEERING;
         if delay >= DELAY_NONE {
             // The delay may be noise, so the push drops by only two steps.
             self.pace = self.pace.saturating_sub(2);
@@ -263,7 +263,7 @@ impl Ramp {
         self.share = share;
         self.full_since = (share >= NEARLY_ALL).then(|| self.full_since.unwrap_or(now));
         self.decided = now;
-        self.stage = Stage { number: self.stage.number.saturating_add(1), since: now };
+        self.stage = RampStage { number: self.stage.number.saturating_add(1), since: now };
         RampStep::To { share, why }
     }
 }

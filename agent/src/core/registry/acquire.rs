@@ -31,9 +31,9 @@ impl Registry {
 
     fn admit(&mut self, turn: &mut Turn<'_>, place: u32, ask: Ask<'_>, has_room: bool) -> Answer {
         let path = self.services.path(place);
-        self.meet(turn, path);
+        self.register_user(turn, path);
         self.note_asked(turn, path, ask.is_picked);
-        let answer = match self.asked_along(turn, path, ask.is_picked, has_room) {
+        let answer = match self.admission_along(turn, path, ask.is_picked, has_room) {
             Err(rejected) => {
                 self.services.at_mut(place).totals.rejected += 1;
                 Answer::Rejected(rejected)
@@ -58,7 +58,7 @@ impl Registry {
     }
 
     /// Checks each level from the top down, and stops at the first enforced refusal.
-    fn asked_along(
+    fn admission_along(
         &mut self,
         turn: &Turn<'_>,
         path: Path,
@@ -110,7 +110,7 @@ impl Registry {
         let Some(place) = self.resolve(turn, name)? else { return Ok(None) };
         self.services.touch(place);
         let path = self.services.path(place);
-        self.meet(turn, path);
+        self.register_user(turn, path);
         let mut limits = path.places().iter().flat_map(|place| self.services.at(*place).breaker.policy().slow_limits());
         let slow = limits.next();
         if limits.any(|limit| Some(limit) != slow) {
@@ -148,7 +148,7 @@ impl Registry {
     /// call.
     fn admission(&self, place: u32, now: MonoTime, caller: Caller, has_room: bool) -> Result<(), Refusal> {
         let service = self.services.at(place);
-        if service.goes_on_for(caller) {
+        if service.exempts(caller) {
             return Ok(());
         }
         service.breaker.admission(now)?;
@@ -175,14 +175,14 @@ impl Registry {
         let timeout = ask.timeout.or(policy.timeout);
         // A lease is never shorter than the call's timeout.
         let lease = policy.half_open.permit_lease.max(timeout.unwrap_or(Duration::ZERO));
-        let known_for = if ask.holder.is_there() { Duration::MAX } else { lease };
+        let known_for = if ask.holder.is_connected() { Duration::MAX } else { lease };
         let limits = CallLimits { timeout, lease: known_for };
         let mut grants = [Grant::Unenforced; SEGMENTS_MAX];
         let mut is_probe = false;
         for (level, place) in path.places().iter().enumerate() {
             let service = self.services.at_mut(*place);
             // An exempt user's calls bypass the state, and need no grant.
-            if how[level] == Admission::WouldRefuse || service.goes_on_for(turn.caller) {
+            if how[level] == Admission::WouldRefuse || service.exempts(turn.caller) {
                 continue;
             }
             if service.opening().is_some() {

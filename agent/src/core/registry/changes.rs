@@ -6,7 +6,7 @@
 use super::Registry;
 use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::StateKind;
-use crate::core::cluster::{Change, Participant};
+use crate::core::cluster::{Participant, SideEffect};
 use crate::core::digest::Urgency;
 use crate::core::services::Turn;
 
@@ -34,7 +34,7 @@ impl Registry {
             if change.from == StateKind::Closed {
                 // Latency is kept for a minute or two, and the outage may last longer.
                 let service = self.services.at_mut(place);
-                service.breaker.took_before = service.latency.third(turn.now).unwrap_or_default();
+                service.breaker.latency_before = service.latency.third(turn.now).unwrap_or_default();
             }
         }
         if let Some(notice) = notice {
@@ -64,13 +64,13 @@ impl Registry {
         let result = step(&mut part);
         for change in part.changes {
             match change {
-                Change::Shared(notice) => self.propagate(turn, place, notice),
-                Change::Own(notice) => self.own_change(turn, place, notice),
-                Change::Step(step) => {
+                SideEffect::Shared(notice) => self.propagate(turn, place, notice),
+                SideEffect::Own(notice) => self.own_change(turn, place, notice),
+                SideEffect::Step(step) => {
                     self.effects.notices.push((self.services.name_at(place).clone(), Notice::Cluster(step)))
                 }
-                Change::Alert(urgency) => self.alert(turn, place, urgency),
-                Change::Released => self.services.touch(place),
+                SideEffect::Alert(urgency) => self.alert(turn, place, urgency),
+                SideEffect::Released => self.services.touch(place),
             }
         }
         result

@@ -26,7 +26,7 @@ impl Registry {
                 self.services.at_mut(place).breaker.trip_for(turn.now, reason, turn.rng)
             }
             State::Open { .. } if service.last_asked.is_none_or(|at| at < service.breaker.since()) => {
-                self.services.at_mut(place).breaker.wait_on(turn.now);
+                self.services.at_mut(place).breaker.extend_open(turn.now);
                 None
             }
             State::Open { .. } | State::HalfOpen { .. } | State::Together { .. } | State::Ramping(_) => return,
@@ -41,9 +41,9 @@ impl Registry {
         let Some(place) = self.services.find(name.as_str()) else { return };
         let service = self.services.at_mut(place);
         let is_wanted = service.is_wanted(turn.now);
-        service.breaker.wait_no_more(turn.now);
+        service.breaker.end_wait(turn.now);
         if let Some(opening) = service.opening_mut() {
-            opening.probes.wait_no_more();
+            opening.probes.end_wait();
             self.propagate(turn, place, None);
             self.take_part(turn, place, |part| part.expire());
             return;

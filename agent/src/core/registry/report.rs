@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Registry, ReportFate, UnknownPermit};
 use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::{State, StateKind};
-use crate::core::breaker::{Fate, Grant, Settled};
+use crate::core::breaker::{Disposition, Grant, Settled};
 use crate::core::calls::counts::{Classified, Lineage, Sample};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Policy;
@@ -16,20 +16,20 @@ use crate::core::time::MonoTime;
 
 /// One completed call with a permit, or several identical ones without.
 #[derive(Clone, Copy, Debug)]
-struct Ended<'a> {
+struct CompletedCalls<'a> {
     permit: Option<&'a Permit>,
     calls: u16,
-    said: Said<'a>,
+    result: CallResult<'a>,
 }
 
 /// What is known about their outcome.
 #[derive(Clone, Copy, Debug)]
-enum Said<'a> {
-    By(&'a Call),
+enum CallResult<'a> {
+    Reported(&'a Call),
     /// The lease expired and the caller is gone.
-    Nobody,
+    Vanished,
     /// A lower level withholds the outcome, because it has just opened or did not count it.
-    CountsNowhere,
+    Withheld,
 }
 
 impl Registry {
@@ -44,7 +44,7 @@ impl Registry {
         let service = self.services.at_mut(permit.service);
         let call = service.interpret(turn.now, call, turn.now.since(permit.since));
         service.note_end(turn.now, &call, 1);
-        Ok(self.settle_permit(turn, &permit, Said::By(&call)))
+        Ok(self.settle_permit(turn, &permit, CallResult::Reported(&call)))
     }
 
     /// Records `calls` identical, consecutive calls made without permits. Returns how many were counted (the rest were
@@ -63,7 +63,7 @@ impl Registry {
         };
         let path = self.services.path(place);
         let call = self.services.at(place).interpret(turn.now, call, Duration::ZERO);
-        self.meet(turn, path);
+        self.register_user(turn, path);
         let service = self.services.at_mut(place);
         service.note_end(turn.now, &call, calls);
         service.totals.unasked += u64::from(calls);
@@ -74,7 +74,11 @@ impl Registry {
         let (mut left, mut counted) = (taken, 0);
         while left > 0 {
             let some = if is_good { path.at_once(&self.services, turn.now, left) } else { 1 };
-            match self.settle_along(turn, path, Ended { permit: None, calls: some, said: Said::By(&call) }) {
+            match self.settle_along(
+                turn,
+                path,
+                CompletedCalls { permit: None, calls: some, result: CallResult::Reported(&call) },
+            ) {
                 ReportFate::Counted => counted += u32::from(some),
                 // If one success is dropped, the rest would be too.
                 ReportFate::Dropped | ReportFate::Untracked if is_good => break,
@@ -92,14 +96,14 @@ impl Registry {
         match permit.holder {
             Holder::Connection(_) => {
                 for (grant, place) in permit.grants.iter_mut().zip(self.services.path(permit.service).places()) {
-                    *grant = self.services.at_mut(*place).breaker.make_room(*grant);
+                    *grant = self.services.at_mut(*place).breaker.mark_overdue(*grant);
                 }
                 self.permits.outlive_lease(id, permit.grants);
             }
             Holder::User(uid) => {
                 self.permits.take(id);
                 turn.caller = Caller::User(uid);
-                self.settle_permit(turn, &permit, Said::Nobody);
+                self.settle_permit(turn, &permit, CallResult::Vanished);
             }
         }
     }
@@ -110,7 +114,7 @@ impl Registry {
             if let Some(permit) = self.permits.take_stale(now, self.permits_max) {
                 let path = self.services.path(permit.service);
                 for (grant, place) in permit.grants.iter().zip(path.places()) {
-                    self.services.at_mut(*place).breaker.give_back(*grant);
+                    self.services.at_mut(*place).breaker.release_overdue(*grant);
                 }
                 path.call_ended(&mut self.services);
                 self.services.touch(permit.service);
@@ -118,25 +122,25 @@ impl Registry {
         }
     }
 
-    fn settle_permit(&mut self, turn: &mut Turn<'_>, permit: &Permit, said: Said<'_>) -> ReportFate {
+    fn settle_permit(&mut self, turn: &mut Turn<'_>, permit: &Permit, result: CallResult<'_>) -> ReportFate {
         let path = self.services.path(permit.service);
         path.call_ended(&mut self.services);
-        let told = self.settle_along(turn, path, Ended { permit: Some(permit), calls: 1, said });
+        let told = self.settle_along(turn, path, CompletedCalls { permit: Some(permit), calls: 1, result });
         self.services.touch(permit.service);
         told
     }
 
     /// Records the outcome on every level of a path, the deepest first. Once one opens by this outcome, or has dropped
     /// it while it was Open, HalfOpen, Ramping or Disabled, the outcome is not counted above it.
-    fn settle_along(&mut self, turn: &mut Turn<'_>, path: Path, mut ended: Ended<'_>) -> ReportFate {
+    fn settle_along(&mut self, turn: &mut Turn<'_>, path: Path, mut ended: CompletedCalls<'_>) -> ReportFate {
         let mut told = ReportFate::Counted;
         for level in 0..path.places().len() {
             let (fate, has_opened) = self.settle_at(turn, path, level, ended);
             let service = self.services.at_mut(path.places()[level]);
             if has_opened || service.withholds(fate) {
-                ended.said = Said::CountsNowhere;
+                ended.result = CallResult::Withheld;
             }
-            if fate == Fate::Dropped {
+            if fate == Disposition::Dropped {
                 service.totals.dropped += u64::from(ended.calls);
                 if level == 0 {
                     told = ReportFate::Dropped;
@@ -148,27 +152,33 @@ impl Registry {
 
     /// Records the outcome on one level. Returns how it was counted, and whether it opened that level.
     #[inline]
-    fn settle_at(&mut self, turn: &mut Turn<'_>, path: Path, level: usize, ended: Ended<'_>) -> (Fate, bool) {
+    fn settle_at(
+        &mut self,
+        turn: &mut Turn<'_>,
+        path: Path,
+        level: usize,
+        ended: CompletedCalls<'_>,
+    ) -> (Disposition, bool) {
         let place = path.places()[level];
         let judged = ended.judged(self.services.at(place).breaker.policy(), path.lineage(&self.services, level));
         let grant = ended.permit.map(|permit| permit.grants[level]);
         if let Some(Grant::Probe(serial)) = grant {
             let fate = self.take_part(turn, place, |part| part.settle_probe(serial, judged));
-            return (fate, matches!(fate, Fate::Probe(sample) if sample.is_failure()));
+            return (fate, matches!(fate, Disposition::Probe(sample) if sample.is_failure()));
         }
         if matches!(self.services.at(place).breaker.state(), State::HalfOpen { .. }) {
-            let back = self.cluster.comeback(turn.now, self.services.at(place), None);
+            let back = self.cluster.ramp_inputs(turn.now, self.services.at(place), None);
             self.services.at_mut(place).breaker.back = back;
         }
-        let goes_on = self.services.at(place).goes_on_for(turn.caller);
+        let is_exempt = self.services.at(place).exempts(turn.caller);
         let breaker = &mut self.services.at_mut(place).breaker;
         let Settled { fate, mut notice } = match grant {
-            _ if goes_on => self.settle_aside(turn, place, judged),
+            _ if is_exempt => self.settle_exempt(turn, place, judged),
             Some(grant) => breaker.settle(turn.now, grant, judged, turn.rng),
             None => breaker.settle_unasked(turn.now, judged, turn.rng),
         };
-        if let Fate::InWindow(sample) = fate
-            && !goes_on
+        if let Disposition::InWindow(sample) = fate
+            && !is_exempt
         {
             if sample.is_failure() {
                 self.cluster.unwell.insert(place);
@@ -181,8 +191,10 @@ impl Registry {
         }
         let opens = notice.as_ref().and_then(Notice::opening).is_some();
         let testified = match fate {
-            Fate::InWindow(sample) | Fate::Probe(sample) => path.testify(&mut self.services, turn.now, level, sample),
-            Fate::Answered | Fate::Nowhere | Fate::Dropped => None,
+            Disposition::InWindow(sample) | Disposition::Probe(sample) => {
+                path.testify(&mut self.services, turn.now, level, sample)
+            }
+            Disposition::Answered | Disposition::Nowhere | Disposition::Dropped => None,
         };
         // Without a notice, only a sustained condition can have moved the deadline.
         if notice.is_some() || self.services.at(place).breaker.policy().conditions.sustained.is_some() {
@@ -205,10 +217,10 @@ impl Registry {
 
     /// Registers the caller as a user of every service on the path.
     #[inline]
-    pub(super) fn meet(&mut self, turn: &mut Turn<'_>, path: Path) {
+    pub(super) fn register_user(&mut self, turn: &mut Turn<'_>, path: Path) {
         for place in path.places() {
             let service = self.services.at_mut(*place);
-            if service.users.meet(turn.now, turn.caller, &service.breaker) && service.goes_on_for_some() {
+            if service.users.register_user(turn.now, turn.caller, &service.breaker) && service.goes_on_for_some() {
                 self.propagate(turn, *place, None);
             }
         }
@@ -216,29 +228,29 @@ impl Registry {
 
     /// Records the outcome of an exempt user's call while other users are refused.
     #[cold]
-    fn settle_aside(&mut self, turn: &mut Turn<'_>, place: u32, judged: Classified) -> Settled {
+    fn settle_exempt(&mut self, turn: &mut Turn<'_>, place: u32, judged: Classified) -> Settled {
         let sample = match judged {
             Classified::Counts(sample) => sample,
-            Classified::Answered => return Settled::quietly(Fate::Answered),
-            Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Fate::Nowhere),
+            Classified::Answered => return Settled::quietly(Disposition::Answered),
+            Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Disposition::Nowhere),
         };
         let service = self.services.at_mut(place);
         service.users.note(turn.now, turn.caller, sample, turn.rng);
         let good = service.users.good_calls(turn.now, turn.caller);
         let notice = service.breaker.close_unprobed(turn.now, good);
-        if notice.is_none() && !service.goes_on_for(turn.caller) {
+        if notice.is_none() && !service.exempts(turn.caller) {
             self.propagate(turn, place, None);
         }
-        Settled { fate: Fate::InWindow(sample), notice }
+        Settled { fate: Disposition::InWindow(sample), notice }
     }
 }
 
-impl Ended<'_> {
+impl CompletedCalls<'_> {
     fn judged(self, policy: &Policy, lineage: Lineage) -> Classified {
-        match self.said {
-            Said::CountsNowhere => Classified::Nowhere,
-            Said::Nobody => Classified::Vanished(lineage),
-            Said::By(call) => match Sample::judge(policy, call) {
+        match self.result {
+            CallResult::Withheld => Classified::Nowhere,
+            CallResult::Vanished => Classified::Vanished(lineage),
+            CallResult::Reported(call) => match Sample::judge(policy, call) {
                 Classified::Counts(mut sample) => {
                     sample.lineage = lineage;
                     Classified::Counts(sample.times(self.calls))

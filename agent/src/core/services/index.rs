@@ -11,24 +11,24 @@ use std::hash::{BuildHasher, Hasher};
 
 use crate::core::name::ServiceName;
 
-pub type NameIndex = HashMap<ServiceName, u32, Seed>;
+pub type NameIndex = HashMap<ServiceName, u32, HashSeed>;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Seed(pub u64);
+pub struct HashSeed(pub u64);
 
 /// A hash of what was written so far.
 #[derive(Debug)]
-pub struct Folded(u64);
+pub struct FoldingHasher(u64);
 
-impl BuildHasher for Seed {
-    type Hasher = Folded;
+impl BuildHasher for HashSeed {
+    type Hasher = FoldingHasher;
 
-    fn build_hasher(&self) -> Folded {
-        Folded(self.0)
+    fn build_hasher(&self) -> FoldingHasher {
+        FoldingHasher(self.0)
     }
 }
 
-impl Hasher for Folded {
+impl Hasher for FoldingHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.0 ^= (bytes.len() as u64).wrapping_mul(MIX_A);
         for part in bytes.chunks(8) {
@@ -60,11 +60,11 @@ mod tests {
     #[test]
     fn names_that_are_nearly_alike_have_hashes_that_are_not() {
         let names = (0..10_000).map(|number| format!("payments/10.0.{number}:8080"));
-        let hashes: Vec<u64> = names.map(|name| Seed(7).hash_one(name)).collect();
+        let hashes: Vec<u64> = names.map(|name| HashSeed(7).hash_one(name)).collect();
         let lowest: BTreeSet<u64> = hashes.iter().map(|hash| hash % 16_384).collect();
         let highest: BTreeSet<u64> = hashes.iter().map(|hash| hash >> 50).collect();
         // Drawn by chance, 10,000 numbers take 7,480 of 16,384 places.
         assert!(lowest.len() > 7_300 && highest.len() > 7_300, "{} and {}", lowest.len(), highest.len());
-        assert_ne!(Seed(7).hash_one("payments"), Seed(8).hash_one("payments"));
+        assert_ne!(HashSeed(7).hash_one("payments"), HashSeed(8).hash_one("payments"));
     }
 }

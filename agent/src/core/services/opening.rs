@@ -22,7 +22,7 @@ use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opening {
-    pub entering: Entering,
+    pub entering: OpeningEntry,
     pub order: ProbeOrder,
     pub probes: ProbeBudget,
     /// The child whose failed probes are excused on this host.
@@ -35,7 +35,7 @@ pub struct Opening {
 
 /// How and why a host enters an opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Entering {
+pub struct OpeningEntry {
     pub number: u64,
     pub how: WayIn,
     /// How many of the callers are in it.
@@ -61,7 +61,7 @@ pub struct OpeningView {
 }
 
 impl Opening {
-    pub fn enter(now: MonoTime, entering: Entering, order: ProbeOrder) -> Self {
+    pub fn enter(now: MonoTime, entering: OpeningEntry, order: ProbeOrder) -> Self {
         let began = now.before(entering.been);
         Self { entering, order, probes: ProbeBudget::default(), blame: Blame::default(), began, closed: None }
     }
@@ -80,8 +80,8 @@ impl Opening {
     }
 
     /// When reporting it stops, if it is closed.
-    pub fn told_until(&self) -> Option<MonoTime> {
-        self.closed.map(|at| at + TOLD_FOR)
+    pub fn reported_until(&self) -> Option<MonoTime> {
+        self.closed.map(|at| at + REPORTED_FOR)
     }
 
     /// The stay as it is sent to peers.
@@ -109,7 +109,7 @@ impl Opening {
     }
 }
 
-impl Entering {
+impl OpeningEntry {
     pub fn reason(&self) -> Reason {
         let Judgement { failed, calls, failing_hosts, callers, span, .. } = self.judged;
         match self.how {
@@ -122,7 +122,7 @@ impl Entering {
 }
 
 /// How long a closed stay is reported: twenty gossip rounds, so that no peer has to repeat its probes.
-const TOLD_FOR: Duration = Duration::from_secs(10);
+const REPORTED_FOR: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests;

@@ -66,7 +66,7 @@ impl Path {
     pub fn may_retry(self, services: &Services, caller: Caller) -> bool {
         let has_room = |place: &u32| {
             let service = services.at(*place);
-            if service.goes_on_for(caller) {
+            if service.exempts(caller) {
                 return true;
             }
             match service.state() {

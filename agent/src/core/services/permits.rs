@@ -46,7 +46,7 @@ pub struct Permit {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permits {
-    cells: Vec<Cell>,
+    cells: Vec<PermitCell>,
     free: Vec<u32>,
     /// The first place of each list of permits by holder.
     heads: Box<[Option<u32>]>,
@@ -56,7 +56,7 @@ pub struct Permits {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Cell {
+struct PermitCell {
     serial: u32,
     permit: Option<Permit>,
     /// Its neighbours in the list of its holder.
@@ -96,10 +96,10 @@ impl Permits {
         let head = list_of(permit.holder);
         let after = self.heads[head];
         let place = self.free.pop().unwrap_or_else(|| {
-            self.cells.push(Cell::default());
+            self.cells.push(PermitCell::default());
             u32::try_from(self.cells.len() - 1).expect("invariant: the registry asks for room first")
         });
-        self.cells[place as usize] = Cell { serial: self.serial, permit: Some(permit), before: None, after };
+        self.cells[place as usize] = PermitCell { serial: self.serial, permit: Some(permit), before: None, after };
         self.heads[head] = Some(place);
         if let Some(after) = after {
             self.cells[after as usize].before = Some(place);
@@ -125,7 +125,7 @@ impl Permits {
     /// Consumes a permit if its lease is still valid or its holder is connected.
     #[inline]
     pub fn take_valid(&mut self, id: PermitId, now: MonoTime) -> Option<Permit> {
-        self.peek(id).filter(|permit| permit.until > now || permit.holder.is_there())?;
+        self.peek(id).filter(|permit| permit.until > now || permit.holder.is_connected())?;
         self.take_from(id.place())
     }
 
@@ -167,7 +167,7 @@ impl Permits {
     pub fn take_stale(&mut self, now: MonoTime, limit: usize) -> Option<Permit> {
         self.hand = if self.hand + 1 < self.cells.len() { self.hand + 1 } else { 0 };
         let permit = self.cells.get(self.hand)?.permit.as_ref()?;
-        let is_kept = permit.holder.is_there() && self.has_room(limit);
+        let is_kept = permit.holder.is_connected() && self.has_room(limit);
         if !permit.is_probe && permit.until <= now && !is_kept {
             self.take_from(u32::try_from(self.hand).ok()?)
         } else {
@@ -197,7 +197,7 @@ impl Permits {
 
 impl Holder {
     /// Whether the holder stays connected while it has the permit.
-    pub fn is_there(self) -> bool {
+    pub fn is_connected(self) -> bool {
         matches!(self, Self::Connection(_))
     }
 }

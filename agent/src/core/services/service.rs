@@ -11,7 +11,7 @@ use super::testimony::OwnEvidence;
 use super::users::{Caller, Users};
 use crate::core::breaker::notice::{Notice, Transition};
 use crate::core::breaker::state::{State, StateKind};
-use crate::core::breaker::{Breaker, Fate};
+use crate::core::breaker::{Breaker, Disposition};
 use crate::core::calls::answer_times::AnswerTimes;
 use crate::core::calls::contribution::Contribution;
 use crate::core::calls::counts::Sample;
@@ -50,7 +50,7 @@ pub struct Service {
     /// The number of its last use, among those of all services.
     pub last_use: u64,
     /// Whether it is in the eviction queue.
-    pub is_in_line: bool,
+    pub is_queued: bool,
     /// The level that was last published.
     pub decided: Option<Level>,
     /// Its currently scheduled deadline.
@@ -104,7 +104,7 @@ impl Service {
             under_way: 0,
             last_asked: None,
             last_use: 0,
-            is_in_line: false,
+            is_queued: false,
             decided: None,
             armed: None,
             totals: Totals::default(),
@@ -128,7 +128,7 @@ impl Service {
     }
 
     /// The opening to report: the one it is in, or has just left.
-    pub fn told_opening(&self) -> Option<&Opening> {
+    pub fn reported_opening(&self) -> Option<&Opening> {
         self.evidence.opening.as_deref().filter(|opening| opening.is_closed() || self.is_together())
     }
 
@@ -141,19 +141,19 @@ impl Service {
     }
 
     /// Whether it is Open, HalfOpen or Ramping outside a cluster opening.
-    fn is_own_affair(&self) -> bool {
+    fn is_tripped_locally(&self) -> bool {
         matches!(self.breaker.state(), State::Open { .. } | State::HalfOpen { .. } | State::Ramping(_))
     }
 
     /// Whether other users' calls opened it, and `caller` is exempt.
     #[inline]
-    pub fn goes_on_for(&self, caller: Caller) -> bool {
-        self.users.goes_on(caller) && self.is_own_affair()
+    pub fn exempts(&self, caller: Caller) -> bool {
+        self.users.exempts(caller) && self.is_tripped_locally()
     }
 
     /// Whether it has opened and some users are exempt.
     pub fn goes_on_for_some(&self) -> bool {
-        self.users.somebody_goes_on() && self.is_own_affair()
+        self.users.exempts_any() && self.is_tripped_locally()
     }
 
     /// Whether an operator lets all of its calls through.
@@ -199,8 +199,8 @@ impl Service {
 
     /// Whether an outcome is hidden from the ancestors: it was not counted here, and the service is tripped or
     /// disabled.
-    pub fn withholds(&self, fate: Fate) -> bool {
-        let taken_in = matches!(fate, Fate::InWindow(_) | Fate::Probe(_) | Fate::Answered);
+    pub fn withholds(&self, fate: Disposition) -> bool {
+        let taken_in = matches!(fate, Disposition::InWindow(_) | Disposition::Probe(_) | Disposition::Answered);
         // Nothing is recorded of a disabled one, here or above.
         !taken_in && !matches!(self.state(), StateKind::Closed | StateKind::ForcedOpen | StateKind::MetricsOnly)
     }
@@ -216,9 +216,9 @@ impl Service {
     }
 
     /// When reporting a closed opening stops. It never stops during the ramp, which a new caller may need to adopt.
-    pub fn told_until(&self) -> Option<MonoTime> {
+    pub fn reported_until(&self) -> Option<MonoTime> {
         let opening = self.evidence.opening.as_ref()?;
-        opening.told_until().filter(|_| self.breaker.ramp().is_none())
+        opening.reported_until().filter(|_| self.breaker.ramp().is_none())
     }
 
     /// The next time at which its breaker or its opening changes without a call.
@@ -230,7 +230,7 @@ impl Service {
         }
         let due = self.breaker.half_open_due().filter(|_| is_timed);
         let open_over = due.into_iter().flat_map(|due| [due, due + FORGOTTEN_AFTER]).find(|at| *at > now);
-        self.breaker.deadline().or(open_over).into_iter().chain(self.told_until()).min()
+        self.breaker.deadline().or(open_over).into_iter().chain(self.reported_until()).min()
     }
 
     /// Fires the local breaker's due timer, outside a ramp.

@@ -52,12 +52,12 @@ struct User {
     caller: Caller,
     /// Counts this user's calls while they are admitted.
     breaker: Breaker,
-    since_opening: Went,
+    since_opening: UserHealth,
 }
 
 /// What is known of a user's calls since the service opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Went {
+enum UserHealth {
     Unknown,
     /// A call succeeded.
     Well,
@@ -68,15 +68,15 @@ enum Went {
 impl Users {
     /// Registers a caller. Returns whether it is a new user other than the first.
     #[inline]
-    pub fn meet(&mut self, now: MonoTime, caller: Caller, breaker: &Breaker) -> bool {
-        self.only != Some(caller) && caller != Caller::Nobody && self.meet_another(now, caller, breaker)
+    pub fn register_user(&mut self, now: MonoTime, caller: Caller, breaker: &Breaker) -> bool {
+        self.only != Some(caller) && caller != Caller::Nobody && self.register_another(now, caller, breaker)
     }
 
     #[cold]
-    fn meet_another(&mut self, now: MonoTime, caller: Caller, breaker: &Breaker) -> bool {
+    fn register_another(&mut self, now: MonoTime, caller: Caller, breaker: &Breaker) -> bool {
         if let Some(only) = self.only.take() {
             // All calls so far came from this user.
-            let since_opening = if self.has_opened { Went::Refused } else { Went::Unknown };
+            let since_opening = if self.has_opened { UserHealth::Refused } else { UserHealth::Unknown };
             self.each.push(User { caller: only, breaker: breaker.split(now), since_opening });
         } else if self.each.is_empty() {
             self.only = Some(caller);
@@ -84,7 +84,7 @@ impl Users {
         }
         let is_new = self.each.len() < USERS_MAX && self.each.iter().all(|user| user.caller != caller);
         if is_new {
-            self.each.push(User { caller, breaker: breaker.beside(now), since_opening: Went::Unknown });
+            self.each.push(User { caller, breaker: breaker.sibling(now), since_opening: UserHealth::Unknown });
         }
         is_new
     }
@@ -96,18 +96,18 @@ impl Users {
     }
 
     /// Whether a user is exempt from a trip caused by other users.
-    pub fn goes_on(&self, caller: Caller) -> bool {
+    pub fn exempts(&self, caller: Caller) -> bool {
         self.has_opened
             && caller != Caller::Nobody
             && match self.each.is_empty() {
                 true => self.only != Some(caller),
-                false => self.find(caller).is_none_or(|place| self.each[place].since_opening != Went::Refused),
+                false => self.find(caller).is_none_or(|place| self.each[place].since_opening != UserHealth::Refused),
             }
     }
 
     /// Whether any known user is exempt.
-    pub fn somebody_goes_on(&self) -> bool {
-        self.has_opened && self.each.iter().any(|user| user.since_opening != Went::Refused)
+    pub fn exempts_any(&self) -> bool {
+        self.has_opened && self.each.iter().any(|user| user.since_opening != UserHealth::Refused)
     }
 
     /// Whether the service has opened for one user's calls alone.
@@ -142,10 +142,10 @@ impl Users {
         self.has_opened = self.only.is_some() || !self.each.is_empty();
         for user in &mut self.each {
             if from == StateKind::Closed {
-                user.since_opening = if user.fails(now) { Went::Refused } else { Went::Unknown };
+                user.since_opening = if user.fails(now) { UserHealth::Refused } else { UserHealth::Unknown };
             } else if user.caller == by {
-                user.since_opening = Went::Refused;
-            } else if by != Caller::Nobody && user.since_opening == Went::Refused {
+                user.since_opening = UserHealth::Refused;
+            } else if by != Caller::Nobody && user.since_opening == UserHealth::Refused {
                 // A failed probe is evidence only for its own user. The service may work for the others by now.
                 user.begin_anew(now);
             }
@@ -188,9 +188,9 @@ impl User {
             _ => None,
         };
         self.since_opening = match self.since_opening {
-            _ if trips.is_some() => Went::Refused,
-            Went::Unknown if !sample.is_failure() => Went::Well,
-            Went::Unknown if self.row() >= ROW_SURE => Went::Refused,
+            _ if trips.is_some() => UserHealth::Refused,
+            UserHealth::Unknown if !sample.is_failure() => UserHealth::Well,
+            UserHealth::Unknown if self.row() >= ROW_SURE => UserHealth::Refused,
             known => known,
         };
         trips
@@ -209,7 +209,7 @@ impl User {
 
     fn begin_anew(&mut self, now: MonoTime) {
         self.breaker.forget_all(now);
-        self.since_opening = Went::Unknown;
+        self.since_opening = UserHealth::Unknown;
     }
 }
 

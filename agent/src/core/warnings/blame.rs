@@ -4,7 +4,7 @@
 //! several services slow is no evidence against any of them. A service that waits for a slow dependency is slow too,
 //! but the dependency is the first cause.
 
-use super::link::Link;
+use super::link::CallLink;
 use super::{WARN_AT, Warnings};
 use crate::core::time::MonoTime;
 
@@ -57,7 +57,7 @@ impl Warnings {
         slow >= 2 && slow * 2 >= others.len()
     }
 
-    fn calls_of<'a>(&'a self, caller: &'a str) -> impl Iterator<Item = (&'a str, &'a Link)> {
+    fn calls_of<'a>(&'a self, caller: &'a str) -> impl Iterator<Item = (&'a str, &'a CallLink)> {
         let called = self.called.get(caller).into_iter().flatten();
         called.filter_map(move |callee| Some((&**callee, &**self.services.get(callee)?.callers.get(caller)?)))
     }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use super::learned::{LEAST, Learned, per_mille};
+use super::baseline::{LEAST, LinkBaseline, per_mille};
 use super::{Observation, SCORE_MAX};
 use crate::core::time::MonoTime;
 
 /// The calls of one service to another.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Link {
-    pub(super) usual: Learned,
-    slot: Slot,
-    latest: Latest,
+pub(super) struct CallLink {
+    pub(super) usual: LinkBaseline,
+    current: HalfSecond,
+    latest: LatestCalls,
     pub(super) last_call: MonoTime,
 }
 
@@ -43,7 +43,7 @@ impl Score {
 
 /// The calls of half a second.
 #[derive(Clone, Copy, Debug, Default)]
-struct Slot {
+struct HalfSecond {
     since: Option<MonoTime>,
     calls: u64,
     failed: u64,
@@ -56,13 +56,13 @@ struct Slot {
 
 /// The last sixteen calls, a bit for each, the newest lowest.
 #[derive(Clone, Copy, Debug, Default)]
-struct Latest {
+struct LatestCalls {
     unusual: u16,
     known: u32,
     at: MonoTime,
 }
 
-impl Link {
+impl CallLink {
     /// Records calls, and updates the service's score.
     pub(super) fn note(&mut self, now: MonoTime, calls: &Observation<'_>, learns: bool, score: &mut Score) {
         self.last_call = now;
@@ -73,9 +73,9 @@ impl Link {
                 self.latest.note(now, calls.failed || slow == Some(true));
             }
             let before = *score;
-            *score = before.plus(self.slot.note(now, calls, slow, self.usual.failing(now))).within(SCORE_MAX);
+            *score = before.plus(self.current.note(now, calls, slow, self.usual.failing(now))).within(SCORE_MAX);
             // The score may have been clamped.
-            self.slot.counted = self.slot.counted.plus(score.minus(before));
+            self.current.counted = self.current.counted.plus(score.minus(before));
         }
         if learns {
             self.usual.learn(now, calls);
@@ -89,9 +89,9 @@ impl Link {
     }
 }
 
-impl Slot {
+impl HalfSecond {
     fn note(&mut self, now: MonoTime, calls: &Observation<'_>, slow: Option<bool>, usually_failing: i32) -> Score {
-        if self.since.is_none_or(|since| now.since(since) >= SLOT) {
+        if self.since.is_none_or(|since| now.since(since) >= HALF_SECOND) {
             *self = Self { since: Some(now), ..Self::default() };
         }
         let count = |is_so: bool| u64::from(calls.calls) * u64::from(is_so);
@@ -106,7 +106,7 @@ impl Slot {
     }
 }
 
-impl Latest {
+impl LatestCalls {
     fn note(&mut self, now: MonoTime, unusual: bool) {
         self.unusual = self.unusual << 1 | u16::from(unusual);
         self.known = (self.known + 1).min(LATEST);
@@ -118,7 +118,7 @@ impl Latest {
 const LATEST: u32 = u16::BITS;
 
 /// Calls that end within this time are one piece of evidence.
-const SLOT: Duration = Duration::from_millis(500);
+const HALF_SECOND: Duration = Duration::from_millis(500);
 
 /// Unusual calls per thousand that are tolerated: by definition there are a hundred, and they come in clusters.
 const TOLERATED: i32 = 350;

@@ -12,7 +12,7 @@ use breaker_agent::core::registry::Settings;
 use breaker_agent::core::services::OpenEnds;
 use proptest::prelude::*;
 
-use super::words::any_testimonies;
+use super::strategies::any_testimonies;
 use super::world::{id, settings};
 use crate::registry::{NAMES, Run, Steps, any_steps};
 use crate::steps::any_policy;

@@ -11,7 +11,7 @@ use breaker_agent::core::policy::Policy;
 use breaker_agent::core::recovery::probes::Probes;
 use proptest::prelude::*;
 
-use super::words::{any_digest, any_stay, any_testimonies, busy, service};
+use super::strategies::{any_digest, any_stay, any_testimonies, busy, service};
 use super::world::{id, registry_settings, settings};
 use crate::stand::{S, Stand};
 

@@ -39,10 +39,10 @@ fn half_open() -> Stand {
 
 fn tell(stand: &mut Stand, peer: usize, sequence: u64, probes: Probes, demand: Demand) {
     let stay = Some(Stay { number: 1, phase: Phase::HalfOpen, age: Duration::ZERO, probes });
-    tell_of_failures(stand, peer, sequence, (stay, demand));
+    tell_of_failures(stand, peer, sequence, stay, demand);
 }
 
-fn tell_of_failures(stand: &mut Stand, peer: usize, sequence: u64, (stay, demand): (Option<Stay>, Demand)) {
+fn tell_of_failures(stand: &mut Stand, peer: usize, sequence: u64, stay: Option<Stay>, demand: Demand) {
     let flags = Flags { wanted: demand == Demand::Some, ..Flags::default() };
     let service = ServiceName::parse(S).expect("a name");
     let spans = [Span { calls: 100, failed: 100 }; 7];
@@ -142,12 +142,12 @@ fn successes_of_one_who_closed_it_count_for_those_who_know_of_a_failure_before_t
 
 /// Returns the answer to a host's first acquire at 50 ms, when its next probe is due, after twenty failing peers have
 /// reported this stay and demand.
-fn ask_beside(told: (Option<Stay>, Demand)) -> Answer {
+fn ask_beside(stay: Option<Stay>, demand: Demand) -> Answer {
     let mut stand = half_open();
     // It adopts, and its probe is spent.
     stand.call(S, Outcome::Cancelled);
     for peer in 10..30 {
-        tell_of_failures(&mut stand, peer, 1, told);
+        tell_of_failures(&mut stand, peer, 1, stay, demand);
     }
     stand.at_ms(50).ask(S)
 }
@@ -155,12 +155,12 @@ fn ask_beside(told: (Option<Stay>, Demand)) -> Answer {
 #[test]
 fn who_wants_what_fails_stands_in_line_before_its_place_is_known_and_who_has_closed_it_does_not() {
     let in_phase = |number, phase| Some(Stay { number, phase, age: Duration::ZERO, probes: Probes::default() });
-    let waits = |told| !matches!(ask_beside(told), Answer::Granted(_));
-    assert!(waits((None, Demand::Some)));
-    assert!(waits((in_phase(1, Phase::Open), Demand::Some)), "it half-opens with us, however late that is heard");
-    assert!(!waits((None, Demand::None)));
-    assert!(!waits((in_phase(1, Phase::Open), Demand::None)));
-    assert!(!waits((in_phase(1, Phase::Closed), Demand::Some)));
+    let waits = |stay, demand| !matches!(ask_beside(stay, demand), Answer::Granted(_));
+    assert!(waits(None, Demand::Some));
+    assert!(waits(in_phase(1, Phase::Open), Demand::Some), "it half-opens with us, however late that is heard");
+    assert!(!waits(None, Demand::None));
+    assert!(!waits(in_phase(1, Phase::Open), Demand::None));
+    assert!(!waits(in_phase(1, Phase::Closed), Demand::Some));
 }
 
 #[test]
@@ -168,13 +168,13 @@ fn what_failed_before_an_opening_was_closed_opens_nothing_and_what_fails_after_i
     let mut stand = half_open();
     stand.call(S, Outcome::Success);
     // They have not been heard to be in it.
-    (4..=6).for_each(|peer| tell_of_failures(&mut stand, peer, 1, (None, Demand::None)));
+    (4..=6).for_each(|peer| tell_of_failures(&mut stand, peer, 1, None, Demand::None));
     tell(&mut stand, 1, 2, Probes { claimed: 3, highest: 3, good: 2, ..Probes::default() }, Demand::None);
     for ms in (0..2_000).step_by(100) {
         stand.at_ms(ms).advance();
         assert_eq!(effective(&stand), StateKind::Closed, "after {ms} ms");
     }
-    (4..=6).for_each(|peer| tell_of_failures(&mut stand, peer, 2, (None, Demand::None)));
+    (4..=6).for_each(|peer| tell_of_failures(&mut stand, peer, 2, None, Demand::None));
     assert_eq!(effective(&stand), StateKind::Open);
     assert_eq!(stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number), Some(2));
 }

@@ -115,7 +115,7 @@ fn what_fails_every_night_is_usual_at_night_alone() {
         let false_trips = (0..SIX_HOURS * 2 / 100).filter(|_| {
             let tripped = service.calls(100, 150).is_some();
             if tripped {
-                service.usual.led_to_nothing(service.now);
+                service.usual.learn_false_trip(service.now);
             }
             tripped
         });
@@ -156,7 +156,7 @@ fn bursts_that_led_to_nothing_are_usual() {
     let burst = |service: &mut Service| {
         let tripped = service.calls(12, 1_000).is_some();
         if tripped {
-            service.usual.led_to_nothing(service.now);
+            service.usual.learn_false_trip(service.now);
         }
         service.usual.begin_anew();
         service.calls(36_000, 0);

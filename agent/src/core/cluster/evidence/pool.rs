@@ -29,12 +29,12 @@ pub(super) struct Pool {
 
 /// How many hosts agree, and how many such hosts are needed.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Agreement {
+pub(super) struct Quorum {
     pub(super) hosts: u32,
     pub(super) needed: u32,
 }
 
-impl Agreement {
+impl Quorum {
     pub(super) fn is_reached(self) -> bool {
         self.hosts >= self.needed
     }
@@ -68,19 +68,19 @@ impl<'a> Witnesses<'a> {
     }
 
     /// Counts the hosts that find the service failing.
-    pub(super) fn failing(&self, index: usize) -> Agreement {
+    pub(super) fn failing(&self, index: usize) -> Quorum {
         self.agreement(index, |heard| heard.failing)
     }
 
     /// Counts the hosts whose own breaker is Open on its failures.
-    pub(super) fn standing(&self, index: usize) -> Agreement {
+    pub(super) fn standing(&self, index: usize) -> Quorum {
         self.agreement(index, |heard| heard.standing)
     }
 
     /// Counts the matching hosts, and how many are needed to represent a quorum. A host that calls once in n spans
     /// represents n hosts. For example, 30 of 100 callers must agree; if each has a call in one span of four, eight
     /// failing hosts represent 32.
-    fn agreement(&self, index: usize, is_such: impl Fn(&SpanEvidence) -> bool) -> Agreement {
+    fn agreement(&self, index: usize, is_such: impl Fn(&SpanEvidence) -> bool) -> Quorum {
         let of_all = (u64::from(self.count()) * QUORUM_PERCENT as u64).div_ceil(100) * PARTS;
         let most = (of_all / QUORUM_HEARD_MIN).max(PARTS);
         let stand_for = self.heard(index).filter(|(_, heard)| is_such(heard)).map(|(witness, heard)| {
@@ -94,7 +94,7 @@ impl<'a> Witnesses<'a> {
         let (hosts, all) = stand_for.fold((0, 0), |(hosts, all): (u64, u64), one| (hosts + 1, all.saturating_add(one)));
         let alike = of_all.saturating_mul(hosts.max(1)).div_ceil(all.max(PARTS));
         let needed = if self.criteria.guards.quorum { alike.max(QUORUM_MIN as u64) } else { 1 };
-        Agreement { hosts: u32::try_from(hosts).unwrap_or(u32::MAX), needed: u32::try_from(needed).unwrap_or(u32::MAX) }
+        Quorum { hosts: u32::try_from(hosts).unwrap_or(u32::MAX), needed: u32::try_from(needed).unwrap_or(u32::MAX) }
     }
 
     pub(super) fn count(&self) -> u32 {

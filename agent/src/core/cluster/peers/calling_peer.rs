@@ -16,7 +16,7 @@ use crate::core::policy::Rate;
 #[derive(Clone, Copy, Debug)]
 pub struct CallingPeer<'a> {
     pub host: &'a HostId,
-    pub word: &'a HostStatus,
+    pub status: &'a HostStatus,
     /// How often it calls, in calls per 1,000 s; 0 if it does not say.
     pub rate: u32,
     /// Its latest testimony, with its age.
@@ -54,7 +54,7 @@ impl<'a> CallingPeer<'a> {
 
     /// Whether it says that it fails where others do not.
     pub fn is_sick(self) -> bool {
-        self.word.sick || self.told.is_some_and(|(told, _)| told.digest.flags.sick)
+        self.status.sick || self.told.is_some_and(|(told, _)| told.digest.flags.sick)
     }
 
     /// Whether its own breaker is Open on the service's failures. A trip is ignored if it belongs to an opening that

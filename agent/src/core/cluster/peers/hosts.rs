@@ -6,7 +6,7 @@ use crate::core::digest::{ANY_LIFE, HostStatus, HostView, Liveness};
 use crate::core::time::{Moment, MonoTime};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Host {
+pub struct Member {
     pub(super) incarnation: u64,
     heard: Option<Moment>,
     /// It announced its departure, and can only return as a new incarnation.
@@ -17,13 +17,13 @@ pub struct Host {
     is_live: Option<bool>,
     /// When it became live again after a silence.
     pub(super) returned: Option<MonoTime>,
-    pub(super) word: HostStatus,
+    pub(super) status: HostStatus,
 }
 
-impl Host {
+impl Member {
     /// Begins another incarnation. What membership says of the host stays.
     pub(super) fn restart(&mut self, incarnation: u64) {
-        (self.incarnation, self.heard, self.has_left, self.word) = (incarnation, None, false, HostStatus::default());
+        (self.incarnation, self.heard, self.has_left, self.status) = (incarnation, None, false, HostStatus::default());
     }
 
     pub(super) fn heard_at(&mut self, moment: Moment) {

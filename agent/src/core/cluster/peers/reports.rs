@@ -10,10 +10,10 @@ use crate::core::time::{Moment, MonoTime};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceReports {
-    spoken: BTreeMap<HostId, PeerReport>,
+    reports: BTreeMap<HostId, PeerReport>,
     pub numbers: OpeningNumbers,
     /// Whether it is in the eviction queue of services without reports.
-    pub(super) is_in_line: bool,
+    pub(super) is_queued: bool,
 }
 
 /// What one peer says of one service.
@@ -70,25 +70,25 @@ impl Cutoff {
 
 impl ServiceReports {
     /// Returns each peer's report.
-    pub fn spoken(&self) -> impl Iterator<Item = (&HostId, &PeerReport)> {
-        self.spoken.iter()
+    pub fn reports(&self) -> impl Iterator<Item = (&HostId, &PeerReport)> {
+        self.reports.iter()
     }
 
     /// Returns all testimonies that are not withdrawn, including those of silent peers.
     pub fn testimonies(&self) -> impl Iterator<Item = &LatestTestimony> {
-        self.spoken.values().filter_map(PeerReport::testimony)
+        self.reports.values().filter_map(PeerReport::testimony)
     }
 
     /// Whether a testimony of this host is kept, though it may be withdrawn.
     pub(super) fn knows(&self, host: &HostId) -> bool {
-        self.spoken.get(host).is_some_and(|spoken| spoken.told.is_some())
+        self.reports.get(host).is_some_and(|report| report.told.is_some())
     }
 
     /// Stores a testimony. Returns whether it was new.
     pub(super) fn hear(&mut self, host: &HostId, made: Moment, testimony: &Testimony, way: Channel) -> bool {
         let validity = if way == Channel::Alert { Validity::Alerted } else { Validity::Holds };
         let mut told = LatestTestimony { testimony: testimony.clone(), made, validity };
-        match self.spoken.get_mut(host).and_then(|spoken| spoken.told.as_mut()) {
+        match self.reports.get_mut(host).and_then(|report| report.told.as_mut()) {
             Some(known) if known.order() >= told.order() => {
                 if known.order() == told.order() {
                     known.made = known.made.min(made);
@@ -106,7 +106,7 @@ impl ServiceReports {
                 true
             }
             None => {
-                self.spoken.entry(host.clone()).or_default().told = Some(Box::new(told));
+                self.reports.entry(host.clone()).or_default().told = Some(Box::new(told));
                 true
             }
         }
@@ -114,7 +114,7 @@ impl ServiceReports {
 
     /// Returns how many testimonies were removed.
     pub(super) fn withdraw(&mut self, now: MonoTime, host: &HostId) -> usize {
-        if let Some(told) = self.spoken.get_mut(host).and_then(|spoken| spoken.told.as_mut()) {
+        if let Some(told) = self.reports.get_mut(host).and_then(|report| report.told.as_mut()) {
             told.validity = Validity::Withdrawn;
         }
         self.sweep(now)
@@ -123,22 +123,22 @@ impl ServiceReports {
     /// Drops expired tombstones and unconfirmed alerts. Returns how many testimonies were removed.
     pub(super) fn sweep(&mut self, now: MonoTime) -> usize {
         let mut gone = 0;
-        for spoken in self.spoken.values_mut() {
+        for report in self.reports.values_mut() {
             let over = |told: &mut Box<LatestTestimony>| match told.validity {
                 Validity::Holds => false,
                 Validity::Alerted => told.made.age(now) > ALERTED_FOR,
                 Validity::Withdrawn => told.made.age(now) > LATE_MAX,
             };
-            gone += usize::from(spoken.told.take_if(over).is_some());
+            gone += usize::from(report.told.take_if(over).is_some());
         }
         self.clean();
         gone
     }
 
     pub(super) fn calls_at(&mut self, host: &HostId, rate: u32) {
-        match self.spoken.get_mut(host) {
-            Some(spoken) => spoken.rate = rate,
-            None if rate > 0 => drop(self.spoken.insert(host.clone(), PeerReport { rate, told: None })),
+        match self.reports.get_mut(host) {
+            Some(report) => report.rate = rate,
+            None if rate > 0 => drop(self.reports.insert(host.clone(), PeerReport { rate, told: None })),
             None => {}
         }
         self.clean();
@@ -146,16 +146,16 @@ impl ServiceReports {
 
     /// Returns how many testimonies were removed.
     pub(super) fn forget(&mut self, host: &HostId) -> usize {
-        self.spoken.remove(host).map_or(0, |spoken| usize::from(spoken.told.is_some()))
+        self.reports.remove(host).map_or(0, |report| usize::from(report.told.is_some()))
     }
 
     /// Whether no peer reports on it any more.
     pub(super) fn is_quiet(&self) -> bool {
-        self.spoken.is_empty()
+        self.reports.is_empty()
     }
 
     fn clean(&mut self) {
-        self.spoken.retain(|_, spoken| spoken.rate > 0 || spoken.told.is_some());
+        self.reports.retain(|_, report| report.rate > 0 || report.told.is_some());
     }
 }
 

@@ -20,7 +20,7 @@ fn name() -> ServiceName {
     ServiceName::parse("payments").unwrap()
 }
 
-fn testimony(host: &str, (incarnation, sequence): (u64, u64), failed: u32) -> Testimony {
+fn testimony(host: &str, incarnation: u64, sequence: u64, failed: u32) -> Testimony {
     let spans = [Span { calls: 9, failed }; crate::core::calls::spans::SPANS];
     let digest = FailureDigest { sequence, spans, ..FailureDigest::of(name(), StateKind::Closed) };
     Testimony { host: HostId::new(host), incarnation, age: Duration::ZERO, digest }
@@ -38,7 +38,7 @@ fn company(peers: &Peers, now: MonoTime) -> (usize, usize) {
 
 #[test]
 fn the_newest_counts_in_whatever_order_they_come() {
-    let told = [testimony("a", (1, 1), 1), testimony("a", (1, 2), 2), testimony("a", (2, 1), 3)];
+    let told = [testimony("a", 1, 1, 1), testimony("a", 1, 2, 2), testimony("a", 2, 1, 3)];
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0], [1, 0, 2]] {
         let mut peers = no_peers();
         for index in order.into_iter().chain(order) {
@@ -52,8 +52,8 @@ fn the_newest_counts_in_whatever_order_they_come() {
 #[test]
 fn the_same_heard_twice_is_as_old_as_its_older_reading() {
     let mut peers = no_peers();
-    let old = Testimony { age: Duration::from_secs(2), ..testimony("a", (1, 1), 1) };
-    peers.hear(at(5_000), &testimony("a", (1, 1), 1), BY_STATE);
+    let old = Testimony { age: Duration::from_secs(2), ..testimony("a", 1, 1, 1) };
+    peers.hear(at(5_000), &testimony("a", 1, 1, 1), BY_STATE);
     peers.hear(at(5_000), &old, BY_STATE);
     let age = peers.callers(at(5_000), &name()).next().unwrap().told.unwrap().1;
     assert_eq!(age, Duration::from_secs(2));
@@ -62,7 +62,7 @@ fn the_same_heard_twice_is_as_old_as_its_older_reading() {
 #[test]
 fn what_was_made_before_our_own_start_is_as_old_as_it_says() {
     let mut peers = no_peers();
-    let old = Testimony { age: Duration::from_secs(2), ..testimony("a", (1, 1), 1) };
+    let old = Testimony { age: Duration::from_secs(2), ..testimony("a", 1, 1, 1) };
     peers.hear(at(100), &old, BY_STATE);
     assert_eq!(peers.callers(at(200), &name()).next().unwrap().told.unwrap().1, Duration::from_millis(2_100));
 }
@@ -70,18 +70,18 @@ fn what_was_made_before_our_own_start_is_as_old_as_it_says() {
 #[test]
 fn what_was_withdrawn_does_not_come_back_late_and_newer_does() {
     let mut peers = no_peers();
-    peers.hear(at(0), &testimony("a", (1, 2), 2), BY_STATE);
+    peers.hear(at(0), &testimony("a", 1, 2, 2), BY_STATE);
     peers.withdrawn(at(10), &HostId::new("a"), &name());
-    assert!(!peers.hear(at(20), &testimony("a", (1, 1), 1), BY_STATE));
+    assert!(!peers.hear(at(20), &testimony("a", 1, 1, 1), BY_STATE));
     assert_eq!(failed(&peers, at(20)), [0; 0]);
-    assert!(peers.hear(at(20), &testimony("a", (1, 3), 3), BY_STATE));
+    assert!(peers.hear(at(20), &testimony("a", 1, 3, 3), BY_STATE));
     assert_eq!(failed(&peers, at(20)), [3]);
 }
 
 #[test]
 fn what_was_withdrawn_makes_room_in_time() {
     let mut peers = no_peers();
-    peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
+    peers.hear(at(0), &testimony("a", 1, 1, 1), BY_STATE);
     peers.withdrawn(at(10), &HostId::new("a"), &name());
     peers.update(at(10_000), Vec::new());
     assert_eq!(peers.testimonies, 1, "what is older may still come");
@@ -92,7 +92,7 @@ fn what_was_withdrawn_makes_room_in_time() {
 #[test]
 fn a_peer_counts_for_three_seconds_and_is_known_for_a_minute() {
     let mut peers = no_peers();
-    peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
+    peers.hear(at(0), &testimony("a", 1, 1, 1), BY_STATE);
     let seen = |ms| company(&peers, at(ms));
     assert_eq!([seen(3_000), seen(3_001), seen(60_000), seen(60_001)], [(1, 1), (0, 1), (0, 1), (0, 0)]);
     assert_eq!(failed(&peers, at(3_001)), [0; 0]);
@@ -105,7 +105,7 @@ fn half_of_the_cluster_is_enough_and_one_that_knows_nobody_hears_all() {
         let mut peers = no_peers();
         for peer in 0..known {
             let ms = if peer < heard { 9_000 } else { 0 };
-            peers.hear(at(ms), &testimony(&format!("p{peer}"), (1, 1), 1), BY_STATE);
+            peers.hear(at(ms), &testimony(&format!("p{peer}"), 1, 1, 1), BY_STATE);
         }
         assert_eq!(peers.hears_few(at(9_000)), few, "{heard} of {known}");
     }
@@ -122,7 +122,7 @@ fn who_said_goodbye_counts_nowhere_until_its_next_life() {
         liveness: if left { Liveness::Left } else { Liveness::Live },
     };
     peers.update(at(0), vec![view(1, true)]);
-    peers.hear(at(1), &testimony("a", (1, 1), 1), BY_STATE);
+    peers.hear(at(1), &testimony("a", 1, 1, 1), BY_STATE);
     assert_eq!((company(&peers, at(1)), failed(&peers, at(1))), ((0, 0), vec![]));
     peers.update(at(2), vec![view(2, false)]);
     assert_eq!(company(&peers, at(2)), (1, 1));
@@ -132,7 +132,7 @@ fn who_said_goodbye_counts_nowhere_until_its_next_life() {
 #[test]
 fn who_is_listed_no_more_is_forgotten_with_all_it_said_after_a_minute() {
     let mut peers = no_peers();
-    peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
+    peers.hear(at(0), &testimony("a", 1, 1, 1), BY_STATE);
     peers.said(&HostId::new("a"), 1, HostStatus { rates: vec![(name(), 7)], ..HostStatus::default() });
     peers.update(at(60_000), Vec::new());
     assert_eq!((peers.hosts.len(), peers.testimonies), (1, 1));
@@ -144,7 +144,7 @@ fn who_is_listed_no_more_is_forgotten_with_all_it_said_after_a_minute() {
 fn rates_are_replaced_by_those_told_next() {
     let mut peers = no_peers();
     let host = HostId::new("a");
-    peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
+    peers.hear(at(0), &testimony("a", 1, 1, 1), BY_STATE);
     peers.said(&host, 1, HostStatus { rates: vec![(name(), 7)], ..HostStatus::default() });
     assert_eq!(peers.callers(at(0), &name()).next().unwrap().rate, 7);
     peers.said(&host, 0, HostStatus::default());
@@ -157,7 +157,7 @@ fn rates_are_replaced_by_those_told_next() {
 fn testimonies_are_kept_to_the_limit_and_dropped_beyond_while_known_ones_are_renewed() {
     let mut peers = no_peers();
     let of = |number: usize, sequence| {
-        let mut told = testimony("a", (1, sequence), 1);
+        let mut told = testimony("a", 1, sequence, 1);
         told.digest.service = ServiceName::parse(&format!("s{number}")).unwrap();
         told
     };
@@ -174,9 +174,9 @@ fn testimonies_are_kept_to_the_limit_and_dropped_beyond_while_known_ones_are_ren
 fn hosts_are_kept_to_the_limit() {
     let mut peers = no_peers();
     for number in 0..HOSTS_MAX {
-        assert!(peers.hear(at(0), &testimony(&format!("h{number}"), (1, 1), 1), BY_STATE));
+        assert!(peers.hear(at(0), &testimony(&format!("h{number}"), 1, 1, 1), BY_STATE));
     }
-    assert!(!peers.hear(at(0), &testimony("one-more", (1, 1), 1), BY_STATE));
+    assert!(!peers.hear(at(0), &testimony("one-more", 1, 1, 1), BY_STATE));
     assert_eq!((peers.hosts.len(), peers.dropped()), (HOSTS_MAX, 1));
 }
 
@@ -184,7 +184,7 @@ fn hosts_are_kept_to_the_limit() {
 fn numbers_of_openings_stay_known_after_all_is_quiet_and_to_a_limit() {
     let mut peers = no_peers();
     for number in 0..=QUIET_MAX {
-        let mut told = testimony("a", (1, 1), 1);
+        let mut told = testimony("a", 1, 1, 1);
         told.digest.service = ServiceName::parse(&format!("s{number:05}")).unwrap();
         told.digest.stay = Some(Stay { number: 9, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() });
         peers.hear(at(0), &told, BY_STATE);
@@ -198,7 +198,7 @@ fn numbers_of_openings_stay_known_after_all_is_quiet_and_to_a_limit() {
 #[test]
 fn peers_that_come_and_go_take_no_numbers_with_them() {
     let mut peers = no_peers();
-    let mut told = testimony("a", (1, 1), 1);
+    let mut told = testimony("a", 1, 1, 1);
     told.digest.stay = Some(Stay { number: 9, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() });
     peers.hear(at(0), &told, BY_STATE);
     for life in 2..QUIET_MAX as u64 + 10 {
@@ -211,7 +211,7 @@ fn peers_that_come_and_go_take_no_numbers_with_them() {
 fn a_number_no_cluster_comes_to_is_dropped() {
     let mut peers = no_peers();
     for (number, heard) in [(0, false), (1, true), (NUMBER_MAX, true), (NUMBER_MAX + 1, false)] {
-        let mut told = testimony("a", (1, 1 + number), 1);
+        let mut told = testimony("a", 1, 1 + number, 1);
         let stay = Stay { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
         told.digest.stay = Some(stay);
         assert_eq!(peers.hear(at(0), &told, BY_STATE), heard, "{number}");
@@ -232,7 +232,7 @@ fn what_only_an_alert_told_goes_after_a_minute_and_what_the_state_plane_told_sta
         for sequences in [[1, 1], [1, 2], [2, 1]] {
             let mut peers = no_peers();
             for (way, sequence) in ways.iter().zip(sequences) {
-                peers.hear(at(0), &testimony("a", (1, sequence), 1), *way);
+                peers.hear(at(0), &testimony("a", 1, sequence, 1), *way);
             }
             peers.sweep(at(60_000));
             assert_eq!(peers.testimonies, 1, "{ways:?}");
@@ -246,7 +246,7 @@ fn what_only_an_alert_told_goes_after_a_minute_and_what_the_state_plane_told_sta
 fn who_gossips_slowly_is_heard_for_longer() {
     let heard_at_the_end_of = |interval: u64, ms: u64| {
         let mut peers = Peers::new(PeerTimeouts::of_gossip_every(Duration::from_millis(interval)));
-        peers.hear(at(0), &testimony("a", (1, 1), 1), BY_STATE);
+        peers.hear(at(0), &testimony("a", 1, 1, 1), BY_STATE);
         company(&peers, at(ms)).0 == 1
     };
     for (interval, until) in [(50, 3_000), (500, 3_000), (501, 3_006), (60_000, 360_000)] {
@@ -257,7 +257,7 @@ fn who_gossips_slowly_is_heard_for_longer() {
 #[test]
 fn one_given_by_name_is_alive_in_whatever_life_it_speaks() {
     let mut peers = no_peers();
-    peers.hear(at(0), &testimony("a", (7, 1), 1), BY_STATE);
+    peers.hear(at(0), &testimony("a", 7, 1, 1), BY_STATE);
     let view = HostView { host: HostId::new("a"), incarnation: 0, heard: Duration::ZERO, liveness: Liveness::Live };
     peers.update(at(9_000), vec![view]);
     assert_eq!(company(&peers, at(9_000)), (1, 1));

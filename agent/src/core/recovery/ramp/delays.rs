@@ -45,7 +45,7 @@ impl Delays {
     /// calls. With few calls it is capped below the target, so that they do not cut the share.
     pub fn delay(self) -> u32 {
         let third = self.below(THIRD_PERCENT);
-        if self.calls() < FEW { third.min(DELAY_SOUGHT - 1) } else { third }
+        if self.calls() < FEW { third.min(DELAY_TARGET - 1) } else { third }
     }
 
     /// Whether the median delay ends a climb, which is fast and must stop in time. Fewer than six calls need a
@@ -57,7 +57,7 @@ impl Delays {
 
     /// Whether the median delay reaches the target.
     pub(super) fn is_a_queue(self) -> bool {
-        self.below(50) >= DELAY_SOUGHT
+        self.below(50) >= DELAY_TARGET
     }
 
     fn below(self, percent: u64) -> u32 {
@@ -91,10 +91,10 @@ pub const DELAY_CLASSES: usize = 6;
 
 /// The upper bound of each class, in thousandths of the tolerable delay. The last class is unbounded, and is treated as
 /// ending at twice the tolerable delay.
-const DELAYS: [u32; DELAY_CLASSES] = [50, 100, 200, 400, BORNE, 2 * BORNE];
+const DELAYS: [u32; DELAY_CLASSES] = [50, 100, 200, 400, TOLERABLE, 2 * TOLERABLE];
 
 /// The tolerable delay, on the scale of thousandths.
-pub(super) const BORNE: u32 = 1_000;
+pub(super) const TOLERABLE: u32 = 1_000;
 
 /// A third of the calls: more than are ever fast by luck, and enough left out that a service with two sorts of calls is
 /// judged by the faster one.
@@ -104,7 +104,7 @@ const THIRD_PERCENT: u64 = 35;
 pub(super) const DELAY_NONE: u32 = 100;
 
 /// The target delay: a service with a short queue is never idle.
-pub(super) const DELAY_SOUGHT: u32 = 350;
+pub(super) const DELAY_TARGET: u32 = 350;
 
 const DELAY_SURE: u32 = 600;
 

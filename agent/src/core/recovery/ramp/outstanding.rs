@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::delays::{BORNE, DELAY_NONE, Delays};
+use super::delays::{DELAY_NONE, Delays, TOLERABLE};
 use crate::core::time::MonoTime;
 
 /// How long a granted call may take.
@@ -29,7 +29,7 @@ pub(super) struct Outstanding {
 pub(super) struct PendingCall {
     pub(super) at: MonoTime,
     /// How much later than usual it may end.
-    borne: Duration,
+    tolerable_delay: Duration,
     slow_at: MonoTime,
     /// When the call is given up: at the end of its lease, or at four times its tolerable latency. A client that
     /// acquires but never calls must not block others for long.
@@ -42,11 +42,11 @@ impl Outstanding {
     }
 
     pub(super) fn begin(&mut self, now: MonoTime, number: u64, usual: Duration, limits: CallLimits) {
-        let limit = bearable(usual, limits.timeout);
-        let borne = limit.saturating_sub(usual);
+        let limit = tolerable_latency(usual, limits.timeout);
+        let tolerable_delay = limit.saturating_sub(usual);
         self.limit = if self.calls.is_empty() { limit } else { self.limit.max(limit) };
         let until = now + limits.lease.min((limit * 4).max(MISSED_MIN));
-        let call = PendingCall { at: now, borne, slow_at: now + limit, until };
+        let call = PendingCall { at: now, tolerable_delay, slow_at: now + limit, until };
         self.calls.insert(number, call);
     }
 
@@ -84,20 +84,20 @@ impl Outstanding {
 
 impl PendingCall {
     fn is_late(&self, now: MonoTime) -> bool {
-        now + self.borne / 2 >= self.slow_at
+        now + self.tolerable_delay / 2 >= self.slow_at
     }
 
     /// Returns its time above the baseline at `now`, in thousandths of the tolerable delay.
     pub(super) fn delay(&self, now: MonoTime, usual: Duration) -> u32 {
         let late = now.since(self.at).saturating_sub(usual).as_nanos();
-        u32::try_from(late * u128::from(BORNE) / self.borne.as_nanos().max(1)).unwrap_or(u32::MAX)
+        u32::try_from(late * u128::from(TOLERABLE) / self.tolerable_delay.as_nanos().max(1)).unwrap_or(u32::MAX)
     }
 }
 
 /// Returns the latency at which a call is too late, even if it has not ended: two fifths of its timeout, but between
 /// two and ten times the baseline.
-pub(super) fn bearable(usual: Duration, timeout: Option<Duration>) -> Duration {
-    let most = (usual * 10).max(BORNE_MIN);
+pub(super) fn tolerable_latency(usual: Duration, timeout: Option<Duration>) -> Duration {
+    let most = (usual * 10).max(TOLERABLE_MIN);
     timeout.map_or(most, |timeout| (timeout * 2 / 5).min(most).max(usual * 2).min(timeout))
 }
 
@@ -105,4 +105,4 @@ pub(super) fn bearable(usual: Duration, timeout: Option<Duration>) -> Duration {
 const MISSED_MIN: Duration = Duration::from_secs(10);
 
 /// A floor for the tolerable latency: however fast the probes were, shorter delays are not caused by load alone.
-const BORNE_MIN: Duration = Duration::from_millis(100);
+const TOLERABLE_MIN: Duration = Duration::from_millis(100);

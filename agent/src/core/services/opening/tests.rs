@@ -11,7 +11,11 @@ fn order() -> ProbeOrder {
 
 fn entered() -> Opening {
     let (judged, on_hearsay, been) = (Judgement::default(), true, Duration::ZERO);
-    Opening::enter(at(9_000), Entering { number: 3, how: WayIn::Joined, hosts: 2, judged, on_hearsay, been }, order())
+    Opening::enter(
+        at(9_000),
+        OpeningEntry { number: 3, how: WayIn::Joined, hosts: 2, judged, on_hearsay, been },
+        order(),
+    )
 }
 
 fn at(ms: u64) -> MonoTime {
@@ -30,8 +34,8 @@ fn it_tells_the_phase_of_the_breaker_and_closed_its_own_for_ten_seconds() {
     assert_eq!(age(&breaker, &opening), (Phase::Open, 3));
     breaker.probe_together(at(10_000));
     assert_eq!(age(&breaker, &opening), (Phase::HalfOpen, 2));
-    assert_eq!(opening.told_until(), None);
+    assert_eq!(opening.reported_until(), None);
     opening.close(at(11_000));
     assert_eq!(age(&breaker, &opening), (Phase::Closed, 1));
-    assert_eq!(opening.told_until(), Some(at(21_000)));
+    assert_eq!(opening.reported_until(), Some(at(21_000)));
 }

@@ -86,7 +86,7 @@ proptest! {
                     let overdue = id.and_then(|id| permits.peek(id).copied());
                     prop_assert_eq!(overdue.map(|permit| permit.until), first.filter(|until| *until <= now));
                     match (id, overdue) {
-                        (Some(id), Some(permit)) if permit.holder.is_there() => {
+                        (Some(id), Some(permit)) if permit.holder.is_connected() => {
                             permits.outlive_lease(id, permit.grants);
                             let known = out.iter_mut().find(|(other, _)| *other == id).expect("it is out");
                             known.1.is_probe = false;
@@ -100,7 +100,7 @@ proptest! {
                     let is_full = out.len() >= LIMIT;
                     let taken = permits.take_stale(now, LIMIT);
                     prop_assert!(taken.is_none_or(|permit| !permit.is_probe && permit.until <= now));
-                    prop_assert!(taken.is_none_or(|permit| is_full || !permit.holder.is_there()));
+                    prop_assert!(taken.is_none_or(|permit| is_full || !permit.holder.is_connected()));
                     taken
                 }
                 Step::Wait(ms) => {

@@ -20,8 +20,8 @@ fn told(stay: Option<(u64, Phase)>) -> Testimony {
 }
 
 fn seen(testimony: &Testimony, age: Duration, cutoff: Cutoff) -> ([u32; SPANS], bool) {
-    let word = HostStatus::default();
-    let caller = CallingPeer { host: &testimony.host, word: &word, rate: 0, told: Some((testimony, age)) };
+    let status = HostStatus::default();
+    let caller = CallingPeer { host: &testimony.host, status: &status, rate: 0, told: Some((testimony, age)) };
     (caller.spans(cutoff).0.map(|span| span.failed), caller.is_standing(cutoff))
 }
 

@@ -8,7 +8,7 @@ use crate::core::calls::trailing::Trailing;
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Learned {
+pub(super) struct LinkBaseline {
     /// The current day and the previous one.
     days: [Period; 2],
     since: MonoTime,
@@ -49,7 +49,7 @@ struct Limit {
     known: u64,
 }
 
-impl Learned {
+impl LinkBaseline {
     pub(super) fn learn(&mut self, now: MonoTime, calls: &Observation<'_>) {
         // The first calls are learned at once, to get a baseline quickly. Not every client reports durations.
         let known = if self.fresh.durations.total() > 0 { self.timed() } else { self.calls() };

@@ -17,7 +17,7 @@ use super::Delays;
 use crate::core::policy::Rate;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Normal {
+pub(super) struct RampBaseline {
     /// The estimated latency; zero if unknown.
     time: Duration,
     /// The lowest estimate accepted.
@@ -30,7 +30,7 @@ pub(super) struct Normal {
     failing: u32,
 }
 
-impl Normal {
+impl RampBaseline {
     /// Starts from the latency of the probes and that from before the outage. Probes have the service to themselves,
     /// and a service that always handles many calls at once takes longer for each.
     pub(super) fn of(probes: Duration, before: Duration) -> Self {
@@ -52,12 +52,12 @@ impl Normal {
         self.fastest = self.fastest.min(time);
         self.calls = self.calls.saturating_add(1);
         if is_quiet {
-            self.is_said_to_take(time * FASTEST_OF_MANY / 10);
+            self.lower_to(time * FASTEST_OF_MANY / 10);
         }
     }
 
     /// Lowers the estimate to `time`, but not below `least`.
-    pub(super) fn is_said_to_take(&mut self, time: Duration) {
+    pub(super) fn lower_to(&mut self, time: Duration) {
         if !time.is_zero() && (self.time.is_zero() || time < self.time) {
             self.time = time.max(self.least);
         }
