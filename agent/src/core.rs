@@ -5,7 +5,6 @@
 //!
 //! 1. `time`, `name`, `fnv`, `guards`, `judgement` and `outcome` are plain values.
 //! 2. `policy` configures a service, `calls` and `latency` count and time its calls, and `reason` explains its state.
-//!    The first three are the exception: they use each other's types.
 //! 3. `recovery` has the shared probes and the ramp. `breaker` is the state machine of one service.
 //! 4. `digest` is what hosts send each other. `services` stores all tracked services, with their permits and openings.
 //! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves an opening.

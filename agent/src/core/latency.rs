@@ -6,14 +6,8 @@
 use std::time::Duration;
 
 use super::calls::durations::Durations;
+pub use super::policy::{LatencyLimit, Quantile};
 use super::time::MonoTime;
-
-/// An upper limit on a latency quantile.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LatencyLimit {
-    pub quantile: Quantile,
-    pub at_most: Duration,
-}
 
 /// Calls take longer than their service's policy says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,13 +16,6 @@ pub struct Exceeded {
     /// Whether calls above the limit now count as timeouts.
     pub is_critical: bool,
     pub found: Duration,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Quantile {
-    P50,
-    P95,
-    P99,
 }
 
 /// Histograms of the current and the previous minute.
@@ -81,24 +68,6 @@ impl LatencyLimit {
     pub fn exceeded_by(self, calls: &Durations) -> Option<Duration> {
         let found = calls.quantile(self.quantile.per_mille()).filter(|_| calls.total() >= LEAST_CALLS);
         found.filter(|found| *found > self.at_most)
-    }
-}
-
-impl Quantile {
-    pub fn per_mille(self) -> u32 {
-        match self {
-            Self::P50 => 500,
-            Self::P95 => 950,
-            Self::P99 => 990,
-        }
-    }
-
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::P50 => "p50",
-            Self::P95 => "p95",
-            Self::P99 => "p99",
-        }
     }
 }
 

@@ -8,7 +8,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::latency::LatencyLimit;
 use super::name::ServiceName;
 use super::outcome::{Call, Kind, Outcome};
 
@@ -69,6 +68,38 @@ pub enum WindowShape {
         /// How many; at least 1, at most [`BUCKETS_MAX`].
         buckets: usize,
     },
+}
+
+/// An upper limit on a latency quantile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LatencyLimit {
+    pub quantile: Quantile,
+    pub at_most: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quantile {
+    P50,
+    P95,
+    P99,
+}
+
+impl Quantile {
+    pub fn per_mille(self) -> u32 {
+        match self {
+            Self::P50 => 500,
+            Self::P95 => 950,
+            Self::P99 => 990,
+        }
+    }
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::P50 => "p50",
+            Self::P95 => "p95",
+            Self::P99 => "p99",
+        }
+    }
 }
 
 /// The sensitivity of adaptive detection.
