@@ -1,5 +1,5 @@
-//! A table of what several policies would have done: with the calls of an access log (`breakerd replay --access-log`), or with those
-//! that agents remember (`breakerd advise`).
+//! Compares policies in a table, on the calls of an access log (`breakerd replay --access-log`) or on the incidents
+//! that the agent has recorded (`breakerd advise`).
 
 mod live;
 
@@ -30,7 +30,7 @@ pub(crate) fn advise(file: &Path, asked: &Replay, config: Option<&Config>) -> Re
     let failing = log.services.iter().filter(|service| service.failed > 0);
     let wanted = failing.clone().take(if is_text { SHOWN } else { usize::MAX });
     for calls in wanted {
-        // A log without names is of one service, which may have a policy of its own.
+        // A log without service names covers a single service, which may have its own policy.
         let named = ServiceName::parse(&calls.service).ok().or_else(|| asked.service.clone());
         let service = named.map_or_else(|| ServiceName::parse("service"), Ok)?;
         if is_text {
@@ -59,7 +59,7 @@ pub(crate) fn advise(file: &Path, asked: &Replay, config: Option<&Config>) -> Re
     say(&format!("{}\n", notes.join("; ")))
 }
 
-/// Row by row, because a long log takes a while. The best policy, if any is better than none.
+/// Prints row by row, because a long log takes a while. Returns the best policy, if it beats having no breaker.
 fn table<'a>(
     service: &ServiceName,
     calls: &ServiceCalls,
@@ -77,7 +77,7 @@ fn table<'a>(
                 }
                 verdict
             }
-            // What refuses unknown services has nothing to say of this one.
+            // This configuration does not admit the service, so it gets no row.
             Err(_unknown) => continue,
         };
         say(&format!("{failed:>9} {spared:>9} {lost:>9} {trips:>6} {false_trips:>6}  {policy}\n"))?;
@@ -107,8 +107,8 @@ fn document(service: &ServiceName, calls: &ServiceCalls, policies: &[(&str, Conf
     say(&format!("{}\n", visible_json(&document.to_string())))
 }
 
-/// What the policy of the given configuration is called.
+/// The label of the user's own policy.
 const YOURS: &str = "yours";
 
-/// Services that are shown as text, those with the most failures.
+/// Text output shows only this many services, those with the most failures.
 const SHOWN: usize = 10;

@@ -1,8 +1,8 @@
-//! Makes health checks: pings services when the driver says so, and tells it what came of each.
+//! Runs health checks: pings services at the driver's request and reports each result.
 //!
-//! Whatever is at the other end can take no more than its time limit and a few kilobytes: an answer's status is read and its
-//! body is not, a redirect is no good answer, and a command is killed when its time is over. How a ping is made is an argument
-//! of the agent ([`Pinger`]), because simulated services are pinged otherwise.
+//! A target can cost no more than its timeout and a few kilobytes: only the status of a response is read, a redirect
+//! counts as a failure, and a command is killed at its timeout. The [`Pinger`] is passed in, because the simulator has
+//! its own.
 
 mod command;
 mod grpc;
@@ -20,15 +20,15 @@ use tokio_util::sync::CancellationToken;
 use crate::config::Ping;
 use crate::mail::{Mail, PingOrder};
 
-/// Pings a service. What is wrong, if it does not answer well.
+/// Pings a service. The error says why the ping failed.
 pub type Pinger = Arc<dyn Fn(PingOrder) -> Pin<Box<dyn Future<Output = Result<(), String>> + Send>> + Send + Sync>;
 
-/// The one of real services.
+/// Returns the pinger for real services.
 pub fn over_the_network() -> Pinger {
     Arc::new(|order| Box::pin(ping(order.check.ping)))
 }
 
-/// Makes the pings that are ordered, some at a time, until told to stop.
+/// Runs the requested pings with bounded concurrency until `stop` is cancelled.
 pub async fn run(
     pinger: Pinger,
     mut orders: mpsc::Receiver<PingOrder>,
@@ -69,10 +69,10 @@ async fn connect(address: &str) -> Result<TcpStream, String> {
     TcpStream::connect(address).await.map_err(|error| error.to_string())
 }
 
-/// What access logs show.
+/// The `User-Agent` header of pings.
 const AGENT: &str = concat!("breakerd/", env!("CARGO_PKG_VERSION"));
 
-/// Pings under way at a time: with the usual time limit, 2,000 dead services are pinged in half of the usual interval.
+/// Most concurrent pings. With the default timeout, 2,000 dead services are pinged in half the default interval.
 const AT_ONCE_MAX: usize = 256;
 
 #[cfg(test)]

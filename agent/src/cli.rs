@@ -160,10 +160,9 @@ pub(crate) struct Advise {
     pub(crate) format: LogFormat,
 }
 
-/// The command line, and what of it replaces what a file says.
+/// Parses the command line and collects the flags that override the configuration file.
 ///
-/// Flags may stand before a subcommand or behind it; where both do, the latter hold. Prints help or what was wrong and
-/// exits, where that is all there is to do.
+/// Flags may come before or after a subcommand; those after it win. Prints and exits on `--help` or a usage error.
 pub(crate) fn parse() -> (Cli, Overrides) {
     let matches = without_empty_variables(Cli::command()).try_get_matches().unwrap_or_else(|error| refuse(&error));
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| refuse(&error));
@@ -183,19 +182,19 @@ pub(crate) fn parse() -> (Cli, Overrides) {
     (cli, overrides)
 }
 
-/// Help, or what is wrong with the words: in colour where that is wanted, unless they would steer the terminal.
+/// Prints help or a usage error and exits. A message with control characters is sanitised and printed without colour.
 fn refuse(error: &clap::Error) -> ! {
     let text = error.to_string();
     let shown: Vec<_> = text.split('\n').map(visible).collect();
     if shown.iter().any(|line| matches!(line, Cow::Owned(_))) {
-        // Standard error may be gone; there is nobody else to tell.
+        // If standard error is closed, there is nowhere else to report to.
         write!(std::io::stderr(), "{}", shown.join("\n")).ok();
         std::process::exit(error.exit_code());
     }
     error.exit()
 }
 
-/// A variable that is there and empty is not set: that is how files of variables leave one out.
+/// Treats an empty environment variable as unset, which is how environment files leave one out.
 fn without_empty_variables(command: clap::Command) -> clap::Command {
     let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|value| value.is_empty());
     let command = command.mut_args(|arg| if arg.get_env().is_some_and(is_empty) { arg.env(None) } else { arg });
@@ -216,7 +215,7 @@ impl Flags {
             node_id: self.node_id.as_ref().map(|text| given("node_id", text)),
             gossip_listen: self.gossip_listen.as_ref().map(|text| given("gossip_listen", text)),
             http_listen: self.http_listen.as_ref().map(|text| given("http_listen", text)),
-            // A list of seeds in a variable may end with its comma.
+            // Allow a trailing comma in the environment variable.
             seeds: self
                 .seed
                 .iter()

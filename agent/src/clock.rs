@@ -1,12 +1,11 @@
-//! The one place that makes the time the core is given: nanoseconds since the agent started.
+//! The only source of the core's time: nanoseconds since the agent started.
 //!
-//! There are two clocks, for there are two worlds. On a real host it is the time since the host started, sleep included
-//! (`CLOCK_BOOTTIME`): the clock behind the runtime's timers stands still while a machine is suspended, so an agent that
-//! went by it would take an hour's old evidence for fresh. In tests and simulations it is the runtime's own, which they
-//! stop and move. Both only ever go forward: a wall clock that steps changes nothing.
+//! A real host uses `CLOCK_BOOTTIME`, which includes suspend. The runtime's clock stops while the machine is suspended,
+//! so an agent using it would treat hour-old evidence as fresh. Tests and simulations use the runtime's clock, which
+//! they pause and advance. Both are monotonic: steps of the wall clock have no effect.
 //!
-//! Timers run on the runtime's clock in either world. After a sleep they ring late, by as long as it was; what is due is
-//! then done at the next turn, at the latest half a second after the host woke.
+//! Timers always run on the runtime's clock, so a suspend delays them by its length. Overdue work is done on the next
+//! turn, at most half a second after the host resumes.
 
 use std::time::Duration;
 
@@ -21,24 +20,24 @@ pub struct Clock(Kind);
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    /// The runtime's; since when.
+    /// The runtime's clock, with the start instant.
     Runtime(Instant),
-    /// Another one; what it showed at the start.
+    /// Another clock, with its reading at the start.
     Read { clock: fn() -> Duration, start: Duration },
 }
 
 impl Clock {
-    /// The runtime's clock, from now on: for tests and simulations.
+    /// Starts on the runtime's clock, for tests and simulations.
     pub fn start() -> Self {
         Self(Kind::Runtime(Instant::now()))
     }
 
-    /// The host's clock, from now on, which goes on while the host sleeps.
+    /// Starts on the host's clock, which keeps running during suspend.
     pub fn of_host() -> Self {
         Self::reading(since_boot)
     }
 
-    /// Any clock, from now on. It must never go back.
+    /// Starts on a custom clock, which must be monotonic.
     pub fn reading(clock: fn() -> Duration) -> Self {
         Self(Kind::Read { clock, start: clock() })
     }
@@ -51,7 +50,7 @@ impl Clock {
             }
     }
 
-    /// When the runtime's timers are to ring for this time.
+    /// Converts `time` to a deadline for the runtime's timers.
     pub fn instant(self, time: MonoTime) -> Instant {
         match self.0 {
             Kind::Runtime(start) => start + time.since(MonoTime::START),

@@ -1,10 +1,10 @@
-//! What operators can say, as the core has it and as programs, files and peers write it.
+//! Converts operator commands between the core's type and the serialized one that clients, files and peers use.
 
 use breaker_client::wire::Action;
 
 use crate::core::cluster::orders::Command;
 
-/// What was written.
+/// Converts from the serialized form.
 pub fn read(written: Action) -> Command {
     match written {
         Action::ForceOpen => Command::ForceOpen,
@@ -16,7 +16,7 @@ pub fn read(written: Action) -> Command {
     }
 }
 
-/// What is to be written.
+/// Converts to the serialized form.
 pub fn written(command: Command) -> Action {
     match command {
         Command::ForceOpen => Action::ForceOpen,

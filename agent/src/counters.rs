@@ -74,9 +74,9 @@ counters! {
     /// The sum of the ages of the alerts heard.
     alerts_heard_age_us,
 
-    /// Connections accepted, those refused as one too many included.
+    /// Connections accepted, including those then refused at the limit.
     connections_accepted,
-    /// Connections refused because there were as many as the agent allows.
+    /// Connections refused because the limit was reached.
     connections_refused_full,
     /// Times that accepting a connection failed (out of file descriptors, mostly).
     server_accept_errors,
@@ -88,80 +88,77 @@ counters! {
     connections_no_common_version,
     /// Connections closed for a frame that was too large or no request.
     connections_malformed,
-    /// Connections closed because nothing was asked for too long.
+    /// Connections closed by the idle timeout.
     connections_closed_idle,
-    /// Connections cut off because their client did not take its answers.
+    /// Connections cut off because the client did not read its answers.
     connections_cut_off_slow,
     /// Requests answered `busy` because the driver was behind.
     server_answers_busy,
     /// Answers replaced by a failure because they did not fit in a frame.
     server_answers_too_large,
-    /// Sessions that died of a bug of ours.
     server_sessions_panicked,
 
-    /// Bytes of the largest failure digest told, its service's name included, and in an alert its host's; on the state
-    /// plane before base64.
+    /// Size of the largest failure digest sent, including the service name and, in an alert, the host name. On the
+    /// state plane it is measured before base64.
     gossip_digest_bytes_max,
     /// Times gossip died and was started again.
     gossip_deaths,
-    /// Times another agent was heard under our node id with a number not below ours.
+    /// Times another agent used our node id with an equal or higher incarnation.
     gossip_name_clashes,
     /// Values written for peers to read, and deleted.
     gossip_writes,
     /// Services left out because more are in trouble than may be published.
     gossip_unpublished,
-    /// Genuine messages that chitchat does not understand.
+    /// Authentic messages that chitchat cannot decode.
     gossip_unreadable,
-    /// Genuine messages dropped because chitchat was behind.
+    /// Authentic messages dropped because chitchat was behind.
     gossip_inbox_full,
-    /// Values of peers that are not what their key promises.
+    /// Values from peers that do not have the format their key requires.
     gossip_malformed_values,
     /// Values of peers older than what was heard before.
     gossip_stale_values,
-    /// Peers, or digests of one, beyond what is kept.
+    /// Peers, or failure digests of a peer, dropped at a limit.
     gossip_beyond_limits,
-    /// Testimonies of ours, and what they were judged by, pushed to peers.
+    /// Our testimonies, and the evidence they were judged by, pushed to peers.
     gossip_alerts_sent,
     /// Testimonies that peers pushed here, new or not.
     gossip_alerts_received,
     /// Of these, passed on.
     gossip_alerts_relayed,
-    /// Not pushed or passed on because nobody needs them: a service known to be refused, one more host that joined.
+    /// Not pushed or relayed because redundant: the service is known to be refused, or just one more host joined.
     gossip_alerts_suppressed,
     /// Lost to a limit: the queue, the budget of lone failures, the length of an entry, the driver's mailbox.
     gossip_alerts_dropped,
-    /// Ours, not pushed because they had waited for too long, and theirs, not passed on for the same reason.
+    /// Alerts not pushed or relayed because they had waited too long.
     gossip_alerts_late,
-    /// Testimonies that cannot be, or are another cluster's.
+    /// Testimonies that are invalid or belong to another cluster.
     gossip_alerts_malformed,
     /// Datagrams of alerts sent.
     gossip_alert_datagrams_sent,
     /// Peers greeted, so that the first alert to them is used when it arrives.
     gossip_greetings,
-    /// Times this agent itself was away, and all that came meanwhile was dropped.
+    /// Times this agent was paused and dropped everything that arrived meanwhile.
     gossip_away,
-    /// Messages dropped because this agent was away when they came.
+    /// Messages dropped because they arrived while this agent was paused.
     gossip_away_dropped,
-    /// Messages not sent because this agent had just been away, and chitchat made up for the turns it missed.
+    /// Messages not sent because chitchat was catching up on the rounds it missed during a pause.
     gossip_away_unsent,
     /// Times the list of known incarnations grew to where chitchat will soon fail.
     gossip_size_alarms,
 
     /// Datagrams handed to the socket.
     seal_sent,
-    /// Bytes of these.
     seal_sent_bytes,
     /// Datagrams the socket would not take.
     seal_send_errors,
     /// Messages not sent because they are longer than allowed.
     seal_oversized_messages,
-    /// Datagrams that came, whatever became of them.
+    /// Datagrams received, valid or not.
     seal_received,
-    /// Bytes of these.
     seal_received_bytes,
     /// Errors of the socket while receiving.
     seal_receive_errors,
-    /// Genuine, new and meant for this life: they were used.
+    /// Authentic, new and addressed to the current boot id.
     seal_accepted,
     /// Too short to hold anything.
     seal_truncated,
@@ -171,17 +168,17 @@ counters! {
     seal_forged,
     /// Sealed with a key that is not in the keyring.
     seal_wrong_key,
-    /// Genuine but not understood: another version's, or a part that cannot be.
+    /// Authentic but unreadable: from another version, or with an invalid part.
     seal_malformed,
-    /// Seen before, too old to tell, or our own come back.
+    /// Duplicates, datagrams too old to check, and our own reflected back.
     seal_replayed,
-    /// Meant for another life of this agent, or for nobody yet.
+    /// Addressed to another boot id of this agent, or to none yet.
     seal_stale_boot,
     /// For a plane this agent does not know.
     seal_unknown_plane,
     /// From or to an address beyond loopback, without a key.
     seal_non_loopback,
-    /// Parts that never came, of messages given up.
+    /// Missing parts of messages whose reassembly was abandoned.
     seal_parts_lost,
     /// Answers to a stale boot id, so that its sender learns the present one.
     seal_hellos_sent,

@@ -1,10 +1,10 @@
-//! The whole agent, wired: driver, server and gossip as tasks of one parent.
+//! Wires the agent together: driver, server and gossip run as tasks of one parent.
 //!
-//! [`run`] is the one wiring there is. The daemon calls it with a Unix socket and a UDP socket, the simulator with
-//! simulated ones; what differs between worlds comes in as an argument ([`Seams`]) and nothing else does.
+//! [`run`] is the only wiring. The daemon calls it with a Unix socket and a UDP socket, the simulator with simulated
+//! ones. [`Seams`] holds exactly what differs between the two.
 //!
-//! Every task here is noticed when it dies. Driver and server are the agent: if one dies the agent stops with an error,
-//! and whoever supervises it starts a new one. Gossip is not: breakers work on without it, and it is started again.
+//! If the driver or the server dies, the agent stops with an error and its supervisor starts a new one. If gossip dies,
+//! it is restarted in place, and breakers keep working meanwhile.
 
 mod tuning;
 mod upkeep;
@@ -43,67 +43,63 @@ use self::tuning::tune;
 pub use self::upkeep::{KeepKeys, Memory, Reload, Watchdog};
 use self::upkeep::{keep_keys, read_again, remember, stay_alive};
 
-/// What differs between the worlds an agent can run in.
+/// Everything that differs between a real host and a simulation.
 pub struct Seams<L> {
     /// Where clients connect.
     pub listener: L,
-    /// Where gossip goes; `None` for an agent on its own.
+    /// `None` for a standalone agent.
     pub gossip: Option<GossipSeam>,
-    /// Who the agent is in this life.
     pub identity: Identity,
-    /// What tells the time, started with the agent.
+    /// Started together with the agent.
     pub clock: Clock,
-    /// Which protections of the cluster's judgement are on; all, but in a simulation that proves them needed.
+    /// The safeguards of the cluster's judgement. All are on, except in simulations that prove one is needed.
     pub guards: Guards,
-    /// Who looks on, if anybody does.
     pub observer: Option<Observer>,
-    /// Where clients read the agent's decisions; `None` where all have to ask.
+    /// Shared memory with the agent's decisions. Without it, clients ask before each call.
     pub page: Option<Page>,
-    /// Where it speaks HTTP.
+    /// The HTTP listeners.
     pub http: http::Doors,
-    /// Where it serves proxies.
+    /// The listeners for proxies.
     pub proxies: proxies::Doors,
-    /// How services are pinged; `None` where they are not.
+    /// `None` disables health checks.
     pub pinger: Option<Pinger>,
-    /// How its configuration is read again; `None` where there is none to read.
+    /// `None` if there is no configuration to reload.
     pub reload: Option<Reload>,
-    /// Changes how much is logged; `None` where nothing is.
+    /// Changes the log filter; `None` if the agent does not log.
     pub log: Option<LogFilter>,
-    /// What outlives the agent; `None` where nothing does.
+    /// `None` if no state is kept across restarts.
     pub memory: Option<Memory>,
-    /// Who wants to know that the agent is alive; `None` if nobody does.
+    /// The service manager's watchdog, if it has one.
     pub watchdog: Option<Watchdog>,
 }
 
-/// What gossip needs from the world.
+/// The socket, keys and callbacks that gossip needs.
 pub struct GossipSeam {
     pub datagrams: Arc<dyn Datagrams>,
-    /// Where peers reach it.
+    /// The address at which peers reach this agent.
     pub advertise: std::net::SocketAddr,
-    /// The keys; without any, only loopback addresses are spoken with.
+    /// Without keys, gossip is restricted to loopback addresses.
     pub keys: Option<Ring>,
-    /// Writes down how operators have changed the keys; whether that worked. It may take its time.
     pub keep_keys: KeepKeys,
-    /// Told of every incarnation gossip takes beyond the first, before it is used.
+    /// Called whenever gossip raises the incarnation, before the new one is used.
     pub on_incarnation: Arc<dyn Fn(u64) + Send + Sync>,
-    /// How peers become known.
     pub membership: Membership,
 }
 
 /// Why an agent stopped by itself.
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonError {
-    /// A part the agent cannot be without has died: a bug.
+    /// An essential task has died, which is a bug.
     #[error("the {part} has died: {why}")]
     Died {
         part: &'static str,
-        /// What it left behind.
+        /// The panic message, or a note that the task returned.
         why: String,
     },
 }
 
-/// Runs an agent until `shutdown` is ready: then clients get the answers to what they have asked, peers are told, and
-/// all is over within [`STOP_MAX`].
+/// Runs an agent until `shutdown` completes. It then answers pending requests, notifies its peers, and returns within
+/// [`STOP_MAX`].
 ///
 /// # Errors
 /// [`DaemonError`] if it stopped by itself.
@@ -208,7 +204,7 @@ pub async fn run<L: Listener>(
     stop.cancel();
     let ended = timeout(STOP_MAX, async {
         tokio::join!(server.join_next(), talk.join_next(), web.join_next(), beside.join_next());
-        // The mailbox is closed once its last writers are gone; what they left in it is still applied.
+        // The mailbox closes when its last sender is dropped. The driver still applies the remaining mail.
         driver.join_next().await;
         while memory.join_next().await.is_some() {}
     });
@@ -218,7 +214,7 @@ pub async fn run<L: Listener>(
     died.map_or(Ok(()), Err)
 }
 
-/// What it takes to start gossip, again and again.
+/// Everything needed to start and restart gossip.
 struct Gossip {
     config: Arc<Config>,
     seam: GossipSeam,
@@ -233,11 +229,11 @@ struct Gossip {
 }
 
 impl Gossip {
-    /// Gossips until told to stop. Gossip looks after itself; should it die all the same, it is started again under a
-    /// higher incarnation.
+    /// Runs gossip until `stop` is cancelled. Gossip handles its own failures; if the task dies anyway, it is restarted
+    /// with a higher incarnation.
     async fn keep_running(self, stop: CancellationToken) {
         let incarnation = Arc::new(AtomicU64::new(self.identity.incarnation));
-        // Not the driver's stream of chance, which begins with the seed itself.
+        // Invert the seed to get a different random stream from the driver's.
         let mut rng = StdRng::from_seed(self.identity.seed.map(|byte| !byte));
         loop {
             let setup = self.setup(&incarnation, &mut rng);
@@ -299,7 +295,7 @@ impl DaemonError {
     }
 }
 
-/// A task whose end can be waited for, and that ends with whoever waits.
+/// Spawns a task that can be awaited, and is aborted when the returned set is dropped.
 fn alone(task: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> {
     let mut set = JoinSet::new();
     set.spawn(task);
@@ -310,5 +306,5 @@ fn alone(task: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> {
 /// five.
 pub const STOP_MAX: Duration = Duration::from_secs(4);
 
-/// How long to wait before gossip is started again after it died altogether.
+/// The pause before a dead gossip task is restarted.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);

@@ -1,9 +1,9 @@
 //! The seam through which datagrams leave and reach the agent: a real UDP socket in the daemon, a simulated one in the
 //! simulator. Nothing above it knows which.
 //!
-//! The real socket has a larger buffer than the system gives by default, which holds some 270 small datagrams: less than a
-//! hundred hosts send when a service dies for all of them. What finds it full all the same is dropped by the system without
-//! a word to the program. Only the system's list of sockets has the count; it is read when somebody asks.
+//! The real socket enlarges its receive buffer. The default holds about 270 small datagrams, fewer than a hundred hosts
+//! send when a service fails for all of them. If the buffer still overflows, the kernel drops datagrams silently. Only
+//! its socket table in `/proc` has the count, which is read on demand.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,22 +22,22 @@ pub trait Datagrams: Send + Sync + 'static {
     /// Sends one datagram. A datagram may be lost without an error.
     ///
     /// # Errors
-    /// Whatever the socket says; the socket stays usable.
+    /// Any socket error. The socket stays usable.
     async fn send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<()>;
 
-    /// Waits for one datagram; its length and sender. What does not fit in `buffer` is cut off. Cancel safe.
+    /// Waits for one datagram and returns its length and sender. Truncates it to fit `buffer`. Cancel safe.
     ///
     /// # Errors
-    /// Whatever the socket says; the socket stays usable.
+    /// Any socket error. The socket stays usable.
     async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
     /// The address the socket is bound to.
     ///
     /// # Errors
-    /// Whatever the socket says.
+    /// Any socket error.
     fn local_addr(&self) -> io::Result<SocketAddr>;
 
-    /// Datagrams that found the socket's buffer full, as far as known.
+    /// How many datagrams are known to have been dropped because the receive buffer was full.
     fn overflowed(&self) -> u64;
 }
 
@@ -48,7 +48,7 @@ pub struct Udp {
     overflowed: Mutex<Overflowed>,
 }
 
-/// What the system's list said last.
+/// The cached drop count from the kernel's socket table.
 #[derive(Clone, Copy, Debug, Default)]
 struct Overflowed {
     datagrams: u64,
@@ -59,10 +59,10 @@ impl Udp {
     /// Binds a socket, with as large a buffer as the system allows up to [`BUFFER`].
     ///
     /// # Errors
-    /// Whatever the system says to the address. A smaller buffer is no error.
+    /// If the address cannot be bound. Getting a smaller buffer is not an error.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         let socket = UdpSocket::bind(address).await?;
-        // The first is for root, whom no limit holds; others get what `net.core.rmem_max` allows.
+        // Only root may force the size. Other users get what `net.core.rmem_max` allows.
         if set_socket_recv_buffer_size_force(&socket, BUFFER).is_err() {
             set_socket_recv_buffer_size(&socket, BUFFER)?;
         }
@@ -90,11 +90,11 @@ impl Datagrams for Udp {
         self.socket.local_addr()
     }
 
-    /// Reads the system's list at most once a second; it has a line for each UDP socket of the host.
+    /// Reads the socket table at most once a second, because it has a line for each UDP socket of the host.
     fn overflowed(&self) -> u64 {
         let mut known = self.overflowed.lock().unwrap_or_else(PoisonError::into_inner);
         if known.read.is_none_or(|at| at.elapsed() >= READ_EVERY) {
-            // Where there is no such list, nothing is known to be dropped.
+            // If the table cannot be read, keep the last count.
             let datagrams = self.read_overflowed().unwrap_or(known.datagrams);
             *known = Overflowed { datagrams, read: Some(Instant::now()) };
         }
@@ -102,19 +102,19 @@ impl Datagrams for Udp {
     }
 }
 
-/// What the system has dropped for the socket of that number, by its list of sockets (proc_net_udp(5)): the number is the
-/// tenth word of a line, the count the last one.
+/// Finds a socket's drop count in the socket table (proc_net_udp(5)). The inode is the tenth field of a line, and the
+/// count is the last.
 fn dropped(list: &str, inode: u64) -> Option<u64> {
     let mut lines = list.lines().map(str::split_whitespace);
     let found = lines.find(|words| words.clone().nth(9).and_then(|word| word.parse().ok()) == Some(inode))?;
     found.last()?.parse().ok()
 }
 
-/// How often the system's list is read at most: with hundreds of sockets in it that takes a millisecond.
+/// Shortest interval between reads of the socket table. With hundreds of sockets a read takes a millisecond.
 const READ_EVERY: Duration = Duration::from_secs(1);
 
-/// Bytes asked for; Linux doubles them for what it keeps beside each datagram. Holds 5,000 small datagrams: what 500 hosts
-/// send in the moment in which an outage is told.
+/// The requested buffer size in bytes, which Linux doubles for its bookkeeping. It holds 5,000 small datagrams: the
+/// burst that 500 hosts send at the start of an outage.
 pub const BUFFER: usize = 2 * 1024 * 1024;
 
 #[cfg(test)]

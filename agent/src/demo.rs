@@ -1,7 +1,7 @@
 //! `breakerd demo`: three agents, a real HTTP service that fails now and then, and callers, for a minute.
 //!
-//! The agents are whole ones, wired as the daemon wires them, with sockets of their own in a temporary folder. What they do can be
-//! watched on the first one's dashboard and is told here line by line.
+//! These are complete agents, wired like the daemon, with their sockets in a temporary folder. Their transitions are
+//! printed, and shown on the first agent's dashboard.
 
 mod callers;
 mod service;
@@ -39,7 +39,7 @@ use service::{Flaky, Mood};
 
 type Anything = Box<dyn Error>;
 
-/// Runs for so long, with the dashboard at this address or, where none was asked for and it is taken, at another port.
+/// Runs the demo. Without a `dashboard` address it uses the default port, or any free one if that is taken.
 pub(crate) fn run(lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), Anything> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let folder = Folder::new()?;
@@ -71,7 +71,7 @@ async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -
         agents.spawn(daemon::run(Arc::new(config), seams, stop.clone().cancelled_owned()));
         seeds.push(address);
         clients.push(Client::connect(&socket));
-        // Callers do not wait for an agent, but who tells the story does.
+        // Callers give up on an agent quickly. The clients that print events need a longer deadline.
         readers.push(Client::connect_with(Connector::path(&socket), &Options::with_deadline(PATIENCE)));
     }
     let tally = Arc::new(Tally::default());
@@ -151,7 +151,7 @@ fn agent(
     Ok((config, seams))
 }
 
-/// Tells what the breakers of a host do.
+/// Prints the transitions of a host's breakers.
 async fn follow(began: Instant, host: String, mut watch: Watch) {
     while let Some(Ok(event)) = watch.next().await {
         let Event::Transition { service, from, to, reason, .. } = event else { continue };
@@ -161,14 +161,14 @@ async fn follow(began: Instant, host: String, mut watch: Watch) {
             (_, State::Closed) => "lets all calls go to",
             _ => continue,
         };
-        // Nobody reads it any more.
+        // Standard output is closed.
         if say(&format!("{}  {host} {what} {service}: {}\n", time(began.elapsed()), reason.text)).is_err() {
             return;
         }
     }
 }
 
-/// The dashboard's address: the one that was asked for, else the usual port, else any.
+/// Binds the dashboard to the requested address, else to the default port, else to any port.
 async fn open(asked: Option<SocketAddr>) -> std::io::Result<TcpListener> {
     match asked {
         Some(address) => TcpListener::bind(address).await,
@@ -189,7 +189,7 @@ fn say(text: &str) -> Result<(), Anything> {
     Ok(out.flush()?)
 }
 
-/// A folder for the sockets, removed with the value.
+/// A folder for the sockets, removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -202,7 +202,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // What is left in a temporary folder harms nobody.
+        // Leftovers in a temporary folder are harmless.
         std::fs::remove_dir_all(&self.0).ok();
     }
 }
@@ -211,7 +211,7 @@ const HOSTS: usize = 3;
 
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The port of the dashboard, where it is free.
+/// The dashboard's default port.
 const PORT: u16 = 7_374;
 
 /// What happens to the service, and when.

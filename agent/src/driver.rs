@@ -1,15 +1,13 @@
 //! The one task that owns the state: waits, applies, carries out.
 //!
-//! All the awaiting is in [`run`]; [`Driver::apply`] and [`Driver::wake`] are synchronous and take the time as an
-//! argument. Everything arrives through one bounded mailbox, so that no two things ever happen at once. Answers and
-//! events leave through each connection's outbox without waiting; a session that does not take its answers loses its
-//! connection, and nobody else notices.
+//! All awaiting is in [`run`]; [`Driver::apply`] and [`Driver::wake`] are synchronous and take the time as an argument.
+//! All input arrives through one bounded mailbox, so nothing runs concurrently. Answers and events go to each
+//! connection's outbox without blocking. A session that does not drain its outbox loses its connection, without
+//! affecting the others.
 //!
-//! Each turn first asks whether it comes too late (`cluster`), then does what is due, then what it came for, and then
-//! carries out what follows from that (`tell`, `publish`).
+//! Each turn handles expired deadlines, then the mail, and then carries out the results (`effects`, `publish`).
 //!
-//! The order of selection in [`run`] is fixed: mail, then time. Time may come last because every mail is preceded by
-//! what is due; an agent that always has mail never waits for its alarm, and is never late all the same.
+//! [`run`] prefers mail to the timer. This cannot starve deadlines, because they are also handled before every mail.
 
 pub mod answers;
 mod checks;
@@ -74,35 +72,34 @@ use reload::ReplyTo;
 use under_way::UnderWay;
 use waiting::WaitingCalls;
 
-/// Who this agent is, in one life.
+/// The identity of this agent for one run.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// Its id in the cluster.
     pub node: String,
     /// The failure domain it is in.
     pub zone: Option<String>,
-    /// Where all chance of this life comes from.
+    /// The seed of all randomness in this run.
     pub seed: [u8; 32],
-    /// The number of this life, higher than that of any before.
+    /// Higher than that of any earlier run.
     pub incarnation: u64,
-    /// What the clock on the wall showed when the agent started, in milliseconds since 1970. Only for what people read.
+    /// The wall-clock start time in milliseconds since 1970. Only for what people read.
     pub born_ms: u64,
     /// Where peers reach it, if it gossips.
     pub gossip_address: Option<std::net::SocketAddr>,
-    /// The user the agent runs as; `None` for nobody.
+    /// The user the agent runs as, if any.
     pub uid: Option<u32>,
-    /// Other users who may do what an operator may, beside root and the agent's own.
+    /// Users with operator rights, besides root and the agent's own user.
     pub operators: BTreeSet<u32>,
 }
 
 impl Identity {
-    /// Whether a user may do what an operator may.
     fn is_operator(&self, uid: u32) -> bool {
         uid == 0 || self.uid == Some(uid) || self.operators.contains(&uid)
     }
 }
 
-/// Where the driver tells others what it does, without ever waiting for them.
+/// The driver's outputs. None of them ever blocks it.
 pub struct Outlets {
     /// What gossip publishes.
     pub published: watch::Sender<Published>,
@@ -110,32 +107,31 @@ pub struct Outlets {
     pub alerts: mpsc::Sender<RaisedAlert>,
     /// What gossip asks all peers.
     pub questions: mpsc::Sender<PeerQuestion>,
-    /// What makes health checks; `None` where nothing does.
+    /// `None` disables health checks.
     pub pings: Option<mpsc::Sender<PingOrder>>,
-    /// Who looks on.
     pub observer: Option<Observer>,
-    /// Where clients read what is decided.
+    /// Shared memory from which clients read decisions.
     pub page: Option<Page>,
-    /// The number of the last event: changes when something has happened.
+    /// The number of the latest event.
     pub happened: watch::Sender<u64>,
-    /// The configuration that holds.
+    /// The current configuration.
     pub config: watch::Sender<Arc<Config>>,
-    /// Wakes whoever reads the configuration again; `None` where there is none to read.
+    /// Wakes the reload task; `None` if there is no configuration to reload.
     pub reload: Option<Arc<Notify>>,
-    /// Changes how much is logged; `None` where nothing is.
+    /// Changes the log filter; `None` if the agent does not log.
     pub log: Option<LogFilter>,
 }
 
-/// Takes the words of `RUST_LOG`; what is wrong with them.
+/// Sets the log filter from `RUST_LOG` syntax, or returns why it is invalid.
 pub type LogFilter = Box<dyn Fn(&str) -> Result<(), String> + Send>;
 
-/// Reads what another part of the agent finds amiss.
+/// Returns the current problems of another part of the agent.
 pub type NoticeSource = Box<dyn Fn() -> Vec<Reason> + Send>;
 
 /// The agent's state and everything that happens to it.
 pub struct Driver {
     engine: Engine,
-    /// What held when the agent started.
+    /// The configuration at startup.
     started_with: Arc<Config>,
     connections: BTreeMap<ConnectionId, Connection>,
     under_way: UnderWay,
@@ -149,38 +145,38 @@ pub struct Driver {
     events: Events,
     ledger: Ledger,
     orders: Orders,
-    /// The keys of gossip; `None` without.
+    /// The gossip keys, if any are configured.
     keys: Option<Keys>,
     pasts: Pasts,
     drills: Drills,
-    /// Policies that the agent has learned.
+    /// Policies chosen by automatic tuning.
     tuned: BTreeMap<ServiceName, &'static str>,
-    /// Who waits for other hosts, by the number of the question.
+    /// History queries that wait for peers, by question number.
     gatherings: BTreeMap<u64, Gathering>,
-    /// Who waits for the configuration to be read again.
+    /// Reload requests that wait for the next read of the configuration to begin.
     reloading: Vec<ReplyTo>,
-    /// Who is told what comes of the present reading.
+    /// Reload requests that the read in progress will answer.
     told_next: Vec<ReplyTo>,
 }
 
-/// Who asks something.
+/// The sender of a request.
 #[derive(Clone, Copy, Debug)]
 struct Asker<'a> {
-    /// By which connection; `None` for who asks a single question.
+    /// `None` for a one-off request without a connection.
     connection: Option<ConnectionId>,
     uid: Option<u32>,
-    /// Which service asks, if a single question says so. A connection says it once.
+    /// The calling service, if a one-off request names it. A connection names it once, with `Introduce`.
     service: Option<&'a str>,
 }
 
 struct Connection {
     uid: Option<u32>,
-    /// The version of the protocol that it speaks.
+    /// The negotiated protocol version.
     version: u16,
-    /// Which service is at the other end, if it says so.
+    /// The calling service, if the client has named it.
     service: Option<Box<str>>,
     outbox: mpsc::Sender<Vec<ResponseFrame>>,
-    /// The request whose answers are events, if it watches, and events it was not told.
+    /// Set while the client watches events: the id of its request, and how many events it has missed.
     watch: Option<Watcher>,
 }
 
@@ -189,7 +185,7 @@ struct Watcher {
     missed: u64,
 }
 
-/// Does what arrives and what is due, until the mailbox is closed.
+/// Handles mail and deadlines until the mailbox is closed.
 pub async fn run(mut driver: Driver, clock: Clock, mut mailbox: mpsc::Receiver<Mail>) {
     let mut mails = Vec::with_capacity(MAILS_A_TURN);
     loop {
@@ -198,7 +194,7 @@ pub async fn run(mut driver: Driver, clock: Clock, mut mailbox: mpsc::Receiver<M
             biased;
             received = mailbox.recv_many(&mut mails, MAILS_A_TURN) => {
                 if received == 0 {
-                    // What has just changed is still to be written down.
+                    // Publish once more, so that the latest key changes are saved.
                     driver.publish(clock.now());
                     return;
                 }
@@ -212,7 +208,6 @@ pub async fn run(mut driver: Driver, clock: Clock, mut mailbox: mpsc::Receiver<M
 }
 
 impl Driver {
-    /// An agent that has just started.
     pub fn new(
         config: Arc<Config>,
         identity: Identity,
@@ -265,22 +260,22 @@ impl Driver {
         driver
     }
 
-    /// Counts into the set that the edges share. The kernel counts what overflows gossip's socket.
+    /// Uses the counters shared with the edges. `datagrams` supplies the overflow count of the gossip socket.
     pub fn with_counters(mut self, counters: Arc<Counters>, datagrams: Option<Arc<dyn Datagrams>>) -> Self {
         (self.engine.counters, self.datagrams) = (counters, datagrams);
         self
     }
 
-    /// Adds notices that details show.
+    /// Adds a source of notices for the `Details` response.
     pub fn with_notices(mut self, source: NoticeSource) -> Self {
         self.notice_sources.push(source);
         self
     }
 
-    /// Takes in one mail, after what is due.
+    /// Handles expired deadlines, then one mail.
     pub fn apply(&mut self, now: MonoTime, mail: Mail) {
         self.advance(now);
-        // In the order in which it happened: what was due before what the mail brings.
+        // Keep events in order: the effects of deadlines come before those of the mail.
         self.tell(now);
         match mail {
             Mail::Connected { connection, uid, version, outbox } => {
@@ -306,7 +301,7 @@ impl Driver {
                     request => {
                         let told = self.answer(now, asker, RequestFrame { id: 0, request });
                         let unsent = told.and_then(|told| answer.send(told.response).err());
-                        // Who has gone meanwhile makes no call.
+                        // The requester has gone, so the call will not be made.
                         if let Some(Response::Granted(Permit { id: Some(permit), .. })) = unsent {
                             self.answer(now, asker, RequestFrame { id: 0, request: Request::Cancel { permit } });
                         }
@@ -343,14 +338,14 @@ impl Driver {
         self.carry_out(now);
     }
 
-    /// Does what is due, and reminds watchers of what they missed.
+    /// Handles expired deadlines and tells watchers how many events they missed.
     pub fn wake(&mut self, now: MonoTime) {
         self.advance(now);
         self.carry_out(now);
         self.tell_watchers(&[]);
     }
 
-    /// When to be woken, if nothing arrives before.
+    /// When [`Self::wake`] must be called, unless mail arrives first.
     pub fn next_wake(&self) -> MonoTime {
         let beat = self.engine.outlets.page.as_ref().map(Page::next_beat);
         [self.engine.registry.deadline(), self.health_checks.checks.deadline(), self.drills.deadline(), beat]
@@ -380,8 +375,8 @@ impl Driver {
         self.connections.get(&connection)?.uid
     }
 
-    /// Hands answers to a connection. The outbox has room for every request a session lets through; should it be full
-    /// all the same, the connection loses it, and its session ends.
+    /// Queues answers for a connection. The outbox has room for every request that a session lets through. If it is
+    /// full anyway, it is dropped, which ends the session.
     fn send(&mut self, to: ConnectionId, answers: Vec<ResponseFrame>) {
         let Some(connection) = self.connections.get(&to) else { return };
         if connection.outbox.try_send(answers).is_err() {

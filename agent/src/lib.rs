@@ -1,9 +1,9 @@
 //! The agent of breakerd: one process per host that decides, for every application on it, whether a call to a service
 //! may go ahead.
 //!
-//! `core` decides and knows nothing of the world. `driver` owns the state and is its only writer. The edges translate:
-//! `server` and `session` bytes of clients, `gossip` and `seal` datagrams of peers. `daemon` wires them, in the same way
-//! for the real daemon and for the simulator.
+//! `core` decides and does no I/O. `driver` owns the state and is its only writer. The edges translate: `socket` the
+//! bytes of clients, `gossip` and `seal` the datagrams of peers. `daemon` wires them together, in the same way for the
+//! real daemon and for the simulator.
 
 pub mod advice;
 pub mod checks;

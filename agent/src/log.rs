@@ -1,10 +1,10 @@
-//! The log's way to standard error: by a thread of its own.
+//! Writes the log to standard error from a separate thread.
 //!
-//! Whoever reads the log may stop reading, or be gone, and its disk may be full. The agent runs in one thread, and none of
-//! that may stop it: lines that find no room are lost.
+//! The log's reader may stall or exit, or its disk may fill up. That must not block the single-threaded agent, so lines
+//! are dropped when the queue is full.
 //!
-//! Names and reasons in a line come from other processes and hosts. None of them reaches a terminal raw; the colours of
-//! the log's own do.
+//! Names and reasons in a line come from other processes and hosts, so control characters are sanitised. Only the log's
+//! own colour codes pass through.
 
 use std::borrow::Cow;
 use std::io::{self, Write};
@@ -16,10 +16,10 @@ use breaker_client::text::{visible, visible_json};
 
 use crate::cli::LogFormat;
 
-/// The log. Dropped, it gives what was written a second to get out.
+/// The log thread's handle. Dropping it waits up to a second for queued lines to be written.
 pub(crate) struct Log(Pen);
 
-/// What writes to it.
+/// Queues lines for the log thread.
 #[derive(Clone)]
 pub(crate) struct Pen {
     lines: SyncSender<Line>,
@@ -28,21 +28,21 @@ pub(crate) struct Pen {
 
 enum Line {
     Text(Vec<u8>),
-    /// All before this is written: somebody waits to hear it.
+    /// Asks for a signal once all earlier lines are written.
     End(SyncSender<()>),
 }
 
 impl Log {
-    /// Begins.
+    /// Starts the log thread.
     ///
     /// # Errors
-    /// If the system has no thread for it.
+    /// If the thread cannot be spawned.
     pub(crate) fn begin(format: LogFormat) -> io::Result<Self> {
         let (pen, lines) = sync_channel(LINES_MAX);
         thread::Builder::new().name("log".into()).spawn(move || {
             for line in lines {
                 match line {
-                    // There is nobody else to tell.
+                    // If standard error is closed, there is nowhere else to report to.
                     Line::Text(text) => io::stderr().write_all(&text).unwrap_or_default(),
                     Line::End(written) => written.send(()).unwrap_or_default(),
                 }
@@ -66,7 +66,7 @@ impl Drop for Log {
 }
 
 impl Write for Pen {
-    /// Takes a line whole, or loses it.
+    /// Queues the whole line, or drops it if the queue is full.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line);
         let (text, end) = text.strip_suffix('\n').map_or((&*text, ""), |text| (text, "\n"));
@@ -83,7 +83,7 @@ impl Write for Pen {
     }
 }
 
-/// A line in which only sequences that colour are left: the log writes them itself, and has escaped those of others.
+/// Sanitises a line but keeps colour codes. These are the logger's own: it has already escaped any in the values.
 fn visible_but_for_colours(line: &str) -> Cow<'_, str> {
     let Some((before, rest)) = line.split_once(COLOUR) else { return visible(line) };
     let codes = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == ';').len();
@@ -95,13 +95,13 @@ fn visible_but_for_colours(line: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// How a sequence that colours begins.
+/// The start of an ANSI colour code.
 const COLOUR: &str = "\u{1b}[";
 
-/// Lines that wait to be written: a mass outage tells some hundreds at once.
+/// Most queued lines. A mass outage logs several hundred at once.
 const LINES_MAX: usize = 1_024;
 
-/// How long the last lines may take: the agent is to be gone within five seconds.
+/// How long the final flush may take. The agent must exit within five seconds.
 const LAST_LINES: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

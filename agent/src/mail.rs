@@ -1,4 +1,4 @@
-//! The mailbox of the driver: everything the edges tell it, and what it tells gossip.
+//! The messages that the edges send to the driver, and those that the driver sends to gossip.
 //!
 //! Server and gossip never import each other; both import this. The mailbox is bounded: a session that finds it full
 //! answers its clients `busy`, and waits before it reads on.
@@ -34,77 +34,67 @@ pub use self::proxies::{Guidance, PermittedCall, ProxiedCalls, ProxyKind, ProxyR
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId(pub u64);
 
-/// What reaches the driver.
+/// A message to the driver.
 #[derive(Debug)]
 pub enum Mail {
     /// A client said hello. Precedes everything else of its connection.
     Connected {
         connection: ConnectionId,
-        /// The user at the other end; `None` for nobody, who may do no operator's action.
+        /// The client's user. `None` if unknown, which rules out operator actions.
         uid: Option<u32>,
-        /// The version of the protocol that both sides speak.
+        /// The negotiated protocol version.
         version: u16,
-        /// Where its answers go, a batch at a time. The driver never waits for it: an answer that finds it full is
-        /// lost, and the session closes the connection.
+        /// Receives the answers in batches. The driver never blocks on it: if it is full, the answer is lost and the
+        /// session closes the connection.
         outbox: mpsc::Sender<Vec<ResponseFrame>>,
     },
     /// Requests of one connection, in order.
     Asked { connection: ConnectionId, frames: Vec<RequestFrame> },
-    /// A connection ended. Its permits are cancelled. Follows everything else of its connection.
+    /// A connection ended, and its unfinished calls count as abandoned. This is the connection's last mail.
     Gone { connection: ConnectionId },
-    /// A single question of somebody without a connection.
+    /// A one-off request without a connection.
     Question {
-        /// The user who asks; `None` for nobody.
+        /// The requesting user, if known.
         uid: Option<u32>,
-        /// The service that asks, if it says so.
+        /// The calling service, if the client has named it.
         service: Option<ServiceName>,
         request: Request,
-        /// Where the answer goes.
         answer: oneshot::Sender<Response>,
     },
-    /// Somebody writes down what is to outlive the agent, a page at a time.
+    /// Requests one page of the state to save.
     Save {
         /// Only services whose name sorts after this one.
         after: Option<ServiceName>,
-        /// Where it goes.
         answer: oneshot::Sender<SavedPage>,
     },
-    /// The configuration is being read again: who has asked for that so far is told what comes of it.
+    /// A reload has begun. Its result answers all reload requests received so far.
     Reading,
-    /// The configuration was read again; or what is wrong with it.
+    /// The result of a reload.
     Configure(Result<Box<Config>, String>),
-    /// What the agent remembers of a service speaks for another policy than the written one.
+    /// Tuning has found a better policy for a service.
     Tune {
         service: ServiceName,
         /// As it would be written below `circuit_breaker`.
         policy: &'static str,
     },
-    /// Somebody wants the figures of all services, a page at a time.
+    /// Requests one page of per-service metrics.
     Measure {
         /// Only of services whose name sorts after this one.
         after: Option<ServiceName>,
-        /// Where they go.
         answer: oneshot::Sender<MeasuresPage>,
     },
-    /// A peer wants to know what this host knows of a service's past, or of that of all.
-    PastWanted {
-        /// What of it.
-        what: PastKind,
-        service: Option<ServiceName>,
-        /// Where it goes.
-        answer: oneshot::Sender<PastAnswer>,
-    },
+    /// A peer requests this host's history of one service, or of all.
+    PastWanted { what: PastKind, service: Option<ServiceName>, answer: oneshot::Sender<PastAnswer> },
     /// What peers answered to a question.
     Gathered {
         /// The number of the question.
         number: u64,
         pages: Vec<PastAnswer>,
     },
-    /// A ping that the driver has ordered has ended.
+    /// The result of a ping that the driver requested.
     Pinged {
-        /// Of which service.
         service: ServiceName,
-        /// What was wrong, if it failed.
+        /// The error says why the ping failed.
         ended: Result<(), String>,
     },
     /// A proxy asks what to do with calls to a service.
@@ -112,10 +102,10 @@ pub enum Mail {
         proxy: ProxyKind,
         /// The service, or an instance of it.
         service: String,
-        /// Where the answer goes: `None` for a service that nobody knows.
+        /// Receives `None` for an unknown service.
         answer: oneshot::Sender<Option<Guidance>>,
     },
-    /// What has passed a proxy since it last told. It tells every time it is asked, also of nothing.
+    /// The calls that a proxy has made since its last report. Sent at every poll, even if empty.
     Proxied { proxy: ProxyKind, calls: Vec<ProxiedCalls> },
     /// A call has ended for which a proxy had a permit.
     Permitted(PermittedCall),
@@ -123,26 +113,25 @@ pub enum Mail {
     Gossip(GossipNews),
 }
 
-/// A question to all peers: what they know of a service's past, or of that of all.
+/// Asks all peers for their history of one service, or of all.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerQuestion {
-    /// By which its answers are known.
+    /// Matches the answers to the question.
     pub number: u64,
-    /// What of it.
     pub what: PastKind,
     pub service: Option<ServiceName>,
 }
 
-/// What somebody wants to know of the past.
+/// Which part of the history is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PastKind {
     /// Figures of the last weeks.
     Figures,
-    /// Times in which calls were refused, and what they cost.
+    /// Periods in which calls were refused, and what they cost.
     Incidents,
 }
 
-/// What hosts tell of the past.
+/// The answer to a history query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PastAnswer {
     /// See [`PastKind::Figures`].
@@ -152,7 +141,7 @@ pub enum PastAnswer {
 }
 
 impl PastAnswer {
-    /// That so many hosts have said nothing.
+    /// An empty answer that stands for `hosts` hosts that did not reply.
     pub fn nothing(what: PastKind, hosts: u64) -> Self {
         match what {
             PastKind::Figures => Self::Figures(PastPage { hosts, ..PastPage::default() }),
@@ -160,7 +149,6 @@ impl PastAnswer {
         }
     }
 
-    /// What it is.
     pub fn what(&self) -> PastKind {
         match self {
             Self::Figures(_) => PastKind::Figures,
@@ -169,17 +157,16 @@ impl PastAnswer {
     }
 }
 
-/// A service is to be pinged.
+/// A request to ping a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PingOrder {
     pub service: ServiceName,
     pub check: HealthCheck,
 }
 
-/// A page of what is to outlive the agent.
+/// One page of the state to save.
 #[derive(Clone, Debug, Default)]
 pub struct SavedPage {
-    /// Some of it.
     pub saved: Saved,
     /// Where the next page begins; `None` on the last.
     pub next: Option<ServiceName>,
@@ -188,66 +175,47 @@ pub struct SavedPage {
 /// What gossip tells the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GossipNews {
-    /// Gossip runs (again), died, or is off; with the incarnation it now speaks under.
+    /// Gossip has started, restarted or died, or is off.
     Health {
         health: GossipHealth,
-        /// The present incarnation of this agent.
+        /// This agent's current incarnation.
         incarnation: u64,
     },
-    /// Everybody known, without ourselves, in order of id; replaces what was said before. Said when something changed,
-    /// and every second for as long as somebody is known, because ages do.
+    /// All known peers in order of id, replacing the previous list. Sent on every change, and once a second while there
+    /// are peers, to refresh the ages.
     Members(Vec<MemberView>),
     /// A peer's digest of one service.
     Heard {
-        /// What it says.
         testimony: Box<Testimony>,
-        /// By which plane.
+        /// The plane it arrived on.
         way: Channel,
     },
-    /// What a peer says of itself.
+    /// A peer's own status.
     Said {
         host: HostId,
-        /// The incarnation it spoke in.
+        /// The peer's incarnation when it sent the status.
         incarnation: u64,
-        /// What it said.
         word: HostStatus,
     },
-    /// An operator's word for the whole cluster.
+    /// A cluster-wide override.
     Ordered(Box<Order>),
-    /// What a peer tells of its keys.
-    Keys {
-        host: HostId,
-        /// What it tells.
-        word: KeysWord,
-    },
-    /// What a peer's pings say of a service in trouble; `None` once they say nothing more.
-    Pings {
-        host: HostId,
-        service: ServiceName,
-        /// What they say.
-        pings: Option<Pings>,
-    },
+    /// A peer's keys.
+    Keys { host: HostId, word: KeysWord },
+    /// A peer's ping results for an unhealthy service; `None` withdraws them.
+    Pings { host: HostId, service: ServiceName, pings: Option<Pings> },
     /// Which services wait for which others at a peer.
-    Waits {
-        host: HostId,
-        /// Who waits for whom.
-        waits: Waits,
-    },
-    /// How a peer's proxies fare.
+    Waits { host: HostId, waits: Waits },
+    /// The states of a peer's proxies.
     Proxies { host: HostId, proxies: BTreeMap<ProxyKind, ProxyState> },
-    /// What a peer tells of a drill; `None` once it says nothing more.
-    Drill {
-        host: HostId,
-        /// What it tells.
-        word: Option<Box<DrillStatus>>,
-    },
-    /// What a peer pings.
+    /// A peer's drill status; `None` withdraws it.
+    Drill { host: HostId, word: Option<Box<DrillStatus>> },
+    /// The services that a peer health-checks.
     Checks {
         host: HostId,
         /// The services, as marks.
         marks: BTreeSet<Mark>,
     },
-    /// A peer no longer speaks of a service: it is plainly healthy there, or the peer is gone.
+    /// A peer's failure digest is withdrawn: the service is clearly healthy there, or the peer is gone.
     Withdrawn { host: HostId, service: ServiceName },
 }
 
@@ -255,18 +223,16 @@ pub enum GossipNews {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
     pub node: HostId,
-    /// Its zone, where it says.
     pub zone: Option<Arc<str>>,
-    /// Where it hears gossip.
+    /// Its gossip address.
     pub address: SocketAddr,
     /// The incarnation last heard.
     pub incarnation: u64,
-    /// Whether it is heard.
     pub liveness: Liveness,
-    /// How long ago, when this was told, something from it was last processed; if nothing ever was, how long it has
-    /// been known of.
+    /// The time since its last message was processed, or since it became known if there was none. Measured when this
+    /// view was made.
     pub heard: Duration,
-    /// Services it speaks of.
+    /// How many failure digests it publishes.
     pub digests: usize,
 }
 
@@ -277,26 +243,24 @@ impl MemberView {
     }
 }
 
-/// What this host publishes. The newest replaces all before.
+/// What this host publishes. Each value replaces the previous one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Published {
     /// Its digests of services that are not plainly healthy.
     pub digests: BTreeMap<ServiceName, FailureDigest>,
-    /// What it says of itself.
+    /// Its own status.
     pub host: HostStatus,
-    /// Operators' words for the whole cluster that it passes on.
+    /// The cluster-wide overrides that it relays.
     pub orders: BTreeMap<Subject, Order>,
-    /// Its settings that should be the same on all hosts, in words.
+    /// The settings that should match on all hosts, as text.
     pub settings: Arc<str>,
-    /// What its pings say of services in trouble.
+    /// Its ping results for unhealthy services.
     pub pings: BTreeMap<ServiceName, Pings>,
-    /// What it pings.
+    /// The services that it health-checks.
     pub checks: BTreeSet<Mark>,
     /// Which services wait for which others that are slow.
     pub waits: Waits,
-    /// How its proxies fare.
     pub proxies: BTreeMap<ProxyKind, ProxyState>,
-    /// What it tells of a drill.
     pub drill: Option<DrillStatus>,
     /// Its keys; `None` if it gossips without.
     pub keys: Option<PublishedKeys>,
@@ -305,52 +269,50 @@ pub struct Published {
 /// The keys to gossip with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishedKeys {
-    /// All of them.
     pub ring: Arc<Ring>,
-    /// Whether changes are passed on to peers, or only told which keys there are.
+    /// Whether this host relays key changes, rather than only listing its keys.
     pub passes_on: bool,
 }
 
 impl FromIterator<FailureDigest> for Published {
-    /// These digests, and nothing of the host.
+    /// Publishes only these failure digests, with defaults for the rest.
     fn from_iter<I: IntoIterator<Item = FailureDigest>>(digests: I) -> Self {
         let digests = digests.into_iter().map(|digest| (digest.service.clone(), digest)).collect();
         Self { digests, ..Self::default() }
     }
 }
 
-/// News for peers on its way to gossip. It may wait there, while gossip is started again or this process does not run;
-/// whoever takes it adds the time.
+/// An alert queued for gossip. It may wait while gossip restarts or the process is paused, so the receiver adds the
+/// waiting time to its age.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaisedAlert {
-    /// What is to be told.
     pub alert: Alert,
     /// When it was raised, on the agent's clock.
     pub at: MonoTime,
 }
 
-/// Most alerts that wait for gossip to take them; what finds no room is lost and counted, and the state plane repairs it.
+/// Most alerts queued for gossip. Further ones are dropped and counted, and the state plane repairs the loss.
 pub const ALERTS_MAX: usize = 1_024;
 
 /// Most questions that wait for gossip to ask them.
 pub const QUESTIONS_MAX: usize = 16;
 
-/// Most pings that wait to be made; what finds no room is made a quarter of its interval later.
+/// Most queued pings. A ping that does not fit is retried after a quarter of its interval.
 pub const PINGS_MAX: usize = 256;
 
 /// Most mails waiting for the driver. Each holds at most one connection's batch; a thousand connections can each have
 /// one waiting.
 pub const MAILBOX_MAX: usize = 2_048;
 
-/// Most requests of one connection that wait for an answer; the session reads no further before. Enough for a client
-/// that pipelines generously, and a batch of so many keeps the driver busy for well under a millisecond.
+/// Most unanswered requests of one connection; the session stops reading at this limit. It allows generous pipelining,
+/// and a full batch keeps the driver busy for well under a millisecond.
 pub const IN_FLIGHT_MAX: usize = 1_024;
 
 /// Most batches of events that wait for one watcher. While its outbox has no more than [`IN_FLIGHT_MAX`] places left
 /// the driver drops events for it, and counts them for `Event::Missed`.
 pub const EVENTS_MAX: usize = 256;
 
-/// Batches an outbox holds: room for every answer in a batch of its own, beside the events. Each request has one
-/// answer and no more than [`IN_FLIGHT_MAX`] requests wait, so as long as events keep to their share an answer always
-/// finds a place. A driver that finds none all the same drops the outbox, and the session closes the connection.
+/// The capacity of an outbox in batches: one for each of [`IN_FLIGHT_MAX`] answers, plus the events. An answer always
+/// fits as long as events stay within their share. If one does not, the driver drops the outbox and the session closes
+/// the connection.
 pub const OUTBOX_MAX: usize = IN_FLIGHT_MAX + EVENTS_MAX;

@@ -73,7 +73,7 @@ fn main() -> ExitCode {
         Err(error) => {
             let text = error.to_string();
             let lines: Vec<_> = text.lines().map(visible).collect();
-            // Standard error may be gone; there is nobody else to tell.
+            // If standard error is closed, there is nowhere else to report to.
             writeln!(std::io::stderr(), "breakerd: {}", lines.join("\n")).ok();
             if error.downcast_ref::<ConfigErrors>().is_some() { ExitCode::from(2) } else { ExitCode::FAILURE }
         }
@@ -89,7 +89,7 @@ fn run_agent(cli: &Cli, overrides: &Overrides) -> Result<(), Anything> {
     start::run(config, file.as_deref(), read, ((cli.log_format, log.pen()), filter))
 }
 
-/// What a file says, with what was given beside it.
+/// Loads the configuration, with overrides from flags and the environment.
 fn configuration(file: Option<&Path>, overrides: &Overrides) -> Result<Config, Anything> {
     let overrides = start::with_host(overrides);
     Ok(match file {
@@ -98,7 +98,7 @@ fn configuration(file: Option<&Path>, overrides: &Overrides) -> Result<Config, A
     })
 }
 
-/// What a file says; the defaults without one.
+/// Loads the configuration without overrides. Returns the defaults if there is no file.
 fn written(file: Option<&Path>) -> Result<Config, Anything> {
     Ok(match file {
         None => Config::default(),
@@ -109,7 +109,7 @@ fn written(file: Option<&Path>) -> Result<Config, Anything> {
 fn contents(file: &Path) -> Result<Vec<u8>, Anything> {
     let cannot = |error: std::io::Error| format!("cannot read {}: {error}", file.display());
     let mut bytes = Vec::new();
-    // The loader says that it is too long by one byte more; a device never ends.
+    // Limit the read, because a device may never end. The extra byte lets the loader detect an oversized file.
     std::fs::File::open(file)
         .map_err(cannot)?
         .take(FILE_BYTES_MAX as u64 + 1)
@@ -124,14 +124,14 @@ fn check(file: &Path) -> Result<(), Anything> {
 }
 
 fn demo(lasting: Duration, overrides: &Overrides) -> Result<(), Anything> {
-    // Where it is to be shown is said as for the agent itself.
+    // The dashboard's address comes from the same flag as the agent's.
     let http = Config::default()
         .apply(&Overrides { http_listen: overrides.http_listen.clone(), ..Overrides::default() })?
         .http;
     demo::run(lasting, http.listen.value)
 }
 
-/// What a shell needs to complete words.
+/// Generates the shell completion script.
 fn shell_words(shell: Shell, mut command: clap::Command) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "breakerd", &mut script);

@@ -1,25 +1,25 @@
-//! A window into a running agent, for whoever starts it: everything it decides, as it decides it.
+//! A hook that sees every decision of a running agent as it is made.
 //!
-//! The daemon starts without one. The simulator looks through it to check at every event what must always hold, which
-//! no client could: clients see what the agent does with calls, not what it rests on.
+//! The daemon runs without one. The simulator uses it to check invariants at every event. A client could not do that:
+//! it sees the agent's answers, but not the evidence behind them.
 //!
-//! **Invariant:** an observer is told and asked nothing; it cannot change what the agent does.
+//! **Invariant:** an observer only receives events; it cannot change what the agent does.
 
 use crate::core::breaker::notice::{HostNotice, Notice};
 use crate::core::digest::Testimony;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
-/// What can be seen.
+/// An event for the observer.
 #[derive(Clone, Copy, Debug)]
 pub enum Observed<'a> {
     /// Something happened to a service's breakers.
     Service(&'a ServiceName, &'a Notice),
     /// Something happened to the host.
     Host(&'a HostNotice),
-    /// A peer's digest was taken in.
+    /// A peer's failure digest was received.
     Heard(&'a Testimony),
 }
 
-/// Is told what happens, on the agent's own clock.
+/// Called for each event, with the time on the agent's clock.
 pub type Observer = Box<dyn FnMut(MonoTime, Observed<'_>) + Send>;

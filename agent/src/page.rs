@@ -1,11 +1,11 @@
-//! The page: memory with the agent's decisions, which clients read and only this agent writes.
+//! The page: shared memory with the agent's decisions, which clients read and only this agent writes.
 //!
-//! Its layout is the protocol's (`breaker_client::wire::Word` and what is beside it). The memory is made at its full length, so
-//! that it never grows; what no service has taken costs nothing. It is sealed before anybody is handed it: it cannot shrink,
-//! and nobody can write to it but through the mapping that was there before.
+//! The protocol defines the layout (see `breaker_client::wire::Word`). The memory is created at full size, so it never
+//! grows; unused slots cost nothing. It is sealed before any client receives it: it cannot shrink, and only the agent's
+//! existing mapping can write to it.
 //!
-//! **Why its `unsafe` is sound:** all access is by atomic loads and stores within a mapping of [`PAGE_MAX`] bytes that begins at a
-//! page of memory and lives as long as the [`Page`]; the memory behind it cannot shrink.
+//! **Why its `unsafe` is sound:** all access is by atomic loads and stores within a page-aligned mapping of
+//! [`PAGE_MAX`] bytes that lives as long as the [`Page`]; the memory behind it cannot shrink.
 
 #![expect(unsafe_code, reason = "memory shared with other processes; the safety argument is above")]
 
@@ -31,20 +31,20 @@ use crate::core::time::MonoTime;
 pub struct Page {
     first: NonNull<AtomicU64>,
     memory: Arc<OwnedFd>,
-    /// What is added to the agent's time to get the host's monotonic clock, in nanoseconds; it wraps, because that clock
-    /// stands still while the host sleeps and the agent's does not.
+    /// The offset from the agent's time to the host's monotonic clock, in nanoseconds. It wraps, because that clock
+    /// stops during suspend and the agent's does not.
     epoch: u64,
     next_beat: MonoTime,
 }
 
-// SAFETY: what is behind the pointer is only reached as atomics, and lives as long as the page.
+// SAFETY: the mapping is accessed only through atomics, and lives as long as the page.
 unsafe impl Send for Page {}
 
 impl Page {
-    /// A page without decisions.
+    /// Creates an empty page.
     ///
     /// # Errors
-    /// If the system has no such memory; an agent does without, and all clients ask.
+    /// If the system cannot provide a sealed memfd. The agent then runs without a page, and clients ask for each call.
     pub fn create() -> io::Result<Self> {
         let memory = memfd_create("breakerd-page", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?;
         ftruncate(&memory, PAGE_MAX as u64)?;
@@ -52,7 +52,7 @@ impl Page {
         // SAFETY: a new mapping at an address of the system's choice touches no other memory.
         let start = unsafe { mmap(std::ptr::null_mut(), PAGE_MAX, access, MapFlags::SHARED, &memory, 0) }?;
         let first = NonNull::new(start).ok_or(io::ErrorKind::OutOfMemory)?.cast();
-        // From here on dropping it gives the mapping back.
+        // From here on, dropping `page` unmaps the memory.
         let page = Self { first, memory: Arc::new(memory), epoch: page_nanos(), next_beat: MonoTime::START };
         let seals = SealFlags::SHRINK | SealFlags::GROW | SealFlags::FUTURE_WRITE | SealFlags::SEAL;
         fcntl_add_seals(&page.memory, seals)?;
@@ -63,13 +63,13 @@ impl Page {
         Ok(page)
     }
 
-    /// What clients are handed.
+    /// The file descriptor that is passed to clients.
     pub fn memory(&self) -> Arc<OwnedFd> {
         Arc::clone(&self.memory)
     }
 
-    /// Writes what is decided about the service at a place, and until when calls are refused. Its generation is the page's
-    /// to give: it changes when the state does.
+    /// Writes a slot's decision, and until when calls are refused. The page assigns the generation, which changes with
+    /// the state or the tenant.
     pub fn write(&mut self, place: u32, decision: &Decision, until: Option<MonoTime>) {
         let Some(index) = index(place) else { return };
         let generation = match Word(self.at(index).load(Ordering::Relaxed)).decision() {
@@ -82,19 +82,19 @@ impl Page {
         write_place([self.at(index), self.at(index + 1)], word, until);
     }
 
-    /// Nobody's decisions stand at a place any more.
+    /// Marks a slot as unused.
     pub fn clear(&mut self, place: u32) {
         if let Some(index) = index(place) {
             self.at(index).store(Word::NOBODY.0, Ordering::Release);
         }
     }
 
-    /// Whether a client follows the service at a place.
+    /// Whether a slot is in use, which means that a client has located its service.
     pub fn is_taken(&self, place: u32) -> bool {
         index(place).is_some_and(|index| self.at(index).load(Ordering::Relaxed) != Word::NOBODY.0)
     }
 
-    /// Shows that the agent lives, if that is due.
+    /// Updates the heartbeat if it is due.
     pub fn beat(&mut self, now: MonoTime) {
         if now >= self.next_beat {
             self.next_beat = now + BEAT_EVERY;
@@ -105,7 +105,6 @@ impl Page {
         }
     }
 
-    /// When that is due next.
     pub fn next_beat(&self) -> MonoTime {
         self.next_beat
     }
@@ -120,18 +119,18 @@ impl Page {
 
 impl Drop for Page {
     fn drop(&mut self) {
-        // SAFETY: whoever reads the page here borrows it. Should it fail, addresses are lost and nothing else.
+        // SAFETY: every reference into the mapping borrows `self`. A failure only leaks address space.
         unsafe { munmap(self.first.as_ptr().cast(), PAGE_MAX) }.ok();
     }
 }
 
-/// Where the words of a place begin.
+/// The index of a slot's first word.
 fn index(place: u32) -> Option<usize> {
     let place = usize::try_from(place).ok().filter(|place| *place < PLACES_MAX)?;
     Some(PAGE_HEADER + place * PLACE_WORDS)
 }
 
-/// Clients miss the agent after three of these.
+/// The heartbeat interval. Clients consider the agent gone after three missed beats.
 const BEAT_EVERY: Duration = Duration::from_millis(500);
 
 const _: () = assert!(SERVICES_MAX <= PLACES_MAX, "every service has a place");

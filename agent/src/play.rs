@@ -1,4 +1,4 @@
-//! `breakerd replay`: prints what follows from a trace, or from recorded calls, line by line.
+//! `breakerd replay`: replays a trace or recorded calls, and prints the results line by line.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -34,7 +34,7 @@ pub(crate) fn trace(asked: &cli::Replay, config: &Config) -> Result<(), Anything
     Ok(out.flush()?)
 }
 
-/// Plays recorded calls, and prints the warnings that there would have been.
+/// Replays recorded calls and prints the warnings they would have caused.
 pub(crate) fn calls(file: &Path) -> Result<(), Anything> {
     let calls = Calls::read(opened(file)?).map_err(|error| format!("{}: {error}", file.display()))?;
     let mut out = BufWriter::new(io::stdout().lock());

@@ -1,7 +1,7 @@
-//! How the daemon comes up: accounts, sockets, keys, incarnation, runtime, signals; and what it says when it is up.
+//! Daemon startup: accounts, sockets, keys, incarnation, runtime, signals, and the ready message.
 //!
-//! One thread runs everything: the agent is a guest on the host. The order is that of what can go wrong: whatever a
-//! person got wrong is said before anything is left behind on the host.
+//! One thread runs everything, because the agent is a guest on the host. The steps are ordered so that a user's mistake
+//! is reported before anything is left behind on the host.
 
 mod code;
 mod http;
@@ -45,7 +45,7 @@ use tracing_subscriber::{EnvFilter, reload};
 use crate::cli::LogFormat;
 use crate::log::{Log, Pen};
 
-/// Begins to log to standard error; `RUST_LOG` says how much, and later whoever has the filter.
+/// Starts logging to standard error, filtered by `RUST_LOG`. The returned function changes the filter later.
 pub(crate) fn logging(format: LogFormat) -> std::io::Result<(Log, LogFilter)> {
     let given = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let filter = given(EnvFilter::DEFAULT_ENV).and_then(|words| EnvFilter::try_new(words).ok());
@@ -66,20 +66,20 @@ pub(crate) fn logging(format: LogFormat) -> std::io::Result<(Log, LogFilter)> {
 }
 
 fn log_filter(words: &str) -> Result<EnvFilter, String> {
-    // A bare level is about us, not about the library that warns of every lost datagram.
+    // A bare level applies to our code, not to the gossip library, which warns about every lost datagram.
     let words = if words.contains(',') { words.to_owned() } else { format!("{words},{}", gossip::QUIET) };
     EnvFilter::try_new(words)
         .map_err(|error| format!("expected a level such as debug, or what RUST_LOG takes: {error}"))
 }
 
-/// What was given, and the host's own name where no id was.
+/// Returns the overrides with the host name as the default node id.
 pub(crate) fn with_host(overrides: &Overrides) -> Overrides {
     let mut overrides = overrides.clone();
     overrides.node_id.get_or_insert_with(|| Given { text: host_name(), by: GivenBy::Default });
     overrides
 }
 
-/// Runs the agent until a signal says stop.
+/// Runs the agent until SIGTERM or SIGINT.
 pub(crate) fn run(
     config: Config,
     file: Option<&Path>,
@@ -141,12 +141,12 @@ pub(crate) fn run(
         tracing::info!("stopped");
         Ok(())
     });
-    // A name that is being looked up would keep it for as long as the name server takes.
+    // A pending DNS lookup would block a normal shutdown until the name server answers.
     runtime.shutdown_background();
     ended
 }
 
-/// Where clients read what is decided. On a system without such memory they ask.
+/// Creates the shared page. If the system does not support it, clients ask for each call.
 fn page() -> Option<Page> {
     Page::create().inspect_err(|error| tracing::warn!(%error, "no page for clients: they ask for each call")).ok()
 }
@@ -165,7 +165,7 @@ fn listener(config: &Config, access: Access) -> Result<UnixSocket, Box<dyn Error
     }
     let places = match &config.socket.path.value {
         Some(path) => vec![SocketPlace::given(path.clone())],
-        // The command line has looked at the variable already.
+        // The command line parser has already read `BREAKERD_SOCKET`.
         None => SocketPlace::defaults(&Environment { socket: None, ..Environment::of_process() }),
     };
     Ok(UnixSocket::bind_first(&places, access)?)
@@ -211,7 +211,7 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
     }))
 }
 
-/// What operators have changed in the keys that the configuration names, in words, if that can be read.
+/// Describes the operators' changes to the configured keyring, if the files are readable.
 pub(crate) fn changed_keys(config: &Config) -> Option<[String; 2]> {
     let file = Keyring::read(config.gossip.keyring.value.as_deref()?).ok()?.keyring;
     let socket = config.socket.path.value.as_deref().unwrap_or(Path::new("/run/breakerd/agent.sock"));
@@ -227,11 +227,11 @@ fn keyring(path: &Path) -> Result<Keyring, Box<dyn Error>> {
 }
 
 fn first_incarnation(clock: u64, gossiping_beside: Option<&Path>) -> Result<u64, Box<dyn Error>> {
-    // Who speaks to nobody needs no number that only rises.
+    // Without gossip the incarnation need not be monotonic.
     let Some(socket) = gossiping_beside else { return Ok(clock) };
     let path = incarnation_file(socket);
     match incarnation::next(&path, clock) {
-        // Somebody else's file, most likely: better to ask than to overwrite it.
+        // The file probably belongs to another program, so fail rather than overwrite it.
         Err(error) if error.kind() == std::io::ErrorKind::InvalidData => Err(error.into()),
         Err(error) => {
             let file = path.display();
@@ -242,8 +242,8 @@ fn first_incarnation(clock: u64, gossiping_beside: Option<&Path>) -> Result<u64,
     }
 }
 
-/// Makes room for the files of as many connections as are served, as far as the system lets us: the usual limit of 1,024
-/// open files is less than that with what the agent itself has open, and clients would wait at a door that is shut.
+/// Raises the open-file limit to fit all connections, as far as the system allows. The usual 1,024 is too low once the
+/// agent's own files are counted, and clients would hang waiting to be accepted.
 fn raise_files_max() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_none_or(|now| now >= FILES_WANTED) {
@@ -265,7 +265,7 @@ fn incarnation_file(socket: &Path) -> PathBuf {
     socket.with_extension("incarnation")
 }
 
-/// SIGHUP has the configuration read again.
+/// Requests a reload on each SIGHUP.
 async fn on_hangup(mut hangup: Signal, wanted: Arc<Notify>) {
     while hangup.recv().await.is_some() {
         wanted.notify_one();
@@ -315,7 +315,7 @@ fn announce(
             tracing::info!(socket = %socket.display(), clients, http = web, node, gossip = talk, policy, "ready");
         }
         LogFormat::Text => {
-            // Where clients look by themselves, nobody needs to say it.
+            // The hint needs no `--socket` if clients find the path by themselves.
             let is_found = matches!(config.socket.path.source, Source::Default | Source::Environment(_));
             let named = if is_found { String::new() } else { format!(" --socket {}", socket.display()) };
             let text = format!(
@@ -329,7 +329,7 @@ fn announce(
     }
 }
 
-/// The host's name, as far as it can be an id.
+/// The host name, reduced to a valid node id.
 fn host_name() -> String {
     let name = rustix::system::uname();
     let name = name.nodename().to_string_lossy();
@@ -341,5 +341,5 @@ fn host_name() -> String {
 /// Open files for all connections, and some for the agent itself: sockets, a lock, the log, the runtime's own.
 const FILES_WANTED: u64 = CONNECTIONS_MAX as u64 + 64;
 
-/// As long as an id may be.
+/// Longest node id.
 const NODE_ID_MAX: usize = 64;

@@ -1,4 +1,4 @@
-//! `breakerd advise`: asks the agent what a service has been through, and finds the policy that would have served it best.
+//! `breakerd advise`: fetches a service's history from the agent and finds the policy that would have done best.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,15 +17,15 @@ use super::{YOURS, document, table};
 use crate::cli::{Advise, LogFormat};
 use crate::{Anything, contents, say};
 
-/// A policy as it would hold for the service.
+/// A policy applied to the service.
 struct Candidate {
     policy: &'static str,
     config: Config,
-    /// The configuration with it, if it can be written there.
+    /// The configuration file with this policy added; `None` if the file cannot be edited safely.
     text: Option<String>,
 }
 
-/// Prints what policies would have done, and writes the best one if that is wanted.
+/// Prints what each policy would have done. With `--write`, saves the best one in the configuration.
 pub(crate) fn live(asked: &Advise, file: Option<&Path>, socket: Option<&Path>) -> Result<(), Anything> {
     let packaged = Some(Path::new(PACKAGED)).filter(|packaged| packaged.exists());
     let file = file.or(packaged);
@@ -77,7 +77,7 @@ pub(crate) fn live(asked: &Advise, file: Option<&Path>, socket: Option<&Path>) -
 impl Candidate {
     fn of(policy: &'static str, service: &ServiceName, today: &Config, text: Option<&str>) -> Result<Self, Anything> {
         let (before, own) = (today.show(), format!("services.{service}.circuit_breaker"));
-        // Nothing may be lost, but the word that it has no settings.
+        // The edit must not remove anything except an empty `circuit_breaker: {}`.
         let is_fine = |change: &String| {
             let is_lost = change.ends_with("-> not set") && !change.starts_with(&format!("{own}: {{}}"));
             change.starts_with(&own) && !is_lost
@@ -94,7 +94,7 @@ impl Candidate {
     }
 }
 
-/// What this host knows of the service: each has a breaker of its own.
+/// Fetches the service's history on this host only, because each host has its own breaker.
 fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<(PastPage, IncidentsPage, Vec<DrillReport>), Anything> {
     let connector = match socket {
         Some(path) => Connector::path(path),
@@ -105,7 +105,7 @@ fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<(PastPage, Incide
         let options = Options { use_page: false, ..Options::with_deadline(DEADLINE) };
         let (client, service) = (Client::connect_with(connector, &options), Some(service.as_str()));
         let (past, page) = (client.past(service, Reach::Host).await?, client.incidents(service, Reach::Host).await?);
-        // An agent that is too old has none.
+        // Older agents do not support drills.
         let drills = client.drills().await.unwrap_or_default().into_iter();
         let drills = drills.filter(|drill| drill.state == DrillState::Over).collect();
         Ok::<_, AskError>((past, page, drills))

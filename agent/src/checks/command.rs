@@ -1,5 +1,5 @@
-//! A ping by a command: good is the exit status 0. What it prints is not read. When its time is over it is killed, with all that
-//! it has started: `sh -c "curl … | grep …"` is three processes.
+//! A health check that runs a command and passes on exit status 0. Its output is ignored. On timeout the whole process
+//! group is killed, because `sh -c "curl … | grep …"` is three processes.
 
 use std::process::Stdio;
 
@@ -13,17 +13,17 @@ pub(super) async fn ping(words: &[String]) -> Result<(), String> {
     let mut child = command.kill_on_drop(true).spawn().map_err(|error| format!("{program}: {error}"))?;
     let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)).map(Group);
     let status = child.wait().await.map_err(|error| format!("{program}: {error}"))?;
-    // It has ended by itself, and its number may soon be another's.
+    // The command has exited and its pid may be reused, so the group must not be killed.
     std::mem::forget(group);
     if status.success() { Ok(()) } else { Err(status.to_string()) }
 }
 
-/// The processes of a command that has not ended.
+/// The process group of a running command, killed on drop.
 struct Group(Pid);
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // Nobody is left of it, if that fails.
+        // This fails if all its processes have already exited.
         kill_process_group(self.0, Signal::KILL).ok();
     }
 }

@@ -1,6 +1,6 @@
-//! A ping by the standard gRPC health service (`grpc.health.v1.Health/Check`): good is the answer `SERVING`.
+//! A health check by the standard gRPC health service (`grpc.health.v1.Health/Check`). It passes on `SERVING`.
 //!
-//! One message with one field each way is written and read by hand. For that a gRPC library would bring fifteen packages.
+//! Request and response have one field each and are coded by hand. A gRPC library would add fifteen packages.
 
 use std::pin::pin;
 
@@ -35,12 +35,12 @@ pub(super) async fn ping(address: &str, service: &str) -> Result<(), String> {
     tokio::select! {
         biased;
         answer = &mut answer => answer,
-        // Whatever ended it is in the answer.
+        // A connection error also shows up in `answer`.
         _ = connection => answer.await,
     }
 }
 
-/// `HealthCheckRequest {service}` as a gRPC message: not compressed, its length, and field 1 where it is not empty.
+/// Encodes `HealthCheckRequest {service}`: the flag for "uncompressed", the length, and field 1 unless it is empty.
 fn question(service: &str) -> Vec<u8> {
     let mut message = Vec::new();
     if !service.is_empty() {

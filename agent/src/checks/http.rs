@@ -1,4 +1,4 @@
-//! A ping by HTTP: good is a status from 200 to 299. The body is not read.
+//! An HTTP health check, which passes on a status from 200 to 299. The body is not read.
 
 use std::pin::pin;
 
@@ -21,12 +21,12 @@ pub(super) async fn ping(address: &str, path: &str) -> Result<(), String> {
     let answer = tokio::select! {
         biased;
         answer = &mut answer => answer,
-        // Whatever ended it is in the answer.
+        // A connection error also shows up in `answer`.
         _ = connection => answer.await,
     };
     let answer = answer.map_err(|error| error.to_string())?;
     if answer.status().is_success() { Ok(()) } else { Err(format!("HTTP {}", answer.status())) }
 }
 
-/// Longest head of an answer.
+/// Largest response head, in bytes.
 const HEAD_MAX: usize = 16 * 1024;

@@ -47,7 +47,7 @@ async fn only_a_good_status_is_a_good_answer() {
 
 #[tokio::test]
 async fn a_port_where_nobody_listens_is_a_bad_answer() {
-    // Nobody else gets its port meanwhile.
+    // Binding keeps other tests from taking the port.
     let silent = tokio::net::TcpSocket::new_v4().unwrap();
     silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = silent.local_addr().unwrap().to_string();

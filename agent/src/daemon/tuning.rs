@@ -1,8 +1,8 @@
-//! Changes policies by what the agent remembers, where the configuration allows it (`tune`).
+//! Tunes policies from recorded incidents, where the configuration allows it (`tune`).
 //!
-//! After an incident the service's last ones are played against the policies that `breakerctl advise` shows. That takes seconds, so
-//! a thread of its own does it. What comes of it holds until another incident shows better, or the agent ends: it remembers the
-//! incidents and looks at them again.
+//! After an incident, the service's recent incidents are replayed against the policies that `breakerctl advise` shows.
+//! That takes seconds, so it runs on its own thread. The result applies until another incident favours a different
+//! policy. After a restart it is derived again from the saved incidents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use crate::config::Config;
 use crate::core::name::ServiceName;
 use crate::mail::Mail;
 
-/// Looks from time to time whether there was an incident to learn from.
+/// Checks periodically for new incidents and tunes their services.
 pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
-    // The incidents that each service has learned from.
+    // The incidents already evaluated, by service.
     let mut learned: BTreeMap<ServiceName, Vec<IncidentReport>> = BTreeMap::new();
     while stop.run_until_cancelled(sleep(LOOK_EVERY)).await.is_some() {
         let config = Arc::clone(&config.borrow());
@@ -56,7 +56,7 @@ pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Se
     }
 }
 
-/// The policy that would have served these calls best, within the bounds; nothing if none is better than what holds by a tenth.
+/// Returns the best policy for these calls within the configured bounds, if it cuts the cost by over 10 %.
 fn best(config: &Config, service: &ServiceName, calls: &ServiceCalls) -> Option<&'static str> {
     let bounds = config.tuning_for(service)?;
     let now = Verdict::of(config, service, calls).ok()?.cost();
@@ -64,7 +64,7 @@ fn best(config: &Config, service: &ServiceName, calls: &ServiceCalls) -> Option<
     (least * 10 < now * 9).then_some(policy)
 }
 
-/// Whether these are the same incidents, some time later.
+/// Whether both lists hold the same incidents, ignoring their ages.
 fn is_alike(known: &[IncidentReport], now: &[IncidentReport]) -> bool {
     let alike =
         |(a, b): (&IncidentReport, &IncidentReport)| (a.cost, a.incident.lasted_ms) == (b.cost, b.incident.lasted_ms);
@@ -88,7 +88,7 @@ async fn remembered(
     }
 }
 
-/// How often it looks whether there was one: a policy for the next incident is in time after some minutes.
+/// How often to check for new incidents. A few minutes is soon enough for the next one.
 const LOOK_EVERY: Duration = Duration::from_secs(300);
 
 #[cfg(test)]

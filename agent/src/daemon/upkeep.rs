@@ -1,5 +1,4 @@
-//! What goes on beside the agent's work: it writes down what is to outlive it, reads its configuration again, and shows that it
-//! is alive.
+//! Background tasks: saving state and keys, reloading the configuration, and feeding the watchdog.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,35 +13,35 @@ use crate::mail::{Mail, Published, SavedPage};
 use crate::seal::keyring::Ring;
 use crate::storage::saved::Saved;
 
-/// Somebody who ends an agent that gives no sign of life.
+/// A supervisor that kills the agent when its heartbeats stop.
 pub struct Watchdog {
-    /// How often it wants one.
+    /// The heartbeat interval.
     pub every: Duration,
-    /// Gives it one.
+    /// Sends a heartbeat.
     pub feed: Box<dyn Fn() + Send>,
 }
 
-/// What outlives an agent.
+/// State that is kept across restarts.
 pub struct Memory {
-    /// What the last life left, and how long ago.
+    /// The state that the previous run saved, and its age.
     pub before: Option<(Saved, Duration)>,
-    /// Writes down what this one leaves. It may take its time.
+    /// Saves the state. May block.
     pub save: Arc<dyn Fn(Saved) + Send + Sync>,
 }
 
-/// How a configuration is read again.
+/// How to reload the configuration.
 #[derive(Clone)]
 pub struct Reload {
-    /// Reads it; what is wrong with it. It may take its time.
+    /// Reads and validates the configuration. May block.
     pub read: Arc<dyn Fn() -> Result<Config, String> + Send + Sync>,
-    /// Says that it is to be read.
+    /// Signals that a reload was requested.
     pub wanted: Arc<Notify>,
 }
 
-/// Writes down a ring of keys; whether that worked.
+/// Saves the operators' changes to the keyring and returns whether that succeeded. May block.
 pub type KeepKeys = Arc<dyn Fn(&Ring) -> bool + Send + Sync>;
 
-/// Gives a sign of life whenever the driver has answered.
+/// Feeds the watchdog for as long as the driver answers.
 pub(super) async fn stay_alive(watchdog: Watchdog, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
     while stop.run_until_cancelled(sleep(watchdog.every)).await.is_some() {
         if ask(&mailbox, Request::Members).await.is_none() {
@@ -52,14 +51,14 @@ pub(super) async fn stay_alive(watchdog: Watchdog, mailbox: mpsc::Sender<Mail>, 
     }
 }
 
-/// What the driver answers to a question of the agent's own; nothing if it is gone.
+/// Sends an internal request to the driver. Returns `None` if the driver has stopped.
 pub(super) async fn ask(mailbox: &mpsc::Sender<Mail>, request: Request) -> Option<Response> {
     let (answer, answered) = oneshot::channel();
     mailbox.send(Mail::Question { uid: None, service: None, request, answer }).await.ok()?;
     answered.await.ok()
 }
 
-/// Writes down what is to outlive the agent: twice a minute, and at its end.
+/// Saves the state twice a minute and at shutdown.
 pub(super) async fn remember(
     save: Arc<dyn Fn(Saved) + Send + Sync>,
     mailbox: mpsc::Sender<Mail>,
@@ -70,7 +69,7 @@ pub(super) async fn remember(
         let Some(saved) = gather(&mailbox).await else { return };
         let saved = Saved { ended: !goes_on, ..saved };
         let save = Arc::clone(&save);
-        // What could not be written is said by who writes it.
+        // `save` logs its own errors.
         tokio::task::spawn_blocking(move || save(saved)).await.ok();
         if !goes_on {
             return;
@@ -78,7 +77,7 @@ pub(super) async fn remember(
     }
 }
 
-/// Writes down the keys whenever they have changed, until the driver is gone. What could not be written is tried again.
+/// Saves the keys whenever they change, until the driver stops. A failed write is retried.
 pub(super) async fn keep_keys(keep: KeepKeys, mut kept: Option<Ring>, mut published: watch::Receiver<Published>) {
     while !matches!(timeout(SAVE_EVERY, published.changed()).await, Ok(Err(_gone))) {
         let now = published.borrow_and_update().keys.as_ref().map(|keys| Arc::clone(&keys.ring));
@@ -91,7 +90,7 @@ pub(super) async fn keep_keys(keep: KeepKeys, mut kept: Option<Ring>, mut publis
     }
 }
 
-/// All that is to outlive the agent, asked for page by page; nothing if the driver is gone.
+/// Collects the state to save, page by page. Returns `None` if the driver has stopped.
 async fn gather(mailbox: &mpsc::Sender<Mail>) -> Option<Saved> {
     let ask = async |after| {
         let (answer, answered) = oneshot::channel();
@@ -107,7 +106,7 @@ async fn gather(mailbox: &mpsc::Sender<Mail>) -> Option<Saved> {
     Some(all)
 }
 
-/// Reads the configuration whenever that is wanted, and hands it to the driver.
+/// Reads the configuration on each reload request and hands it to the driver.
 pub(super) async fn read_again(reload: Reload, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
     while stop.run_until_cancelled(reload.wanted.notified()).await.is_some() {
         if mailbox.send(Mail::Reading).await.is_err() {
@@ -122,5 +121,5 @@ pub(super) async fn read_again(reload: Reload, mailbox: mpsc::Sender<Mail>, stop
     }
 }
 
-/// How often it is written down what is to outlive the agent: a crash costs no more than that.
+/// How often the state is saved, and so the most that a crash can lose.
 const SAVE_EVERY: Duration = Duration::from_secs(30);

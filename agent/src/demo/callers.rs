@@ -23,7 +23,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// From now on the third host reaches catalog, or does not.
+    /// Cuts the third host off from catalog, or reconnects it.
     pub(super) fn third_is_cut_off(&self, cut_off: bool) {
         self.cut_off.store(cut_off, Ordering::Relaxed);
     }
@@ -37,7 +37,7 @@ impl fmt::Display for Tally {
     }
 }
 
-/// Ten calls a second of each host to each service, until the set is dropped.
+/// Makes ten calls a second from each host to each service, until the returned set is dropped.
 pub(super) fn start(clients: &[Client], to: SocketAddr, tally: &Arc<Tally>) -> JoinSet<()> {
     let mut callers = JoinSet::new();
     for (host, client) in clients.iter().enumerate() {
@@ -54,7 +54,7 @@ async fn call_on(client: Client, (host, service): (usize, &'static str), to: Soc
     loop {
         beat.tick().await;
         let is_cut_off = host == 2 && service == "catalog" && tally.cut_off.load(Ordering::Relaxed);
-        // Nobody listens on the port of nothing.
+        // Nothing listens on port 1, so the connection is refused.
         let to = if is_cut_off { SocketAddr::new(to.ip(), 1) } else { to };
         let ended = client.call(service, get(to, service), said).await;
         let count = match ended {
@@ -73,7 +73,7 @@ fn said(ended: &Result<(), String>) -> CallReport {
     }
 }
 
-/// One request; what went wrong in a word.
+/// Makes one request. The error is the failure kind.
 async fn get(to: SocketAddr, service: &str) -> Result<(), String> {
     let connect = |_error| "connect".to_owned();
     let mut stream = TcpStream::connect(to).await.map_err(connect)?;

@@ -1,4 +1,4 @@
-//! The service that is called: real HTTP on loopback, well or failing as the play wants it.
+//! The demo's service: real HTTP on loopback, which fails when the script says so.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -12,11 +12,10 @@ use tokio::net::TcpListener;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mood {
-    /// Well.
     Well,
     /// Calls to payments fail.
     PaymentsFail,
-    /// Well, but one host does not reach it.
+    /// Healthy, but one host cannot reach it.
     CutOff,
     /// Every other call to search fails.
     HalfFail,

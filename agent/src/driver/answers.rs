@@ -1,5 +1,4 @@
-//! From the core's words to the protocol's, and back. No decisions: limits of what comes in, and spelling of what goes
-//! out.
+//! Converts between core and protocol types. It validates input and formats output, but decides nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +24,6 @@ use crate::core::time::MonoTime;
 pub const UNTRACKED: Permit =
     Permit { id: None, standing: Standing::Untracked, lease_ms: 0, timeout_us: None, slow_us: None, retry: Retry::Yes };
 
-/// The receipt for a call that may go ahead.
 pub fn permit(granted: &Granted, retry: Retry) -> Permit {
     Permit {
         id: Some(granted.permit.as_u64()),
@@ -37,7 +35,7 @@ pub fn permit(granted: &Granted, retry: Retry) -> Permit {
     }
 }
 
-/// Why a service cannot be asked for.
+/// The error for an invalid or unknown service name.
 pub fn failed(unserved: Unserved) -> Failure {
     match unserved {
         Unserved::Name(error) => failure(FailureCode::InvalidName, error.to_string()),
@@ -48,12 +46,11 @@ pub fn failed(unserved: Unserved) -> Failure {
     }
 }
 
-/// A request that was not carried out.
 pub fn failure(code: FailureCode, text: String) -> Failure {
     Failure { code, text }
 }
 
-/// A refusal, in full, with the place of the service that refuses in an opening.
+/// Builds a rejection. `place` is the opening that the refusing service is in, if any.
 pub fn rejection(rejected: &Rejected, place: Option<&OpeningView>) -> Rejection {
     let Refusal { state: kind, reason: why, retry_after } = &rejected.refusal;
     Rejection {
@@ -67,7 +64,7 @@ pub fn rejection(rejected: &Rejected, place: Option<&OpeningView>) -> Rejection 
     }
 }
 
-/// What to do instead of a call, for a client that speaks this version of the protocol.
+/// Converts a configured fallback to a rule that a client of this protocol version understands.
 pub fn fallback(written: Option<&Fallback>, version: u16) -> FallbackRule {
     let names = |services: &[ServiceName]| services.iter().map(ToString::to_string).collect();
     match written {
@@ -89,7 +86,6 @@ pub fn fallback(written: Option<&Fallback>, version: u16) -> FallbackRule {
     }
 }
 
-/// How a call was let through.
 pub fn standing(how: Admission) -> Standing {
     match how {
         Admission::Allowed => Standing::Allowed,
@@ -97,7 +93,7 @@ pub fn standing(how: Admission) -> Standing {
     }
 }
 
-/// A service, as status shows it; without what the cluster makes of it.
+/// The local status of a service, without the cluster's view.
 pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
     let breaker = &view.breaker;
     let totals = view.totals;
@@ -126,10 +122,10 @@ pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
     }
 }
 
-/// A call as a client reports it.
+/// Validates a client's report of a call.
 ///
 /// # Errors
-/// The answer that says which argument is out of its range.
+/// If the duration or the kind is invalid.
 pub fn call(report: &CallReport) -> Result<Call, Failure> {
     let invalid = |text: String| failure(FailureCode::InvalidArgument, text);
     let duration = match report.duration_us {
@@ -158,18 +154,18 @@ pub fn call(report: &CallReport) -> Result<Call, Failure> {
     Ok(Call { outcome, duration, kind, origin })
 }
 
-/// The name of a service as a client gives it.
+/// Parses a service name from a client.
 ///
 /// # Errors
-/// The answer that says what is wrong with it.
+/// If the name is invalid.
 pub fn name(text: &str) -> Result<ServiceName, Failure> {
     ServiceName::parse(text).map_err(|error| failed(Unserved::Name(error)))
 }
 
-/// How many services a client wants on a page.
+/// Validates the requested page size.
 ///
 /// # Errors
-/// The answer that says it is out of its range.
+/// If it is out of range.
 pub fn page_limit(limit: u32) -> Result<usize, Failure> {
     match usize::try_from(limit) {
         Ok(limit) if (1..=PAGE_MAX).contains(&limit) => Ok(limit),
@@ -177,10 +173,10 @@ pub fn page_limit(limit: u32) -> Result<usize, Failure> {
     }
 }
 
-/// How long a client says its call may take.
+/// Validates the timeout that a client gives for its call.
 ///
 /// # Errors
-/// The answer that says it is out of its range.
+/// If it is out of range.
 pub fn timeout(timeout_us: Option<u64>) -> Result<Option<Duration>, Failure> {
     match timeout_us.map(Duration::from_micros) {
         Some(timeout) if timeout.is_zero() || timeout > TIMEOUT_MAX => Err(failure(
@@ -191,10 +187,10 @@ pub fn timeout(timeout_us: Option<u64>) -> Result<Option<Duration>, Failure> {
     }
 }
 
-/// An operator's word.
+/// Validates the arguments of an operator's override.
 ///
 /// # Errors
-/// The answer that says which argument is out of its range.
+/// If the duration or the reason is invalid.
 pub fn hold(now: MonoTime, uid: u32, for_ms: Option<u64>, reason: Option<&str>) -> Result<Hold, Failure> {
     let invalid = |text: String| failure(FailureCode::InvalidArgument, text);
     let wait = for_ms.map(Duration::from_millis);
@@ -207,10 +203,10 @@ pub fn hold(now: MonoTime, uid: u32, for_ms: Option<u64>, reason: Option<&str>) 
     Ok(Hold { uid, reason: reason.map(Arc::from), until: wait.map(|wait| now + wait) })
 }
 
-/// What an operator's action came to.
+/// Converts the result of an operator's action.
 ///
 /// # Errors
-/// The answer that says why nothing was done.
+/// If the service is invalid, unknown or cannot be tracked. Nothing was changed.
 pub(super) fn operated(told: Result<ReportFate, Unserved>) -> Result<Response, Failure> {
     match told {
         Ok(ReportFate::Counted | ReportFate::Dropped) => Ok(Response::Done),
@@ -222,13 +218,13 @@ pub(super) fn operated(told: Result<ReportFate, Unserved>) -> Result<Response, F
     }
 }
 
-/// That an action which is over at once cannot have an end.
+/// The error for a duration given with an instantaneous action.
 pub(super) fn endless() -> Failure {
     let text = "force-close and reset take effect at once and have no end: leave out for_ms".to_owned();
     failure(FailureCode::InvalidArgument, text)
 }
 
-/// How a service comes back, if it does by itself.
+/// The progress of a service's automatic recovery, if it is in one.
 fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
     let verdict = view.breaker.policy().half_open.verdict;
     match view.breaker.state() {
@@ -279,17 +275,17 @@ pub(super) fn window(now: MonoTime, breaker: &Breaker) -> WindowStatus {
     }
 }
 
-/// Most services asked for at once; a frame ends sooner.
+/// Largest page size that may be requested. A frame fills up sooner.
 const PAGE_MAX: usize = 10_000;
 
-/// Longest call that can be reported: a day; more is a clock gone wrong.
+/// Longest reportable call. More than a day indicates a broken clock.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Longest call that can be announced: its permit's lease is as long, and an hour of a lost permit is enough.
+/// Longest call timeout. The permit's lease is as long, and a lost permit should not linger for over an hour.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60 * 60);
 
-/// Longest operator's hold with an end: a year; more is meant to have none.
+/// Longest timed override. Anything over a year should have no end time.
 const HOLD_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Longest reason an operator can give, in bytes: a line on a screen, and some.
+/// Longest reason an operator can give, in bytes: a little more than a line on a screen.
 const REASON_MAX: usize = 200;

@@ -1,7 +1,7 @@
-//! Health checks: has services pinged whose turn it is, and takes in what comes of it here and at peers.
+//! Health checks: schedules pings and applies the results from this host and from peers.
 //!
-//! Who pings and what it means is decided in `core/checks`, what follows for calls in the registry. Pings that fail say
-//! nothing against real calls that go well: so it is noted how many had, when the first ping failed.
+//! `core/checks` decides which host pings and what the results mean; the registry decides the effect on calls.
+//! Successful real calls outweigh failed pings, so their count is recorded when pings start to fail.
 
 use std::collections::BTreeMap;
 
@@ -21,9 +21,9 @@ use crate::mail::PingOrder;
 pub(super) struct HealthChecks {
     pub(super) checks: Checks,
     written: BTreeMap<ServiceName, HealthCheck>,
-    /// What was wrong with the last ping of this host, where it failed.
+    /// The error of this host's last ping, for each service where it failed.
     pub(super) wrong: BTreeMap<ServiceName, String>,
-    /// Calls to services that had gone well when pings began to fail.
+    /// Each service's count of successful calls when its pings started to fail.
     went_well: BTreeMap<ServiceName, u64>,
 }
 
@@ -33,7 +33,7 @@ impl HealthChecks {
         Self { checks, written: BTreeMap::new(), wrong: BTreeMap::new(), went_well: BTreeMap::new() }
     }
 
-    /// Checks what the configuration says from now on.
+    /// Applies the configured health checks. A check whose settings changed starts over.
     pub(super) fn plan(&mut self, engine: &mut Engine, now: MonoTime) {
         let written = engine.config.health_checks();
         for (service, before) in &self.written {
@@ -47,7 +47,7 @@ impl HealthChecks {
         self.written = written;
     }
 
-    /// Has the services pinged that are due.
+    /// Requests the pings that are due.
     pub(super) fn ping_due(&mut self, engine: &mut Engine, now: MonoTime) {
         if self.checks.deadline().is_none_or(|due| now < due) {
             return;
@@ -64,7 +64,7 @@ impl HealthChecks {
         }
     }
 
-    /// A ping of this host has ended; what was wrong, if it failed.
+    /// Records the result of a ping from this host.
     pub(super) fn pinged(
         &mut self,
         engine: &mut Engine,
@@ -94,7 +94,7 @@ impl HealthChecks {
         engine.publish_soon();
     }
 
-    /// A peer tells of its pings of a service.
+    /// Records a peer's ping results for a service.
     pub(super) fn hear(
         &mut self,
         engine: &mut Engine,
@@ -110,7 +110,7 @@ impl HealthChecks {
         self.judge(engine, now);
     }
 
-    /// What follows from all pings that fail.
+    /// Reports services with failing pings to the registry, unless a real call has succeeded since.
     pub(super) fn judge(&mut self, engine: &mut Engine, now: MonoTime) {
         let complained_of = self.checks.complained_of(engine.registry.peers());
         self.went_well.retain(|service, _| complained_of.contains(service));
@@ -127,7 +127,7 @@ impl HealthChecks {
     }
 }
 
-/// Whether a good ping of a service would be news.
+/// Whether the service is recovering here or reported by peers, so that a successful ping matters.
 fn is_in_trouble(engine: &Engine, service: &ServiceName) -> bool {
     let is_away = |view: &crate::core::services::Service| {
         view.state() != StateKind::Closed && view.breaker.state().hold().is_none()
@@ -135,8 +135,8 @@ fn is_in_trouble(engine: &Engine, service: &ServiceName) -> bool {
     engine.services().view(service.as_str()).is_some_and(is_away) || engine.registry.peers().report_on(service)
 }
 
-/// Most characters kept of what was wrong.
+/// Most characters kept of a ping's error.
 const WRONG_MAX: usize = 200;
 
-/// From when on an agent pings: it knows its peers by then, and what they check.
+/// Pings start this long after startup, when the agent knows its peers and what they check.
 const SETTLED: MonoTime = MonoTime::from_millis(5_000);

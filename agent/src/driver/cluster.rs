@@ -1,7 +1,6 @@
-//! What the driver tells the registry of others: who judges together, and everything gossip says.
+//! Dispatches news from gossip to the registry and the other parts of the driver.
 //!
-//! The registry decides; here news only changes its clothes. What gossip knows beside testimony (addresses, zones, how
-//! it fares) is kept in `peers`, to be shown.
+//! Nothing is decided here. Addresses, zones and gossip's health are kept in `member_list` for display.
 
 use super::Driver;
 use crate::core::cluster::peers::Channel;
@@ -10,7 +9,6 @@ use crate::mail::{GossipNews, MemberView};
 use crate::observe::Observed;
 
 impl Driver {
-    /// Takes in what gossip says.
     pub(super) fn hear(&mut self, now: MonoTime, news: GossipNews) {
         if let GossipNews::Heard { testimony, way } = &news {
             self.engine.counters.testimonies_heard.one();
@@ -23,7 +21,7 @@ impl Driver {
         let Some(news) = self.drills.hear(&mut self.engine, now, news) else { return };
         let (registry, mut turn) = self.engine.turn(now);
         match news {
-            // See above.
+            // Already consumed by `drills.hear`.
             GossipNews::Drill { .. } => {}
             GossipNews::Ordered(order) => self.follow(now, *order),
             GossipNews::Keys { host, word } => self.hear_keys(host, word),

@@ -1,7 +1,7 @@
-//! What is decided, written where clients read it.
+//! Writes decisions to the shared page.
 //!
-//! Only for services that a client has asked the place of. Everything that changes what is done with calls passes through the
-//! registry's effects, and what holds for a service holds for all below it.
+//! Only services whose slot a client has asked for are written. Every change of a decision appears in the registry's
+//! effects, and applies to the service's descendants too.
 
 use breaker_client::wire::{
     BATCH_MAX, Decision, Failure, FailureCode, Located, Permits, Response, Retry, TENANT_MAX, UNDER_WAY_MAX, Used,
@@ -15,7 +15,7 @@ use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
 impl Driver {
-    /// Where a client finds what is decided about a service.
+    /// Returns the service's slot on the page.
     pub(super) fn locate(&mut self, now: MonoTime, caller: Caller, service: &str) -> Result<Response, Failure> {
         let (registry, mut turn) = self.engine.turn_of(now, caller);
         let located = registry.locate(&mut turn, service).map_err(answers::failed)?;
@@ -34,7 +34,7 @@ impl Driver {
         }))
     }
 
-    /// How many calls clients have decided about by the page.
+    /// Records how many calls a client granted and rejected using the page.
     pub(super) fn take_used(
         &mut self,
         now: MonoTime,
@@ -50,7 +50,7 @@ impl Driver {
                 format!("{under_way} calls to {service} are said to be under way, at most {UNDER_WAY_MAX} can be");
             return Err(answers::failure(FailureCode::InvalidArgument, text));
         }
-        // All are looked at before one is taken in, so that nothing is if anything is wrong.
+        // Validate all entries first, so that an invalid request changes nothing.
         for Used { service, .. } in services {
             self.engine
                 .registry
@@ -59,7 +59,7 @@ impl Driver {
                 .ok();
         }
         for Used { service, granted, rejected, under_way } in services {
-            // That calls have ended is no demand for others.
+            // An entry that only updates the calls in flight does not count as demand.
             if (*granted, *rejected) != (0, 0) {
                 let (registry, mut turn) = self.engine.turn(now);
                 let used = registry.used(&mut turn, service, *granted, *rejected);
@@ -77,7 +77,7 @@ impl Driver {
         Ok(Response::Done)
     }
 
-    /// Writes anew what has changed since the last time.
+    /// Rewrites the slots whose decisions have changed.
     pub(super) fn write_decisions(&mut self, now: MonoTime) {
         let mut decided = std::mem::take(&mut self.engine.registry.effects().decided);
         if self.engine.outlets.page.is_none() || decided.is_empty() {
@@ -95,7 +95,7 @@ impl Driver {
         }
     }
 
-    /// The number of the service whose decision was written; `None` if none is there.
+    /// Writes one slot and returns its tenant number; `None` if the slot has no service.
     fn write_decision(&mut self, now: MonoTime, place: u32) -> Option<u32> {
         let outlook = self.engine.services().outlook(now, place);
         let mut decision = outlook.as_ref().map(|outlook| self.decision(now, outlook));
@@ -127,13 +127,13 @@ impl Driver {
         }
     }
 
-    /// Whether calls may be tried again: not while there is a warning, because retries are what makes a slow service a dead one.
+    /// Whether calls may be retried. A warning forbids it, because retries can bring down a slow service.
     pub(super) fn retry(&self, service: &str, may_retry: bool) -> Retry {
         if may_retry && !self.warnings.is_warned(top_of(service)) { Retry::Yes } else { Retry::No }
     }
 
-    /// The number by which clients know a service. In each life they begin elsewhere, so that who still holds one of the life
-    /// before does not take another's decisions for his own.
+    /// The number that identifies a service in its slot. Numbers start at a random offset in each run, so that a client
+    /// with a number from before a restart does not read another service's decisions.
     fn tenant(&self, serial: u32) -> u32 {
         let [a, b, c, d, ..] = self.engine.identity.seed;
         let from = u64::from(u32::from_le_bytes([a, b, c, d]));

@@ -1,4 +1,4 @@
-//! Drills on this host: begun by an operator here or at a peer, carried out in `core/drill`, ended when anything real happens.
+//! Drills on this host. An operator starts one here or on a peer, `core/drill` runs it, and any real problem aborts it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -30,27 +30,27 @@ use crate::core::services::users::Caller;
 use crate::core::time::{Moment, MonoTime};
 use crate::mail::{GossipNews, MemberView, RaisedAlert};
 
-/// The drill that is going on, and those that are over.
+/// The current drill and the finished ones.
 #[derive(Debug, Default)]
 pub(super) struct Drills {
     ongoing: Option<Ongoing>,
-    /// The last at the end, and when each began.
+    /// Finished drills with their start times, oldest first.
     past: VecDeque<(Moment, DrillReport)>,
-    /// When it was last looked whether one is due.
+    /// The time of the last check for a weekly drill.
     looked: MonoTime,
 }
 
 #[derive(Debug)]
 struct Ongoing {
     drill: Drill,
-    /// The host where it was started, and the user who did.
+    /// The host and the user that started it.
     started: (HostId, Option<u32>),
-    /// Who was heard when it began.
+    /// The peers that were live when it began.
     present: BTreeSet<HostId>,
     told: BTreeMap<HostId, DrillStatus>,
 }
 
-/// So many of the hosts that call a service, one at least.
+/// Randomly picks the share `part` of the hosts that call a service, and at least one.
 fn draw_hosts(engine: &mut Engine, now: MonoTime, service: &ServiceName, part: Rate) -> BTreeSet<u32> {
     let callers = engine.registry.peers().callers(now, service);
     let mut hosts: Vec<u32> = callers.filter(|caller| caller.rate > 0).map(|caller| mark(caller.host)).collect();
@@ -65,7 +65,7 @@ fn draw_hosts(engine: &mut Engine, now: MonoTime, service: &ServiceName, part: R
 }
 
 impl Drills {
-    /// Whether a service had no drill for a week. One that was ended early is made up for a day later.
+    /// Whether a service has had no drill for a week. An aborted drill is repeated the next day.
     fn is_due(&self, now: MonoTime, service: &ServiceName) -> bool {
         let last = self.past.iter().rev().find(|(_, report)| report.service == service.as_str());
         last.is_none_or(|(began, report)| match report.state {
@@ -85,7 +85,7 @@ impl Drills {
         }
     }
 
-    /// Has calls fail on purpose.
+    /// Starts a drill at an operator's request.
     pub(super) fn start(
         &mut self,
         engine: &mut Engine,
@@ -104,15 +104,15 @@ impl Drills {
         Ok(self.list(engine, now))
     }
 
-    /// Ends the drill that is going on, on all hosts.
+    /// Aborts the current drill on all hosts.
     pub(super) fn end(&mut self, engine: &mut Engine, now: MonoTime, asker: Asker<'_>) -> Result<Response, Failure> {
         let uid = engine.operator(asker)?;
         self.break_off(engine, now, format!("user {uid} ended it on {}", engine.identity.node));
         Ok(self.list(engine, now))
     }
 
-    /// Starts the drill that is due where the configuration wants one a week: after the quietest hour of a service's day, by one of
-    /// the hosts that call it.
+    /// Starts a weekly drill if one is configured and due. One of the hosts that call the service starts it, after the
+    /// service's quietest hour of the day.
     pub(super) fn start_weekly(&mut self, engine: &mut Engine, now: MonoTime, pasts: &Pasts) {
         let is_busy = self.ongoing.is_some();
         if engine.config.drills.value != Allowed::Weekly || is_busy || now < self.looked + LOOK_EVERY {
@@ -144,19 +144,19 @@ impl Drills {
         Response::Drills(page(ongoing.chain(past), FRAME_MAX - PAGE_RESERVE, SHOWN_MAX).0)
     }
 
-    /// Those that are over, to be remembered.
+    /// The finished drills, newest first.
     pub(super) fn finished(&self, now: MonoTime) -> Vec<DrillReport> {
         let past = self.past.iter().rev();
         past.map(|(began, report)| DrillReport { ago_ms: millis(began.age(now)), ..report.clone() }).collect()
     }
 
-    /// Knows again what a former life has seen, which ended so long ago.
+    /// Restores drills that were saved `away` ago.
     pub(super) fn restore(&mut self, drills: Vec<DrillReport>, away: Duration) {
         let began = |drill: &DrillReport| Moment::before(MonoTime::START, away + Duration::from_millis(drill.ago_ms));
         self.past = drills.into_iter().take(PAST_MAX).rev().map(|drill| (began(&drill), drill)).collect();
     }
 
-    /// Begins a drill as it is asked for; why not, if it may not be.
+    /// Validates and begins a drill, or returns why it is not allowed.
     fn plan(
         &mut self,
         engine: &mut Engine,
@@ -214,7 +214,7 @@ impl Drills {
         self.ongoing = Some(Ongoing { drill, started: (host, uid), present, told: BTreeMap::new() });
     }
 
-    /// Does what is due of a drill, and ends it when anything real happens.
+    /// Handles the drill's deadlines, and aborts it if the service has a real problem.
     pub(super) fn advance(&mut self, engine: &mut Engine, now: MonoTime) {
         let Some(drill) = self.ongoing() else { return };
         if !drill.is_on() {
@@ -242,7 +242,7 @@ impl Drills {
         self.over(engine);
     }
 
-    /// Calls are dealt with as before.
+    /// Returns to normal handling of calls.
     fn over(&mut self, engine: &mut Engine) {
         if let Some(Ongoing { drill, .. }) = &self.ongoing {
             tracing::info!(service = %drill.plan.service, seen = ?drill.seen, "the drill is over");
@@ -251,12 +251,11 @@ impl Drills {
         }
     }
 
-    /// When a drill has something to do next.
     pub(super) fn deadline(&self) -> Option<MonoTime> {
         self.ongoing.as_ref().and_then(|ongoing| ongoing.drill.deadline())
     }
 
-    /// Puts a drill that is over among those of the past, once others have had time to tell of it.
+    /// Archives a finished drill once peers have had time to report on it.
     pub(super) fn archive_if_due(&mut self, engine: &Engine, now: MonoTime) {
         let ongoing = self.ongoing.as_ref();
         let ended = ongoing.filter(|ongoing| !ongoing.drill.is_on()).map(|ongoing| ongoing.drill.since);
@@ -280,7 +279,7 @@ impl Drills {
         }
     }
 
-    /// What the drill makes of the answer to an acquire.
+    /// Applies the drill to the answer to an acquire: the call may be delayed, failed or refused.
     pub(super) fn intercept(
         &mut self,
         engine: &mut Engine,
@@ -303,7 +302,7 @@ impl Drills {
             None => Holder::User(asker.uid.unwrap_or_default()),
         };
         let timeout = given.map(Duration::from_micros);
-        // A client that picks has done so by the share that really goes.
+        // A client that picks its own calls has used the real share, not the drill's.
         let ask = Ask { service, holder, timeout, is_picked: false };
         let can_wait = version.is_some_and(|version| version >= DELAYED_SINCE);
         let permit = PermitId::from_u64(*id);
@@ -332,12 +331,12 @@ impl Drills {
         }
     }
 
-    /// Whether calls to a service have to ask, because a drill is to have its way with them.
+    /// Whether calls to a service need a permit, so that the drill can intercept them.
     pub(super) fn is_drilled(&self, service: &str) -> bool {
         self.ongoing.as_ref().is_some_and(|ongoing| ongoing.drill.asks(service))
     }
 
-    /// News that are about drills alone do not come back. Others also concern the engine of a drill.
+    /// Passes gossip news to the drill. Returns the news unless it concerns only drills.
     pub(super) fn hear(&mut self, engine: &mut Engine, now: MonoTime, news: GossipNews) -> Option<GossipNews> {
         if let GossipNews::Drill { host, word } = news {
             if let Some(word) = word {
@@ -393,20 +392,20 @@ impl Drills {
         }
     }
 
-    /// What others are told of a drill.
+    /// The drill status to publish to peers.
     pub(super) fn status(&self, engine: &Engine) -> Option<DrillStatus> {
         let Ongoing { drill, started, .. } = self.ongoing.as_ref()?;
         drill.word((started.0.as_str() == engine.identity.node).then_some(started.1))
     }
 
-    /// What is to be told to peers of the services as a drill has them.
+    /// The failure digests of the drill's registry, to publish to peers.
     pub(super) fn digests(&mut self, now: MonoTime) -> Vec<FailureDigest> {
         self.ongoing.as_mut().map(|ongoing| ongoing.drill.digests(now, DIGESTS_MAX)).unwrap_or_default()
     }
 }
 
 impl Ongoing {
-    /// Whether calls are not all let in again on other hosts.
+    /// Whether any peer is still failing calls or recovering.
     fn waits_for_others(&self) -> bool {
         self.told.values().any(|word| matches!(word.stage, DrillStage::Failing | DrillStage::Recovering))
     }
@@ -457,7 +456,7 @@ impl Ongoing {
     }
 }
 
-/// What the engine of a drill is told of others.
+/// Forwards gossip news to the drill's registry.
 fn tell(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
     let meant = |name: &ServiceName| drill.plan.meant_by(name);
     match news {
@@ -487,7 +486,7 @@ fn delayed(wait: Duration, answer: Result<Permit, Rejection>) -> Delayed {
     Delayed { wait_us: super::words::micros(wait), answer }
 }
 
-/// A call that fails by a drill: the application is told in the only words that fit every one.
+/// An injected failure. It is sent as a rejection, the only error that every application understands.
 fn failed(service: &str) -> Rejection {
     Rejection {
         service: service.to_owned(),
@@ -506,16 +505,16 @@ const PAST_MAX: usize = 200;
 /// Most drills shown.
 const SHOWN_MAX: usize = 20;
 
-/// How often it is looked whether a drill is due.
+/// How often to check whether a weekly drill is due.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-/// How long others are told how a drill has ended.
+/// How long the result of a drill is published to peers.
 const TOLD_FOR: Duration = Duration::from_secs(60);
 
-/// Most services of a drill that peers are told of.
+/// Most failure digests published for a drill.
 const DIGESTS_MAX: usize = 32;
 
-/// The version of the protocol in which a client can be told to wait.
+/// The first protocol version with `Response::Delayed`.
 const DELAYED_SINCE: u16 = 13;

@@ -1,8 +1,7 @@
-//! What has happened is told: to watchers, to peers, to the log, and to whoever looks on.
+//! Sends the registry's effects and notices to watchers, peers, the log and the observer.
 //!
-//! The registry leaves its notices and effects in the driver's hands; here they are carried out, none of them waiting
-//! for anybody. What cannot be handed on is counted: an alert that finds no room is repaired by the state plane, an event
-//! that finds none is told as missed.
+//! Nothing here blocks. Whatever finds its queue full is dropped and counted: the state plane repairs a lost alert, and
+//! a watcher is told how many events it missed.
 
 use breaker_client::wire::{Event, Response, ResponseFrame, ShareChange};
 
@@ -16,9 +15,9 @@ use crate::mail::{IN_FLIGHT_MAX, RaisedAlert};
 use crate::observe::Observed;
 
 impl Driver {
-    /// Carries out what has happened, and has peers told soon where a place has changed.
+    /// Carries out pending effects, and schedules an early publish if a state has changed.
     pub(super) fn tell(&mut self, now: MonoTime) {
-        // First of all, because calls are made meanwhile.
+        // Update the page first, because clients keep making calls meanwhile.
         self.write_decisions(now);
         self.engine.push_alerts(now);
         self.drills.push_alerts(&self.engine, now);
@@ -39,7 +38,7 @@ impl Driver {
         self.announce(now, &events);
     }
 
-    /// Keeps events for later questions, and sends them to watchers.
+    /// Stores events for later queries and sends them to watchers.
     pub(super) fn announce(&mut self, now: MonoTime, events: &[Event]) {
         let before = self.events.told;
         events.iter().for_each(|event| self.events.keep(now, event));
@@ -129,8 +128,7 @@ impl Engine {
         }
     }
 
-    /// After a failed call: a rate told to peers is a promise of good calls, and one that is not kept is taken back
-    /// within a moment.
+    /// Publishes early if a failed call has invalidated a published call rate, which peers count as successful calls.
     fn take_back_soon(&mut self) {
         if self.publish_at <= self.published_at + PUBLISH_PAUSE {
             return;
@@ -145,9 +143,9 @@ impl Engine {
 }
 
 impl Connection {
-    /// Tells a watcher, first of all what it missed; how many events it now misses too.
+    /// Sends events to a watcher, preceded by the count of those it missed. Returns how many were dropped.
     fn tell(&mut self, events: &[Event]) -> u64 {
-        // An older client does not know the newer ones.
+        // Leave out events that the client's protocol version lacks.
         let events: Vec<_> = events.iter().filter(|event| event.since_version() <= self.version).collect();
         let Some(watcher) = self.watch.as_mut().filter(|watcher| watcher.missed > 0 || !events.is_empty()) else {
             return 0;

@@ -31,7 +31,7 @@ pub(super) struct Engine {
     pub(super) members: MemberList,
     pub(super) counters: Arc<Counters>,
     pub(super) outlets: Outlets,
-    /// When this host's digests were last made for gossip, and when they are next.
+    /// When this host last published its failure digests. `publish_at` is the next time.
     pub(super) published_at: MonoTime,
     pub(super) publish_at: MonoTime,
 }
@@ -57,18 +57,18 @@ impl Engine {
         }
     }
 
-    /// What an operation of the registry needs that nobody asked for.
+    /// Returns the registry and the context for an operation that the agent starts itself.
     pub(super) fn turn(&mut self, now: MonoTime) -> (&mut Registry, Turn<'_>) {
         self.turn_of(now, Caller::Nobody)
     }
 
-    /// What an operation of the registry needs that is on somebody's behalf.
+    /// Returns the registry and the context for an operation on behalf of `caller`.
     pub(super) fn turn_of(&mut self, now: MonoTime, caller: Caller) -> (&mut Registry, Turn<'_>) {
         let Self { registry, rng, config, .. } = self;
         (registry, Turn { now, caller, rng, rulings: &**config })
     }
 
-    /// Who asks, if that is an operator.
+    /// Returns the asker's uid, or an error if the asker is not an operator.
     pub(super) fn operator(&self, asker: Asker<'_>) -> Result<u32, Failure> {
         asker.uid.filter(|uid| self.identity.is_operator(*uid)).ok_or_else(|| {
             let text = "only root, the agent's own user and the group of socket.operators may do what an operator does";
@@ -76,7 +76,7 @@ impl Engine {
         })
     }
 
-    /// Makes the digests anew within a moment.
+    /// Schedules a publish as early as [`PUBLISH_PAUSE`] allows.
     pub(super) fn publish_soon(&mut self) {
         self.publish_at = self.publish_at.min(self.published_at + PUBLISH_PAUSE);
     }
@@ -92,7 +92,7 @@ impl Engine {
     }
 }
 
-/// How an agent of this configuration judges together with others.
+/// Derives the core's cluster settings from the configuration.
 pub(super) fn settings(config: &Config, identity: &Identity, gossip: GossipHealth, guards: Guards) -> ClusterSettings {
     ClusterSettings {
         me: HostId::new(&identity.node),
@@ -102,16 +102,16 @@ pub(super) fn settings(config: &Config, identity: &Identity, gossip: GossipHealt
         shortest_span: config.cluster.sustained.value.index(),
         recovery_timeout: config.cluster.recovery_timeout.value,
         reach: PeerTimeouts::of_gossip_every(config.gossip.interval.value),
-        // Without gossip nobody takes alerts.
+        // Without gossip, alerts have no receiver.
         guards: Guards { alerts: guards.alerts && gossip != GossipHealth::Off, ..guards },
     }
 }
 
-/// A number that all hosts of a cluster have alike, whatever their build.
+/// A seed that is the same on all hosts of a cluster, whatever their build.
 pub(super) fn seed(config: &Config) -> u64 {
     Fnv::of(config.gossip.cluster.value.as_str().as_bytes()).value()
 }
 
-/// Least time between two makings: thousands of services that trip within a second are told together, or making their
-/// digests, which takes some milliseconds, would be all that is done. A single trip after a quiet moment goes at once.
+/// Shortest time between two publishes. Building the failure digests takes milliseconds, so thousands of trips in a
+/// second must be batched or the agent would do nothing else. A single trip after a quiet period goes out at once.
 pub(super) const PUBLISH_PAUSE: Duration = Duration::from_millis(50);

@@ -1,7 +1,7 @@
-//! What has happened to this host's services, kept for whoever asks afterwards.
+//! The event log of this host's services.
 //!
-//! The last [`EVENTS_MAX`] events of all services. Claimed probes are not among them: a service that stays down is probed
-//! several times a second, and would push out how its trouble began.
+//! It keeps the last [`EVENTS_MAX`] events. Probe events are left out: a service that stays down is probed several
+//! times a second, which would push out the start of its outage.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,13 +16,12 @@ use crate::core::time::{Moment, MonoTime};
 #[derive(Debug, Default)]
 pub(super) struct Events {
     last: VecDeque<(Moment, Event)>,
-    /// Events so far.
+    /// The total number of events so far.
     pub(super) told: u64,
-    /// The life of the agent that they are numbered by.
+    /// The incarnation in the events' ids.
     life: u64,
 }
 
-/// Which events are wanted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EventFilter<'a> {
     pub(super) service: Option<&'a str>,
@@ -32,12 +31,11 @@ pub(super) struct EventFilter<'a> {
 }
 
 impl Events {
-    /// Of a life that begins.
     pub(super) fn of(life: u64) -> Self {
         Self { life, ..Self::default() }
     }
 
-    /// By which life events are numbered, how many there were, and those that are kept.
+    /// Returns the incarnation in the ids, the total number of events, and the retained events.
     pub(super) fn saved(&self, now: MonoTime) -> (u64, u64, Vec<PastEvent>) {
         let first = self.told + 1 - self.last.len() as u64;
         let past = |(number, (at, event)): (u64, &(Moment, Event))| PastEvent {
@@ -48,7 +46,7 @@ impl Events {
         (self.life, self.told, (first..).zip(&self.last).map(past).collect())
     }
 
-    /// Goes on numbering where the last life stopped, so long ago.
+    /// Restores events that were saved `away` ago, and continues their numbering.
     pub(super) fn restore(&mut self, life: u64, told: u64, events: Vec<PastEvent>, away: Duration) {
         if life == 0 || (events.len() as u64) > told {
             return;
@@ -74,11 +72,11 @@ impl Events {
         let service = wanted.service.map(answers::name).transpose()?;
         let limit = answers::page_limit(wanted.limit)?;
         let (life, known) = (self.life, self);
-        // What comes after an event of another life is all that happened in this one.
+        // A cursor from another incarnation starts at the beginning.
         let after = wanted.after.filter(|after| after.life == life).map_or(0, |after| after.number.min(known.told));
         let oldest = known.told - known.last.len() as u64;
         let is_wanted = |at: &Moment| wanted.within_ms.is_none_or(|within| millis(at.age(now)) < within);
-        // What is gone is missed if even the oldest that is left was wanted.
+        // Evicted events count as missed only if the oldest retained one is within the requested time.
         let missed =
             if known.last.front().is_some_and(|(at, _)| is_wanted(at)) { oldest.saturating_sub(after) } else { 0 };
         let mut page =

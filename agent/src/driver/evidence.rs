@@ -1,8 +1,7 @@
-//! From the core's evidence to the protocol's: what was judged, the place in an opening and the steps there, and what
-//! each peer says.
+//! Converts the core's evidence to protocol types: judgements, openings and their steps, and peers' testimonies.
 //!
-//! Nothing is left out and nothing added: the numbers shown are those that were decided by. Only the peers of one service
-//! are cut to what fits in a frame, the newest first.
+//! The numbers shown are exactly those that the decision used. Only a service's list of peers is truncated to fit a
+//! frame, keeping the newest.
 
 use breaker_client::wire::{
     Authority as WireAuthority, ClusterStatus, DigestFlags, Entry as WireEntry, Event, Evidence, JudgementStatus,
@@ -32,7 +31,7 @@ pub(super) fn cluster(view: &ClusterView) -> ClusterStatus {
     ClusterStatus { opening, judged: judgement(&view.judgement) }
 }
 
-/// On whose word calls are refused to a service in this state, which has such a place in an opening if it is in one.
+/// Whose evidence a refusal rests on, given the service's state and its opening, if any.
 pub(super) fn whose(state: StateKind, place: Option<&OpeningView>) -> Evidence {
     match place {
         _ if state == StateKind::ForcedOpen => Evidence::Operator,
@@ -45,7 +44,7 @@ fn by_others(on_hearsay: bool) -> Evidence {
     if on_hearsay { Evidence::Hearsay } else { Evidence::Cluster }
 }
 
-/// A step in an opening, as watchers are told of it.
+/// Converts a step of an opening to an event for watchers.
 pub(super) fn event(service: String, notice: &ClusterNotice) -> Event {
     let (number, step) = match notice {
         ClusterNotice::Entered { number, from, how, on_hearsay, judged } => {
@@ -70,7 +69,6 @@ fn entry(how: WayIn) -> WireEntry {
     }
 }
 
-/// What was judged.
 pub(super) fn judgement(judged: &Judgement) -> JudgementStatus {
     JudgementStatus {
         trips: judged.trips,
@@ -90,7 +88,7 @@ pub(super) fn judgement(judged: &Judgement) -> JudgementStatus {
     }
 }
 
-/// What peers say, the newest first, as many as fit.
+/// Converts as many testimonies as fit, newest first.
 pub(super) fn peers(mut testimonies: Vec<Testimony>, known: &MemberList) -> Vec<PeerDigest> {
     testimonies.sort_by(|a, b| (a.age, &a.host).cmp(&(b.age, &b.host)));
     let mut room = PEERS_BYTES_MAX;
@@ -105,7 +103,6 @@ pub(super) fn peers(mut testimonies: Vec<Testimony>, known: &MemberList) -> Vec<
         .collect()
 }
 
-/// What the word of peers may do.
 pub(super) fn authority(authority: Authority) -> WireAuthority {
     match authority {
         Authority::Authoritative => WireAuthority::Authoritative,

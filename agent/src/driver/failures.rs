@@ -1,12 +1,12 @@
-//! What people ask first when a service fails: in which ways, and since when, on which host.
+//! Tracks how a service fails, since when, and on which host first.
 //!
-//! Failed calls are counted by kind here, where reports come in; breakers count only kinds that a condition names. Kinds are
-//! words of applications, so a service keeps the most frequent few of them.
+//! All failed calls are counted by kind here; breakers count only the kinds that a condition names. Applications choose
+//! kinds freely, so only the most frequent few are kept per service.
 //!
-//! A trouble begins with a failure that comes while the service is well, and lasts until it is well again: Closed, with no
-//! failure behind it, and less than a tenth of its window failed. So a service with a few errors at all times is not in trouble
-//! since last week. Peers tell no kinds and no times, only what failed in trailing spans; that says how long ago they began to
-//! fail at least.
+//! An outage begins with a failure of a healthy service and lasts until it is healthy again: Closed, its last call not
+//! failed, and under a tenth of its window failed. A steady trickle of errors is therefore not one long outage. Peers
+//! send no kinds or times, only failure counts over trailing spans, which give a lower bound on how long they have been
+//! failing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,11 +33,11 @@ pub(super) struct Failures {
 #[derive(Debug, Default)]
 struct ServiceFailures {
     kinds: Vec<KindFailures>,
-    /// Failed calls of any.
+    /// Failed calls of all kinds.
     failed: u64,
-    /// Which of the kinds that its policy names have come, by their place there.
+    /// Indices of the policy's named kinds that have occurred.
     seen: BTreeSet<usize>,
-    /// Where the last trouble began.
+    /// The first failure of the latest outage.
     first: Option<First>,
 }
 
@@ -45,7 +45,7 @@ struct ServiceFailures {
 struct KindFailures {
     /// As the application reported it first.
     kind: String,
-    /// What it means, however it is spelled.
+    /// The normalised cause, independent of spelling.
     met: Option<Cause>,
     calls: u64,
     last: MonoTime,
@@ -63,15 +63,15 @@ struct First {
     ended_before: u64,
 }
 
-/// A failed call whose service has not heard of it yet.
+/// The health of a service just before a failed call is applied to it.
 #[derive(Debug)]
 pub(super) struct Failing {
     service: ServiceName,
-    /// Whether each level of its path is well, the deepest first.
+    /// Whether each level of the path is healthy, deepest first.
     well: [bool; SEGMENTS_MAX],
 }
 
-/// What is to be remembered of a call until its service has heard of it; nothing if it did not fail.
+/// Captures the service's health before the registry sees the call. Returns `None` if the call did not fail.
 pub(super) fn failing(engine: &Engine, now: MonoTime, service: &str, call: &Call) -> Option<Failing> {
     word(call)?;
     let name = engine.services().view(service).map(|view| view.name.clone());
@@ -84,7 +84,7 @@ pub(super) fn failing(engine: &Engine, now: MonoTime, service: &str, call: &Call
 }
 
 impl Failures {
-    /// How many calls to a service have failed since its last trouble began.
+    /// How many calls to a service have failed since its latest outage began.
     pub(super) fn in_trouble(&self, name: &ServiceName) -> u64 {
         let of = self.services.get(name);
         of.and_then(|of| Some(of.failed - of.first.as_ref()?.before)).unwrap_or_default()
@@ -95,19 +95,19 @@ impl Failures {
         self.services.get(name).map_or(0, |of| of.failed)
     }
 
-    /// How many calls had failed, and how many had ended, when what opened a service just now began: with the first failure, if that
-    /// was lately. Up to now `ended` have.
+    /// Returns the counts of failed and ended calls at the start of the outage that has just opened a service. That is
+    /// its first failure if it was recent, and otherwise now. `ended` is the current count.
     pub(super) fn before_opening(&self, now: MonoTime, name: &ServiceName, ended: u64) -> (u64, u64) {
         let first = self.services.get(name).and_then(|of| of.first.as_ref());
         let first = first.filter(|first| now.since(first.at) <= LATELY);
         first.map_or((self.ever(name), ended), |first| (first.before, first.ended_before))
     }
 
-    /// Notes failed calls, all alike, at every level of their path.
+    /// Records identical failed calls at every level of their path.
     pub(super) fn note(&mut self, engine: &Engine, now: MonoTime, failing: &Failing, call: &Call, calls: u32) {
         engine.prune(&mut self.services);
         for (path, was_well) in levels(failing.service.as_str()).zip(failing.well) {
-            // One that the agent has no room to track has nothing to show either.
+            // An untracked service has no status to show them in.
             let Some(view) = engine.services().view(path) else { continue };
             let of_service = self.services.entry(view.name.clone()).or_default();
             let ended_before = view.totals.ended.all().saturating_sub(calls.into());
@@ -128,7 +128,7 @@ impl Failures {
         kinds.into_iter().map(told).collect()
     }
 
-    /// Where the present trouble of a service began: here, or on the peer that has been failing for longest.
+    /// Where the service's current outage began: here, or on the peer that has been failing longest.
     pub(super) fn first(&self, engine: &Engine, now: MonoTime, name: &ServiceName) -> Option<FirstFailure> {
         let in_trouble = engine.services().view(name.as_str()).is_some_and(|view| !is_well(now, view));
         let own = self.services.get(name).filter(|_| in_trouble).and_then(|of| of.first.as_ref());
@@ -141,7 +141,7 @@ impl Failures {
         Some(FirstFailure { node, kind, ago_ms: words::millis(ago) })
     }
 
-    /// Kinds that the policy of a service names and that never came, while other failures did.
+    /// Kinds that the service's policy names but that have never occurred, although other failures have.
     pub(super) fn unseen(&self, engine: &Engine, name: &ServiceName) -> Vec<String> {
         let Some(of_service) = self.services.get(name) else { return Vec::new() };
         let policy = engine.config.policy_of(name);
@@ -175,12 +175,12 @@ impl ServiceFailures {
     }
 }
 
-/// A path and those above it, the deepest first.
+/// A path and its ancestors, deepest first.
 pub(super) fn levels(path: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(path), |path| path.rsplit_once('/').map(|(above, _)| above))
 }
 
-/// The kind of a failed call; where the application names none, how it ended.
+/// The kind of a failed call, or its outcome if the application gave no kind.
 fn word(call: &Call) -> Option<&str> {
     let said = call.kind.as_ref().map(Kind::as_str);
     match call.outcome {
@@ -197,7 +197,7 @@ fn named(policy: &Policy) -> impl Iterator<Item = &Kind> {
     policy.exceptions.iter().chain(&policy.ignore).chain(conditions)
 }
 
-/// Whether a failure now would be the first of a trouble.
+/// Whether the service is healthy, so that a failure now would start a new outage.
 fn is_well(now: MonoTime, view: &Service) -> bool {
     let refuses = matches!(view.state(), StateKind::Open | StateKind::HalfOpen | StateKind::Ramping);
     let counts = *view.breaker.tally(now).counts();
@@ -208,7 +208,7 @@ fn is_failing(failed: u64, calls: u64) -> bool {
     failed > 0 && failed * 10 >= calls
 }
 
-/// For how long a peer has been failing at least, by its own calls; `None` if they go well, or the host is sick itself.
+/// A lower bound on how long a peer's own calls have been failing; `None` if they succeed or the peer is sick.
 fn failing_for(peer: &Testimony) -> Option<Duration> {
     let digest = &peer.digest;
     if digest.flags.sick {
@@ -216,8 +216,8 @@ fn failing_for(peer: &Testimony) -> Option<Duration> {
     }
     let standing = digest.flags.standing.then_some(digest.age);
     let fails = |index: &usize| is_failing(digest.spans[*index].failed.into(), digest.spans[*index].calls.into());
-    // Of the longest span in which it is failing, the first failure came before the longest shorter one that lacks any. The
-    // oldest quarter of a span is counted only in part, so a failure that is lacking may lie there.
+    // Take the longest failing span. Its first failure is older than the longest shorter span with fewer failures. Only
+    // three quarters of that span are certain, because its oldest quarter is only partly counted.
     let told = (0..SPANS).rev().find(fails).map(|longest| {
         let Span { failed, .. } = digest.spans[longest];
         let lacking = (0..longest).rev().find(|index| digest.spans[*index].failed < failed);
@@ -226,7 +226,7 @@ fn failing_for(peer: &Testimony) -> Option<Duration> {
     Some(standing.max(told)? + peer.age)
 }
 
-/// What opens a service within so long of a failure began with it.
+/// A trip within this time of an outage's first failure is attributed to that failure.
 const LATELY: Duration = Duration::from_secs(10);
 
 /// Most kinds kept for a service: what fits on a screen, and 10,000 services with names of the longest kind stay at 10 MB.

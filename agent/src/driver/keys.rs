@@ -1,4 +1,4 @@
-//! The keys of gossip while the agent runs: changed by operators here or elsewhere, and who has which.
+//! Gossip key rotation: applies operators' changes, made here or on a peer, and tracks which host has which key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use crate::core::time::MonoTime;
 use crate::mail::PublishedKeys;
 use crate::seal::keyring::{KeyId, Keyring, KeysWord, Ring};
 
-/// The keys here, and what peers say of theirs.
+/// This host's keyring, and the keys that peers report.
 #[derive(Debug)]
 pub(super) struct Keys {
     ring: Arc<Ring>,
     heard: BTreeMap<HostId, KeysWord>,
-    /// Whether a change was made here: then this host passes on changes, whoever else does.
+    /// Whether a change was made here. If so, this host relays changes even if it is not a carrier.
     has_changed: bool,
 }
 
@@ -28,8 +28,8 @@ impl Keys {
         Self { ring: Arc::new(ring), heard: BTreeMap::new(), has_changed: false }
     }
 
-    /// What peers are told. A few hosts pass on changes, the same ones for all; and each for a while after its start, because
-    /// the others may have missed what it had just changed when it ended.
+    /// The keys to publish. A few hosts, on which all agree, relay changes. Every host also does so for a while after
+    /// startup, because peers may have missed a change made just before it stopped.
     pub(super) fn published(&self, now: MonoTime, me: &HostId, live: &[HostId]) -> PublishedKeys {
         let is_new = now.since(MonoTime::START) < PASSED_ON_AFTER_START;
         let passes_on = self.has_changed || is_new || is_carrier(CARRIERS, "keys", me, live);
@@ -44,7 +44,7 @@ impl Keys {
         self.heard.get(&HostId::new(&member.node))
     }
 
-    /// Who has which keys, of this host and of those that are heard.
+    /// Which keys this host and its live peers have.
     fn page(&self, members: &[Member]) -> KeysPage {
         let live: Vec<_> = members.iter().filter(|member| member.presence == Presence::Live).collect();
         let own = self.ring.word(false);
@@ -62,7 +62,7 @@ impl Keys {
         KeysPage { hosts: live.len() as u64 + 1, keys }
     }
 
-    /// Who would hear nobody any more if all sealed with that key and had no other, also of those that are silent.
+    /// The members, silent ones included, that would be locked out if all sealed with `with` and removed `without`.
     fn locked_out<'a>(&self, members: &'a [Member], with: KeyId, without: Option<KeyId>) -> Vec<&'a Member> {
         let follows = |word: &KeysWord| word.has(with) && Some(word.seals) != without;
         members.iter().filter(|member| !self.said(member).is_some_and(follows)).collect()
@@ -70,7 +70,7 @@ impl Keys {
 }
 
 impl Driver {
-    /// An agent that gossips with these keys.
+    /// Sets the gossip keys.
     pub fn with_keys(mut self, ring: Option<Ring>) -> Self {
         self.keys = ring.map(Keys::of);
         self
@@ -120,7 +120,7 @@ impl Driver {
         self.keys(now, asker)
     }
 
-    /// Takes in what a peer says of its keys.
+    /// Records a peer's keys and applies any changes it relays.
     pub(super) fn hear_keys(&mut self, host: HostId, word: KeysWord) {
         let Some(keys) = self.keys.as_mut() else { return };
         let mut ring = Ring::clone(&keys.ring);
@@ -169,7 +169,7 @@ fn invalid(text: String) -> Failure {
     answers::failure(FailureCode::InvalidArgument, text)
 }
 
-/// Hosts that pass on changes beside the one where they were made.
+/// How many hosts relay a change, besides the one where it was made.
 const CARRIERS: usize = 4;
 
 const PASSED_ON_AFTER_START: Duration = Duration::from_secs(600);

@@ -1,4 +1,4 @@
-//! How long calls take, which services are slower than usual, and which of them began it.
+//! Latency warnings: which services are slower than their baseline, and which of them is the first cause.
 
 use breaker_client::wire::{Event, Failure, LimitExceeded, Quantile as WireQuantile, Response};
 
@@ -12,7 +12,7 @@ use crate::core::time::MonoTime;
 use crate::core::warnings::{Observation, Warning, WarningChange};
 
 impl Driver {
-    /// Learns from calls, all alike, what is usual, and tells where they are not.
+    /// Feeds identical calls into the baseline, and announces any change of warnings.
     pub(super) fn watch_latency(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, call: &Call, calls: u32) {
         let failed = match classified(&self.engine, service, call) {
             Outcome::Success | Outcome::Ignored => false,
@@ -37,7 +37,7 @@ impl Driver {
         }
     }
 
-    /// Ends the warnings of services that nobody calls any more, and of those whose calls are as their policies say again.
+    /// Ends the warnings of services that are no longer called or are back within their latency limits.
     pub(super) fn end_warnings(&mut self, now: MonoTime) {
         let mut changes = self.warnings.silenced(now);
         for name in self.warnings.limited() {
@@ -62,7 +62,7 @@ impl Driver {
                 let what = exceeded.as_ref().map_or(what.to_owned(), ToString::to_string);
                 tracing::warn!(%service, %first_cause, "{what}");
             }
-            // Whether calls may be tried again is another matter now.
+            // A warning changes whether calls may be retried.
             self.engine.registry.invalidate_decision(service);
             let (service, first_cause) = (service.to_string(), first_cause.to_string());
             events.push(match exceeded {
@@ -74,7 +74,7 @@ impl Driver {
         self.announce(now, &events);
     }
 
-    /// A connection says which service is at its other end.
+    /// Records which service a connection belongs to.
     pub(super) fn introduce(&mut self, asker: Asker<'_>, service: &str) -> Result<Response, Failure> {
         let service = answers::name(service)?;
         let connection = self.connections.get_mut(&asker.connection()?);
@@ -85,7 +85,7 @@ impl Driver {
     }
 }
 
-/// How its service's policy has a call.
+/// The call's outcome as the service's policy classifies it.
 fn classified(engine: &Engine, service: &str, call: &Call) -> Outcome {
     if call.outcome == Outcome::Success {
         return Outcome::Success;
@@ -94,7 +94,6 @@ fn classified(engine: &Engine, service: &str, call: &Call) -> Outcome {
     view.map_or(call.outcome, |view| view.breaker.policy().classify(call))
 }
 
-/// As clients read it.
 pub(super) fn told(exceeded: Exceeded) -> LimitExceeded {
     let Exceeded { limit: LatencyLimit { quantile, at_most }, is_critical, found } = exceeded;
     LimitExceeded {

@@ -1,5 +1,5 @@
-//! What became of services that were in trouble: how often they entered a state, on whose evidence their calls were refused, how
-//! long they took to come back, and how many failed calls that spared.
+//! Outage statistics per service: how often it entered each state, on whose evidence calls were refused, how long
+//! recovery took, and how many failures the refusals spared.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -29,58 +29,56 @@ pub(super) struct Ledger {
 #[derive(Debug, Default)]
 struct Account {
     troubles: Troubles,
-    /// Since when its calls do not all go, if it is to come back by itself.
+    /// The start of the current incident, if there is one.
     since: Option<Moment>,
-    /// The share of its calls that failed when it was opened, as far as that was judged.
+    /// The failure rate at the trip, if known.
     failed_ppm: u64,
-    /// How many of this host's calls had failed, and how many had ended, before that began in this life.
+    /// This host's counts of failed and ended calls when the outage began, or at the restart if that was later.
     before: Option<(u64, u64)>,
-    /// When it was opened, the last time at the end.
+    /// Recent incidents, oldest first.
     incidents: VecDeque<IncidentRecord>,
-    /// What it has refused, of calls to itself and to all below it.
+    /// The calls that its breaker has refused, including those to descendants.
     refused: Cost,
     unsure: Unsure,
 }
 
-/// Calls that were refused since the last sign that the service fails. It may be back since then, and nobody knows for how long: half
-/// of them count as spared, and the other half once there is another sign.
+/// Calls refused since the last sign that the service is failing. It may have recovered at any time since, so half of
+/// them count as spared at once, and the other half at the next sign of failure.
 #[derive(Clone, Copy, Debug, Default)]
 struct Unsure {
     /// The half that does not count yet, in millionths of a call.
     ppm: u64,
-    /// Failed calls and probes that were known of when the last one was refused.
+    /// The number of failed calls and probes known at the last refusal.
     signs: u64,
-    /// Since when the service was away then.
+    /// The start of the incident in which that refusal happened.
     since: Option<Moment>,
 }
 
-/// A time in which calls were refused.
+/// A period in which calls were refused.
 #[derive(Debug)]
 struct IncidentRecord {
     at: Moment,
-    /// Where its first call failed, and how long before.
+    /// The host of the first failure, and how long before the trip it happened.
     noticed: Option<(String, Duration)>,
     lasted: Option<Duration>,
-    /// Whether it came back by itself.
+    /// Whether it ended without an operator's help.
     recovered: bool,
-    /// Another service that was slow then, and that it waited for.
+    /// A slow dependency that the service was waiting for at the time.
     first_cause: Option<String>,
-    /// What it has cost; while it is not over, what had been refused before.
+    /// The final cost. While the incident lasts, this holds the account's totals at its start.
     cost: Cost,
 }
 
 impl Ledger {
-    /// What a service has been through, if anything.
     pub(super) fn troubles_of(&self, service: &ServiceName) -> Option<Troubles> {
         self.accounts.get(service).map(|account| account.troubles)
     }
 
-    /// Goes on from what it had been through.
     pub(super) fn restore(&mut self, service: &ServiceName, troubles: Troubles) {
         self.account(service).troubles = troubles;
     }
 
-    /// The last times a service, or any, was opened, the newest first.
+    /// The recent incidents of one service or of all, newest first.
     pub(super) fn incidents(
         &self,
         now: MonoTime,
@@ -120,7 +118,7 @@ impl Ledger {
         opened.into_iter().map(report).collect()
     }
 
-    /// Goes on from when a service was opened, in a life that ended so long ago and in which so many of its calls had ended.
+    /// Restores a service's incidents, saved `away` ago. `ended` is its count of ended calls at that time.
     pub(super) fn restore_incidents(
         &mut self,
         service: &ServiceName,
@@ -135,17 +133,17 @@ impl Ledger {
             let account = self.account(service);
             account.since = lasted.is_none().then_some(at);
             if lasted.is_none() {
-                // Until a probe of this life tells more. Where none was refused yet, nothing says that some go well.
+                // An estimate until the next probe. If no call was refused yet, assume that all would fail.
                 account.failed_ppm = cost.spared_ppm.checked_div(cost.refused).unwrap_or(1_000_000).min(1_000_000);
                 account.before = Some((0, ended));
             }
-            // One that is not over goes on from what it has cost until now.
+            // An ongoing incident continues from its cost so far.
             let cost = if lasted.is_none() { std::mem::replace(&mut account.refused, cost) } else { cost };
             account.open(IncidentRecord { at, noticed, lasted, recovered: incident.recovered, first_cause, cost });
         }
     }
 
-    /// A client has tried a fallback so often, and had so many answers.
+    /// Records how often a client tried a fallback and how often that gave an answer.
     pub(super) fn fell_back(&mut self, service: &ServiceName, kind: FallbackKind, tried: u64, answered: u64) {
         let counts = &mut self.account(service).troubles.fallbacks[kind as usize];
         *counts = [counts[0].saturating_add(tried), counts[1].saturating_add(answered)];
@@ -155,7 +153,7 @@ impl Ledger {
         self.accounts.entry(service.clone()).or_default()
     }
 
-    /// Takes down what has happened to a service.
+    /// Updates a service's account from a notice.
     pub(super) fn record(
         &mut self,
         engine: &Engine,
@@ -188,7 +186,7 @@ impl Ledger {
         }
     }
 
-    /// Takes down calls to a service that were refused.
+    /// Records refused calls and estimates how many failures that spared.
     pub(super) fn record_refused(
         &mut self,
         engine: &Engine,
@@ -230,10 +228,11 @@ impl Ledger {
 }
 
 impl Unsure {
-    /// What more is spared, now that so many more calls are refused that would fail, of a service that has been away since then.
+    /// Adds refused calls that were expected to fail (`ppm`) during the incident that began at `since`. Returns how
+    /// much now counts as spared in addition.
     fn spared(&mut self, ppm: u64, signs: u64, since: Option<Moment>) -> u64 {
         if ppm == 0 || since != self.since {
-            // It was back meanwhile.
+            // The service recovered in between.
             self.ppm = 0;
         }
         let confirmed = if signs > self.signs { std::mem::take(&mut self.ppm) } else { 0 };
@@ -244,16 +243,16 @@ impl Unsure {
 }
 
 impl Account {
-    /// The share of the calls that fail now: of those that ended since the trouble began. Calls that were under way when the service
-    /// was opened are among them, and probes.
+    /// The failure rate of the calls that ended since the outage began. That includes probes, and calls that were in
+    /// flight at the trip.
     fn failing(&self, failed: u64, ended: u64) -> u64 {
         let since = self.before.map(|before| (failed.saturating_sub(before.0), ended.saturating_sub(before.1)));
-        // Calls to instances end there, and fail here too.
+        // A call to an instance counts as ended only there, but as failed here too.
         let since = since.filter(|(failed, ended)| *ended > 0 && failed <= ended);
         since.map_or(self.failed_ppm, |(failed, ended)| share(failed, ended))
     }
 
-    /// All calls go again, or an operator has stepped in; how long that took, if they did not.
+    /// Ends the current incident, if any, on recovery or an override. Returns its duration.
     fn over(&mut self, now: MonoTime, recovered: bool, failed: u64) -> Option<Duration> {
         let lasted = self.since.take()?.age(now);
         if let Some(mut opened) = self.incidents.pop_back() {
@@ -264,10 +263,10 @@ impl Account {
         Some(lasted)
     }
 
-    /// What an incident has cost until now in which so many calls have failed, and before which so much had been refused.
+    /// The cost of an incident so far, given the totals at its start and the calls that failed in it.
     fn cost_since(&self, before: Cost, failed: u64) -> Cost {
         Cost {
-            // Those of the life before.
+            // `self.refused.failed` holds the failures from before a restart.
             failed: failed + self.refused.failed,
             refused: self.refused.refused.saturating_sub(before.refused),
             spared_ppm: self.refused.spared_ppm.saturating_sub(before.spared_ppm),
@@ -299,7 +298,7 @@ impl Account {
                 match &change.reason {
                     Reason::Rate { part, total, .. } => self.failed_ppm = share(*part, *total),
                     Reason::ConsecutiveFailures { .. } => self.failed_ppm = 1_000_000,
-                    // The cluster has told what it judged; a probe that failed says nothing new.
+                    // The cluster's rate comes with its own notice, and a failed probe adds nothing.
                     _ => {}
                 }
             }
@@ -313,7 +312,7 @@ impl Account {
                     self.troubles.recovering += lasted;
                 }
             }
-            // An operator's word is no recovery.
+            // An override does not count as a recovery.
             StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => {
                 self.over(change.at, false, failed);
             }
@@ -321,10 +320,10 @@ impl Account {
     }
 }
 
-/// A part of calls in millionths.
+/// `part / of` in millionths.
 fn share(part: u64, of: u64) -> u64 {
     (part.min(of) * 1_000_000).checked_div(of).unwrap_or_default()
 }
 
-/// Most openings kept for a service: 1 KB.
+/// Most incidents kept for a service: 1 KB.
 const INCIDENTS_KEPT: usize = 8;

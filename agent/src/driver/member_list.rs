@@ -1,7 +1,7 @@
-//! The peers as gossip knows them, to be shown: who is there, where, in which zone, and how gossip itself fares.
+//! The member list for display: the peers with their addresses and zones, and the health of gossip itself.
 //!
-//! What they say of services is evidence and lives in the registry; nothing here decides anything. Replaced as a whole
-//! with each word of gossip, which bounds how many there are.
+//! Peers' evidence about services lives in the registry; nothing here decides anything. Each update from gossip
+//! replaces the whole list, so gossip's limit bounds its size.
 
 use breaker_client::wire::{GossipHealth, Member, Presence};
 
@@ -10,7 +10,6 @@ use crate::core::digest::{HostView, Liveness};
 use crate::core::time::MonoTime;
 use crate::mail::MemberView;
 
-/// Everybody known, and how hearing fares.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct MemberList {
     health: GossipHealth,
@@ -21,17 +20,16 @@ pub(super) struct MemberList {
 }
 
 impl MemberList {
-    /// Nobody known yet.
     pub(super) fn new(health: GossipHealth, incarnation: u64) -> Self {
         Self { health, incarnation, members: Vec::new(), told_at: MonoTime::START }
     }
 
-    /// How gossip fares from now on, and the incarnation this agent speaks under.
+    /// Records gossip's health and this agent's current incarnation.
     pub(super) fn fares(&mut self, health: GossipHealth, incarnation: u64) {
         (self.health, self.incarnation) = (health, incarnation);
     }
 
-    /// Everybody known but ourselves.
+    /// Replaces the list of peers.
     pub(super) fn update(&mut self, now: MonoTime, mut members: Vec<MemberView>) {
         members.sort_by(|a, b| a.node.cmp(&b.node));
         (self.members, self.told_at) = (members, now);
@@ -41,12 +39,12 @@ impl MemberList {
         self.health
     }
 
-    /// The incarnation this agent speaks under.
+    /// This agent's current incarnation.
     pub(super) fn incarnation(&self) -> u64 {
         self.incarnation
     }
 
-    /// Everybody but ourselves, in order of id.
+    /// All peers, in order of id.
     pub(super) fn members(&self, now: MonoTime) -> impl Iterator<Item = Member> + '_ {
         let since = now.since(self.told_at);
         self.members.iter().map(move |member| Member {
@@ -64,7 +62,7 @@ impl MemberList {
         })
     }
 
-    /// All of them, as they are judged by.
+    /// All peers, in the form that the core uses.
     pub(super) fn views(&self) -> Vec<HostView> {
         self.members.iter().map(MemberView::host).collect()
     }

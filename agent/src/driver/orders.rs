@@ -1,4 +1,4 @@
-//! What operators say: for this host, or for the whole cluster, said here or passed on by a peer, and followed once.
+//! Operators' overrides, for this host or the whole cluster. Each is applied once, whether issued here or on a peer.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
 
 impl Driver {
-    /// Says a word for the whole cluster, and follows it here.
+    /// Issues a cluster-wide override and applies it here.
     pub(super) fn order(
         &mut self,
         now: MonoTime,
@@ -46,7 +46,7 @@ impl Driver {
         self.act(now, service.as_str(), said)
     }
 
-    /// Follows a word that a peer passes on, if it is new and peers may decide anything here.
+    /// Applies an override relayed by a peer, if it is new and the cluster is authoritative here.
     pub(super) fn follow(&mut self, now: MonoTime, order: Order) {
         let service = order.service.clone();
         let (host, number) = (order.host.clone(), order.number);
@@ -76,7 +76,7 @@ impl Driver {
     }
 }
 
-/// What is said, and for how long and why it holds; an error if the asker may not say it.
+/// Validates an operator's command and the asker's right to give it. The hold carries its duration and reason.
 pub(super) fn command(
     engine: &Engine,
     now: MonoTime,
@@ -99,11 +99,11 @@ pub(super) fn command(
     Ok((command, hold))
 }
 
-/// A deploy as clients read it, if it is not over.
+/// Converts a deploy to the protocol's type; `None` once it has ended.
 pub(super) fn told(now: MonoTime, Hold { uid, reason, until }: &Hold) -> Option<Deploy> {
     let ends_in_ms = millis(until.filter(|until| *until > now)?.since(now));
     Some(Deploy { uid: *uid, reason: reason.as_deref().map(str::to_owned), ends_in_ms })
 }
 
-/// Who says nothing more for a day has forgotten it.
+/// Longest deploy. One that is not renewed for a day has been forgotten.
 const DEPLOY_MAX: Duration = Duration::from_secs(24 * 60 * 60);

@@ -1,4 +1,4 @@
-//! What services have been through in the last weeks: looked at a few services a second, told when somebody asks.
+//! The services' history over the last weeks: sampled a few services at a time, and queried for a host or the cluster.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -19,17 +19,17 @@ use crate::history::measures::Troubles;
 use crate::history::past::{self, Past, SavedPast};
 use crate::mail::{PastAnswer, PastKind, PeerQuestion};
 
-/// The past of each service that has one.
+/// The history of each service that has one.
 #[derive(Debug, Default)]
 pub(super) struct Pasts {
     of: BTreeMap<ServiceName, Past>,
-    /// The last service that was looked at; `None` where the next round begins.
+    /// The last service sampled; `None` at the start of a round.
     looked_at: Option<ServiceName>,
-    /// Questions to other hosts so far.
+    /// The number of the latest history query.
     asked: u64,
 }
 
-/// Somebody who waits for what other hosts say.
+/// A history query that waits for the peers' answers.
 #[derive(Debug)]
 pub(super) struct Gathering {
     waiting: ReplyTo,
@@ -38,7 +38,7 @@ pub(super) struct Gathering {
 }
 
 impl Driver {
-    /// Looks at the next services, and answers those whose question gossip has lost.
+    /// Samples the next services, and answers queries that gossip has not completed in time.
     pub(super) fn note_past(&mut self, now: MonoTime) {
         while let Some(lost) =
             self.gatherings.first_entry().filter(|first| now.since(first.get().since) > GATHERED_WITHIN)
@@ -61,7 +61,7 @@ impl Driver {
         pasts.looked_at = None;
     }
 
-    /// What this host knows of a service's past, or of that of all.
+    /// This host's history of one service, or of all.
     pub(super) fn past_of(&mut self, now: MonoTime, what: PastKind, service: Option<&ServiceName>) -> PastAnswer {
         let reports = self.ledger.incidents(now, service, &self.failures);
         if what == PastKind::Incidents {
@@ -70,13 +70,13 @@ impl Driver {
         let incidents: Vec<Incident> = reports.into_iter().map(|report| report.incident).collect();
         let clock = self.engine.unix_ms(now);
         let Self { engine, ledger, pasts, .. } = self;
-        // The figures fit those of each service that is asked for next.
+        // Sample these services now, so that the totals agree with a follow-up query for any of them.
         let asked = service.map(ServiceName::as_str);
         let opened = incidents.iter().map(|incident| incident.service.as_str());
         for view in asked.into_iter().chain(opened).filter_map(|name| engine.services().view(name)) {
             pasts.note(clock, view, ledger.troubles_of(&view.name));
         }
-        // Of a service with instances their calls are the most.
+        // Include the service's instances, where most of its calls are counted.
         let is_wanted = |name: &ServiceName| service.is_none_or(|service| name == service || service.is_above(name));
         let from = service.map_or(Bound::Unbounded, |service| Bound::Included(service.clone()));
         let after = pasts.of.range((from, Bound::Unbounded));
@@ -86,7 +86,7 @@ impl Driver {
         PastAnswer::Figures(PastPage { hosts: 1, answered: 1, stretches, incidents })
     }
 
-    /// Tells what this host knows, or, once they have answered, what all know together.
+    /// Answers a history query: at once for this host, or after the peers have answered for the cluster.
     pub(super) fn past(
         &mut self,
         now: MonoTime,
@@ -113,18 +113,18 @@ impl Driver {
         }
     }
 
-    /// Others have answered, or will not any more.
+    /// Completes a query after the peers have answered or timed out.
     pub(super) fn gathered(&mut self, number: u64, pages: Vec<PastAnswer>) {
         if let Some(Gathering { waiting, own, .. }) = self.gatherings.remove(&number) {
             self.tell_waiting(waiting, answer(std::iter::once(own).chain(pages)));
         }
     }
 
-    /// Takes in which fallbacks a client has tried.
+    /// Records which fallbacks a client has tried.
     pub(super) fn take_fallbacks(&mut self, uses: &[FallbackUse]) -> Result<Response, Failure> {
         for FallbackUse { service, kind, tried, answered } in uses.iter().take(FALLBACKS_MAX) {
             let service = answers::name(service)?;
-            // One that nobody tracks has no past either.
+            // An untracked service has no history.
             if self.engine.services().view(service.as_str()).is_some() {
                 self.ledger.fell_back(&service, *kind, *tried, (*answered).min(*tried));
             }
@@ -151,7 +151,7 @@ impl Pasts {
         }
     }
 
-    /// Whether a service was called less in the last hour than in any other of its day, and all of that is known.
+    /// Whether the last full hour was the service's quietest of the day. Requires history from the previous day.
     pub(super) fn was_quiet(&self, engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
         let Some(past) = self.of.get(service) else { return false };
         let stretches: Vec<Stretch> = past.stretches(engine.unix_ms(now)).collect();
@@ -161,12 +161,12 @@ impl Pasts {
         };
         let [_, (hour, hours), (day, _), _] = STRETCHES;
         let last = calls(hour, 1);
-        // Hours without any call are quiet, but nobody would notice a drill.
+        // Skip hours without calls, in which a drill would test nothing.
         last > 0 && calls(day, 1) > 0 && (2..hours).map(|ago| calls(hour, ago)).all(|calls| calls == 0 || calls >= last)
     }
 }
 
-/// What hosts say together; all of them tell the same.
+/// Merges the answers of several hosts, which are all of the same kind.
 fn answer(told: impl IntoIterator<Item = PastAnswer>) -> Response {
     let (mut figures, mut reports) = (Vec::new(), Vec::new());
     for told in told {
@@ -182,7 +182,7 @@ fn answer(told: impl IntoIterator<Item = PastAnswer>) -> Response {
     }
 }
 
-/// All that was ever counted of a service.
+/// The cumulative counts of a service.
 fn figures(view: &Service, troubles: Troubles) -> Figures {
     let totals = view.totals;
     let [tried, answered] =
@@ -202,14 +202,14 @@ fn figures(view: &Service, troubles: Troubles) -> Figures {
     }
 }
 
-/// Services looked at each second: a tenth of a millisecond, and all 10,000 in forty seconds.
+/// Services sampled each second. That takes a tenth of a millisecond and covers 10,000 in forty seconds.
 const LOOKED_AT: usize = 256;
 
-/// When gossip has long answered, if it lives.
+/// The timeout of a cluster query. Gossip answers much sooner if it is running.
 const GATHERED_WITHIN: Duration = Duration::from_secs(2);
 
-/// Most who wait for other hosts at once; the next is told what this one knows.
+/// Most concurrent cluster queries. Further ones get only this host's answer.
 const GATHERINGS_MAX: usize = 64;
 
-/// Most uses taken in with a request: a client sends those of one service.
+/// Most entries read from one request. A client sends those of one service.
 const FALLBACKS_MAX: usize = 1_000;

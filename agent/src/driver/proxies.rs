@@ -1,14 +1,14 @@
-//! Proxies of this host: what they are told to do, and the calls that pass them.
+//! The proxies of this host: the guidance they get, and the calls they report.
 //!
-//! A proxy obeys the same decisions as a client, and what it tells of calls counts like a client's report. Two things differ.
+//! A proxy obeys the same decisions as a client, and its reports count like a client's, with two differences.
 //!
-//! **A proxy has made the call before it tells.** Where calls need a permit, because the service is probed or ramps, each is
-//! given one afterwards and uses it up at once. So a proxy's calls can end an opening too. Envoy and nginx ask for a service
-//! before each call, and have its permits. They do not ask for the instance, which they choose later.
+//! **A proxy reports calls it has already made.** While a service is probed or ramping, calls need a permit, so each is
+//! given one afterwards and uses it at once. A proxy's calls can therefore end an opening too. Envoy and nginx ask
+//! before each call and hold permits for the service, but not for the instance, which they choose later.
 //!
-//! **The application behind the proxy may report the same call.** So the agent takes away, from what a proxy tells of a
-//! service, as many calls as applications have reported of it meanwhile. Their reports may come a moment after the proxy's.
-//! Therefore a proxy's calls wait until it tells again, for as long as applications report.
+//! **The application behind the proxy may report the same call.** The agent therefore subtracts the calls that
+//! applications have reported from the proxy's count. Their reports may arrive just after the proxy's, so while
+//! applications are reporting, a proxy's calls are held back until its next report.
 
 mod compliance;
 
@@ -28,35 +28,35 @@ use crate::core::time::MonoTime;
 use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyKind, ProxyRefusal};
 use compliance::{Compliance, KNOWN_AFTER};
 
-/// The calls that passed proxies, by service without its instances.
+/// Proxied calls by top-level service, and the state of each proxy.
 #[derive(Debug, Default)]
 pub(super) struct Proxies {
     services: BTreeMap<ServiceName, ServiceBalance>,
     compliance: BTreeMap<ProxyKind, Compliance>,
-    /// How those of peers fare.
+    /// The states of the peers' proxies.
     theirs: BTreeMap<HostId, BTreeMap<ProxyKind, ProxyState>>,
 }
 
-/// Calls to one service.
+/// The calls to one service, split by who reported them.
 #[derive(Debug, Default)]
 struct ServiceBalance {
-    /// All that were taken in.
+    /// Calls counted from proxies' reports.
     taken: CallCounts,
-    /// All that applications have reported.
+    /// Calls reported by applications.
     reported: CallCounts,
     proxies: BTreeMap<ProxyKind, ProxyBalance>,
 }
 
-/// What one proxy told of one service, beside what applications did.
+/// Matches one proxy's reports of a service against those of applications.
 #[derive(Debug)]
 struct ProxyBalance {
-    /// How many calls applications had reported when the proxy last told.
+    /// The applications' total at the proxy's last report.
     reported: CallCounts,
-    /// Those of them that it has not told of yet.
+    /// Calls that applications have reported and the proxy has not yet.
     ahead: CallCounts,
     /// When applications last reported any.
     reported_at: Option<MonoTime>,
-    /// What waits until the proxy tells again.
+    /// Calls held back until the proxy's next report.
     waiting: Vec<ProxiedCalls>,
 }
 
@@ -65,11 +65,11 @@ struct ProxyBalance {
 enum PermitTiming {
     /// Before they are made.
     Asked,
-    /// When they are told.
+    /// When they are reported.
     Later,
 }
 
-/// Calls that went well, and others.
+/// Counts of successful and unsuccessful calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct CallCounts {
     pub(super) good: u64,
@@ -77,13 +77,13 @@ pub(super) struct CallCounts {
 }
 
 impl Driver {
-    /// Takes in the calls that have passed a proxy since it last told.
+    /// Records the calls that a proxy has made since its last report.
     pub(super) fn take_proxied(&mut self, now: MonoTime, proxy: ProxyKind, calls: Vec<ProxiedCalls>) {
         let mut told: BTreeMap<ServiceName, Vec<ProxiedCalls>> = self.proxies.waiting(proxy);
         for calls in calls {
             let is_refused = has_long_refused(&self.engine, now, &calls.service);
             self.proxies.compliance.entry(proxy).or_default().called(now, is_refused);
-            // What is no service's name is not judged.
+            // Calls with an invalid service name are ignored.
             if let Ok(name) = ServiceName::parse(&calls.service) {
                 told.entry(top(name)).or_default().push(calls);
             }
@@ -92,7 +92,7 @@ impl Driver {
             let ended = reported_calls(&self.engine, &service);
             let passed = self.proxies.services.entry(service.clone()).or_default();
             let ready = passed.tell(now, proxy, ended, calls);
-            // Where each call has to be asked for, one without a permit is from before.
+            // If the proxy asks before each call, a call without a permit began before the trip.
             let asks = matches!(proxy, ProxyKind::Envoy | ProxyKind::Nginx);
             let permits = if asks && needs_permits(&self.engine, now, service.as_str()) {
                 PermitTiming::Asked
@@ -111,11 +111,11 @@ impl Driver {
         self.engine.prune(&mut self.proxies.services);
     }
 
-    /// Takes in how a call went that a proxy had a permit for. It does not wait for what applications report: a service that
-    /// comes back is steered by each outcome.
+    /// Records the outcome of a call for which a proxy had a permit. It is not held back for applications' reports,
+    /// because every outcome steers the recovery.
     pub(super) fn take_permitted(&mut self, now: MonoTime, told: &PermittedCall) {
         let PermittedCall { service, permit, call } = told;
-        // The number came by way of a log. It must not end a call to another service.
+        // The permit id comes from a log line. It must not end a call to another service.
         let of = self.engine.registry.service_of(PermitId::from_u64(*permit)).filter(|of| of.as_str() == service);
         let (Some(service), Ok(call)) = (of.cloned().map(top), answers::call(call)) else { return };
         let ended = reported_calls(&self.engine, &service);
@@ -142,7 +142,7 @@ impl Driver {
     }
 }
 
-/// Whether calls to a service have been refused for so long that every proxy knows.
+/// Whether a service has been refused long enough for every proxy to know.
 fn has_long_refused(engine: &Engine, now: MonoTime, service: &str) -> bool {
     let view = engine.services().view(service);
     view.is_some_and(|view| match view.state() {
@@ -155,20 +155,20 @@ fn has_long_refused(engine: &Engine, now: MonoTime, service: &str) -> bool {
 /// Whether calls to a service count only with a permit, and the next one would be given one.
 fn needs_permits(engine: &Engine, now: MonoTime, service: &str) -> bool {
     let mut names = std::iter::successors(ServiceName::parse(service).ok(), ServiceName::parent);
-    // An instance that nobody has called yet goes by its service.
+    // An instance that has not been called yet follows its service.
     let outlook = names.find_map(|name| engine.services().outlook_of(now, name.as_str()));
     match outlook.map(|outlook| outlook.state) {
         Some(StateKind::Open | StateKind::HalfOpen) => {
             matches!(engine.registry.query(now, as_proxy(engine).caller(), service, &*engine.config), Ok(Ok(_)))
         }
-        // What passes is the share that goes, and the ramp has saved up nothing for it yet.
+        // The proxy has already applied the share, and the ramp has no credit saved up for these calls yet.
         Some(StateKind::Ramping) => true,
         Some(StateKind::Closed | StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly) | None => false,
     }
 }
 
-/// Whether every instance of a service that is called is refused. Each of them is its own affair, and the service would stay
-/// Closed; but a proxy that asks for the service has none left to call.
+/// Whether all of a service's instances in use are refused. Instances trip separately, so the service would stay Closed
+/// although a proxy has no instance left to call.
 fn is_lost(engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
     let is_called = |view: &&Service| view.state() != StateKind::Closed || view.breaker.tally(now).counts().total > 0;
     let instances = engine.services().views_from(service.as_str()).skip(1);
@@ -176,19 +176,19 @@ fn is_lost(engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
     called.peek().is_some() && called.all(|view| refuses(now, view))
 }
 
-/// The calls to a service and its instances that were reported, by whomever.
+/// All reported calls to a service and its instances, from applications and proxies.
 pub(super) fn reported_calls(engine: &Engine, service: &ServiceName) -> CallCounts {
     let all = engine.services().views_from(service.as_str());
     all.map(|view| CallCounts::of(view.totals.ended)).fold(CallCounts::default(), CallCounts::plus)
 }
 
-/// A proxy speaks for the agent's own user: nobody knows whose calls pass it.
+/// A proxy acts as the agent's own user, because the real callers are unknown.
 fn as_proxy(engine: &Engine) -> Asker<'static> {
     Asker { connection: None, uid: Some(engine.identity.uid.unwrap_or(0)), service: None }
 }
 
 impl Proxies {
-    /// How the proxies of this host fare.
+    /// The states of this host's proxies.
     pub(super) fn states(&self, now: MonoTime) -> BTreeMap<ProxyKind, ProxyState> {
         self.compliance
             .iter()
@@ -196,29 +196,29 @@ impl Proxies {
             .collect()
     }
 
-    /// How those of a peer fare.
+    /// Records the states of a peer's proxies.
     pub(super) fn hear(&mut self, host: HostId, proxies: BTreeMap<ProxyKind, ProxyState>) {
         self.theirs.insert(host, proxies);
     }
 
-    /// These peers are known.
+    /// Forgets hosts that are no longer members.
     pub(super) fn retain_members(&mut self, peers: &Peers) {
         self.theirs.retain(|host, _| peers.is_member(host));
     }
 
-    /// How those of all peers fare, in order of host.
+    /// The states of all peers' proxies, in order of host.
     pub(super) fn of_peers(&self) -> impl Iterator<Item = (&HostId, ProxyKind, ProxyState)> {
         self.theirs.iter().flat_map(|(host, proxies)| proxies.iter().map(move |(proxy, state)| (host, *proxy, *state)))
     }
 
-    /// The services of which calls wait until this proxy tells again.
+    /// The services with calls held back for this proxy, each mapped to an empty list.
     fn waiting(&self, proxy: ProxyKind) -> BTreeMap<ServiceName, Vec<ProxiedCalls>> {
         let waits = |passed: &ServiceBalance| passed.proxies.get(&proxy).is_some_and(|told| !told.waiting.is_empty());
         let services = self.services.iter().filter(|(_, passed)| waits(passed));
         services.map(|(service, _)| (service.clone(), Vec::new())).collect()
     }
 
-    /// What a proxy should do with calls to a service. `None` for one that nobody has called, spoken of, or written down.
+    /// What a proxy should do with calls to a service; `None` if it is not tracked, reported by peers, or configured.
     pub(super) fn guide(
         &mut self,
         engine: &mut Engine,
@@ -236,7 +236,7 @@ impl Proxies {
         }
         let caller = as_proxy(engine).caller();
         let (registry, mut turn) = engine.turn_of(now, caller);
-        // Whoever asks wants calls: a refused service is probed for him.
+        // The question counts as demand, so that a refused service gets probed.
         registry.used(&mut turn, service, 0, 0).ok()?;
         let outlook = registry.services().outlook_of(now, service)?;
         let refused = registry.query(now, caller, service, turn.rulings).ok()?.err();
@@ -247,7 +247,7 @@ impl Proxies {
         Some(Guidance { state: outlook.state, share: outlook.share, enforced: outlook.enforced, refusal })
     }
 
-    /// What has ended since then at a service was told by a proxy.
+    /// Attributes to proxies all calls to the service that have ended since the count `before`.
     fn note_taken(&mut self, engine: &Engine, service: &ServiceName, before: CallCounts) {
         let taken = reported_calls(engine, service).less(before);
         if let Some(passed) = self.services.get_mut(service) {
@@ -257,8 +257,8 @@ impl Proxies {
 }
 
 impl ServiceBalance {
-    /// The calls that applications have reported, where so many have ended in all. An instance that is no longer tracked took
-    /// its calls along; they were the proxy's.
+    /// Returns how many of the `ended` calls applications reported. The total drops when an instance is evicted; the
+    /// missing calls are taken to be the proxy's.
     fn reported(&mut self, ended: CallCounts) -> CallCounts {
         let known = |taken: u64, reported: u64, ended: u64| taken.min(ended.saturating_sub(reported));
         self.taken = CallCounts {
@@ -269,7 +269,7 @@ impl ServiceBalance {
         self.reported
     }
 
-    /// A proxy tells of more calls, where so many were reported by now. Returns what is to be counted at once.
+    /// Adds a proxy's report, given the service's total of `ended` calls. Returns the calls to count now.
     fn tell(
         &mut self,
         now: MonoTime,
@@ -301,7 +301,7 @@ impl ServiceBalance {
             *known -= both;
             calls.calls -= u32::try_from(both).unwrap_or(calls.calls);
         }
-        // Older ones that the proxy has not told of did not pass it.
+        // Older calls that the proxy still has not reported did not go through it.
         told.ahead = CallCounts { good: known.good.min(news.good), bad: known.bad.min(news.bad) };
         ready
     }
@@ -322,7 +322,7 @@ impl CallCounts {
     }
 }
 
-/// Whether no call goes.
+/// Whether the service refuses every call.
 fn refuses(now: MonoTime, view: &Service) -> bool {
     match view.state() {
         StateKind::Open => view.breaker.state().refuses_until().is_some_and(|until| until > now),
@@ -332,10 +332,10 @@ fn refuses(now: MonoTime, view: &Service) -> bool {
     }
 }
 
-/// The service that an instance is of.
+/// The top-level service of a path.
 fn top(name: ServiceName) -> ServiceName {
     std::iter::successors(Some(name.clone()), ServiceName::parent).last().unwrap_or(name)
 }
 
-/// So many seconds after its last report an application is expected to report more.
+/// For how many seconds after its last report an application is expected to send more.
 const REPORTED_FOR: u64 = 60;

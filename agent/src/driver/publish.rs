@@ -1,7 +1,7 @@
-//! What this host tells its peers: digests of services that are not plainly well, and its word on itself.
+//! Builds what this host publishes to peers: its own status, and failure digests of services not clearly healthy.
 //!
-//! Made anew when a place changes or a rate is taken back, and once a second for the counts. Gossip is woken only if
-//! they say something new: at rest the ages grow by themselves, in what was said before as well.
+//! It is rebuilt when a state changes or a call rate is withdrawn, and once a second for the counts. Gossip is woken
+//! only by a real change, not by growing ages: published values age by themselves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::core::time::MonoTime;
 use crate::mail::Published;
 
 impl Driver {
-    /// Makes the digests anew. Gossip is woken if they say anything new.
+    /// Does the periodic housekeeping and rebuilds the published state. Wakes gossip if it has changed.
     pub(super) fn publish(&mut self, now: MonoTime) {
         self.engine.registry.reclaim(now, RECLAIM_PLACES);
         self.note_past(now);
@@ -47,7 +47,7 @@ impl Driver {
         self.engine.publish_at = now + PUBLISH_EVERY;
     }
 
-    /// What should be the same on all hosts of a cluster, in words.
+    /// The settings that should match on all hosts of a cluster, as text.
     fn settings(&self) -> Arc<str> {
         let cluster = &self.engine.config.cluster;
         let (sustained, recovery) = (span(cluster.sustained.value.index()), cluster.recovery_timeout.value);
@@ -55,8 +55,7 @@ impl Driver {
     }
 }
 
-/// Whether all differ in nothing but that they are older: the same services, as long in the same states and phases. What
-/// is only numbered anew is no news.
+/// Whether `after` differs from `before` only in higher ages and in sequence numbers.
 pub(super) fn says_the_same(before: &Published, after: &Published) -> bool {
     let (earlier, later) = (&before.digests, &after.digests);
     let orders = |published: &Published| -> Vec<(Subject, u64, HostId)> {
@@ -85,12 +84,11 @@ fn only_older(before: &FailureDigest, after: &FailureDigest) -> bool {
     stays && before.age <= after.age && *before == aged
 }
 
-/// Places of permits looked at with each publishing: all of them within ten seconds, a tenth of a millisecond each time.
+/// Permit slots scanned at each publish. That takes a tenth of a millisecond and covers all within ten seconds.
 const RECLAIM_PLACES: usize = 16_384;
 
-/// How often digests are made anew when nothing changes a place: their counts age by so much, and an agent at rest wakes
-/// so often.
+/// The publish interval while no state changes. Published counts can be this stale, and an idle agent wakes this often.
 pub(super) const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
-/// Most services an agent speaks of: those that stopped calls first.
+/// Most failure digests published. Services that refuse calls come first.
 const DIGESTS_MAX: usize = 512;

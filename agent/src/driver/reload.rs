@@ -1,7 +1,7 @@
-//! The configuration, read again while calls go on.
+//! Reloads the configuration while calls continue.
 //!
-//! Reading a file may take long, so another task does that, and whoever asked for it waits for the answer. What is read was
-//! checked as a whole before it comes here; what is wrong with it changes nothing.
+//! Reading a file may block, so another task does it and the requester's answer is deferred. The configuration is
+//! validated as a whole before it gets here. An invalid one changes nothing.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
-/// Somebody who waits for an answer.
+/// Where to send a deferred answer.
 #[derive(Debug)]
 pub(super) enum ReplyTo {
-    /// By a frame of a connection.
+    /// A request on a connection.
     Frame { connection: ConnectionId, id: u32 },
-    /// By a single question.
+    /// A one-off request.
     Question(oneshot::Sender<Response>),
 }
 
 impl Driver {
-    /// Has the configuration read again; the answer comes when it holds.
+    /// Requests a reload. The answer is sent once the new configuration is applied or rejected.
     pub(super) fn reload(&mut self, asker: Asker<'_>, waiting: ReplyTo) {
         if let Err(failure) = self.engine.operator(asker) {
             return self.tell_waiting(waiting, Response::Failed(failure));
@@ -42,7 +42,7 @@ impl Driver {
         }
     }
 
-    /// How much is logged from now on.
+    /// Sets the log filter.
     pub(super) fn log(&self, asker: Asker<'_>, filter: &str) -> Result<Response, Failure> {
         self.engine.operator(asker)?;
         let invalid = |text| answers::failure(FailureCode::InvalidArgument, text);
@@ -51,7 +51,7 @@ impl Driver {
         Ok(Response::Done)
     }
 
-    /// Takes in what was read, and tells who waited for it.
+    /// Applies the result of a reload and answers the requests that waited for it.
     pub(super) fn configure(&mut self, now: MonoTime, read: Result<Box<Config>, String>) {
         let response = match read {
             Ok(config) => Response::Reloaded(self.reconfigure(now, *config)),
@@ -69,7 +69,7 @@ impl Driver {
         let needs_restart = |change: &String| RESTART.iter().any(|section| change.starts_with(section));
         let mut changed = config.show().changes_since(&self.engine.config.show());
         changed.retain(|change| !needs_restart(change));
-        // Until then it is said each time.
+        // Compare with the startup configuration, so that every reload lists these until the restart.
         let mut restart = config.show().changes_since(&self.started_with.show());
         restart.retain(needs_restart);
         let is_tuned = |service: &ServiceName| config.tuning_for(service).is_some();
@@ -88,7 +88,7 @@ impl Driver {
         Reloaded { changed: shortened(changed), restart: shortened(restart) }
     }
 
-    /// Has another policy hold for a service than the written one.
+    /// Replaces a service's configured policy with a tuned one.
     pub(super) fn tune(&mut self, now: MonoTime, service: ServiceName, policy: &'static str) {
         let Some(config) = self.engine.config.tuned(&service, policy) else { return };
         let (before, after) = (self.engine.config.policy_of(&service), config.policy_of(&service));
@@ -100,7 +100,7 @@ impl Driver {
         self.tuned.insert(service, policy);
     }
 
-    /// From now on this holds. How many services begin a new window.
+    /// Puts `config` into effect. Returns how many services start a new window.
     fn hold(&mut self, now: MonoTime, config: Config) -> usize {
         self.engine.config = Arc::new(config);
         self.engine.outlets.config.send_replace(Arc::clone(&self.engine.config));
@@ -114,13 +114,13 @@ impl Driver {
     pub(super) fn tell_waiting(&mut self, waiting: ReplyTo, response: Response) {
         match waiting {
             ReplyTo::Frame { connection, id } => self.send(connection, vec![ResponseFrame { id, response }]),
-            // Who has gone meanwhile needs no answer.
+            // The requester may have gone.
             ReplyTo::Question(answer) => drop(answer.send(response)),
         }
     }
 }
 
-/// As many as fit in an answer, and how many more there are.
+/// Truncates the changes to fit in an answer, and appends how many were left out.
 fn shortened(mut changes: Vec<String>) -> Vec<String> {
     if changes.len() > TOLD_MAX {
         let more = changes.len() - TOLD_MAX;
@@ -131,11 +131,11 @@ fn shortened(mut changes: Vec<String>) -> Vec<String> {
     changes
 }
 
-/// What is read once, when the agent starts.
+/// Sections that are read only at startup.
 const RESTART: &[&str] = &["node.", "socket.", "http.", "proxies.", "gossip"];
 
-/// Most changes told one by one.
+/// Most changes listed individually.
 const TOLD_MAX: usize = 100;
 
-/// Longest change that is told, in bytes.
+/// Longest description of a change, in bytes.
 const CHANGE_MAX: usize = 400;

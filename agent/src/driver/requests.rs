@@ -1,4 +1,4 @@
-//! What each request does, and what is answered.
+//! Dispatches client requests, and handles acquires and reports.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::core::time::MonoTime;
 use crate::mail::{ConnectionId, PastKind};
 
 impl Driver {
-    /// The answer, or nothing if it comes later.
+    /// Handles a request. Returns `None` if the answer is deferred.
     pub(super) fn answer(&mut self, now: MonoTime, asker: Asker<'_>, frame: RequestFrame) -> Option<ResponseFrame> {
         let RequestFrame { id, request } = frame;
         let response = match request {
@@ -159,7 +159,7 @@ impl Driver {
         Ok(Response::Reported(receipt))
     }
 
-    /// Uses up a permit and notes how its call failed, if it did. `None` if the permit is not out.
+    /// Consumes a permit and records its call's outcome. Returns `None` if the permit is not outstanding.
     fn end_call(&mut self, now: MonoTime, asker: Asker<'_>, permit: PermitId, call: &Call) -> Option<ReportFate> {
         let (service, since) =
             (self.engine.registry.service_of(permit)?.clone(), self.engine.registry.permits().peek(permit)?.since);
@@ -178,7 +178,7 @@ impl Driver {
         Some(told)
     }
 
-    /// A connection has ended. The calls that it had permits for were abandoned.
+    /// Reports the calls for which a closed connection held permits as abandoned.
     pub(super) fn abandon_permitted(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
         while let Some(permit) = self.engine.registry.permits().any_of(Holder::Connection(connection.0)) {
             self.end_call(now, asker, permit, &Call::of(Outcome::Abandoned));
@@ -203,7 +203,7 @@ impl Driver {
                 ),
             ));
         }
-        // All are read before one is taken in, so that a batch is taken in whole or not at all.
+        // Validate all entries first, so that a batch is applied whole or not at all.
         let read: Result<Vec<Call>, Failure> = entries.iter().map(|entry| self.read_entry(now, entry)).collect();
         let mut receipt = Receipt::default();
         for (entry, call) in entries.iter().zip(read?) {
@@ -223,7 +223,7 @@ impl Driver {
         Ok(Response::Reported(receipt))
     }
 
-    /// Takes in equal calls that had no permit. Returns how many counted; `None` if the service is not tracked.
+    /// Records identical calls that had no permit. Returns how many counted; `None` if the service is not tracked.
     pub(super) fn report_unasked(
         &mut self,
         now: MonoTime,
@@ -267,14 +267,14 @@ impl Driver {
         }))
     }
 
-    /// A refusal with what it rests on.
+    /// Builds a rejection with its evidence.
     fn rejection(&self, now: MonoTime, rejected: &Rejected) -> Rejection {
         let place = self.engine.services().opening_view(now, rejected.service.as_str());
         answers::rejection(rejected, place.as_ref())
     }
 
     fn watch(&mut self, now: MonoTime, connection: ConnectionId, id: u32) -> Response {
-        // What has happened so far, also within this batch of requests, is not from now on.
+        // Flush earlier events, including those of this batch, so that the watcher sees only later ones.
         self.tell(now);
         if let Some(connection) = self.connections.get_mut(&connection) {
             connection.watch = Some(Watcher { id, missed: 0 });
@@ -282,7 +282,7 @@ impl Driver {
         Response::Watching
     }
 
-    /// What the configuration says applications should do instead.
+    /// Returns the service's configured fallback.
     fn fallback(&self, asker: Asker<'_>, service: &str) -> Result<Response, Failure> {
         let name = answers::name(service)?;
         let version = self.version(asker).unwrap_or(VERSIONS.max);
@@ -303,7 +303,6 @@ impl Driver {
 }
 
 impl Asker<'_> {
-    /// On whose behalf it speaks.
     pub(super) fn caller(self) -> Caller {
         self.uid.map_or(Caller::Unnumbered, Caller::User)
     }

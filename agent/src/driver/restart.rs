@@ -1,4 +1,4 @@
-//! What the agent remembers over a restart: given away page by page while it works, and taken in when it starts.
+//! State kept across restarts: exported page by page while the agent runs, and restored at startup.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::mail::SavedPage;
 use crate::storage::saved::{Saved, SavedOrder, SavedService};
 
 impl Driver {
-    /// The next services to be remembered; with the first ones, all that is not of a service.
+    /// The next page of services to save. The first page also holds the state that belongs to no service.
     pub(super) fn saved(&self, now: MonoTime, after: Option<&ServiceName>) -> SavedPage {
         let (kept, next) = self.engine.services().kept(now, after, SAVED_AT_ONCE);
         let service = |kept: &Snapshot| {
@@ -30,11 +30,11 @@ impl Driver {
         SavedPage { saved, next }
     }
 
-    /// Goes on where the last life stopped, so long ago.
+    /// Restores state that was saved `away` ago.
     pub fn remembering(mut self, saved: Saved, away: Duration) -> Self {
         let now = MonoTime::START;
         self.orders.restore(now, saved.orders.into_iter().filter_map(|order| order.order(away)).collect());
-        // Events after the last saving had numbers too, which must not be used again.
+        // After a crash, events since the last save are lost, and their ids must not be reused.
         let life = if saved.ended { saved.life } else { self.engine.identity.incarnation };
         self.events.restore(life, saved.told, saved.events, away);
         self.drills.restore(saved.drills, away);
@@ -55,5 +55,5 @@ impl Driver {
     }
 }
 
-/// Services looked at with each question: a fraction of a millisecond.
+/// Services per page, which keeps the driver busy for a fraction of a millisecond.
 const SAVED_AT_ONCE: usize = 256;

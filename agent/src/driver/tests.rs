@@ -126,7 +126,7 @@ impl Stand {
         Client { id: connection, outbox, requests: 0 }
     }
 
-    /// A single question, of a service that says who it is or of nobody.
+    /// Sends a one-off request. `from` names the calling service.
     fn question(&mut self, uid: Option<u32>, from: Option<&str>, request: Request) -> Response {
         let (answer, mut answered) = tokio::sync::oneshot::channel();
         let service = from.map(|name| ServiceName::parse(name).unwrap());
@@ -150,7 +150,7 @@ impl Stand {
         self.driver.apply(self.now, Mail::Asked { connection: client.id, frames });
     }
 
-    /// One question of a client that has read all its answers; what it was told beside the answer is lost.
+    /// Sends one request and returns its answer, discarding other frames. Earlier answers must have been read.
     fn ask(&mut self, client: &mut Client, request: Request) -> Response {
         let id = client.requests;
         self.send(client, [request]);
@@ -198,7 +198,7 @@ impl Stand {
         counters.iter().find(|counter| counter.name == name).unwrap_or_else(|| panic!("no counter {name}")).count
     }
 
-    /// Lets so much time pass, in which the driver is woken whenever it wants to be.
+    /// Advances time, waking the driver at each of its deadlines.
     fn pass(&mut self, wait: Duration) {
         let end = self.now + wait;
         while self.driver.next_wake() <= end {
@@ -211,7 +211,7 @@ impl Stand {
 }
 
 impl Client {
-    /// All that has come since the last look.
+    /// All frames received since the last read.
     fn read(&mut self) -> Vec<ResponseFrame> {
         std::iter::from_fn(|| self.outbox.try_recv().ok()).flatten().collect()
     }

@@ -1,6 +1,6 @@
-//! Calls that clients let go by the page and that have not ended: as each connection last told.
+//! Calls in flight that clients granted using the page, as each connection last reported them.
 //!
-//! They hold no permit, so nothing gives them back one by one; what a connection told goes with it.
+//! They hold no permits, so they are not released one by one. A connection's counts are dropped when it closes.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -8,17 +8,17 @@ use std::collections::btree_map::Entry;
 use crate::core::name::ServiceName;
 use crate::mail::ConnectionId;
 
-/// How many there are, by who told it.
+/// Calls in flight, by connection and summed by service.
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
     told: BTreeMap<ConnectionId, BTreeMap<ServiceName, u32>>,
     sums: BTreeMap<ServiceName, u64>,
-    /// Numbers in `told`.
+    /// The number of counts stored, over all connections.
     len: usize,
 }
 
 impl UnderWay {
-    /// A connection has so many calls to a service under way now. Not kept where too many others have told already.
+    /// Sets a connection's count for a service. A new entry is ignored when the table is full.
     pub(super) fn tell(&mut self, connection: ConnectionId, service: &ServiceName, calls: u32) {
         let services = self.told.entry(connection).or_default();
         let before = match services.entry(service.clone()) {
@@ -37,7 +37,7 @@ impl UnderWay {
         self.change(service, before, calls);
     }
 
-    /// A connection has ended, and its calls with it.
+    /// Drops the counts of a closed connection.
     pub(super) fn end(&mut self, connection: ConnectionId) {
         for (service, calls) in self.told.remove(&connection).unwrap_or_default() {
             self.len -= 1;
@@ -60,7 +60,7 @@ impl UnderWay {
     }
 }
 
-/// Most numbers kept: as many as there are permits.
+/// Most counts stored: the same limit as for permits.
 const TOLD_MAX: usize = crate::core::registry::PERMITS_MAX;
 
 #[cfg(test)]

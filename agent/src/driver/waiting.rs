@@ -1,5 +1,5 @@
-//! Calls without a permit that have been out for a while, as each connection last told. Whoever ends without a word about
-//! them has abandoned them: a worker that was killed cannot say so itself.
+//! Long-running calls without a permit, as each connection last reported them. They count as abandoned if the
+//! connection closes first, because a killed worker cannot report that itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::core::outcome::{Call, Outcome};
 use crate::core::time::{Moment, MonoTime};
 use crate::mail::ConnectionId;
 
-/// What connections told, by who told it.
+/// The last report for each connection and service.
 #[derive(Debug, Default)]
 pub(super) struct WaitingCalls {
     told: BTreeMap<(ConnectionId, ServiceName), Since>,
 }
 
-/// So many calls, each out since then at least.
+/// A number of calls that all began at or before `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Since {
     calls: u32,
@@ -26,7 +26,7 @@ struct Since {
 }
 
 impl Driver {
-    /// A connection has ended. The calls it told of were abandoned; as many count as in a batch.
+    /// Reports a closed connection's waiting calls as abandoned, up to the limit of one batch.
     pub(super) fn abandon_waiting(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
         let mut left = REPEAT_MAX;
         for (service, Since { calls, at }) in self.waiting.end(connection) {
@@ -55,7 +55,7 @@ impl WaitingCalls {
         theirs.into_iter().filter_map(|key| self.told.remove(&key).map(|since| (key.1, since))).collect()
     }
 
-    /// Takes in what a client says of its calls that have not ended.
+    /// Records a client's report of its unfinished calls.
     pub(super) fn update(
         &mut self,
         now: MonoTime,
@@ -76,5 +76,5 @@ impl WaitingCalls {
     }
 }
 
-/// Most numbers kept: a thousand processes with a dozen services that hang, and some.
+/// Most entries stored: a little more than a thousand processes with a dozen hanging services each.
 const TOLD_MAX: usize = 16_384;

@@ -1,5 +1,4 @@
-//! What all answers are made of: times in whole units, states and reasons in the protocol's words, and how long a value is in a
-//! frame.
+//! Building blocks of answers: durations in whole units, states and reasons as protocol types, and encoded sizes.
 
 use std::time::Duration;
 
@@ -8,12 +7,12 @@ use breaker_client::wire::{FRAME_MAX, Reason, State as WireState, to_bytes};
 use crate::core::breaker::state::StateKind;
 use crate::core::reason::Reason as Why;
 
-/// Whole milliseconds, rounded down: an age.
+/// Whole milliseconds, rounded down. For ages.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Whole milliseconds, rounded up: a wait, so that whoever waits so long does not come too early.
+/// Whole milliseconds, rounded up. For waits, so that a client does not retry too early.
 pub fn millis_up(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
@@ -23,12 +22,10 @@ pub fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Why something happened.
 pub fn reason(why: &Why) -> Reason {
     Reason { code: why.code().to_owned(), text: why.to_string() }
 }
 
-/// The name of a state.
 pub fn state(kind: StateKind) -> WireState {
     match kind {
         StateKind::Closed => WireState::Closed,
@@ -41,7 +38,7 @@ pub fn state(kind: StateKind) -> WireState {
     }
 }
 
-/// As many items as fit into so many bytes and are wanted, and whether there are more.
+/// Takes up to `limit` items that fit in `room` bytes. Also returns whether any are left.
 pub(super) fn page<T: serde::Serialize>(items: impl Iterator<Item = T>, room: usize, limit: usize) -> (Vec<T>, bool) {
     let (mut page, mut room) = (Vec::new(), room);
     for item in items {
@@ -55,7 +52,7 @@ pub(super) fn page<T: serde::Serialize>(items: impl Iterator<Item = T>, room: us
     (page, false)
 }
 
-/// The bytes of a value in a frame. One that cannot be encoded, and none of ours is so, would not fit.
+/// The encoded size of a value. If encoding fails, which it does for none of ours, the value counts as too large.
 pub(super) fn encoded_len<T: serde::Serialize>(value: &T) -> usize {
     to_bytes(value).map_or(FRAME_MAX, |bytes| bytes.len())
 }

@@ -1,19 +1,19 @@
-//! Incidents as several hosts tell them, made one: a service that three hosts refused at once had one outage.
+//! Merges the incidents of several hosts: a service that three hosts refused at the same time had one outage.
 
 use std::collections::BTreeMap;
 
 use breaker_client::wire::{Incident, IncidentReport, IncidentsPage};
 
-/// What hosts say of incidents and what these cost, as one answer.
+/// Merges the pages of several hosts into one.
 pub fn together(pages: Vec<IncidentsPage>) -> IncidentsPage {
     let (hosts, answered) = pages.iter().fold((0, 0), |sum, page| (sum.0 + page.hosts, sum.1 + page.answered));
     let incidents = one_of_each(pages.into_iter().map(|page| page.incidents).collect());
     IncidentsPage { hosts, answered, incidents }
 }
 
-/// The incidents of several hosts, each once, the newest first. Times in which several hosts refused a service are one incident.
+/// Merges a service's overlapping incidents from different hosts. Returns the newest first.
 pub fn one_of_each(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
-    // With the host that told it last: what one host tells apart stays apart.
+    // Each incident keeps the last host that reported it, so that one host's separate incidents stay separate.
     let mut incidents: BTreeMap<String, Vec<(usize, IncidentReport)>> = BTreeMap::new();
     for (host, reports) in hosts.into_iter().enumerate() {
         for report in reports {
@@ -39,7 +39,7 @@ pub fn one_of_each(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
     incidents
 }
 
-/// Whether two hosts refused a service at once: then both had the same trouble.
+/// Whether two incidents overlap in time, and so are the same outage.
 fn is_same(known: &Incident, other: &Incident) -> bool {
     let over = |incident: &Incident| incident.lasted_ms.map_or(0, |took| incident.ago_ms.saturating_sub(took));
     known.ago_ms + SLACK_MS >= over(other) && other.ago_ms + SLACK_MS >= over(known)
@@ -68,7 +68,7 @@ fn merge(known: &mut Incident, other: Incident) {
 /// Most incidents in an answer.
 pub const INCIDENTS_MAX: usize = 20;
 
-/// Hosts open a service within moments of each other.
+/// The largest gap that still counts as overlap. Hosts open a service within moments of each other.
 const SLACK_MS: u64 = 2_000;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! What an agent measures of each service, for Prometheus: counts of its life that only grow, and how things stand.
+//! Per-service counters and gauges for Prometheus.
 //!
-//! The driver gives it in pages, so that a scrape of thousands of services never keeps a call waiting.
+//! The driver returns them in pages, so that a scrape of thousands of services never keeps a call waiting.
 
 use std::time::Duration;
 
@@ -12,16 +12,16 @@ use crate::core::breaker::state::StateKind;
 use crate::core::calls::totals::Totals;
 use crate::core::name::ServiceName;
 
-/// The figures of one service.
+/// The metrics of one service.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measures {
     pub service: ServiceName,
     pub state: StateKind,
     /// How long it has been in that state.
     pub since: Duration,
-    /// When that changes by itself, where it is a matter of time.
+    /// The time until its next scheduled change, if any.
     pub next: Option<Duration>,
-    /// The share of its calls that go while it comes back.
+    /// The share of calls admitted while ramping.
     pub share_ppm: Option<u32>,
     /// The failed share of its window, where that is defined.
     pub failed_ppm: Option<u32>,
@@ -35,7 +35,7 @@ pub struct Measures {
     pub in_flight: u64,
     pub totals: Totals,
     pub troubles: Troubles,
-    /// What may be told of it.
+    /// Which of its metrics may be exported.
     pub monitoring: Monitoring,
 }
 
@@ -46,7 +46,7 @@ impl Measures {
     }
 }
 
-/// What a service has been through.
+/// The cumulative outage statistics of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Troubles {
     /// How often it entered each state, in the order of [`STATES`].
@@ -55,7 +55,7 @@ pub struct Troubles {
     pub refused: [u64; CAUSES.len()],
     /// How often it came back from Open to Closed by itself.
     pub recovered: u64,
-    /// How long that took, all together.
+    /// The total duration of those recoveries.
     pub recovering: Duration,
     /// Refused calls that would have failed, in millionths of a call.
     pub prevented_ppm: u64,
@@ -67,7 +67,7 @@ pub struct Troubles {
     pub fallbacks: [[u64; 2]; FALLBACKS.len()],
 }
 
-/// A page of figures.
+/// A page of metrics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MeasuresPage {
     /// Services in order of name.

@@ -1,8 +1,8 @@
-//! What a service has been through: its figures in the last hour, day, week and five weeks, the older the coarser.
+//! A service's history over the last hour, day, week and five weeks, at decreasing resolution.
 //!
-//! There are four rows of stretches, each complete in itself: 12 of five minutes, 24 of an hour, 7 of a day, 5 of a week. They
-//! begin when the clock on the wall shows a round time (UTC), so those of all hosts fit on each other. A stretch in which nothing
-//! happened takes no room; a service that is called all the time takes 4.7 KB.
+//! There are four independent rows of buckets (*stretches* in the protocol): 12 of five minutes, 24 of an hour, 7 of a
+//! day, 5 of a week. They are aligned to the wall clock (UTC), so the buckets of all hosts line up. An empty bucket
+//! takes no memory; a service that is called all the time takes 4.7 KB.
 
 use std::collections::BTreeMap;
 
@@ -11,36 +11,36 @@ use serde::{Deserialize, Serialize};
 
 use super::incidents::one_of_each;
 
-/// The figures of one service.
+/// The history of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Past {
-    /// All that was counted when this was last looked at.
+    /// The cumulative counts at the last sample.
     before: [u64; FIGURES],
     rows: [Vec<Slot>; STRETCHES.len()],
 }
 
-/// A stretch, by its number since 1970.
+/// A bucket, numbered from 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Slot {
     number: u64,
     figures: Figures,
 }
 
-/// What is written down of a past.
+/// The saved form of a [`Past`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedPast {
     before: [u64; FIGURES],
-    /// Which row, the number of the stretch, and the figures.
+    /// Each bucket's row, number and figures.
     stretches: Vec<(usize, u64, [u64; FIGURES])>,
 }
 
 impl Past {
-    /// Takes in all that was ever counted; whatever is new happened since the last time. `now` is in milliseconds since 1970, here and
-    /// below.
+    /// Samples the cumulative counts and adds their increase to the current buckets. `now` is in milliseconds since
+    /// 1970, here and below.
     pub fn note(&mut self, now: u64, counted: Figures) {
         let counted = counted.numbers();
         let mut new = counted;
-        // Less than before: that was forgotten, and counted anew.
+        // A count that went down was reset.
         let since = |now: u64, before: u64| now.checked_sub(before).unwrap_or(now);
         new.iter_mut().zip(self.before).for_each(|(new, before)| *new = since(*new, before));
         self.before = counted;
@@ -49,7 +49,7 @@ impl Past {
         }
     }
 
-    /// All stretches in which something happened.
+    /// All non-empty buckets.
     pub fn stretches(&self, now: u64) -> impl Iterator<Item = Stretch> {
         STRETCHES.iter().zip(&self.rows).flat_map(move |((lasting_ms, most), slots)| {
             let stretch = move |slot: &Slot| Stretch {
@@ -61,7 +61,7 @@ impl Past {
         })
     }
 
-    /// What is to be written down; nothing of a past in which nothing happened.
+    /// The form to save; `None` if nothing was ever counted.
     pub fn saved(&self) -> Option<SavedPast> {
         let of_row = |(row, slots): (usize, &Vec<Slot>)| -> Vec<_> {
             slots.iter().map(|slot| (row, slot.number, slot.figures.numbers())).collect()
@@ -70,7 +70,6 @@ impl Past {
         (self.before != [0; FIGURES]).then_some(SavedPast { before: self.before, stretches })
     }
 
-    /// The past that a former life wrote down.
     pub fn restored(saved: &SavedPast) -> Self {
         let mut past = Self { before: saved.before, ..Self::default() };
         for (row, number, figures) in &saved.stretches {
@@ -82,7 +81,7 @@ impl Past {
         past
     }
 
-    /// Agents that kept no weeks have written down days.
+    /// Derives the weeks from the days, for state files that have no weeks.
     fn fill_weeks(&mut self) {
         let [.., days, weeks] = &mut self.rows;
         if weeks.is_empty() {
@@ -98,7 +97,7 @@ impl Past {
     fn add(&mut self, now: u64, new: Figures) {
         for ((lasting, most), slots) in STRETCHES.iter().zip(&mut self.rows) {
             let number = now / lasting;
-            // A clock that was set back must not bring stretches out of order.
+            // A clock that was set back must not leave buckets out of order.
             slots.retain(|slot| slot.number <= number && number - slot.number < *most);
             match slots.last_mut().filter(|slot| slot.number == number) {
                 Some(slot) => slot.figures = slot.figures.and(new),
@@ -111,7 +110,7 @@ impl Past {
     }
 }
 
-/// One stretch for all that are as long and as long ago.
+/// Adds up buckets of the same length and age.
 pub fn sum(stretches: impl IntoIterator<Item = Stretch>) -> Vec<Stretch> {
     let mut sums: BTreeMap<(u64, u64), Figures> = BTreeMap::new();
     for Stretch { lasting_ms, ago, figures } in stretches {
@@ -121,8 +120,7 @@ pub fn sum(stretches: impl IntoIterator<Item = Stretch>) -> Vec<Stretch> {
     sums.into_iter().map(|((lasting_ms, ago), figures)| Stretch { lasting_ms, ago, figures }).collect()
 }
 
-/// What hosts say together. Stretches are laid on each other by how long ago they were, and times in which several refused a
-/// service become one.
+/// Merges the pages of several hosts: adds up buckets by age, and merges overlapping incidents.
 pub fn together(pages: impl IntoIterator<Item = PastPage>) -> PastPage {
     let mut all = PastPage::default();
     let (mut stretches, mut incidents) = (Vec::new(), Vec::new());

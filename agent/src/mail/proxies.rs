@@ -1,4 +1,4 @@
-//! What proxies of this host are told of services, and what they tell of the calls that pass them.
+//! Messages about this host's proxies: the guidance they get, and the calls they report.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::core::policy::Rate;
 /// What a proxy should do with calls to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Guidance {
-    /// The state that decides: the service's, or that of the ancestor that lets the least go.
+    /// The deciding state: the service's own, or that of its most restrictive ancestor.
     pub state: StateKind,
     /// The share of the calls that may go. In HalfOpen a few are enough, whatever this says.
     pub share: Rate,
@@ -25,27 +25,24 @@ pub struct Guidance {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxyRefusal {
     pub reason: String,
-    /// How long until calls may be tried again, where that is a matter of time.
+    /// The time until calls may be retried, if known.
     pub retry_after: Option<Duration>,
 }
 
-/// So many calls to a service that a proxy made, all alike.
+/// Identical calls that a proxy made to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxiedCalls {
     /// The service, or an instance of it.
     pub service: String,
     pub call: CallReport,
-    /// How many there were.
     pub calls: u32,
 }
 
-/// A call that a proxy had asked for, and was given a permit.
+/// A call for which a proxy had a permit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PermittedCall {
     /// The service it asked for.
     pub service: String,
-    /// The number of the permit.
     pub permit: u64,
-    /// How the call went.
     pub call: CallReport,
 }

@@ -1,6 +1,6 @@
-//! Who may connect to a socket, in words: for people whose application is not let in.
+//! Describes who may connect to a socket, to help people whose application is denied access.
 //!
-//! To connect takes the right to write to the socket's file, and the right to pass every directory on the way to it.
+//! Connecting needs write permission on the socket file and search permission on every directory above it.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -23,7 +23,7 @@ struct Door {
     mode: u32,
     user: u32,
     group: u32,
-    /// The first directory on the way that those cannot pass whom the file would let in.
+    /// The nearest parent directory that blocks users whom the socket's own mode admits.
     shut: Option<PathBuf>,
 }
 
@@ -60,10 +60,10 @@ impl Door {
     }
 }
 
-/// The right to write of those who are neither the owner nor in the group.
+/// Write permission for others.
 const ALL: u32 = 0o002;
 
-/// The right to write of the group.
+/// Write permission for the group.
 const GROUP: u32 = 0o020;
 
 #[cfg(test)]

@@ -1,43 +1,35 @@
-//! Names of users and groups, as numbers: from `/etc/passwd` and `/etc/group`.
+//! Resolves user and group names to ids, from `/etc/passwd` and `/etc/group`.
 //!
-//! Only these files are read. Accounts of a directory service need the system's C library and whatever modules it
-//! loads; whoever has such accounts writes the number.
+//! Only these files are read. Accounts in a directory service would need the system's C library and the modules it
+//! loads, so they must be configured by numeric id.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::config::Principal;
 
-/// Why an account has no number.
+/// Why a name could not be resolved.
 #[derive(Debug, thiserror::Error)]
 pub enum AccountError {
     /// The file could not be read.
     #[error("cannot read {file}: {source}")]
-    Unreadable {
-        file: &'static str,
-        /// What the system says.
-        source: std::io::Error,
-    },
-    /// No line names it.
+    Unreadable { file: &'static str, source: std::io::Error },
+    /// The file has no such name.
     #[error("{file} has no {name:?}; create it, or write its number")]
-    Unknown {
-        file: &'static str,
-        /// What was looked for.
-        name: String,
-    },
+    Unknown { file: &'static str, name: String },
 }
 
-/// The number of a user.
+/// Returns the uid.
 pub fn user(user: &Principal) -> Result<u32, AccountError> {
     number(user, "/etc/passwd")
 }
 
-/// The number of a group.
+/// Returns the gid.
 pub fn group(group: &Principal) -> Result<u32, AccountError> {
     number(group, "/etc/group")
 }
 
-/// The users of a group: those that its line lists, and those who have it as their first one.
+/// Returns the uids of a group's listed members, and of users who have it as their primary group.
 pub fn members(of: &Principal) -> Result<BTreeSet<u32>, AccountError> {
     let read = |file| std::fs::read_to_string(file).map_err(|source| AccountError::Unreadable { file, source });
     Ok(members_in(&read("/etc/passwd")?, &read("/etc/group")?, group(of)?))
@@ -64,7 +56,7 @@ fn number(of: &Principal, file: &'static str) -> Result<u32, AccountError> {
     }
 }
 
-/// The third field of the line whose first is the name: both files are made so.
+/// Looks up an id. In both files the name is the first field and the id is the third.
 fn find(text: &str, name: &str) -> Option<u32> {
     text.lines().find_map(|line| {
         let mut fields = line.split(':');

@@ -1,17 +1,17 @@
-//! The seam through which connections reach the agent, and its real side, a Unix socket.
+//! The [`Listener`] trait, through which connections reach the agent, and its implementation for a Unix socket.
 //!
-//! A listener hands out byte streams and says who is at the other end: a user, whom the kernel vouches for, or nobody.
-//! The simulator has a listener of its own; nothing above this file knows which it is.
+//! A listener yields byte streams, each with the client's uid if the kernel can vouch for it. The simulator has its own
+//! listener; the code above this file cannot tell them apart.
 //!
-//! A Unix socket is bound in the order claim, bind, mode and owner, listen: until the last step a connect is refused by
-//! the kernel, so nobody is let in by a mode that was never meant. (std's `UnixListener::bind` listens at once, which
-//! leaves a moment with the wrong mode; a umask would be the whole process's.) The claim (see `claim`) makes sure that
-//! of two agents started at the same time one gets the socket and the other a clear error.
+//! A Unix socket is set up in this order: claim, bind, set mode and owner, listen. The kernel refuses connections until
+//! the last step, so no client gets in under the wrong mode. (std's `UnixListener::bind` listens at once, which leaves
+//! such a gap, and a umask would affect the whole process.) If two agents start at the same time, the claim (see
+//! `claim`) gives one the socket and the other a clear error.
 //!
-//! Cleaners of temporary folders remove sockets, and nobody could reach the agent any more. So once a second it looks
-//! whether its file is still there, and makes it anew (see `UnixSocket::look_after_file`).
+//! Cleaners of temporary folders remove sockets, which would make the agent unreachable. So it checks its file once a
+//! second and recreates it if needed (see `UnixSocket::look_after_file`).
 //!
-//! **Invariant:** nothing but a socket is ever removed, and that only when it was dead, or is still the one we bound.
+//! **Invariant:** only sockets are ever removed, and only a dead one or the one we bound.
 
 mod claim;
 mod error;
@@ -44,10 +44,10 @@ pub use file::Access;
 
 /// A stream of bytes in both directions.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {
-    /// Sends bytes at once and a file along with them, for the other end to have too. How many bytes went.
+    /// Sends bytes together with a file descriptor, without blocking. Returns how many bytes were sent.
     ///
     /// # Errors
-    /// Nothing went: there is no room, or the stream carries bytes alone, as most do.
+    /// If the buffer is full or the stream cannot pass descriptors. Nothing was sent.
     fn hand_over(&mut self, _bytes: &[u8], _file: BorrowedFd<'_>) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -65,37 +65,37 @@ impl Stream for UnixStream {
 
 impl Stream for DuplexStream {}
 
-/// Where connections come from. Dropping it stops that.
+/// A source of connections. Dropping it stops listening.
 pub trait Listener: Send + 'static {
     type Stream: Stream;
 
-    /// Waits for the next connection; with it comes the user at the other end, or `None` for nobody. Cancel safe.
+    /// Waits for the next connection and returns it with the client's uid, if known. Cancel safe.
     ///
     /// # Errors
-    /// Whatever the socket says; the listener stays usable.
+    /// Any socket error. The listener stays usable.
     fn accept(&mut self) -> impl Future<Output = io::Result<(Self::Stream, Option<u32>)>> + Send;
 }
 
-/// A bound Unix socket. Dropped, it removes its file, if that is still its own.
+/// A bound Unix socket. Dropping it removes its file, unless the file has been replaced.
 #[derive(Debug)]
 pub struct UnixSocket {
     path: PathBuf,
-    /// What is ours to look after; nothing of a socket that the service manager made.
+    /// `None` for a socket inherited from the service manager, whose file is not ours to maintain.
     own: Option<Own>,
-    /// The newest first. The file of an older one is gone, but who has it mounted somewhere still gets in.
+    /// Newest first. The file of an older listener is gone, but clients can still reach it through a bind mount.
     listeners: VecDeque<UnixListener>,
     users: Users,
     look: Interval,
-    /// Why the file could not be made anew when that was last tried.
+    /// The error of the last attempt to recreate the file.
     trouble: Option<String>,
 }
 
-/// A socket's file, and the right to it.
+/// A socket file that this agent created, and the claim on its path.
 #[derive(Debug)]
 struct Own {
     file: SocketFile,
     access: Access,
-    /// Held until after the file was removed.
+    /// Declared last, so that it is released after the file is removed.
     claim: Claim,
 }
 
@@ -103,7 +103,7 @@ impl UnixSocket {
     /// Listens on a socket that the service manager has made. Call it within a tokio runtime.
     ///
     /// # Errors
-    /// What the system says; [`io::ErrorKind::InvalidInput`] if it has no path.
+    /// Any socket error; [`io::ErrorKind::InvalidInput`] if it has no path.
     pub fn inherited(listener: StdUnixListener) -> io::Result<Self> {
         let path = listener.local_addr()?.as_pathname().map(Path::to_path_buf);
         let path = path.ok_or(io::ErrorKind::InvalidInput)?;
@@ -120,8 +120,7 @@ impl UnixSocket {
     /// Binds the first of `places` that can be written, and listens. Call it within a tokio runtime.
     ///
     /// # Errors
-    /// [`BindError`]. A live agent or something else in the way is an error at once: only a place that the system does
-    /// not let us write leads on to the next.
+    /// [`BindError`]. Only an unwritable location is skipped. A live agent or any other obstacle fails at once.
     pub fn bind_first(places: &[SocketPlace], access: Access) -> Result<Self, BindError> {
         let mut tried = Vec::new();
         for place in places {
@@ -148,18 +147,17 @@ impl UnixSocket {
         Ok(Self::new(place.path.clone(), Some(Own { file, access, claim }), listener))
     }
 
-    /// Where it is bound.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Makes the file anew if it is gone. Where something else stands now, that stays, and the file comes back once it
-    /// has gone. Connections that are open know nothing of it.
+    /// Recreates the socket file if it is gone. If something else is at the path, it is left alone and the file is
+    /// recreated once the path is free. Open connections are not affected.
     fn look_after_file(&mut self) {
         let Some(own) = &mut self.own else { return };
         if own.file.is_there() {
             self.trouble = None;
-            // Only the lock may be gone. Whoever has taken it meanwhile will find that we are live, and give it back.
+            // The lock file alone may be gone. An agent that has taken the lock since will find us live and release it.
             own.claim.renew().ok();
             return;
         }
@@ -205,7 +203,7 @@ impl Listener for UnixSocket {
                 _ = self.look.tick() => self.look_after_file(),
                 accepted = accept_any(&self.listeners) => {
                     let stream = accepted?;
-                    // Who cannot be named is nobody, and may do nothing that needs a name.
+                    // An unidentified client gets no uid, and may do nothing that needs one.
                     let uid = stream.peer_cred().ok().and_then(|peer| self.users.name(peer.uid()));
                     return Ok((stream, uid));
                 }
@@ -222,11 +220,11 @@ async fn accept_any(listeners: &VecDeque<UnixListener>) -> io::Result<UnixStream
     first.await.map(|(stream, _)| stream)
 }
 
-/// How often the agent looks for its file: nobody waits long for an agent that is there, and it costs two system calls.
+/// How often the socket file is checked. Clients are not locked out for long, and a check costs two system calls.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Most sockets listened on: the last one, and three whose files are gone. A cleaner that comes once a day must not use up
-/// the files a process may have open.
+/// Most sockets listened on: the current one, and three whose files are gone. A daily cleaner must not exhaust the
+/// process's file descriptors.
 const LISTENERS_MAX: usize = 4;
 
 #[cfg(test)]

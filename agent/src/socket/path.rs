@@ -1,8 +1,8 @@
 //! Where the agent's socket is, and how to treat the directory it is in.
 //!
-//! The list of default places is the client's, so that both look in the same places in the same order. What is right
-//! for `/run` is an open door in `/tmp`: here each place is given its [`Directory`]. Which place can be written is found
-//! out by binding it, not here.
+//! The default locations come from the client library, so both sides try the same ones in the same order. Permissions
+//! that suit `/run` are unsafe in `/tmp`, so each location gets a [`Directory`] rule. Only binding shows whether a
+//! location is writable.
 
 use std::path::{Path, PathBuf};
 
@@ -19,22 +19,22 @@ pub struct SocketPlace {
 /// How to treat the directory of a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Directory {
-    /// It is the user's business: neither created nor questioned.
+    /// Left to the user: neither created nor checked.
     AsFound,
     /// Created if missing, for all users to pass through: the socket's own mode says who may connect.
     Shared,
-    /// Created if missing, for this user only, and refused if it is not ours alone: where others can create files too,
-    /// one of them may have been there first.
+    /// Created if missing, for this user only. Refused unless it is ours alone, because another user may have created
+    /// it first.
     Private,
 }
 
 impl SocketPlace {
-    /// A path that somebody wrote down.
+    /// An explicitly configured path.
     pub fn given(path: PathBuf) -> Self {
         Self { path, directory: Directory::AsFound }
     }
 
-    /// The places to try where nobody wrote one down, best first; never empty.
+    /// The locations to try if none is configured, best first. Never empty.
     pub fn defaults(environment: &Environment) -> Vec<Self> {
         let named = environment.socket.as_ref().is_some_and(|path| !path.is_empty());
         let place = |candidate: &client::Place| match candidate.path() {

@@ -1,9 +1,9 @@
 //! Takes connections from the listener, numbers them, and keeps a task for each until it ends.
 //!
-//! The accept loop decides two things only: whether one more connection fits, and when to stop. It never waits for a
-//! client: whoever is one too many is told so with eight bytes that a fresh socket always takes, or with silence.
-//! When accepting fails (mostly for want of file descriptors) the next attempt waits a moment, because the connection
-//! that could not be taken is still there, and trying at once would spin.
+//! The accept loop decides only whether another connection fits and when to stop. It never waits for a client: one over
+//! the limit gets an eight-byte refusal, which fits in any fresh socket, or is just closed. After a failed accept
+//! (usually for lack of file descriptors) the loop pauses, because the connection is still pending and an immediate
+//! retry would spin.
 //!
 //! **Invariant:** no session outlives `run`, and none dies unnoticed.
 
@@ -45,7 +45,7 @@ impl Server {
     async fn accept_until_shutdown<L: Listener>(&mut self, mut listener: L) {
         let mut pause_until = None;
         loop {
-            // The end comes first; ended sessions make room before the next connection is judged.
+            // Shutdown comes first. Ended sessions are reaped before a new connection is checked against the limit.
             tokio::select! {
                 biased;
                 () = self.links.shutdown.cancelled() => return,
@@ -85,7 +85,7 @@ impl Server {
         }
         self.cut.cancel();
         if timeout(CUT_MAX, self.join_all()).await.is_err() {
-            // The driver does not take their last mail; it will not miss it.
+            // The driver is not accepting their `Gone` mail, and no longer needs it.
             self.sessions.shutdown().await;
         }
     }
@@ -118,11 +118,11 @@ fn notice(ended: Result<(), JoinError>, counters: &Counters) {
     }
 }
 
-/// Most connections served at once: a host runs a few hundred processes that call services, each needs one, and what
-/// a connection can make the agent keep (a frame, a batch, a page of answers) stays bearable times so many.
+/// Most concurrent connections. A host runs a few hundred calling processes with one each, and the memory per
+/// connection (a frame, a batch, a page of answers) stays tolerable at this number.
 pub const CONNECTIONS_MAX: usize = 1_024;
 
-/// Places beside these that only root gets: where an application leaks connections, an operator must still be heard.
+/// Extra connections reserved for root, so that an operator can still connect when an application leaks them.
 pub const KEPT_FOR_ROOT: usize = 16;
 
 const _: () =
@@ -135,8 +135,8 @@ pub const DRAIN_MAX: Duration = Duration::from_secs(2);
 /// Longest time that cut-off sessions may take to tell the driver.
 const CUT_MAX: Duration = Duration::from_millis(500);
 
-/// Between a failed attempt to accept and the next: ten a second cost nothing, and nobody waits long once descriptors
-/// are free.
+/// The pause after a failed accept. Ten attempts a second cost nothing, and clients get in soon after descriptors are
+/// free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 #[cfg(test)]

@@ -32,11 +32,10 @@ use conversation::Conversation;
 #[derive(Clone, Debug)]
 pub struct Links {
     pub mailbox: mpsc::Sender<Mail>,
-    /// What the edge counts.
     pub counters: Arc<Counters>,
-    /// Says that the agent stops: nothing more is read, what was read is answered.
+    /// Signals shutdown: sessions stop reading, and answer what they have read.
     pub shutdown: CancellationToken,
-    /// The memory with the agent's decisions, which every client is handed that can take it.
+    /// The shared page, passed to every client whose stream can carry a file descriptor.
     pub page: Option<Arc<OwnedFd>>,
 }
 
@@ -44,11 +43,11 @@ pub struct Links {
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
     pub connection: ConnectionId,
-    /// The user at the other end, if somebody is.
+    /// The client's user, if known.
     pub uid: Option<u32>,
 }
 
-/// Serves one connection until it ends, at the latest when `cut` says so.
+/// Serves one connection until it ends or `cut` is cancelled.
 ///
 /// # Panics
 /// Only by a bug of ours, and not before the driver was told that the connection is gone.
@@ -64,19 +63,19 @@ pub async fn serve<S: Stream>(mut stream: S, caller: Caller, links: Links, cut: 
     }
     let conversation = Conversation::new(stream, connection, links, outbox, Greeting::Welcome { version });
     let ended = AssertUnwindSafe(cut.run_until_cancelled(conversation.run())).catch_unwind().await;
-    // Without a driver there is nobody left to tell.
+    // This fails only if the driver has stopped.
     mailbox.send(Mail::Gone { connection }).await.ok();
     if let Err(panic) = ended {
         std::panic::resume_unwind(panic);
     }
 }
 
-/// Reads the client's hello. Returns the version that both sides will speak, or nothing if there is no more to say.
+/// Reads the client's hello. Returns the negotiated version, or `None` if the connection should be closed.
 async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<u16> {
     let mut bytes = [0; HELLO_LEN];
     match timeout(HELLO_MAX, stream.read_exact(&mut bytes)).await {
         Ok(Ok(_)) => {}
-        // Whoever leaves without a word only looked whether an agent is live.
+        // A client that closes without a hello was only checking whether an agent is live.
         Ok(Err(_)) => return None,
         Err(_) => {
             counters.connections_hello_timeout.one();
@@ -92,12 +91,12 @@ async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<u16> {
     }
     counters.connections_no_common_version.one();
     let regret = Greeting::NoCommonVersion { agent_max: VERSIONS.max }.to_hello();
-    // It is closed next, whether it heard why or not.
+    // The connection is closed whether or not this write succeeds.
     timeout(HELLO_MAX, stream.write_all(&regret)).await.ok();
     None
 }
 
-/// Longest time a hello may take: clients say it with their connect, and a paused process deserves another second.
+/// The hello timeout. Clients send it right after connecting; the extra second allows for a paused process.
 pub const HELLO_MAX: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Gives back the part of the program that only starting needed.
+//! Releases the code pages that only startup needed.
 //!
-//! The system counts what it has mapped of a program's file as that program's memory, and it maps a good deal around each
-//! function that runs. Reading options, configuration and keys takes 1.8 MB of code that an agent at rest never runs
-//! again. What does run again is mapped again, within microseconds.
+//! Mapped pages of the executable count as the process's memory, and the kernel maps many around each function that
+//! runs. Reading options, configuration and keys touches 1.8 MB of code that an idle agent never runs again. Code that
+//! does run again is paged back in within microseconds.
 
 #![expect(unsafe_code, reason = "mapped memory is given back; the safety argument is below")]
 
@@ -11,21 +11,21 @@ use std::time::Duration;
 
 use rustix::mm::{Advice, madvise};
 
-/// Waits until the agent has found its place among its peers, and gives the code back.
+/// Waits until the agent has joined its peers, then releases the code pages.
 pub(super) async fn give_back() {
     tokio::time::sleep(SETTLED_AFTER).await;
     let program = fs::read_link("/proc/self/exe").unwrap_or_default();
     let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();
     for (start, length) in maps.lines().filter_map(|line| code(line, program.to_str()?)) {
-        // SAFETY: this is a mapping of code, which holds nothing but what is in its file: the system has it there again for
-        // whoever runs it next, this function first.
+        // SAFETY: this is a read-only mapping of code, identical to its file. The kernel pages it back in on the next
+        // access, starting with this function.
         let given = unsafe { madvise(std::ptr::with_exposed_provenance_mut(start), length, Advice::LinuxDontNeed) };
-        // An agent that keeps it works as well.
+        // A failure only costs memory.
         given.ok();
     }
 }
 
-/// Where code of the program is, if this line of the memory map is about that.
+/// Returns the start and length of a mapping in `/proc/self/maps`, if it holds the program's code.
 fn code(line: &str, program: &str) -> Option<(usize, usize)> {
     let mut words = line.strip_suffix(program)?.split_whitespace();
     let (start, end) = words.next()?.split_once('-')?;

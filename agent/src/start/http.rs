@@ -1,7 +1,7 @@
-//! Opens the doors of the HTTP interface.
+//! Binds the listeners of the HTTP interface.
 //!
-//! The socket beside the agent's own is there by default: where it cannot be made, the agent warns and goes without. What somebody
-//! wrote down must work, or the agent does not start.
+//! If the default socket next to the agent's own cannot be created, the agent warns and runs without it. An explicitly
+//! configured listener must work, or the agent does not start.
 
 use std::error::Error;
 use std::ffi::OsStr;
@@ -13,7 +13,7 @@ use breaker_agent::socket::listener::{Access, UnixSocket};
 use breaker_agent::socket::path::SocketPlace;
 use tokio::net::TcpListener;
 
-/// The doors that the configuration asks for; `beside` is the agent's own socket.
+/// Binds the configured listeners. `beside` is the agent's own socket.
 pub(super) async fn doors(config: &Config, beside: &Path, access: Access) -> Result<Doors, Box<dyn Error>> {
     let http = &config.http;
     let path = match &http.socket.value {

@@ -1,5 +1,5 @@
-//! What a service manager such as systemd and the agent tell each other: a socket that is there already, that the agent is ready, that
-//! it is alive, and that it stops. Without one nothing happens here.
+//! Integration with a service manager such as systemd: socket activation, and the ready, watchdog and stopping
+//! notifications. Without a service manager these do nothing.
 
 use std::io;
 use std::os::unix::net::UnixListener;
@@ -13,19 +13,19 @@ pub(super) fn socket() -> io::Result<Option<UnixListener>> {
     ListenFd::from_env().take_unix_listener(0)
 }
 
-/// The agent answers from now on.
+/// Reports that the agent is ready.
 pub(super) fn ready() {
     tell(NotifyState::Ready);
 }
 
-/// How the manager learns that the agent is alive, if it wants to know.
+/// Returns the manager's watchdog, if it is enabled.
 pub(super) fn watchdog() -> Option<Watchdog> {
-    // Twice as often as it must, so that one delay harms nobody.
+    // Feed it twice as often as required, so that one delay is harmless.
     let every = sd_notify::watchdog_enabled()? / 2;
     Some(Watchdog { every, feed: Box::new(|| tell(NotifyState::Watchdog)) })
 }
 
-/// The same end, of which the manager hears at once.
+/// Waits for `end`, then reports that the agent is stopping.
 pub(super) async fn told_of_the_end(end: impl Future<Output = ()>) {
     end.await;
     tell(NotifyState::Stopping);

@@ -1,6 +1,6 @@
-//! What the last life left, and where this one leaves it: what it remembers, and how operators changed the keys of gossip.
+//! Loads and saves the files kept across restarts: the agent's state, and operators' changes to the gossip keys.
 //!
-//! The files are in the directory that the service manager gives for state, else beside the socket.
+//! The files are in the service manager's state directory, or else next to the socket.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -12,11 +12,11 @@ use breaker_agent::seal::keyring::{Keyring, Ring};
 use breaker_agent::storage::replace::{PRIVATE, replace};
 use breaker_agent::storage::saved::{self, Saved};
 
-/// Reads the file for the agent of this id; a damaged one is set aside.
+/// Loads the state file of this node. A damaged file is set aside.
 pub(super) fn memory(socket: &Path, node: &str) -> Memory {
     let path = path(socket, "state");
     let before = match saved::read(&path) {
-        // Another agent's memory would say nothing about this host.
+        // State saved under another node id does not describe this host.
         Ok(saved) => saved.filter(|saved| saved.node == node),
         Err(error) => {
             set_aside(&path, &error.to_string());
@@ -35,7 +35,7 @@ pub(super) fn memory(socket: &Path, node: &str) -> Memory {
     Memory { before: before.map(away), save: Arc::new(save) }
 }
 
-/// The keys of a file as operators changed them since; damaged changes are set aside.
+/// Applies the operators' saved changes to the configured keyring. A damaged file of changes is set aside.
 pub(super) fn keys(socket: &Path, file: &Keyring) -> Ring {
     let path = path(socket, "keys");
     let changes = match std::fs::read_to_string(&path) {
@@ -61,7 +61,7 @@ pub(super) fn keys(socket: &Path, file: &Keyring) -> Ring {
     ring
 }
 
-/// Writes down how the keys were changed.
+/// Returns the function that saves key changes.
 pub(super) fn keep_keys(socket: &Path) -> KeepKeys {
     let path = path(socket, "keys");
     Arc::new(move |ring| {
@@ -77,7 +77,7 @@ pub(super) fn keep_keys(socket: &Path) -> KeepKeys {
     })
 }
 
-/// The same, in words.
+/// Describes the saved key changes, for `config show`.
 pub(super) fn changed_keys(socket: &Path, file: &Keyring) -> Option<[String; 2]> {
     let beside = socket.with_extension("keys");
     let of_package = Path::new("/var/lib/breakerd").join(beside.file_name()?);

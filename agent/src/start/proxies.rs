@@ -1,4 +1,4 @@
-//! Opens the doors for proxies of this host. What somebody wrote down must work, or the agent does not start.
+//! Binds the listeners for this host's proxies. Each configured one must work, or the agent does not start.
 
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
@@ -7,7 +7,6 @@ use breaker_agent::config::ProxySettings;
 use breaker_agent::proxies::Doors;
 use tokio::net::{TcpListener, UnixDatagram};
 
-/// The doors that the configuration asks for.
 pub(super) async fn doors(settings: &ProxySettings) -> Result<Doors, String> {
     let agent_check = match settings.agent_check.value {
         None => None,
@@ -22,11 +21,11 @@ pub(super) async fn doors(settings: &ProxySettings) -> Result<Doors, String> {
     })
 }
 
-/// The socket that nginx logs to. Its workers need not be users of the agent's own socket, and can do no more here than tell
-/// of calls.
+/// Binds the socket that nginx logs to. It is open to all users: nginx's workers may lack access to the agent's own
+/// socket, and here they can only report calls.
 fn log(path: &Path) -> Result<UnixDatagram, String> {
     let wrong = |error: std::io::Error| format!("proxies.nginx.log {}: {error}", path.display());
-    // One of a former life, where nobody listens any more, would be in the way.
+    // Remove a dead socket left by an earlier run.
     let is_socket = std::fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
     if is_socket && std::os::unix::net::UnixDatagram::unbound().and_then(|socket| socket.connect(path)).is_err() {
         std::fs::remove_file(path).map_err(wrong)?;
@@ -43,9 +42,9 @@ fn log(path: &Path) -> Result<UnixDatagram, String> {
     Ok(socket)
 }
 
-/// Says how many datagrams a Unix socket keeps until they are read. A socket has what holds when it is made.
+/// The sysctl for the queue length of Unix datagram sockets. A socket keeps the value it was created with.
 const QUEUE: &str = "/proc/sys/net/unix/max_dgram_qlen";
 
-/// So many lines nginx may write before the agent has a turn. The kernel's default is 10: with fifty calls under way a fifth of the
-/// lines was lost. systemd sets 512, and none was.
+/// How many lines nginx must be able to queue before the agent reads them. With the kernel's default of 10 and fifty
+/// calls in flight, a fifth of the lines were lost. With systemd's 512, none were.
 const LINES_MIN: u32 = 128;

@@ -1,11 +1,11 @@
-//! The number of this life of the agent, kept in a file so that it only ever rises.
+//! The agent's incarnation number, kept in a file so that it only ever rises.
 //!
-//! Peers give an agent that comes back under its old number its old state back, so each life needs a higher one:
-//! the larger of the last one plus one and the wall clock in milliseconds. The file covers a clock that stepped back,
-//! the clock covers a file that was lost.
+//! If an agent restarts with its old number, peers give it its old state back. So each run takes the larger of the last
+//! number plus one and the wall clock in milliseconds. The file covers a clock that stepped back; the clock covers a
+//! lost file.
 //!
-//! A file that holds anything but a number is an error and not a fresh start: the path is then likely wrong (somebody
-//! else's file), and taking the clock's word alone is just what the file is there to prevent.
+//! A file that holds anything but a number is an error, not a fresh start. The path then probably names another
+//! program's file, and relying on the clock alone is what the file exists to prevent.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -16,8 +16,8 @@ use super::replace::{USUAL, replace};
 /// Takes the next incarnation from the file at `path` and writes it there.
 ///
 /// # Errors
-/// What the file system says; [`io::ErrorKind::InvalidData`] when the file holds something else than a number, or the
-/// last number there is. The file is then as it was.
+/// Any I/O error; [`io::ErrorKind::InvalidData`] unless the file holds a number below `u64::MAX`. The file is then
+/// unchanged.
 pub fn next(path: &Path, wall_clock_ms: u64) -> io::Result<u64> {
     let incarnation = match read(path)? {
         None => wall_clock_ms.max(FIRST),
@@ -59,14 +59,14 @@ fn invalid(path: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// No agent comes to a higher one: milliseconds until the year 10889. Whoever claims to have our name and more than that
-/// lies; to go above him would leave no number for the next life.
+/// The highest plausible incarnation: milliseconds until the year 10889. A higher claim under our node id is false, and
+/// outbidding it could leave no number for the next restart.
 pub const INCARNATION_MAX: u64 = 1 << 48;
 
-/// Zero stands for nothing; a host whose clock says 1970 still gets a number.
+/// Zero means "none", so a host whose clock says 1970 starts at one.
 const FIRST: u64 = 1;
 
-/// Longest file in bytes: twenty digits, and a line's end in anybody's style.
+/// Longest file in bytes: twenty digits and a line ending of either style.
 const LEN_MAX: u64 = 22;
 
 #[cfg(test)]

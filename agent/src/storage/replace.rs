@@ -5,15 +5,15 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::Path;
 
-/// Puts a file with this text and these permissions (less what the process masks) in the place of another.
+/// Atomically replaces a file. The new one has the permissions `mode`, less the umask.
 ///
 /// # Errors
-/// What the file system says; the file is then as it was.
+/// Any I/O error. The file is then unchanged.
 pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     // In the same directory, because a rename is atomic only within one file system.
     let mut beside = path.as_os_str().to_owned();
     beside.push(".new");
-    // One that a crash left behind may be open to others.
+    // A temporary file left by a crash may have wider permissions.
     fs::remove_file(&beside)
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
@@ -22,16 +22,16 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     fs::rename(&beside, path)
 }
 
-/// Puts a file with this text in the place of another, with its owner and permissions.
+/// Atomically replaces a file, keeping its owner and permissions.
 ///
 /// # Errors
-/// What the file system says; the file is then as it was.
+/// Any I/O error. The file is then unchanged.
 pub fn replace_alike(path: &Path, text: &str) -> io::Result<()> {
-    // What a link leads to, and not the link.
+    // Replace a symlink's target, not the link.
     let path = path.canonicalize()?;
     let found = path.metadata()?;
     let mut beside = path.clone().into_os_string();
-    // In a folder of people, where other names may be taken.
+    // People keep their own files in this folder, so a plain `.new` may be taken.
     beside.push(format!(".new-{}", std::process::id()));
     let mut file = OpenOptions::new().write(true).create_new(true).mode(PRIVATE).open(&beside)?;
     let written = file
@@ -49,5 +49,5 @@ pub fn replace_alike(path: &Path, text: &str) -> io::Result<()> {
 /// For the agent's own user only.
 pub const PRIVATE: u32 = 0o600;
 
-/// As the process makes files by itself.
+/// The default mode, restricted only by the umask.
 pub const USUAL: u32 = 0o666;

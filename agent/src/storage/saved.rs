@@ -1,8 +1,8 @@
-//! What an agent remembers over a restart, and the file that holds it.
+//! The state that an agent keeps across restarts, and its file format.
 //!
-//! The file has a line `breakerd-state 1 CHECKSUM` and then one JSON document. The checksum is FNV-1a of the document, in
-//! hexadecimal. The types here are what is written: the core's may change, these may only be joined by fields that can be
-//! missing.
+//! The file has a line `breakerd-state 1 CHECKSUM` and then one JSON document. The checksum is FNV-1a of the document,
+//! in hexadecimal. The types here define the format: the core's types may change freely, but these may only gain
+//! optional fields.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -26,21 +26,21 @@ use crate::core::name::{HostId, ServiceName};
 use crate::history::measures::Troubles;
 use crate::history::past::SavedPast;
 
-/// All that is remembered.
+/// The whole saved state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Saved {
     /// When it was written, by the wall clock, in milliseconds since 1970.
     pub at_ms: u64,
-    /// Whether it was written at the agent's end: what came later is lost else.
+    /// Whether it was written at shutdown. If not, later changes were lost.
     pub ended: bool,
     pub node: String,
     pub services: Vec<SavedService>,
-    /// Operators' words for the whole cluster.
+    /// Cluster-wide overrides.
     pub orders: Vec<SavedOrder>,
-    /// The life that its events are numbered by, and how many there were.
+    /// The incarnation in the events' ids.
     pub life: u64,
-    /// See `life`.
+    /// The total number of events so far.
     pub told: u64,
     pub events: Vec<PastEvent>,
     /// The last drills, the newest first.
@@ -62,15 +62,14 @@ pub struct SavedService {
     row: u64,
     window: [u64; 7],
     calls: [u64; 10],
-    /// Calls of which it is known how long they took, and that in microseconds.
+    /// The number of timed calls, and their total duration in microseconds.
     took: [u64; 2],
-    /// What it has been through in the last weeks.
+    /// Its history over the last weeks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub past: Option<SavedPast>,
-    /// When it was opened.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     incidents: Vec<Incident>,
-    /// What began each of these, and what it cost.
+    /// The first cause and the cost of each incident.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     costs: Vec<(Option<String>, Cost)>,
     troubles: Option<Troubles>,
@@ -78,11 +77,11 @@ pub struct SavedService {
     usual: Option<SavedUsual>,
 }
 
-/// What was usual of its calls.
+/// A service's baseline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct SavedUsual {
-    /// Calls, failures and the highest score that led to nothing, of each hour of the last day, the last one first.
+    /// For each hour of the last day, newest first: calls, failures, and the highest score that caused no trip.
     hours: Vec<[u64; 3]>,
     known_ms: u64,
 }
@@ -104,7 +103,7 @@ enum SavedState {
     MetricsOnly,
 }
 
-/// An operator's word for the whole cluster.
+/// A cluster-wide override.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SavedOrder {
     service: String,
@@ -118,7 +117,6 @@ pub struct SavedOrder {
 }
 
 impl SavedService {
-    /// What is written of a service.
     pub fn of(kept: &Snapshot, troubles: Option<Troubles>) -> Self {
         let Snapshot { service, place, reason, openings, row, window, totals, usual } = kept;
         let (mut away_ms, mut held) = (None, None);
@@ -167,22 +165,20 @@ impl SavedService {
         }
     }
 
-    /// The same with when it was opened.
     pub fn with_incidents(self, reports: Vec<IncidentReport>) -> Self {
         let parts = reports.into_iter().map(|report| (report.incident, (report.first_cause, report.cost)));
         let (incidents, costs) = parts.unzip();
         Self { incidents, costs, ..self }
     }
 
-    /// When it was opened.
     pub fn take_incidents(&mut self) -> Vec<IncidentReport> {
-        // Files of before have no costs.
+        // Older files have no costs.
         let costs = std::mem::take(&mut self.costs).into_iter().chain(std::iter::repeat_with(Default::default));
         let incidents = std::mem::take(&mut self.incidents).into_iter().zip(costs);
         incidents.map(|(incident, (first_cause, cost))| IncidentReport { incident, first_cause, cost }).collect()
     }
 
-    /// The service and its troubles; `None` if the name is none.
+    /// Converts to a snapshot and outage statistics; `None` if the name is invalid.
     pub fn kept(self) -> Option<(Snapshot, Option<Troubles>)> {
         let place = match (self.held, self.away_ms) {
             (Some(held), _) => SnapshotState::Held {
@@ -237,7 +233,6 @@ impl SavedUsual {
 }
 
 impl SavedOrder {
-    /// What is written of a word.
     pub fn of(order: &Order) -> Self {
         Self {
             service: order.service.to_string(),
@@ -251,7 +246,7 @@ impl SavedOrder {
         }
     }
 
-    /// The word after so long; `None` if its service is none.
+    /// Converts to an override that has aged by `away`; `None` if the service name is invalid.
     pub fn order(self, away: Duration) -> Option<Order> {
         Some(Order {
             service: ServiceName::parse(&self.service).ok()?,
@@ -266,10 +261,10 @@ impl SavedOrder {
     }
 }
 
-/// Writes the file anew.
+/// Replaces the state file.
 ///
 /// # Errors
-/// What the file system says; the file is then as it was.
+/// Any I/O error. The file is then unchanged.
 pub fn write(path: &Path, saved: &Saved) -> io::Result<()> {
     let document = serde_json::to_string(saved)?;
     replace(path, &format!("{HEAD}{:016x}\n{document}\n", Fnv::of(document.as_bytes()).value()), PRIVATE)
@@ -278,7 +273,7 @@ pub fn write(path: &Path, saved: &Saved) -> io::Result<()> {
 /// Reads the file; `None` if there is none.
 ///
 /// # Errors
-/// What the file system says; [`io::ErrorKind::InvalidData`] if it is not as it was written.
+/// Any I/O error; [`io::ErrorKind::InvalidData`] if the file is damaged.
 pub fn read(path: &Path) -> io::Result<Option<Saved>> {
     let file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -1,8 +1,8 @@
 //! Whether a proxy does what the agent says.
 //!
-//! HAProxy and Envoy ask every second or two, nginx with each call: so silence says that the first two are out of touch, and
-//! calls without a question that nginx is. A proxy that goes on calling what has long been refused does not obey, or has too
-//! few instances left to choose from.
+//! HAProxy and Envoy poll every second or two, so they are out of touch when they stop. nginx asks with each call, so
+//! it is out of touch when it calls without asking. A proxy that keeps calling a long-refused service either disobeys
+//! or has too few instances left to choose from.
 
 use std::time::Duration;
 
@@ -20,12 +20,11 @@ pub(super) struct Compliance {
 }
 
 impl Compliance {
-    /// It has asked.
     pub(super) fn asked(&mut self, now: MonoTime) {
         self.asked = Some(now);
     }
 
-    /// It has called a service, which may have been refused for long.
+    /// Records a call. `is_refused` means that the service has been refused for at least [`KNOWN_AFTER`].
     pub(super) fn called(&mut self, now: MonoTime, is_refused: bool) {
         self.called = Some(now);
         if is_refused {
@@ -33,7 +32,7 @@ impl Compliance {
         }
     }
 
-    /// How it fares; `None` for one that was last seen long ago.
+    /// The proxy's state; `None` if it has not been seen for [`REMEMBERED_FOR`].
     pub(super) fn state(&self, now: MonoTime, proxy: ProxyKind) -> Option<ProxyState> {
         let within = |at: Option<MonoTime>, time| at.is_some_and(|at| now.since(at) < time);
         let is_silent = match proxy {
@@ -51,13 +50,13 @@ impl Compliance {
     }
 }
 
-/// A proxy that has not asked for so long has missed several turns.
+/// A proxy that is silent for this long has missed several polls.
 const IN_TOUCH_FOR: Duration = Duration::from_secs(10);
 
-/// One that was last seen so long ago was taken away.
+/// A proxy that is not seen for this long is assumed to be removed.
 const REMEMBERED_FOR: Duration = Duration::from_secs(3_600);
 
-/// By then every proxy has asked anew, and the calls from before have ended.
+/// This long after a trip, every proxy has polled again and earlier calls have ended.
 pub(super) const KNOWN_AFTER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

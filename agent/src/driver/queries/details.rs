@@ -1,5 +1,5 @@
-//! What people should know beside the figures of a status: how the agent knows a service, names like one it does not know,
-//! shadow mode, what is amiss with the agent itself, and how its calls fail (`failures`).
+//! The `Details` query: how the agent knows a service, suggestions for an unknown name, shadow mode, the agent's own
+//! problems, and the kinds of failure (`failures`).
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ impl Queries<'_> {
         if let Some(service) = service {
             let name = answers::name(service)?;
             let mut details = self.details_of(now, &name);
-            // Only for one: it takes a look at every name there is.
+            // Suggest names only for a single service, because it scans every known name.
             if details.known == Known::Unknown {
                 details.similar = self.similar(&name);
             }
@@ -52,7 +52,7 @@ impl Queries<'_> {
     }
 
     fn known(&self, name: &ServiceName) -> Known {
-        // A call to a service is one to all above it, whose names sort before.
+        // A call to a descendant counts as a call to this service.
         let called = self.engine.services().views_from(name.as_str()).any(|view| view.was_called());
         if called || self.under_way.of(name) > 0 {
             Known::Called
@@ -65,7 +65,7 @@ impl Queries<'_> {
         }
     }
 
-    /// Names much like this one, nearest first, of all that were called, heard of, or configured.
+    /// Similar names among the called, peer-reported and configured services, closest first.
     fn similar(&self, to: &ServiceName) -> Vec<String> {
         let called =
             self.engine.services().views_after(None).filter(|view| view.was_called()).map(|view| view.name.as_str());
@@ -88,5 +88,5 @@ const SIMILAR_MIN: f64 = 0.8;
 /// Most suggestions: a person reads no more.
 const SIMILAR_MAX: usize = 3;
 
-/// Most notices told: so many are never amiss at once, and they must leave room for services.
+/// Most notices in an answer: more than ever occur at once, yet few enough to leave room for services.
 const NOTICES_MAX: usize = 16;

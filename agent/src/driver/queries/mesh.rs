@@ -1,4 +1,4 @@
-//! Members, proxies and health checks of the whole cluster, as they are shown.
+//! Queries about the members, proxies and health checks of the whole cluster.
 
 use breaker_client::wire::{CheckedService, FRAME_MAX, Failure, HostProxy, Member, Mesh, Presence, Response};
 
@@ -9,7 +9,7 @@ use crate::driver::answers;
 use crate::driver::words::encoded_len;
 
 impl Queries<'_> {
-    /// The proxies of all hosts, and what health checks say of a service, or of those in trouble.
+    /// The proxies of all hosts, and the health checks of one service or of all whose pings fail.
     pub(crate) fn mesh(&self, now: MonoTime, service: Option<&str>) -> Result<Response, Failure> {
         let node = &self.engine.identity.node;
         let own = self.proxies.states(now).into_iter().map(|(proxy, state)| (node.as_str(), proxy, state));
@@ -36,8 +36,8 @@ impl Queries<'_> {
         Ok(Response::Mesh(Mesh { proxies, checks: checked.into_iter().filter_map(check).collect() }))
     }
 
-    /// Ourselves, then the others in order of name, as many as fit in a frame: 300 with names of the longest kind, 900
-    /// with usual ones.
+    /// This host, then its peers in order of name, as many as fit in a frame: 300 with the longest names, 900 with
+    /// typical ones.
     pub(crate) fn members(&self, now: MonoTime) -> Response {
         let myself = Member {
             node: self.engine.identity.node.clone(),

@@ -1,4 +1,4 @@
-//! The figures of each service: for Prometheus, of its latency, and of its baseline.
+//! Queries for per-service metrics: those for Prometheus, latency, and the baseline.
 
 use breaker_client::wire::{
     FRAME_MAX, Failure, LatencyPage, Quantiles, Response, ServiceLatency, ServiceUsual, UsualPage, WarningStatus,
@@ -14,7 +14,7 @@ use crate::driver::words::{PAGE_RESERVE, micros, millis, page};
 use crate::driver::{answers, latency, orders};
 use crate::history::measures::{Measures, MeasuresPage};
 
-/// Of which services something is wanted: of one, or of at most so many after another.
+/// Selects one `service`, or up to `limit` services whose names sort after `after`.
 pub(crate) struct Selection<'a> {
     pub(crate) service: Option<&'a str>,
     pub(crate) after: Option<&'a str>,
@@ -22,7 +22,7 @@ pub(crate) struct Selection<'a> {
 }
 
 impl Queries<'_> {
-    /// The figures of the next services after this one.
+    /// The next page of metrics.
     pub(crate) fn measures(&self, now: MonoTime, after: Option<&ServiceName>) -> MeasuresPage {
         let mut page = MeasuresPage::default();
         for (place, view) in self.engine.services().views_after(after).enumerate() {
@@ -64,7 +64,7 @@ impl Queries<'_> {
         Ok(Response::Latency(LatencyPage { services, next }))
     }
 
-    /// How long calls to a service take, if anything is known.
+    /// The service's latency quantiles and warning, if it has either.
     pub(crate) fn latency_of(&self, now: MonoTime, name: &ServiceName) -> Option<ServiceLatency> {
         let quantiles = quantiles(&self.engine.services().latency_of(now, name));
         let warning = self.warnings.warning(now, name.as_str()).map(|warning| WarningStatus {
@@ -81,7 +81,7 @@ impl Queries<'_> {
         Ok(Response::Usual(UsualPage { services, next }))
     }
 
-    /// What there is to say of a service, if there is anything.
+    /// The service's baseline failure rate, exceeded latency limit and deploy, if it has any of them.
     fn usual_of(&self, now: MonoTime, name: &ServiceName) -> Option<ServiceUsual> {
         let breaker = &self.engine.services().view(name.as_str())?.breaker;
         let failing_ppm = breaker.usual.as_ref().and_then(|usual| usual.failing(now)).map(|rate| rate.ppm());
@@ -92,7 +92,7 @@ impl Queries<'_> {
         is_known.then(|| ServiceUsual { service: name.to_string(), failing_ppm, exceeded, deploy })
     }
 
-    /// What there is to say of services, as much as fits in a frame, and where the next page begins.
+    /// Collects `known` for as many selected services as fit in a frame. Also returns the cursor of the next page.
     fn known_of<T: Serialize>(
         &self,
         Selection { service, after, limit }: Selection<'_>,
@@ -116,5 +116,5 @@ fn quantiles(durations: &Durations) -> Option<Quantiles> {
     Some(Quantiles { p50_us: quantile(500)?, p95_us: quantile(950)?, p99_us: quantile(990)? })
 }
 
-/// Services looked at with each question: a fraction of a millisecond.
+/// Services per page, which keeps the driver busy for a fraction of a millisecond.
 const MEASURED: usize = 256;

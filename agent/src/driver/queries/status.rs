@@ -58,7 +58,7 @@ impl Queries<'_> {
         StatusPage { agent, next: services.last().filter(|_| more).map(last_name), services }
     }
 
-    /// Names in order: those tracked here, and with peers also those that only peers speak of.
+    /// The tracked services in order of name. `WithPeers::Yes` adds those that only peers report.
     fn names_after<'a>(
         &'a self,
         after: Option<&ServiceName>,
@@ -88,7 +88,7 @@ impl Queries<'_> {
         status
     }
 
-    /// What each host says of a service that is not plainly well there, this one included.
+    /// The service's failure digest from each host that publishes one, including this host.
     pub(crate) fn hosts(&self, now: MonoTime, service: &str) -> Result<Response, Failure> {
         let name = answers::name(service)?;
         let own = self.engine.outlets.published.borrow().digests.get(&name).cloned();
@@ -122,7 +122,7 @@ impl Queries<'_> {
         }
     }
 
-    /// Everything that is counted, in order of name.
+    /// All counters, in order of name.
     fn counted(&self) -> Vec<Counter> {
         let mut counted = vec![
             ("calls_untracked", self.engine.registry.untracked()),
@@ -136,7 +136,7 @@ impl Queries<'_> {
     }
 }
 
-/// Two sorted sequences as one, what is in both once.
+/// Merges two sorted sequences without duplicates.
 pub(crate) fn merged<'a>(
     a: impl Iterator<Item = &'a ServiceName> + 'a,
     b: impl Iterator<Item = &'a ServiceName> + 'a,

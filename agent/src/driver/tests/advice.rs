@@ -1,4 +1,4 @@
-//! Advice by what an agent remembers, judged by the calls as they truly were.
+//! Advice from an agent's recorded history, checked against the real calls.
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -24,7 +24,7 @@ fn lived(rng: &mut StdRng) -> Vec<(u64, bool)> {
     calls
 }
 
-/// What an agent remembers of such calls, of which it lets some go.
+/// Runs the calls through an agent, which refuses some, and reconstructs them from its history.
 fn remembered(calls: &[(u64, bool)]) -> Option<ServiceCalls> {
     let mut stand = Stand::new();
     let mut client = stand.connect(Some(1));

@@ -1,4 +1,4 @@
-//! Batches of outcomes: taken in whole or not at all, and never more than the agent can do without being missed.
+//! Batches of outcomes: applied whole or not at all, and bounded so that the agent stays responsive.
 
 use breaker_client::wire::{BATCH_MAX, Outcome, REPEAT_MAX, Receipt, SUCCESSES_MAX, Used};
 
@@ -51,7 +51,7 @@ fn a_million_successes_are_taken_in_and_not_one_more() {
     assert_eq!(batch(&mut stand, &mut client, vec![of(half), of(half)]), counted(u64::from(SUCCESSES_MAX)));
     let window = stand.service(&mut client, S).window;
     assert_eq!((window.total, window.average_us), (u64::from(SUCCESSES_MAX), Some(3_000)));
-    // Where they count nowhere nobody goes through them.
+    // Dropped outcomes are not processed one by one.
     stand.trip(&mut client, S);
     let dropped = Receipt { dropped: u64::from(SUCCESSES_MAX), ..Receipt::default() };
     assert_eq!(batch(&mut stand, &mut client, vec![of(SUCCESSES_MAX)]), Response::Reported(dropped));
@@ -122,7 +122,7 @@ fn outcomes_of_services_beyond_the_limit_are_said_to_be_untracked() {
     assert_eq!(stand.counter(&mut root, "calls_untracked"), 3);
 }
 
-/// What clients have decided by the page counts as asked for, and is taken in whole or not at all.
+/// Calls decided by the page count as demand, and their report is applied whole or not at all.
 #[test]
 fn calls_decided_by_the_page_are_told_of_in_bounds() {
     let mut stand = Stand::new();
@@ -139,7 +139,7 @@ fn calls_decided_by_the_page_are_told_of_in_bounds() {
     let told = stand.service(&mut client, S);
     assert_eq!((told.granted, told.rejected, told.window.total, told.in_flight), (7, 2, 0, 3));
 
-    // They end one by one, or with their connection; neither asks for more.
+    // Calls end one by one or with their connection. Neither counts as demand.
     let mut other = stand.connect(None);
     let ending = |under_way| vec![Used { service: S.to_owned(), granted: 0, rejected: 0, under_way }];
     for (under_way, in_flight) in [(1 << 20, 3 + (1 << 20)), (1, 4)] {

@@ -1,4 +1,4 @@
-//! What health checks do to calls: they speak where no real call does, and real calls have the last word.
+//! Health checks decide while there are no real calls, and real calls take precedence.
 
 use breaker_client::wire::Outcome;
 
@@ -12,7 +12,7 @@ const CHECKED: &str = "services: {payments: {circuit_breaker: {
     health_check: {tcp: \"10.0.0.5:1\", interval: 10s}, recovery_timeout: 30s, ramp: off, backoff: {jitter: none}}}}";
 
 impl Stand {
-    /// Lets time pass in which each ping ends so.
+    /// Advances time, answering every ping with `is_good`.
     fn pinged(&mut self, time: Duration, is_good: bool) -> usize {
         let (end, mut pings) = (self.now + time, 0);
         while self.now < end {
@@ -48,7 +48,7 @@ fn a_dead_service_that_nobody_calls_is_refused_from_the_first_call_on() {
         (reason.code.as_str(), reason.text.as_str()),
         ("health_check", "3 failed health checks in a row, from 1 host")
     );
-    // However long nobody calls it.
+    // It stays open however long it goes without calls.
     stand.pinged(SECOND * 300, false);
     assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
     // The check may be wrong: real calls find out.
@@ -88,7 +88,7 @@ fn a_service_that_real_calls_find_well_is_not_refused_for_its_checks() {
         stand.pinged(SECOND * 10, false);
     }
     assert_eq!(stand.state(&mut client), State::Closed);
-    // Once nobody calls it any more, nothing speaks for it but what was before.
+    // After the calls stop, the earlier successes still keep it closed.
     stand.pinged(SECOND * 60, false);
     assert_eq!(stand.state(&mut client), State::Closed);
 }

@@ -90,7 +90,7 @@ fn every_testimony_is_observed_and_counted_whatever_it_says() {
     assert_eq!((seen.len(), stand.counter(&mut client, "testimonies_heard")), (3, 3));
 }
 
-/// The hold ends half a second before the word of the peer comes in, and nobody woke the driver in between.
+/// The override ends half a second before the peer's news arrives, and the driver is not woken in between.
 #[test]
 fn what_was_due_is_observed_before_what_the_mail_brings() {
     let mut stand = Stand::start("", GossipHealth::Running);

@@ -1,4 +1,4 @@
-//! What happens by itself: at its own moment, whether the driver is woken or finds it done late, with its mail.
+//! Deadlines take effect at their exact time, whether the timer wakes the driver or later mail does.
 
 use super::*;
 
@@ -13,7 +13,7 @@ fn a_service_that_is_called_half_opens_by_time() {
     stand.ask(&mut watcher, Request::Watch);
     let Response::Rejected(rejection) = stand.acquire(&mut client, S) else { panic!() };
     let open_for = Duration::from_millis(rejection.retry_after_ms.unwrap());
-    // Somebody still wants it a moment before its time is over.
+    // A call just before the Open period ends shows demand.
     stand.pass(open_for - SECOND);
     assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
     assert!(watcher.events().is_empty());
@@ -35,7 +35,7 @@ fn a_service_that_nobody_calls_stays_open_until_somebody_does() {
     assert_eq!(stand.service(&mut client, S).state, State::HalfOpen);
 }
 
-/// Nobody is there who could report the probe: its lease runs out, that is a failed probe, and the service opens again.
+/// The probe is never reported. Its lease expires, which counts as a failed probe and reopens the service.
 #[test]
 fn the_lease_of_a_probe_ends_at_its_time() {
     let mut stand = Stand::new();

@@ -1,4 +1,4 @@
-//! What people are told beside the figures: whether a name is known, names like it, shadow mode, and what is amiss.
+//! The `Details` query: whether a name is known, similar names, shadow mode, and the agent's notices.
 
 use breaker_client::wire::{DetailsPage, Known, Reason, ServiceDetails};
 
@@ -29,12 +29,12 @@ fn a_name_that_nobody_called_and_no_policy_names_is_unknown_and_near_ones_are_to
     let unknown = of(&mut stand, &mut client, "Paymnets");
     assert_eq!((unknown.known, unknown.similar), (Known::Unknown, vec!["payments".to_owned()]));
     assert!(of(&mut stand, &mut client, "xyz").similar.is_empty());
-    // What was only reported on was called all the same, and with it all above it.
+    // A report without an acquire also marks the service and its ancestors as called.
     stand.ask(&mut client, Request::ReportBatch { entries: vec![entry("jobs/nightly", CallReport::success(), 1)] });
     assert_eq!(known(&mut stand, &mut client, "jobs/nightly"), Known::Called);
     assert_eq!(known(&mut stand, &mut client, "jobs"), Known::Called);
     assert_eq!(known(&mut stand, &mut client, "job"), Known::Unknown);
-    // An operator's word about a name makes it no better known.
+    // An override does not make a name known.
     stand.ask(&mut client, operate("paymnets", WireAction::Disable));
     assert_eq!(known(&mut stand, &mut client, "paymnets"), Known::Unknown);
 }

@@ -1,4 +1,4 @@
-//! Our failure digests: published when there is news, and nobody woken for less.
+//! This host's failure digests are published when they change, and gossip is not woken otherwise.
 
 use super::*;
 use crate::core::breaker::state::StateKind;
@@ -44,7 +44,7 @@ fn a_trip_is_published_at_once() {
     assert_eq!((digest.total, digest.failed, digest.age), (10, 10, Duration::ZERO));
 }
 
-/// The counts are told for little more than a minute, and then nothing is new but the age.
+/// Counts are published for just over a minute. After that only the age changes.
 #[test]
 fn at_rest_digests_grow_older_and_wake_nobody() {
     let mut stand = Stand::new();

@@ -122,7 +122,7 @@ fn a_delay_is_part_of_the_call_for_the_drill_alone() {
     assert!(window.average_us.is_none_or(|us| us < 20_000), "{window:?}");
     assert_eq!(stand.driver.engine.registry.services().view(S).unwrap().totals.took_us, 10_000);
 
-    // Who gives up while it waits has called nobody.
+    // A caller that gives up during the delay has made no call.
     let ended = stand.service(&mut operator, S);
     let Response::Delayed(delayed) = stand.acquire(&mut app, S) else { panic!("it has to wait") };
     stand.pass(SECOND);

@@ -1,4 +1,4 @@
-//! What has happened: kept, numbered, and read on from where somebody stopped.
+//! The event log: events are kept, numbered, and read from a cursor.
 
 use breaker_client::wire::{EventId, EventsPage};
 

@@ -1,5 +1,4 @@
-//! In which ways a service fails, since when and on which host: what is counted, when a trouble begins and ends, and what peers'
-//! testimony says of it.
+//! Failure kinds and first failures: what is counted, when an outage begins and ends, and what peers' testimony adds.
 
 use breaker_client::wire::{Outcome, ServiceDetails};
 

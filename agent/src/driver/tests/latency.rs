@@ -1,4 +1,4 @@
-//! How long calls take, and who is slow because of whom.
+//! Latency, and which service is the first cause of a slowdown.
 
 use breaker_client::wire::{LatencyPage, Quantiles, Retry};
 

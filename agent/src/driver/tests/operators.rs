@@ -12,7 +12,7 @@ fn force_open(for_ms: Option<u64>, reason: Option<&str>) -> Request {
     Request::Operate { service: S.into(), action: WireAction::ForceOpen, for_ms, reason }
 }
 
-/// Takes every place an agent has, with services that are never evicted.
+/// Fills the service table with services that are never evicted.
 pub(super) fn fill(stand: &mut Stand, root: &mut Client) {
     for number in 0..SERVICES_MAX {
         let answer = stand.ask(root, operate(&format!("s{number}"), WireAction::ForceOpen));
@@ -39,7 +39,7 @@ fn only_root_the_agents_own_user_and_its_operators_may_do_what_an_operator_does(
     }
 }
 
-/// In the simulator there are no users: then nobody is an operator, not even who says to be root's equal.
+/// In the simulator the agent has no uid. A client without a uid must not pass as the agent's own user.
 #[test]
 fn an_agent_of_no_user_obeys_root_alone() {
     let mut stand = Stand::new();

@@ -65,7 +65,7 @@ fn calls_that_pass_a_proxy_open_a_service_and_bring_it_back() {
     let refusal = stand.guide(S).unwrap().refusal.unwrap();
     assert_eq!(refusal.retry_after, Some(Duration::from_secs(5)));
     assert!(refusal.reason.contains("10 failures in a row"), "{}", refusal.reason);
-    // What was under way when it opened says nothing more.
+    // Calls that were in flight at the trip change nothing.
     stand.pass_proxy(S, &[(Outcome::Success, 5)]);
     assert_eq!(stand.guide(S).unwrap().state, StateKind::Open);
     stand.pass(Duration::from_secs(5));
@@ -75,7 +75,7 @@ fn calls_that_pass_a_proxy_open_a_service_and_bring_it_back() {
     assert_eq!(stand.guide(S).unwrap().state, StateKind::Closed);
 }
 
-/// The application and the proxy tell of the same calls, either first.
+/// The application and the proxy report the same calls, in either order.
 #[test]
 fn a_call_that_an_application_reports_too_counts_once() {
     let mut stand = Stand::new();
@@ -113,7 +113,7 @@ fn a_permit_that_comes_home_by_a_log_decides_and_counts_once() {
         stand.come_home(S, permit, Outcome::Failure);
     }
     assert_eq!(stand.guide(S).unwrap().state, StateKind::Closed);
-    // None of them was an application's, which would be taken away from what the proxy tells.
+    // None of them counted as an application's, which would be subtracted from the proxy's report.
     stand.pass_by(ProxyKind::Nginx, S, &[(Outcome::Success, 4)]);
     assert_eq!(stand.total(&mut client), (4, 0));
 }
@@ -133,7 +133,7 @@ fn where_a_proxy_asks_for_each_call_one_without_a_permit_is_no_probe() {
     assert_eq!(stand.guide(S).unwrap().state, StateKind::Open, "HAProxy does not ask");
 }
 
-/// One after the other, each is its own affair, and the proxy would go on calling them.
+/// Instances trip separately, so the service would stay Closed and the proxy would keep calling them.
 #[test]
 fn a_service_opens_when_all_its_instances_have() {
     let mut stand = Stand::new();
@@ -174,7 +174,7 @@ fn a_proxy_is_told_which_part_of_the_refusals_is_enforced() {
             "circuit_breaker: {{enforce: {enforce}%, recovery_timeout: 5s, backoff: {{jitter: none}}}}"
         ));
         stand.pass_proxy(S, &[(Outcome::Failure, 10)]);
-        // It is probed because somebody has asked for it.
+        // The proxy's question counts as demand, so the service is probed.
         stand.guide(S);
         stand.pass(Duration::from_secs(5));
         let guidance = stand.guide(S).unwrap();

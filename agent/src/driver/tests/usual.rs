@@ -1,4 +1,4 @@
-//! Limits on how long calls take, and deploys: what is told of them, and what they do.
+//! Latency limits and deploys: their events and their effects.
 
 use breaker_client::wire::{EventId, Quantile, Retry, ServiceUsual};
 
@@ -13,7 +13,7 @@ impl Stand {
         }
     }
 
-    /// So many calls that each take so long, over so many seconds.
+    /// Makes ten calls a second for `seconds`, each taking `ms`.
     fn takes(&mut self, client: &mut Client, seconds: u64, ms: u64) {
         for _ in 0..seconds * 10 {
             self.pass(SECOND / 10);

@@ -1,10 +1,10 @@
-//! Callers who stop waiting: they say so, or end without a word.
+//! Callers that stop waiting, and either report it or just disconnect.
 
 use breaker_client::wire::{Outcome as WireOutcome, Waiting, WindowStatus};
 
 use super::*;
 
-/// What becomes of a service that so many callers waited for, for so long, when their process is killed.
+/// Reports waiting calls as (count, milliseconds), kills the client, and returns the service's state and window.
 fn after_a_kill(stand: &mut Stand, told: &[(u32, u64)]) -> (State, WindowStatus) {
     let (mut worker, mut other) = (stand.connect(None), stand.connect(None));
     for (calls, for_ms) in told {

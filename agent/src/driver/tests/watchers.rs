@@ -1,4 +1,4 @@
-//! Watchers: told of all that happens from now on, or of how much they missed; and never at the cost of an answer.
+//! Watchers get every later event or a count of those they missed, and events never displace an answer.
 
 use super::*;
 use crate::mail::{EVENTS_MAX, IN_FLIGHT_MAX};
@@ -85,7 +85,7 @@ fn a_watcher_that_does_not_read_misses_events_and_is_told_how_many() {
     }
     assert_eq!(stand.counter(&mut root, "events_missed"), 3);
     assert_eq!(states(&watcher.events()).len(), EVENTS_MAX);
-    // Also if nothing else happens that it could be told of.
+    // The count is sent even if no further event happens.
     stand.pass(SECOND);
     assert_eq!(watcher.events(), [(0, Event::Missed { events: 3 })]);
     stand.pass(SECOND);
@@ -142,6 +142,6 @@ fn a_connection_whose_answers_find_no_room_is_given_up_and_nobody_else_notices()
     assert_eq!(stand.page(&mut other, None, 1, WithPeers::No).agent.connections, 1);
     assert_eq!(full.read().len(), OUTBOX_MAX);
     assert_eq!(full.outbox.try_recv(), Err(mpsc::error::TryRecvError::Disconnected));
-    // Its session tells of its end as any other does.
+    // Its session still sends `Gone`.
     stand.disconnect(&full);
 }

@@ -1,10 +1,10 @@
-//! One outage is one incident, however many hosts tell of it.
+//! One outage is one incident, however many hosts report it.
 
 use breaker_client::wire::{Cost, Incident, IncidentReport};
 
 use super::*;
 
-/// What a host says of an outage that it saw begin so long ago.
+/// A host's report of an outage that began `ago_ms` ago.
 fn report(ago_ms: u64, by: &str, noticed_ms: u64, lasted_ms: Option<u64>) -> IncidentReport {
     let incident = Incident {
         service: "pay".into(),

@@ -1,13 +1,13 @@
-//! Making a path ours before a socket is bound to it.
+//! Claims a path before a socket is bound to it.
 //!
-//! Whether an agent is live is asked by connecting: a dead socket refuses. Two agents that start at the same time
-//! would both find the old socket dead, and the second would remove what the first had just bound; so whoever wants
-//! the path first takes a lock on `<path>.lock`, and keeps it for life. The kernel gives it back when the process dies,
-//! however it dies. The file of the lock stays: removing it would let two agents hold locks on two files of one name.
-//! Where somebody else has removed it, the agent locks a new one.
+//! Connecting tests whether an agent is live: a dead socket refuses. Two agents that start at the same time would both
+//! find the old socket dead, and the second would remove the one that the first had just bound. So an agent first locks
+//! `<path>.lock`, and holds the lock while it runs. The kernel releases it however the process dies. The lock file is
+//! never removed, because two agents could then lock two files of the same name. If another program removes it, the
+//! agent locks a new one.
 //!
-//! In a directory where others may create files, such as the temporary one, somebody could have put ours there before
-//! us, and would then own what is in it; it is used only if it is a real directory and nobody else's.
+//! In a shared directory such as `/tmp`, another user could create our directory first and control its contents. So it
+//! is used only if it is a real directory that belongs to us alone.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -24,16 +24,16 @@ use super::BindError;
 use super::file::identity;
 use crate::socket::path::{Directory, SocketPlace};
 
-/// The right to a path. It is ours while this lives.
+/// Exclusive use of a path, until dropped.
 #[derive(Debug)]
 pub(super) struct Claim {
     place: SocketPlace,
-    /// As it was when the path was claimed; `None` where the path has none of its own.
+    /// The parent directory at the time of the claim; `None` if the path names none.
     directory: Option<Found>,
     lock: OwnedFd,
 }
 
-/// A directory as it was found.
+/// What is needed to recreate a directory.
 #[derive(Debug)]
 struct Found {
     path: PathBuf,
@@ -60,7 +60,7 @@ impl Claim {
         Ok(claim)
     }
 
-    /// Makes the directory and the lock anew if they are gone.
+    /// Recreates the directory and the lock if they are gone.
     pub(super) fn renew(&mut self) -> Result<(), BindError> {
         if let Some(directory) = &self.directory {
             directory.make_anew()?;
@@ -97,13 +97,13 @@ impl Found {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
             made => made.map_err(BindError::refused("create the directory", path))?,
         }
-        // Only root can give it away; with another owner it still serves.
+        // Only root can change the owner. The directory is usable either way.
         std::os::unix::fs::chown(path, Some(*user), Some(*group)).ok();
         fs::set_permissions(path, Permissions::from_mode(*mode)).map_err(BindError::refused("set the mode of", path))
     }
 }
 
-/// Sees to it that there is a directory for the socket, and that it may be used.
+/// Ensures that the socket's directory exists and is safe to use.
 fn prepare(place: &SocketPlace) -> Result<(), BindError> {
     match (place.path.parent(), place.directory) {
         (None, _) | (_, Directory::AsFound) => Ok(()),
@@ -114,7 +114,7 @@ fn prepare(place: &SocketPlace) -> Result<(), BindError> {
 
 fn create_shared(directory: &Path) -> Result<(), BindError> {
     match fs::create_dir(directory) {
-        // The umask may have taken something away.
+        // The umask may have cleared some bits.
         Ok(()) => fs::set_permissions(directory, Permissions::from_mode(0o755))
             .map_err(BindError::refused("open to all users the directory", directory)),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -152,7 +152,7 @@ fn lock(path: &Path) -> Result<OwnedFd, BindError> {
     }
 }
 
-/// Mostly it is the directory: that is said, and not that a file is missing nobody has heard of.
+/// Explains why the lock file cannot be opened. Names the directory, the usual cause, since users do not know the file.
 fn no_lock(socket: &Path, lock: &Path, error: Errno) -> BindError {
     let directory = match socket.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -183,7 +183,7 @@ fn clear(path: &Path) -> Result<(), BindError> {
         Err(error) => return Err(BindError::refused("look at", path)(error)),
     }
     match connect(path) {
-        // A listener whose queue is full is as live as can be.
+        // `AGAIN` means a full backlog, so the listener is live.
         Ok(()) | Err(Errno::AGAIN) => Err(BindError::Live { path: path.to_owned() }),
         Err(Errno::CONNREFUSED) => fs::remove_file(path).map_err(BindError::refused("remove the stale socket", path)),
         Err(Errno::PROTOTYPE) => not_a_socket(),

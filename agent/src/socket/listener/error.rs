@@ -1,4 +1,4 @@
-//! Why an agent has no socket: each reason with what to do about it.
+//! Errors from binding the socket. Each message says what to do about it.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,15 +8,12 @@ use super::SOCKET_PATH_MAX;
 /// Why a socket could not be bound. Nothing was left behind.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// Somebody answers there already, or is about to.
+    /// Another process is listening there, or is about to.
     #[error("another agent is live on {}; stop it first, or choose another socket", path.display())]
     Live { path: PathBuf },
-    /// Something is in the way that is not ours to remove.
+    /// The path holds something other than a stream socket, which we must not remove.
     #[error("{} exists and is not a stream socket; remove it, or choose another path", path.display())]
-    NotASocket {
-        /// What is there.
-        path: PathBuf,
-    },
+    NotASocket { path: PathBuf },
     /// The directory is not, or not only, ours: another user could replace the socket.
     #[error("the directory {} {why}; remove it, or choose another path for the socket", path.display())]
     DirectoryNotOurs {
@@ -24,11 +21,10 @@ pub enum BindError {
         /// What is wrong with it.
         why: &'static str,
     },
-    /// The directory cannot take a file of ours.
+    /// The directory is missing or not writable.
     #[error("cannot make the socket {}: the directory {} {why}", socket.display(), directory.display())]
     NoDirectory {
         socket: PathBuf,
-        /// Where it should be.
         directory: PathBuf,
         /// What is wrong with it, and what to do.
         why: &'static str,
@@ -50,7 +46,7 @@ pub enum BindError {
     /// None of several places can be used.
     #[error("no place for the socket: {}", list(tried))]
     NoPlace {
-        /// Each with its reason.
+        /// The error for each location.
         tried: Vec<Self>,
     },
 }

@@ -1,7 +1,7 @@
-//! A socket and the file it is bound to, made in the order that lets nobody in too early (see `listener`).
+//! Creates a socket and its file, in an order that admits no client too early (see `listener`).
 //!
-//! While a socket lives, the kernel keeps the number of its file even after the file was removed. So a file with this
-//! number is the one we bound.
+//! The kernel does not reuse the inode of an open socket, even after its file is removed. So a file with that inode is
+//! the one we bound.
 
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixListener as StdUnixListener;
@@ -17,15 +17,15 @@ use super::BindError;
 /// Who may connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Access {
-    /// Permission bits of the socket; to connect one needs the one for writing.
+    /// The socket's permission bits. Connecting needs write permission.
     pub mode: u32,
-    /// The user it shall belong to; `None` for the agent's own.
+    /// `None` for the agent's own user.
     pub owner: Option<u32>,
-    /// The group it shall belong to; `None` for the agent's own.
+    /// `None` for the agent's own group.
     pub group: Option<u32>,
 }
 
-/// The file a socket is bound to. Dropped, it is removed, if it is still that one.
+/// The file a socket is bound to. It is removed on drop, unless it has been replaced.
 #[derive(Debug)]
 pub(super) struct SocketFile {
     path: PathBuf,
@@ -57,7 +57,7 @@ impl SocketFile {
         Ok(Self { path: path.to_owned(), identity: identity(path)? })
     }
 
-    /// Whether it still stands where we bound it.
+    /// Whether the path still refers to this file.
     pub(super) fn is_there(&self) -> bool {
         identity(&self.path).ok() == Some(self.identity)
     }
@@ -73,7 +73,7 @@ impl Drop for SocketFile {
 }
 
 fn give(path: &Path, access: Access) -> io::Result<()> {
-    // To the system this number means nobody in particular.
+    // `chown` reads this id as "leave unchanged".
     if access.owner == Some(u32::MAX) || access.group == Some(u32::MAX) {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "no user or group has this number"));
     }
@@ -84,11 +84,10 @@ fn give(path: &Path, access: Access) -> io::Result<()> {
     Ok(chownat(CWD, path, owner, group, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-/// Device and inode, of the path itself where it is a link.
+/// Returns the device and inode, without following a symlink.
 pub(super) fn identity(path: &Path) -> io::Result<(u64, u64)> {
     fs::symlink_metadata(path).map(|found| (found.dev(), found.ino()))
 }
 
-/// Connections the kernel keeps until we take them: as many as may be served at all, so that all clients of a host can
-/// come back at once after a restart.
+/// The listen backlog. It equals the connection limit, so that all clients can reconnect at once after a restart.
 const BACKLOG: i32 = 1_024;

@@ -1,40 +1,39 @@
-//! Who is at the other end of a connection, as far as the kernel can say.
+//! Decides whether the uid of a connection identifies a user.
 //!
-//! In a user namespace the kernel shows every user whom the namespace does not map as one and the same, usually 65534.
-//! That is also `nobody`'s number, so an agent that runs as `nobody` there would take all of them for itself. They are
-//! nobody to us. Where every user is mapped, as outside of containers, 65534 is a user like any other.
-//! (`user_namespaces(7)`)
+//! In a user namespace the kernel reports all unmapped users as one overflow uid, usually 65534. That is also the uid
+//! of `nobody`, so an agent running as `nobody` would mistake them all for its own user. They are treated as unknown
+//! instead. Where every user is mapped, as outside containers, 65534 is an ordinary user. (`user_namespaces(7)`)
 
 use std::fs;
 
 /// The users whom the kernel can tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Users {
-    /// The number that stands for all who are not mapped, if there are any.
+    /// The overflow uid, if any users are unmapped.
     unmapped: Option<u32>,
 }
 
 impl Users {
-    /// Those of the namespace this process is in, where it stays.
+    /// Reads the mapping of this process's user namespace, which it never leaves.
     pub(super) fn known() -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         Self::told(&read("/proc/self/uid_map"), &read("/proc/sys/kernel/overflowuid"))
     }
 
-    /// From what the kernel says: in each line of the map the first user inside, the first outside, and how many.
+    /// Parses `uid_map` and `overflowuid`. A line of the map has the first uid inside, the first outside, and a count.
     fn told(map: &str, overflow: &str) -> Self {
         let counts = map.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse::<u64>().ok());
         let all_mapped = counts.sum::<u64>() >= u64::from(u32::MAX);
         Self { unmapped: (!all_mapped).then(|| overflow.trim().parse().unwrap_or(OVERFLOW)) }
     }
 
-    /// Whom this number stands for; `None` if it may be anybody.
+    /// Returns `uid`, or `None` if it stands for any unmapped user.
     pub(super) fn name(self, uid: u32) -> Option<u32> {
         Some(uid).filter(|uid| self.unmapped != Some(*uid))
     }
 }
 
-/// What stands for them where the kernel does not say: its default.
+/// The kernel's default overflow uid, used if `/proc` does not give one.
 const OVERFLOW: u32 = 65_534;
 
 #[cfg(test)]

@@ -100,7 +100,7 @@ async fn as_many_connections_as_allowed_are_welcome_and_one_more_is_told_that_th
     assert_eq!(greeted(running.connect()).await, Greeting::Full);
     assert_eq!(running.links.counters.connections_refused_full.value(), 1);
 
-    // Whoever is in goes on undisturbed, and whoever leaves makes room.
+    // Connected clients are not affected, and one that leaves makes room.
     clients[CONNECTIONS_MAX / 2].send(1, acquire()).await;
     assert_eq!(clients[CONNECTIONS_MAX / 2].ids(1).await, [1]);
     clients.pop();
@@ -278,7 +278,7 @@ async fn a_well_formed_client_is_answered_throughout_ten_thousand_malformed_ones
         welcomed += u64::from(round % 3 > 0);
         stream.write_all(nonsense).await.unwrap();
         if round % 3 == 1 {
-            // Whoever stays to the end is sure to be read to the end; it may be told so by a reset.
+            // Waiting for the close ensures that the agent has read the bytes. The close may arrive as a reset.
             stream.read_to_end(&mut Vec::new()).await.ok();
         }
         drop(stream);

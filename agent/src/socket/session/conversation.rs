@@ -1,13 +1,12 @@
-//! Requests and answers of one connection: bytes to mail, answers to bytes, and no decision.
+//! Turns one connection's bytes into mail, and the answers into bytes. It makes no decisions.
 //!
-//! One batch is asked at a time: the session reads what has come, hands all complete requests to the driver as one
-//! mail, waits until each is answered, writes the answers with one system call, and only then reads on. While a batch
-//! is with the driver the next one gathers in the socket, so a client that pipelines pays two system calls and two
-//! mails per batch, not per request, and a client that pipelines more than it should slows down nobody but itself.
-//! That the driver holds one mail of each client at most is also why no client can slow another: a batch ends at
-//! [`IN_FLIGHT_MAX`] requests, and after one that asks for much (a page of status, a batch of reports).
+//! One batch is in flight at a time. The session sends all complete requests to the driver as one mail, waits for all
+//! answers, writes them with one system call, and only then reads again. The next batch accumulates in the socket
+//! meanwhile, so a pipelining client pays two system calls and two mails per batch, not per request. No client can slow
+//! another: the driver holds at most one mail from each, and a batch ends at [`IN_FLIGHT_MAX`] requests or after an
+//! expensive one (a page of status, a batch of reports).
 //!
-//! The client, in turn, must take its answers: those of one turn within [`WRITE_STALL_MAX`], or it is cut off.
+//! A client that does not read one turn's answers within [`WRITE_STALL_MAX`] is cut off.
 //!
 //! **Invariant:** what a client can make us keep is bounded by one read (a frame and a chunk), one batch, and one
 //! outbox.
@@ -37,16 +36,16 @@ pub(super) struct Conversation<S> {
     connection: ConnectionId,
     links: Links,
     outbox: mpsc::Receiver<Vec<ResponseFrame>>,
-    /// Bytes read and not yet asked.
+    /// Bytes read but not yet decoded.
     incoming: BytesMut,
     /// Bytes to write.
     outgoing: BytesMut,
     intake: Intake,
-    /// Requests with the driver.
+    /// Requests that the driver has not answered yet.
     in_flight: usize,
     patience: Patience,
     last_frame: Instant,
-    /// Rings no later than the client has been idle for too long; often earlier, which is harmless.
+    /// The idle timer. It never fires late, and often early, which is harmless.
     alarm: Pin<Box<Sleep>>,
     shutdown: Pin<Box<WaitForCancellationFutureOwned>>,
 }
@@ -54,24 +53,23 @@ pub(super) struct Conversation<S> {
 /// Whether more is read from the client.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Intake {
-    /// It is.
     Open,
     /// Not until the driver's mailbox has room again.
     AwaitingRoom,
-    /// Never again: the client said all it will, or what it said makes no sense, or the agent stops.
+    /// Never again: the client closed its side or sent a malformed frame, or the agent is stopping.
     Ended,
 }
 
-/// Whether a client that asks nothing may stay.
+/// How long an idle client may stay connected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Patience {
     /// For [`IDLE_MAX`].
     Limited,
-    /// For ever: it watches.
+    /// Forever, because it watches events.
     Endless,
 }
 
-/// What a session waited for.
+/// Why a session woke up.
 enum Turn {
     Shutdown,
     Answers(Option<Vec<ResponseFrame>>),
@@ -91,7 +89,8 @@ impl<S: Stream> Conversation<S> {
         let now = Instant::now();
         let shutdown = Box::pin(links.shutdown.clone().cancelled_owned());
         let hello = welcome.to_hello();
-        // A fresh socket takes it at once. One that does not, or only carries bytes, gets it with what is said next.
+        // A fresh socket accepts this at once. Otherwise, or if it cannot pass descriptors, the hello goes out with the
+        // next write.
         let handed_over = links.page.as_ref().map_or(0, |page| stream.hand_over(&hello, page.as_fd()).unwrap_or(0));
         Self {
             stream,
@@ -121,12 +120,12 @@ impl<S: Stream> Conversation<S> {
         }
     }
 
-    /// Everything read was asked, everything asked was answered, and nothing more will be read.
+    /// Whether all requests are answered and no more will be read.
     fn is_finished(&self) -> bool {
         self.intake == Intake::Ended && self.in_flight == 0
     }
 
-    /// Hands the requests that have come to the driver, if it has answered those before.
+    /// Sends the next batch to the driver, once the previous one is answered.
     fn ask(&mut self) -> ControlFlow<()> {
         while self.in_flight == 0 && self.intake != Intake::AwaitingRoom {
             let frames = self.next_batch();
@@ -144,7 +143,7 @@ impl<S: Stream> Conversation<S> {
         ControlFlow::Continue(())
     }
 
-    /// Takes the next complete requests out of what was read, as many as may be asked at once.
+    /// Decodes complete requests from the read buffer, up to one batch.
     fn next_batch(&mut self) -> Vec<RequestFrame> {
         let mut frames = Vec::new();
         while frames.len() < IN_FLIGHT_MAX {
@@ -157,7 +156,7 @@ impl<S: Stream> Conversation<S> {
                     }
                 }
                 Ok(None) => break,
-                // The requests before it are answered first; the bytes stay, and are found again after that.
+                // Answer the earlier requests first. The bad bytes stay in the buffer and fail again next time.
                 Err(_) if !frames.is_empty() => break,
                 Err(_) => {
                     self.links.counters.connections_malformed.one();
@@ -170,7 +169,7 @@ impl<S: Stream> Conversation<S> {
         frames
     }
 
-    /// The driver is behind: says so, and reads no more until it has caught up.
+    /// Answers `busy` to a batch that found the mailbox full, and stops reading until it has room.
     fn answer_busy(&mut self, refused: &Mail) {
         let Mail::Asked { frames, .. } = refused else { return };
         self.links.counters.server_answers_busy.add(frames.len() as u64);
@@ -182,7 +181,7 @@ impl<S: Stream> Conversation<S> {
         }
     }
 
-    /// Writes all there is to say, or gives the client up.
+    /// Writes all pending output, or cuts the client off if the write stalls.
     async fn flush(&mut self) -> ControlFlow<()> {
         if self.outgoing.is_empty() {
             return ControlFlow::Continue(());
@@ -192,7 +191,7 @@ impl<S: Stream> Conversation<S> {
                 empty(&mut self.outgoing);
                 ControlFlow::Continue(())
             }
-            // A client that has gone listens no more, but what it said before is still to be read.
+            // The client has gone, but the requests it already sent must still be read.
             Ok(Err(_)) => {
                 empty(&mut self.outgoing);
                 ControlFlow::Continue(())
@@ -204,8 +203,8 @@ impl<S: Stream> Conversation<S> {
         }
     }
 
-    /// Waits for whatever comes first. The order matters where several are ready: the agent's end before all, answers
-    /// before new requests, and idleness only when there was nothing else.
+    /// Waits for the next wakeup. If several are ready, shutdown comes first, answers come before new requests, and the
+    /// idle timer comes last.
     async fn wait(&mut self) -> Turn {
         let reads = self.in_flight == 0 && self.intake == Intake::Open;
         if reads {
@@ -227,7 +226,7 @@ impl<S: Stream> Conversation<S> {
     fn apply(&mut self, turn: Turn) -> ControlFlow<()> {
         match turn {
             Turn::Answers(Some(batch)) => self.take_answers(batch),
-            // The driver gave this client up, or is gone itself.
+            // The driver dropped this client or has stopped, or the read failed.
             Turn::Answers(None) | Turn::Read(Err(_)) => return ControlFlow::Break(()),
             // A client may close its half and still wait for answers.
             Turn::Shutdown | Turn::Read(Ok(0)) => self.intake = Intake::Ended,
@@ -251,7 +250,7 @@ impl<S: Stream> Conversation<S> {
 
     fn take_answer(&mut self, frame: &ResponseFrame) {
         match frame.response {
-            // An event answers nothing.
+            // An event does not complete a request.
             Response::Event(_) => {}
             Response::Watching => {
                 self.patience = Patience::Endless;
@@ -287,7 +286,7 @@ impl<S: Stream> Conversation<S> {
     }
 }
 
-/// Whether the answer to one request is large, or the work for it: a batch holds one of these at most, as its last.
+/// Whether a request has a large answer or takes much work. Such a request ends its batch.
 fn asks_for_much(request: &Request) -> bool {
     match request {
         Request::Status { .. }
@@ -336,9 +335,9 @@ fn empty(buffer: &mut BytesMut) {
     }
 }
 
-/// Longest time without a request: an application that calls nothing for ten minutes can connect again in 50 us, and
-/// one that leaks connections must not use up those of the others. A permit whose lease is longer needs a client that
-/// says something in between. Watchers are exempt.
+/// The idle timeout. Reconnecting after ten quiet minutes takes 50 us, and an application that leaks connections must
+/// not use up those of others. A client that holds a permit for longer must send something in between. Watchers are
+/// exempt.
 pub const IDLE_MAX: Duration = Duration::from_secs(600);
 
 /// Longest time the answers of one turn may take to write: a client whose deadline is 5 ms and that has not made room

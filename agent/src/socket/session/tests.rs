@@ -40,7 +40,7 @@ fn serve_with_room(room: usize) -> (End, Served) {
     (theirs, Served { diary, ..served })
 }
 
-/// Serves one end of a connection that holds `room` bytes of answers; whoever made the links is the driver.
+/// Serves one end of a connection that holds `room` bytes of answers. The caller plays the driver.
 fn serve_with_links(room: usize, links: Links) -> (End, Served) {
     let (theirs, ours) = connection(room);
     let cut = CancellationToken::new();

@@ -1,4 +1,4 @@
-//! What is written is read again, and what was damaged is never taken for what it was.
+//! Saved state reads back unchanged, and damage is always detected.
 
 use proptest::prelude::*;
 

@@ -155,7 +155,7 @@ impl<S: Stream> Client<S> {
         soon(self.next_frame()).await.expect("the connection is open")
     }
 
-    /// The ids of so many answers, in order of arrival.
+    /// The ids of the next `count` answers, in order of arrival.
     pub(crate) async fn ids(&mut self, count: usize) -> Vec<u32> {
         let mut ids = Vec::new();
         while ids.len() < count {
@@ -164,7 +164,7 @@ impl<S: Stream> Client<S> {
         ids
     }
 
-    /// Waits until the agent has closed the connection without another word.
+    /// Waits until the agent closes the connection without sending anything more.
     pub(crate) async fn closed(&mut self) {
         let last = soon(self.next_frame()).await;
         assert_eq!(last, None, "a word instead of the end");
@@ -184,7 +184,7 @@ impl<S: Stream> Client<S> {
     }
 }
 
-/// What should happen without any waiting to speak of. Under paused time it takes no time at all.
+/// Awaits something that should happen promptly. Under paused time it takes no time at all.
 pub(crate) async fn soon<T>(wait: impl Future<Output = T>) -> T {
     timeout(Duration::from_secs(60), wait).await.expect("it happens soon")
 }
