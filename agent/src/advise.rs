@@ -13,14 +13,14 @@ use breaker_client::text::{brief, visible, visible_json};
 use serde_json::json;
 
 use crate::cli::{LogFormat, Replay};
-use crate::play::opened;
-use crate::{Anything, say};
+use crate::play::open_input;
+use crate::{BoxError, say};
 
 pub(crate) use live::live;
 
 /// Reads a log, and prints for each service what policies would have done; `config` is tried too, if there is one.
-pub(crate) fn advise(file: &Path, asked: &Replay, config: Option<&Config>) -> Result<(), Anything> {
-    let log = Access::read(opened(file)?).map_err(|error| format!("{}: {error}", file.display()))?;
+pub(crate) fn advise(file: &Path, asked: &Replay, config: Option<&Config>) -> Result<(), BoxError> {
+    let log = Access::read(open_input(file)?).map_err(|error| format!("{}: {error}", file.display()))?;
     let mut policies = Vec::new();
     for policy in POLICIES {
         policies.push((policy, Config::load(&format!("circuit_breaker: {policy}"), "a policy")?));
@@ -64,7 +64,7 @@ fn table<'a>(
     service: &ServiceName,
     calls: &ServiceCalls,
     policies: &[(&'a str, Config)],
-) -> Result<Option<&'a str>, Anything> {
+) -> Result<Option<&'a str>, BoxError> {
     let failed = calls.failed;
     say(&format!("{:>9} {:>9} {:>9} {:>6} {:>6}  POLICY\n", "FAILED", "SPARED", "LOST", "TRIPS", "FALSE"))?;
     say(&format!("{failed:>9} {:>9} {:>9} {:>6} {:>6}  no breaker\n", "-", "-", "-", "-"))?;
@@ -92,7 +92,7 @@ fn table<'a>(
     Ok(best)
 }
 
-fn document(service: &ServiceName, calls: &ServiceCalls, policies: &[(&str, Config)]) -> Result<(), Anything> {
+fn document(service: &ServiceName, calls: &ServiceCalls, policies: &[(&str, Config)]) -> Result<(), BoxError> {
     let verdicts = policies.iter().filter_map(|(policy, config)| {
         let verdict = Verdict::of(config, service, calls).ok()?;
         Some(json!({ "policy": policy, "verdict": verdict }))

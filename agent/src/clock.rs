@@ -16,10 +16,10 @@ use crate::core::time::MonoTime;
 
 /// The time since the agent started.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock(Kind);
+pub struct Clock(TimeSource);
 
 #[derive(Clone, Copy, Debug)]
-enum Kind {
+enum TimeSource {
     /// The runtime's clock, with the start instant.
     Runtime(Instant),
     /// Another clock, with its reading at the start.
@@ -29,7 +29,7 @@ enum Kind {
 impl Clock {
     /// Starts on the runtime's clock, for tests and simulations.
     pub fn start() -> Self {
-        Self(Kind::Runtime(Instant::now()))
+        Self(TimeSource::Runtime(Instant::now()))
     }
 
     /// Starts on the host's clock, which keeps running during suspend.
@@ -39,22 +39,22 @@ impl Clock {
 
     /// Starts on a custom clock, which must be monotonic.
     pub fn reading(clock: fn() -> Duration) -> Self {
-        Self(Kind::Read { clock, start: clock() })
+        Self(TimeSource::Read { clock, start: clock() })
     }
 
     pub fn now(self) -> MonoTime {
         MonoTime::START
             + match self.0 {
-                Kind::Runtime(start) => Instant::now().saturating_duration_since(start),
-                Kind::Read { clock, start } => clock().saturating_sub(start),
+                TimeSource::Runtime(start) => Instant::now().saturating_duration_since(start),
+                TimeSource::Read { clock, start } => clock().saturating_sub(start),
             }
     }
 
     /// Converts `time` to a deadline for the runtime's timers.
     pub fn instant(self, time: MonoTime) -> Instant {
         match self.0 {
-            Kind::Runtime(start) => start + time.since(MonoTime::START),
-            Kind::Read { .. } => Instant::now() + time.since(self.now()),
+            TimeSource::Runtime(start) => start + time.since(MonoTime::START),
+            TimeSource::Read { .. } => Instant::now() + time.since(self.now()),
         }
     }
 }

@@ -40,8 +40,8 @@ use crate::socket::session::Links;
 use crate::{http, proxies};
 
 use self::tuning::tune;
-pub use self::upkeep::{KeepKeys, Memory, Reload, Watchdog};
-use self::upkeep::{keep_keys, read_again, remember, stay_alive};
+pub use self::upkeep::{KeepKeys, Persistence, Reload, Watchdog};
+use self::upkeep::{feed_watchdog, keep_keys, reload_config, save_state};
 
 /// Everything that differs between a real host and a simulation.
 pub struct Seams<L> {
@@ -68,7 +68,7 @@ pub struct Seams<L> {
     /// Changes the log filter; `None` if the agent does not log.
     pub log: Option<LogFilter>,
     /// `None` if no state is kept across restarts.
-    pub memory: Option<Memory>,
+    pub memory: Option<Persistence>,
     /// The service manager's watchdog, if it has one.
     pub watchdog: Option<Watchdog>,
 }
@@ -162,24 +162,24 @@ pub async fn run<L: Listener>(
         Some((saved, away)) => state.remembering(saved, away),
         None => state,
     };
-    let mut driver = alone(driver::run(state, clock, received));
+    let mut driver = spawn_owned(driver::run(state, clock, received));
     let links = Links { mailbox: mailbox.clone(), counters: counters.clone(), shutdown: stop.clone(), page: shared };
-    let mut server = alone(server::run(listener, links));
-    let _tuning = alone(tune(shown.clone(), mailbox.clone(), stop.clone()));
+    let mut server = spawn_owned(server::run(listener, links));
+    let _tuning = spawn_owned(tune(shown.clone(), mailbox.clone(), stop.clone()));
     let web = http::Links { mailbox: mailbox.clone(), happened, config: shown, uid: identity.uid };
-    let mut web = alone(http::run(http, web, stop.clone()));
-    let _pinging = pinger.map(|pinger| alone(checks::run(pinger, pings, mailbox.clone(), stop.clone())));
-    let mut beside = alone(proxies::run(proxies, mailbox.clone(), stop.clone()));
-    let _reading = reload.map(|reload| alone(read_again(reload, mailbox.clone(), stop.clone())));
+    let mut web = spawn_owned(http::run(http, web, stop.clone()));
+    let _pinging = pinger.map(|pinger| spawn_owned(checks::run(pinger, pings, mailbox.clone(), stop.clone())));
+    let mut beside = spawn_owned(proxies::run(proxies, mailbox.clone(), stop.clone()));
+    let _reading = reload.map(|reload| spawn_owned(reload_config(reload, mailbox.clone(), stop.clone())));
     let mut memory = JoinSet::new();
     if let Some(save) = save {
-        memory.spawn(remember(save, mailbox.clone(), stop.clone()));
+        memory.spawn(save_state(save, mailbox.clone(), stop.clone()));
     }
-    let _alive = watchdog.map(|watchdog| alone(stay_alive(watchdog, mailbox.clone(), stop.clone())));
+    let _alive = watchdog.map(|watchdog| spawn_owned(feed_watchdog(watchdog, mailbox.clone(), stop.clone())));
     let mut talk = JoinSet::new();
     if let Some(seam) = gossip {
         memory.spawn(keep_keys(Arc::clone(&seam.keep_keys), seam.keys.clone(), published.clone()));
-        let gossip = Gossip {
+        let gossip = GossipSupervisor {
             config,
             seam,
             identity,
@@ -215,7 +215,7 @@ pub async fn run<L: Listener>(
 }
 
 /// Everything needed to start and restart gossip.
-struct Gossip {
+struct GossipSupervisor {
     config: Arc<Config>,
     seam: GossipSeam,
     identity: Identity,
@@ -228,7 +228,7 @@ struct Gossip {
     mailbox: mpsc::Sender<Mail>,
 }
 
-impl Gossip {
+impl GossipSupervisor {
     /// Runs gossip until `stop` is cancelled. Gossip handles its own failures; if the task dies anyway, it is restarted
     /// with a higher incarnation.
     async fn keep_running(self, stop: CancellationToken) {
@@ -239,7 +239,7 @@ impl Gossip {
             let setup = self.setup(&incarnation, &mut rng);
             let datagrams = self.seam.datagrams.clone();
             let mut life =
-                alone(gossip::run(setup, datagrams, self.published.clone(), self.mailbox.clone(), stop.clone()));
+                spawn_owned(gossip::run(setup, datagrams, self.published.clone(), self.mailbox.clone(), stop.clone()));
             match life.join_next().await {
                 Some(Err(death)) if !stop.is_cancelled() => {
                     tracing::error!(%death, "gossip died and is started again; breakers work on");
@@ -296,7 +296,7 @@ impl DaemonError {
 }
 
 /// Spawns a task that can be awaited, and is aborted when the returned set is dropped.
-fn alone(task: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> {
+fn spawn_owned(task: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> {
     let mut set = JoinSet::new();
     set.spawn(task);
     set

@@ -34,13 +34,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use callers::Tally;
-use service::{Flaky, Mood};
+use callers::CallTally;
+use service::{Condition, Flaky};
 
-type Anything = Box<dyn Error>;
+type BoxError = Box<dyn Error>;
 
 /// Runs the demo. Without a `dashboard` address it uses the default port, or any free one if that is taken.
-pub(crate) fn run(lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), Anything> {
+pub(crate) fn run(lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), BoxError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let folder = Folder::new()?;
     let ended = runtime.block_on(async {
@@ -53,7 +53,7 @@ pub(crate) fn run(lasting: Duration, dashboard: Option<SocketAddr>) -> Result<()
     ended
 }
 
-async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), Anything> {
+async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), BoxError> {
     let doors = open(dashboard).await?;
     say(&format!("The dashboard: http://{}/\n\n", doors.local_addr()?))?;
     say("Three hosts call payments, catalog and search, ten times a second each.\n")?;
@@ -72,23 +72,23 @@ async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -
         seeds.push(address);
         clients.push(Client::connect(&socket));
         // Callers give up on an agent quickly. The clients that print events need a longer deadline.
-        readers.push(Client::connect_with(Connector::path(&socket), &Options::with_deadline(PATIENCE)));
+        readers.push(Client::connect_with(Connector::path(&socket), &Options::with_deadline(WATCH_DEADLINE)));
     }
-    let tally = Arc::new(Tally::default());
+    let tally = Arc::new(CallTally::default());
     let mut callers = callers::start(&clients, flaky.address(), &tally);
     let mut stories = JoinSet::new();
     let began = Instant::now();
     for (number, reader) in (1..).zip(&readers) {
         stories.spawn(follow(began, format!("host-{number}"), reader.watch().await?));
     }
-    for (at, mood, what) in PLAY {
+    for (at, condition, what) in SCRIPT {
         if at >= lasting {
             break;
         }
         sleep_until(began + at).await;
         say(&format!("\n{}  {what}\n", time(at)))?;
-        flaky.be(mood);
-        tally.third_is_cut_off(mood == Mood::CutOff);
+        flaky.switch_to(condition);
+        tally.third_is_cut_off(condition == Condition::CutOff);
     }
     sleep_until(began + lasting).await;
     callers.shutdown().await;
@@ -104,7 +104,7 @@ fn agent(
     datagrams: Arc<Udp>,
     seeds: &[SocketAddr],
     http: Doors,
-) -> Result<(Config, Seams<UnixSocket>), Anything> {
+) -> Result<(Config, Seams<UnixSocket>), BoxError> {
     let given = |text: String| Given { text, by: GivenBy::CommandLine };
     let advertise = datagrams.local_addr()?;
     let config = Config::default().apply(&Overrides {
@@ -183,7 +183,7 @@ fn time(since: Duration) -> String {
     format!("{}:{:04.1}", since.as_secs() / 60, since.as_secs_f64() % 60.0)
 }
 
-fn say(text: &str) -> Result<(), Anything> {
+fn say(text: &str) -> Result<(), BoxError> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)
@@ -209,16 +209,16 @@ impl Drop for Folder {
 
 const HOSTS: usize = 3;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const WATCH_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The dashboard's default port.
 const PORT: u16 = 7_374;
 
 /// What happens to the service, and when.
-const PLAY: [(Duration, Mood, &str); 5] = [
-    (Duration::from_secs(6), Mood::PaymentsFail, "payments answers 503 to everybody."),
-    (Duration::from_secs(20), Mood::Well, "payments is back."),
-    (Duration::from_secs(30), Mood::CutOff, "host-3 cannot reach catalog; the others can."),
-    (Duration::from_secs(42), Mood::Well, "host-3 can again."),
-    (Duration::from_secs(50), Mood::HalfFail, "search answers 503 to half of the calls."),
+const SCRIPT: [(Duration, Condition, &str); 5] = [
+    (Duration::from_secs(6), Condition::PaymentsFail, "payments answers 503 to everybody."),
+    (Duration::from_secs(20), Condition::Well, "payments is back."),
+    (Duration::from_secs(30), Condition::CutOff, "host-3 cannot reach catalog; the others can."),
+    (Duration::from_secs(42), Condition::Well, "host-3 can again."),
+    (Duration::from_secs(50), Condition::HalfFail, "search answers 503 to half of the calls."),
 ];

@@ -15,6 +15,7 @@ mod cluster;
 mod decisions;
 mod drills;
 mod effects;
+pub mod encoding;
 mod engine;
 mod events;
 mod evidence;
@@ -33,7 +34,6 @@ mod requests;
 mod restart;
 mod under_way;
 mod waiting;
-pub mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,7 +65,7 @@ use failures::Failures;
 use keys::Keys;
 use ledger::Ledger;
 use member_list::MemberList;
-use past::{Gathering, Pasts};
+use past::{Histories, PendingQuery};
 use proxies::Proxies;
 use publish::PUBLISH_EVERY;
 use reload::ReplyTo;
@@ -147,16 +147,16 @@ pub struct Driver {
     orders: Orders,
     /// The gossip keys, if any are configured.
     keys: Option<Keys>,
-    pasts: Pasts,
+    histories: Histories,
     drills: Drills,
     /// Policies chosen by automatic tuning.
     tuned: BTreeMap<ServiceName, &'static str>,
     /// History queries that wait for peers, by question number.
-    gatherings: BTreeMap<u64, Gathering>,
+    pending_queries: BTreeMap<u64, PendingQuery>,
     /// Reload requests that wait for the next read of the configuration to begin.
-    reloading: Vec<ReplyTo>,
+    reload_requested: Vec<ReplyTo>,
     /// Reload requests that the read in progress will answer.
-    told_next: Vec<ReplyTo>,
+    reload_in_progress: Vec<ReplyTo>,
 }
 
 /// The sender of a request.
@@ -237,12 +237,12 @@ impl Driver {
             ledger: Ledger::default(),
             orders: Orders::default(),
             keys: None,
-            pasts: Pasts::default(),
+            histories: Histories::default(),
             drills: Drills::default(),
             tuned: BTreeMap::new(),
-            gatherings: BTreeMap::new(),
-            reloading: Vec::new(),
-            told_next: Vec::new(),
+            pending_queries: BTreeMap::new(),
+            reload_requested: Vec::new(),
+            reload_in_progress: Vec::new(),
             started_with: Arc::clone(&config),
             engine: Engine {
                 registry: Registry::new(settings),
@@ -276,7 +276,7 @@ impl Driver {
     pub fn apply(&mut self, now: MonoTime, mail: Mail) {
         self.advance(now);
         // Keep events in order: the effects of deadlines come before those of the mail.
-        self.tell(now);
+        self.flush_effects(now);
         match mail {
             Mail::Connected { connection, uid, version, outbox } => {
                 self.connections.insert(connection, Connection { uid, version, service: None, outbox, watch: None });
@@ -308,7 +308,7 @@ impl Driver {
                     }
                 }
             }
-            Mail::Reading => self.told_next.append(&mut self.reloading),
+            Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),
             Mail::Configure(read) => self.configure(now, read),
             Mail::Tune { service, policy } => self.tune(now, service, policy),
             Mail::PastWanted { what, service, answer } => {
@@ -362,7 +362,7 @@ impl Driver {
 
     fn carry_out(&mut self, now: MonoTime) {
         self.health_checks.ping_due(&mut self.engine, now);
-        self.tell(now);
+        self.flush_effects(now);
         if let Some(page) = &mut self.engine.outlets.page {
             page.beat(now);
         }

@@ -17,19 +17,19 @@ use breaker_client::text::{visible, visible_json};
 use crate::cli::LogFormat;
 
 /// The log thread's handle. Dropping it waits up to a second for queued lines to be written.
-pub(crate) struct Log(Pen);
+pub(crate) struct Log(LogWriter);
 
 /// Queues lines for the log thread.
 #[derive(Clone)]
-pub(crate) struct Pen {
-    lines: SyncSender<Line>,
+pub(crate) struct LogWriter {
+    lines: SyncSender<LogMessage>,
     format: LogFormat,
 }
 
-enum Line {
+enum LogMessage {
     Text(Vec<u8>),
     /// Asks for a signal once all earlier lines are written.
-    End(SyncSender<()>),
+    Flush(SyncSender<()>),
 }
 
 impl Log {
@@ -38,20 +38,20 @@ impl Log {
     /// # Errors
     /// If the thread cannot be spawned.
     pub(crate) fn begin(format: LogFormat) -> io::Result<Self> {
-        let (pen, lines) = sync_channel(LINES_MAX);
+        let (writer, lines) = sync_channel(LINES_MAX);
         thread::Builder::new().name("log".into()).spawn(move || {
             for line in lines {
                 match line {
                     // If standard error is closed, there is nowhere else to report to.
-                    Line::Text(text) => io::stderr().write_all(&text).unwrap_or_default(),
-                    Line::End(written) => written.send(()).unwrap_or_default(),
+                    LogMessage::Text(text) => io::stderr().write_all(&text).unwrap_or_default(),
+                    LogMessage::Flush(written) => written.send(()).unwrap_or_default(),
                 }
             }
         })?;
-        Ok(Self(Pen { lines: pen, format }))
+        Ok(Self(LogWriter { lines: writer, format }))
     }
 
-    pub(crate) fn pen(&self) -> Pen {
+    pub(crate) fn writer(&self) -> LogWriter {
         self.0.clone()
     }
 }
@@ -59,13 +59,13 @@ impl Log {
 impl Drop for Log {
     fn drop(&mut self) {
         let (written, all) = sync_channel(1);
-        if self.0.lines.try_send(Line::End(written)).is_ok() {
-            all.recv_timeout(LAST_LINES).unwrap_or_default();
+        if self.0.lines.try_send(LogMessage::Flush(written)).is_ok() {
+            all.recv_timeout(FLUSH_TIMEOUT).unwrap_or_default();
         }
     }
 }
 
-impl Write for Pen {
+impl Write for LogWriter {
     /// Queues the whole line, or drops it if the queue is full.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line);
@@ -74,7 +74,7 @@ impl Write for Pen {
             LogFormat::Text => visible_but_for_colours(text),
             LogFormat::Json => visible_json(text),
         };
-        self.lines.try_send(Line::Text([shown.as_bytes(), end.as_bytes()].concat())).unwrap_or_default();
+        self.lines.try_send(LogMessage::Text([shown.as_bytes(), end.as_bytes()].concat())).unwrap_or_default();
         Ok(line.len())
     }
 
@@ -102,7 +102,7 @@ const COLOUR: &str = "\u{1b}[";
 const LINES_MAX: usize = 1_024;
 
 /// How long the final flush may take. The agent must exit within five seconds.
-const LAST_LINES: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

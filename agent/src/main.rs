@@ -28,7 +28,7 @@ use clap::CommandFactory;
 use clap_complete::Shell;
 use cli::{Cli, Command, ConfigCommand, LogFormat};
 
-type Anything = Box<dyn Error>;
+type BoxError = Box<dyn Error>;
 
 fn main() -> ExitCode {
     let (cli, overrides) = cli::parse();
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
         Some(Command::Config(ConfigCommand::Check { file })) => check(file),
         Some(Command::Config(ConfigCommand::Schema)) => say(&format!("{:#}\n", config::schema())),
         Some(Command::Config(ConfigCommand::Show { service, format, .. })) => {
-            configuration(cli.flags.config.as_deref(), &overrides).and_then(|config| {
+            load_config(cli.flags.config.as_deref(), &overrides).and_then(|config| {
                 let page = service.as_ref().map_or_else(|| config.show(), |service| config.show_service(service));
                 match format {
                     LogFormat::Text => {
@@ -48,7 +48,7 @@ fn main() -> ExitCode {
             })
         }
         Some(Command::Keygen) => keygen(),
-        Some(Command::Completions { shell }) => say(&shell_words(*shell, Cli::command())),
+        Some(Command::Completions { shell }) => say(&completion_script(*shell, Cli::command())),
         Some(Command::Man { folder }) => clap_mangen::generate_to(Cli::command(), folder).map_err(Into::into),
         Some(Command::Demo { lasting }) => demo(*lasting, &overrides),
         Some(Command::Advise(asked)) => {
@@ -60,10 +60,10 @@ fn main() -> ExitCode {
             match (&asked.calls, &asked.access_log) {
                 (Some(calls), _) => play::calls(calls),
                 (None, Some(log)) => file
-                    .map(|file| written(Some(file)))
+                    .map(|file| load_without_overrides(Some(file)))
                     .transpose()
                     .and_then(|config| advise::advise(log, asked, config.as_ref())),
-                (None, None) => written(file).and_then(|config| play::trace(asked, &config)),
+                (None, None) => load_without_overrides(file).and_then(|config| play::trace(asked, &config)),
             }
         }
     };
@@ -80,33 +80,33 @@ fn main() -> ExitCode {
     }
 }
 
-fn run_agent(cli: &Cli, overrides: &Overrides) -> Result<(), Anything> {
-    let config = configuration(cli.flags.config.as_deref(), overrides)?;
+fn run_agent(cli: &Cli, overrides: &Overrides) -> Result<(), BoxError> {
+    let config = load_config(cli.flags.config.as_deref(), overrides)?;
     let (log, filter) = start::logging(cli.log_format)?;
     let file = cli.flags.config.clone();
     let (again, overrides) = (file.clone(), overrides.clone());
-    let read = Arc::new(move || configuration(again.as_deref(), &overrides).map_err(|error| error.to_string()));
-    start::run(config, file.as_deref(), read, ((cli.log_format, log.pen()), filter))
+    let read = Arc::new(move || load_config(again.as_deref(), &overrides).map_err(|error| error.to_string()));
+    start::run(config, file.as_deref(), read, cli.log_format, log.writer(), filter)
 }
 
 /// Loads the configuration, with overrides from flags and the environment.
-fn configuration(file: Option<&Path>, overrides: &Overrides) -> Result<Config, Anything> {
+fn load_config(file: Option<&Path>, overrides: &Overrides) -> Result<Config, BoxError> {
     let overrides = start::with_host(overrides);
     Ok(match file {
         None => Config::default().apply(&overrides)?,
-        Some(file) => Config::load_with(&contents(file)?, &file.display().to_string(), &overrides)?,
+        Some(file) => Config::load_with(&read_config_file(file)?, &file.display().to_string(), &overrides)?,
     })
 }
 
 /// Loads the configuration without overrides. Returns the defaults if there is no file.
-fn written(file: Option<&Path>) -> Result<Config, Anything> {
+fn load_without_overrides(file: Option<&Path>) -> Result<Config, BoxError> {
     Ok(match file {
         None => Config::default(),
-        Some(file) => Config::load_bytes(&contents(file)?, &file.display().to_string())?,
+        Some(file) => Config::load_bytes(&read_config_file(file)?, &file.display().to_string())?,
     })
 }
 
-fn contents(file: &Path) -> Result<Vec<u8>, Anything> {
+fn read_config_file(file: &Path) -> Result<Vec<u8>, BoxError> {
     let cannot = |error: std::io::Error| format!("cannot read {}: {error}", file.display());
     let mut bytes = Vec::new();
     // Limit the read, because a device may never end. The extra byte lets the loader detect an oversized file.
@@ -118,12 +118,12 @@ fn contents(file: &Path) -> Result<Vec<u8>, Anything> {
     Ok(bytes)
 }
 
-fn check(file: &Path) -> Result<(), Anything> {
-    Config::load_bytes(&contents(file)?, &file.display().to_string())?;
+fn check(file: &Path) -> Result<(), BoxError> {
+    Config::load_bytes(&read_config_file(file)?, &file.display().to_string())?;
     say(&format!("{}: ok\n", visible(&file.display().to_string())))
 }
 
-fn demo(lasting: Duration, overrides: &Overrides) -> Result<(), Anything> {
+fn demo(lasting: Duration, overrides: &Overrides) -> Result<(), BoxError> {
     // The dashboard's address comes from the same flag as the agent's.
     let http = Config::default()
         .apply(&Overrides { http_listen: overrides.http_listen.clone(), ..Overrides::default() })?
@@ -132,19 +132,19 @@ fn demo(lasting: Duration, overrides: &Overrides) -> Result<(), Anything> {
 }
 
 /// Generates the shell completion script.
-fn shell_words(shell: Shell, mut command: clap::Command) -> String {
+fn completion_script(shell: Shell, mut command: clap::Command) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "breakerd", &mut script);
     String::from_utf8_lossy(&script).into_owned()
 }
 
-fn keygen() -> Result<(), Anything> {
+fn keygen() -> Result<(), BoxError> {
     let mut seed = [0; 32];
     SysRng.try_fill_bytes(&mut seed)?;
     say(&Keyring::generate(&mut StdRng::from_seed(seed)).to_string())
 }
 
-fn say(text: &str) -> Result<(), Anything> {
+fn say(text: &str) -> Result<(), BoxError> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)

@@ -9,23 +9,23 @@ use breaker_agent::replay::{Calls, Lines, Replay, warned};
 use breaker_client::text::visible_json;
 use serde::Serialize;
 
-use crate::{Anything, cli};
+use crate::{BoxError, cli};
 
 /// Plays a trace through the policy of a service.
-pub(crate) fn trace(asked: &cli::Replay, config: &Config) -> Result<(), Anything> {
+pub(crate) fn trace(asked: &cli::Replay, config: &Config) -> Result<(), BoxError> {
     let (Some(service), Some(file)) = (&asked.service, &asked.trace) else {
         return Err("replay needs a service and a trace".into());
     };
     let mut replay = Replay::new(config, service, asked.seed)?;
     let unread = |error: io::Error| format!("{}: {error}", file.display());
-    let mut trace = Lines::new(BufReader::new(opened(file)?)).map_err(unread)?;
+    let mut trace = Lines::new(BufReader::new(open_input(file)?)).map_err(unread)?;
     let mut out = BufWriter::new(io::stdout().lock());
     while let Some(line) = trace.next_line().transpose() {
         let outcomes = line.map_err(Into::into).and_then(|line| Ok(replay.line(line.trim())?));
         match outcomes {
             Ok(outcomes) => print(&mut out, &outcomes)?,
             Err(error) => {
-                let error: Anything = error;
+                let error: BoxError = error;
                 out.flush()?;
                 return Err(format!("{}:{}: {error}", file.display(), trace.number()).into());
             }
@@ -35,14 +35,14 @@ pub(crate) fn trace(asked: &cli::Replay, config: &Config) -> Result<(), Anything
 }
 
 /// Replays recorded calls and prints the warnings they would have caused.
-pub(crate) fn calls(file: &Path) -> Result<(), Anything> {
-    let calls = Calls::read(opened(file)?).map_err(|error| format!("{}: {error}", file.display()))?;
+pub(crate) fn calls(file: &Path) -> Result<(), BoxError> {
+    let calls = Calls::read(open_input(file)?).map_err(|error| format!("{}: {error}", file.display()))?;
     let mut out = BufWriter::new(io::stdout().lock());
     warned(&calls).try_for_each(|warned| print(&mut out, &warned))?;
     Ok(out.flush()?)
 }
 
-pub(crate) fn opened(file: &Path) -> Result<Box<dyn Read>, String> {
+pub(crate) fn open_input(file: &Path) -> Result<Box<dyn Read>, String> {
     if file == Path::new("-") {
         return Ok(Box::new(io::stdin()));
     }

@@ -3,11 +3,11 @@
 //! One thread runs everything, because the agent is a guest on the host. The steps are ordered so that a user's mistake
 //! is reported before anything is left behind on the host.
 
-mod code;
+mod code_pages;
 mod http;
-mod manager;
-mod memory;
+mod persistence;
 mod proxies;
+mod systemd;
 
 use std::error::Error;
 use std::io::{IsTerminal, Write};
@@ -43,7 +43,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use crate::cli::LogFormat;
-use crate::log::{Log, Pen};
+use crate::log::{Log, LogWriter};
 
 /// Starts logging to standard error, filtered by `RUST_LOG`. The returned function changes the filter later.
 pub(crate) fn logging(format: LogFormat) -> std::io::Result<(Log, LogFilter)> {
@@ -51,9 +51,10 @@ pub(crate) fn logging(format: LogFormat) -> std::io::Result<(Log, LogFilter)> {
     let filter = given(EnvFilter::DEFAULT_ENV).and_then(|words| EnvFilter::try_new(words).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new(format!("info,{}", gossip::QUIET)));
     let log = Log::begin(format)?;
-    let pen = log.pen();
+    let writer = log.writer();
     let (filter, handle) = reload::Layer::new(filter);
-    let lines = tracing_subscriber::fmt::layer().with_target(false).with_writer(move || -> Pen { pen.clone() });
+    let lines =
+        tracing_subscriber::fmt::layer().with_target(false).with_writer(move || -> LogWriter { writer.clone() });
     let all = tracing_subscriber::registry().with(filter);
     match format {
         LogFormat::Text => {
@@ -84,7 +85,9 @@ pub(crate) fn run(
     config: Config,
     file: Option<&Path>,
     read: Arc<dyn Fn() -> Result<Config, String> + Send + Sync>,
-    (log, filter): ((LogFormat, Pen), LogFilter),
+    format: LogFormat,
+    writer: LogWriter,
+    filter: LogFilter,
 ) -> Result<(), Box<dyn Error>> {
     raise_files_max();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -99,7 +102,7 @@ pub(crate) fn run(
         let gossip = gossip_seam(&config, &path).await?;
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed)?;
-        let born_ms = memory::now_ms();
+        let born_ms = persistence::now_ms();
         let identity = Identity {
             node: config.node.id.value.as_ref().map(|id| id.as_str().to_owned()).unwrap_or_default(),
             zone: config.node.zone.value.as_ref().map(|zone| zone.as_str().to_owned()),
@@ -110,13 +113,13 @@ pub(crate) fn run(
             uid: Some(uid),
             operators: operators.map_err(|error| format!("socket.operators: {error}"))?.unwrap_or_default(),
         };
-        let memory = memory::memory(&path, &identity.node);
-        let stopped = manager::told_of_the_end(stop_signal()?);
+        let memory = persistence::load(&path, &identity.node);
+        let stopped = systemd::notify_stopping(stop_signal()?);
         let reload = Reload { read, wanted: Arc::new(Notify::new()) };
         tokio::spawn(on_hangup(signal(SignalKind::hangup())?, Arc::clone(&reload.wanted)));
-        announce(&config, file, &path, gossip.as_ref().map(|gossip| gossip.advertise), &http, log);
-        manager::ready();
-        tokio::spawn(code::give_back());
+        announce(&config, file, &path, gossip.as_ref().map(|gossip| gossip.advertise), &http, format, writer);
+        systemd::ready();
+        tokio::spawn(code_pages::release());
         daemon::run(
             Arc::new(config),
             Seams {
@@ -133,7 +136,7 @@ pub(crate) fn run(
                 reload: Some(reload),
                 log: Some(filter),
                 memory: Some(memory),
-                watchdog: manager::watchdog(),
+                watchdog: systemd::watchdog(),
             },
             stopped,
         )
@@ -152,7 +155,7 @@ fn page() -> Option<Page> {
 }
 
 fn listener(config: &Config, access: Access) -> Result<UnixSocket, Box<dyn Error>> {
-    if let Some(listener) = manager::socket()? {
+    if let Some(listener) = systemd::socket()? {
         let socket = &config.socket;
         let is_said = [&socket.path.source, &socket.mode.source, &socket.owner.source];
         if is_said.into_iter().any(|source| *source != Source::Default) {
@@ -186,7 +189,7 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
         return Ok(None);
     }
     let keyring = config.gossip.keyring.value.as_deref().map(keyring).transpose()?;
-    let keys = keyring.map(|file| memory::keys(socket, &file));
+    let keys = keyring.map(|file| persistence::keys(socket, &file));
     let listen = config.gossip.listen.value;
     let datagrams = Udp::bind(listen).await.map_err(|error| {
         format!(
@@ -201,7 +204,7 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
         datagrams: Arc::new(datagrams),
         advertise,
         keys,
-        keep_keys: memory::keep_keys(socket),
+        keep_keys: persistence::keep_keys(socket),
         on_incarnation: Arc::new(move |raised| {
             if let Err(error) = incarnation::raise(&path, raised) {
                 tracing::warn!(%error, file = %path.display(), "cannot keep the raised incarnation");
@@ -215,7 +218,7 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
 pub(crate) fn changed_keys(config: &Config) -> Option<[String; 2]> {
     let file = Keyring::read(config.gossip.keyring.value.as_deref()?).ok()?.keyring;
     let socket = config.socket.path.value.as_deref().unwrap_or(Path::new("/run/breakerd/agent.sock"));
-    memory::changed_keys(socket, &file)
+    persistence::changed_keys(socket, &file)
 }
 
 fn keyring(path: &Path) -> Result<Keyring, Box<dyn Error>> {
@@ -291,7 +294,8 @@ fn announce(
     socket: &Path,
     gossip: Option<SocketAddr>,
     http: &Doors,
-    (format, mut pen): (LogFormat, Pen),
+    format: LogFormat,
+    mut writer: LogWriter,
 ) {
     let node = config.node.id.value.as_ref().map(|id| id.as_str().to_owned()).unwrap_or_default();
     let policy = file.map_or("built-in defaults (no --config)".to_owned(), |file| file.display().to_string());
@@ -324,7 +328,7 @@ fn announce(
                 env!("CARGO_PKG_VERSION"),
                 socket.display(),
             );
-            text.split_inclusive('\n').for_each(|line| pen.write_all(line.as_bytes()).unwrap_or_default());
+            text.split_inclusive('\n').for_each(|line| writer.write_all(line.as_bytes()).unwrap_or_default());
         }
     }
 }

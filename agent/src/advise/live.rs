@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::{YOURS, document, table};
 use crate::cli::{Advise, LogFormat};
-use crate::{Anything, contents, say};
+use crate::{BoxError, read_config_file, say};
 
 /// A policy applied to the service.
 struct Candidate {
@@ -26,7 +26,7 @@ struct Candidate {
 }
 
 /// Prints what each policy would have done. With `--write`, saves the best one in the configuration.
-pub(crate) fn live(asked: &Advise, file: Option<&Path>, socket: Option<&Path>) -> Result<(), Anything> {
+pub(crate) fn live(asked: &Advise, file: Option<&Path>, socket: Option<&Path>) -> Result<(), BoxError> {
     let packaged = Some(Path::new(PACKAGED)).filter(|packaged| packaged.exists());
     let file = file.or(packaged);
     if asked.write && file.is_none() {
@@ -41,13 +41,13 @@ pub(crate) fn live(asked: &Advise, file: Option<&Path>, socket: Option<&Path>) -
         let none = json!({ "service": service.as_str(), "calls": 0, "failed": 0, "seconds": 0, "policies": [] });
         return say(&if is_text { text } else { format!("{none}\n") });
     };
-    let bytes = file.map(contents).transpose()?.unwrap_or_default();
+    let bytes = file.map(read_config_file).transpose()?.unwrap_or_default();
     let shown = file.map_or_else(|| "the defaults".to_owned(), |file| file.display().to_string());
     let today = Config::load_bytes(&bytes, &shown)?;
     let text = std::str::from_utf8(&bytes).ok();
     let candidates = POLICIES.into_iter().filter(|policy| *policy != "{}");
     let candidates = candidates.map(|policy| Candidate::of(policy, service, &today, text));
-    let candidates: Vec<Candidate> = candidates.collect::<Result<_, Anything>>()?;
+    let candidates: Vec<Candidate> = candidates.collect::<Result<_, BoxError>>()?;
     let mut policies: Vec<(&str, Config)> = vec![(YOURS, today)];
     policies.extend(candidates.iter().map(|candidate| (candidate.policy, candidate.config.clone())));
     if !is_text {
@@ -67,7 +67,7 @@ pub(crate) fn live(asked: &Advise, file: Option<&Path>, socket: Option<&Path>) -
     let Some(text) = best.text else {
         return Err(format!("{shown} is written in a way that this does not change: write it there yourself").into());
     };
-    if contents(file)? != bytes {
+    if read_config_file(file)? != bytes {
         return Err(format!("{shown} has changed meanwhile: try again").into());
     }
     replace_alike(file, &text).map_err(|error| format!("cannot write {shown}: {error}"))?;
@@ -75,7 +75,7 @@ pub(crate) fn live(asked: &Advise, file: Option<&Path>, socket: Option<&Path>) -
 }
 
 impl Candidate {
-    fn of(policy: &'static str, service: &ServiceName, today: &Config, text: Option<&str>) -> Result<Self, Anything> {
+    fn of(policy: &'static str, service: &ServiceName, today: &Config, text: Option<&str>) -> Result<Self, BoxError> {
         let (before, own) = (today.show(), format!("services.{service}.circuit_breaker"));
         // The edit must not remove anything except an empty `circuit_breaker: {}`.
         let is_fine = |change: &String| {
@@ -95,7 +95,7 @@ impl Candidate {
 }
 
 /// Fetches the service's history on this host only, because each host has its own breaker.
-fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<(PastPage, IncidentsPage, Vec<DrillReport>), Anything> {
+fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<(PastPage, IncidentsPage, Vec<DrillReport>), BoxError> {
     let connector = match socket {
         Some(path) => Connector::path(path),
         None => Connector::default_places(&Environment::of_process()),

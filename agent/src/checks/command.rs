@@ -11,7 +11,7 @@ pub(super) async fn ping(words: &[String]) -> Result<(), String> {
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
     let mut child = command.kill_on_drop(true).spawn().map_err(|error| format!("{program}: {error}"))?;
-    let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)).map(Group);
+    let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)).map(ProcessGroup);
     let status = child.wait().await.map_err(|error| format!("{program}: {error}"))?;
     // The command has exited and its pid may be reused, so the group must not be killed.
     std::mem::forget(group);
@@ -19,9 +19,9 @@ pub(super) async fn ping(words: &[String]) -> Result<(), String> {
 }
 
 /// The process group of a running command, killed on drop.
-struct Group(Pid);
+struct ProcessGroup(Pid);
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         // This fails if all its processes have already exited.
         kill_process_group(self.0, Signal::KILL).ok();

@@ -23,7 +23,7 @@ use crate::mail::Mail;
 pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
     // The incidents already evaluated, by service.
     let mut learned: BTreeMap<ServiceName, Vec<IncidentReport>> = BTreeMap::new();
-    while stop.run_until_cancelled(sleep(LOOK_EVERY)).await.is_some() {
+    while stop.run_until_cancelled(sleep(CHECK_EVERY)).await.is_some() {
         let config = Arc::clone(&config.borrow());
         if !config.tunes() {
             continue;
@@ -89,7 +89,7 @@ async fn remembered(
 }
 
 /// How often to check for new incidents. A few minutes is soon enough for the next one.
-const LOOK_EVERY: Duration = Duration::from_secs(300);
+const CHECK_EVERY: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {

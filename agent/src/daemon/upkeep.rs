@@ -22,7 +22,7 @@ pub struct Watchdog {
 }
 
 /// State that is kept across restarts.
-pub struct Memory {
+pub struct Persistence {
     /// The state that the previous run saved, and its age.
     pub before: Option<(Saved, Duration)>,
     /// Saves the state. May block.
@@ -42,7 +42,7 @@ pub struct Reload {
 pub type KeepKeys = Arc<dyn Fn(&Ring) -> bool + Send + Sync>;
 
 /// Feeds the watchdog for as long as the driver answers.
-pub(super) async fn stay_alive(watchdog: Watchdog, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
+pub(super) async fn feed_watchdog(watchdog: Watchdog, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
     while stop.run_until_cancelled(sleep(watchdog.every)).await.is_some() {
         if ask(&mailbox, Request::Members).await.is_none() {
             return;
@@ -59,7 +59,7 @@ pub(super) async fn ask(mailbox: &mpsc::Sender<Mail>, request: Request) -> Optio
 }
 
 /// Saves the state twice a minute and at shutdown.
-pub(super) async fn remember(
+pub(super) async fn save_state(
     save: Arc<dyn Fn(Saved) + Send + Sync>,
     mailbox: mpsc::Sender<Mail>,
     stop: CancellationToken,
@@ -107,7 +107,7 @@ async fn gather(mailbox: &mpsc::Sender<Mail>) -> Option<Saved> {
 }
 
 /// Reads the configuration on each reload request and hands it to the driver.
-pub(super) async fn read_again(reload: Reload, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
+pub(super) async fn reload_config(reload: Reload, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
     while stop.run_until_cancelled(reload.wanted.notified()).await.is_some() {
         if mailbox.send(Mail::Reading).await.is_err() {
             return;

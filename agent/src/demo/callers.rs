@@ -15,21 +15,21 @@ use tokio::time::{MissedTickBehavior, interval};
 
 /// How the calls of all hosts went.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct CallTally {
     good: AtomicU64,
     failed: AtomicU64,
     refused: AtomicU64,
     cut_off: AtomicBool,
 }
 
-impl Tally {
+impl CallTally {
     /// Cuts the third host off from catalog, or reconnects it.
     pub(super) fn third_is_cut_off(&self, cut_off: bool) {
         self.cut_off.store(cut_off, Ordering::Relaxed);
     }
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for CallTally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [good, failed, refused] =
             [&self.good, &self.failed, &self.refused].map(|count| count.load(Ordering::Relaxed));
@@ -38,17 +38,17 @@ impl fmt::Display for Tally {
 }
 
 /// Makes ten calls a second from each host to each service, until the returned set is dropped.
-pub(super) fn start(clients: &[Client], to: SocketAddr, tally: &Arc<Tally>) -> JoinSet<()> {
+pub(super) fn start(clients: &[Client], to: SocketAddr, tally: &Arc<CallTally>) -> JoinSet<()> {
     let mut callers = JoinSet::new();
     for (host, client) in clients.iter().enumerate() {
         for service in ["payments", "catalog", "search"] {
-            callers.spawn(call_on(client.clone(), (host, service), to, tally.clone()));
+            callers.spawn(keep_calling(client.clone(), host, service, to, tally.clone()));
         }
     }
     callers
 }
 
-async fn call_on(client: Client, (host, service): (usize, &'static str), to: SocketAddr, tally: Arc<Tally>) {
+async fn keep_calling(client: Client, host: usize, service: &'static str, to: SocketAddr, tally: Arc<CallTally>) {
     let mut beat = interval(Duration::from_millis(100));
     beat.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
@@ -56,7 +56,7 @@ async fn call_on(client: Client, (host, service): (usize, &'static str), to: Soc
         let is_cut_off = host == 2 && service == "catalog" && tally.cut_off.load(Ordering::Relaxed);
         // Nothing listens on port 1, so the connection is refused.
         let to = if is_cut_off { SocketAddr::new(to.ip(), 1) } else { to };
-        let ended = client.call(service, get(to, service), said).await;
+        let ended = client.call(service, get(to, service), call_report).await;
         let count = match ended {
             Ok(_) => &tally.good,
             Err(CallError::Rejected(_)) => &tally.refused,
@@ -66,7 +66,7 @@ async fn call_on(client: Client, (host, service): (usize, &'static str), to: Soc
     }
 }
 
-fn said(ended: &Result<(), String>) -> CallReport {
+fn call_report(ended: &Result<(), String>) -> CallReport {
     match ended {
         Ok(()) => CallReport::success(),
         Err(kind) => CallReport::failure(kind),

@@ -11,7 +11,7 @@ use axum::routing::get;
 use tokio::net::TcpListener;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mood {
+pub(super) enum Condition {
     Well,
     /// Calls to payments fail.
     PaymentsFail,
@@ -23,31 +23,31 @@ pub(super) enum Mood {
 
 pub(super) struct Flaky {
     address: SocketAddr,
-    mood: Arc<AtomicU8>,
+    condition: Arc<AtomicU8>,
 }
 
 impl Flaky {
     pub(super) async fn start() -> std::io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let (address, mood) = (listener.local_addr()?, Arc::new(AtomicU8::new(Mood::Well as u8)));
-        let (seen, calls) = (Arc::clone(&mood), Arc::new(AtomicU64::new(0)));
+        let (address, condition) = (listener.local_addr()?, Arc::new(AtomicU8::new(Condition::Well as u8)));
+        let (seen, calls) = (Arc::clone(&condition), Arc::new(AtomicU64::new(0)));
         let answer = move |Path(service): Path<String>| {
-            let mood = seen.load(Ordering::Relaxed);
+            let condition = seen.load(Ordering::Relaxed);
             let odd = calls.fetch_add(1, Ordering::Relaxed) % 2 == 1;
-            let fails = mood == Mood::PaymentsFail as u8 && service == "payments"
-                || mood == Mood::HalfFail as u8 && service == "search" && odd;
+            let fails = condition == Condition::PaymentsFail as u8 && service == "payments"
+                || condition == Condition::HalfFail as u8 && service == "search" && odd;
             async move { if fails { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK } }
         };
         let app = Router::new().route("/{service}", get(answer));
         tokio::spawn(async move { axum::serve(listener, app).await });
-        Ok(Self { address, mood })
+        Ok(Self { address, condition })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    pub(super) fn be(&self, mood: Mood) {
-        self.mood.store(mood as u8, Ordering::Relaxed);
+    pub(super) fn switch_to(&self, condition: Condition) {
+        self.condition.store(condition as u8, Ordering::Relaxed);
     }
 }

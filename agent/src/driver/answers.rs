@@ -8,8 +8,8 @@ use breaker_client::wire::{
     Recovery, Rejection, Response, Retry, ServiceStatus, Standing, WindowStatus,
 };
 
+use super::encoding::{micros, millis, millis_up, reason, state};
 use super::evidence;
-use super::words::{micros, millis, millis_up, reason, state};
 use crate::config::Fallback;
 use crate::core::breaker::state::{Hold, State, StateKind};
 use crate::core::breaker::{Admission, Breaker, Refusal};

@@ -24,13 +24,13 @@ pub(super) struct HealthChecks {
     /// The error of this host's last ping, for each service where it failed.
     pub(super) wrong: BTreeMap<ServiceName, String>,
     /// Each service's count of successful calls when its pings started to fail.
-    went_well: BTreeMap<ServiceName, u64>,
+    successes_before: BTreeMap<ServiceName, u64>,
 }
 
 impl HealthChecks {
     pub(super) fn new(me: &str, cluster: u64) -> Self {
         let checks = Checks::new(HostId::new(me), cluster);
-        Self { checks, written: BTreeMap::new(), wrong: BTreeMap::new(), went_well: BTreeMap::new() }
+        Self { checks, written: BTreeMap::new(), wrong: BTreeMap::new(), successes_before: BTreeMap::new() }
     }
 
     /// Applies the configured health checks. A check whose settings changed starts over.
@@ -113,10 +113,10 @@ impl HealthChecks {
     /// Reports services with failing pings to the registry, unless a real call has succeeded since.
     pub(super) fn judge(&mut self, engine: &mut Engine, now: MonoTime) {
         let complained_of = self.checks.complained_of(engine.registry.peers());
-        self.went_well.retain(|service, _| complained_of.contains(service));
+        self.successes_before.retain(|service, _| complained_of.contains(service));
         for service in complained_of {
             let well = reported_calls(engine, &service).good;
-            let before = *self.went_well.entry(service.clone()).or_insert(well);
+            let before = *self.successes_before.entry(service.clone()).or_insert(well);
             if let Some(reason) = self.checks.illness(now, engine.registry.peers(), &service)
                 && well == before
             {

@@ -14,7 +14,7 @@ impl Driver {
             self.engine.counters.testimonies_heard.one();
             if *way == Channel::Alert {
                 self.engine.counters.alerts_heard.one();
-                self.engine.counters.alerts_heard_age_us.add(super::words::micros(testimony.age));
+                self.engine.counters.alerts_heard_age_us.add(super::encoding::micros(testimony.age));
             }
             self.engine.observe(now, Observed::Heard(testimony));
         }
@@ -45,7 +45,7 @@ impl Driver {
                 self.proxies.retain_members(peers);
                 self.warnings.retain_members(peers);
             }
-            GossipNews::Health { health, incarnation } => self.engine.members.fares(health, incarnation),
+            GossipNews::Health { health, incarnation } => self.engine.members.update_health(health, incarnation),
         }
     }
 }

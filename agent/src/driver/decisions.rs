@@ -7,7 +7,7 @@ use breaker_client::wire::{
     BATCH_MAX, Decision, Failure, FailureCode, Located, Permits, Response, Retry, TENANT_MAX, UNDER_WAY_MAX, Used,
 };
 
-use super::{Driver, answers, evidence, words};
+use super::{Driver, answers, encoding, evidence};
 use crate::core::name::top_of;
 use crate::core::services::Outlook;
 use crate::core::services::users::Caller;
@@ -29,8 +29,8 @@ impl Driver {
         Ok(Response::Located(Located {
             place: located.place,
             tenant,
-            timeout_us: located.timeout.map(words::micros),
-            slow_us: located.slow.map(words::micros),
+            timeout_us: located.timeout.map(encoding::micros),
+            slow_us: located.slow.map(encoding::micros),
         }))
     }
 
@@ -120,7 +120,7 @@ impl Driver {
             share_ppm: outlook.share.ppm(),
             permits: if outlook.needs_permit { Permits::Needed } else { Permits::Needless },
             retry: self.retry(outlook.by.as_str(), outlook.may_retry),
-            state: words::state(outlook.state),
+            state: encoding::state(outlook.state),
             evidence,
             generation: 0,
             tenant: self.tenant(outlook.serial),

@@ -9,9 +9,9 @@ use breaker_client::wire::{
 };
 use rand::Rng;
 
+use super::encoding::{PAGE_RESERVE, millis, page};
 use super::engine::Engine;
-use super::past::Pasts;
-use super::words::{PAGE_RESERVE, millis, page};
+use super::past::Histories;
 use super::{Asker, answers};
 use crate::config::Drills as Allowed;
 use crate::core::cluster::carriers::is_carrier;
@@ -37,7 +37,7 @@ pub(super) struct Drills {
     /// Finished drills with their start times, oldest first.
     past: VecDeque<(Moment, DrillReport)>,
     /// The time of the last check for a weekly drill.
-    looked: MonoTime,
+    checked_at: MonoTime,
 }
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ struct Ongoing {
     started: (HostId, Option<u32>),
     /// The peers that were live when it began.
     present: BTreeSet<HostId>,
-    told: BTreeMap<HostId, DrillStatus>,
+    peer_statuses: BTreeMap<HostId, DrillStatus>,
 }
 
 /// Randomly picks the share `part` of the hosts that call a service, and at least one.
@@ -113,19 +113,19 @@ impl Drills {
 
     /// Starts a weekly drill if one is configured and due. One of the hosts that call the service starts it, after the
     /// service's quietest hour of the day.
-    pub(super) fn start_weekly(&mut self, engine: &mut Engine, now: MonoTime, pasts: &Pasts) {
+    pub(super) fn start_weekly(&mut self, engine: &mut Engine, now: MonoTime, histories: &Histories) {
         let is_busy = self.ongoing.is_some();
-        if engine.config.drills.value != Allowed::Weekly || is_busy || now < self.looked + LOOK_EVERY {
+        if engine.config.drills.value != Allowed::Weekly || is_busy || now < self.checked_at + CHECK_EVERY {
             return;
         }
-        self.looked = now;
+        self.checked_at = now;
         let me = engine.me();
         let is_due = |service: &ServiceName| {
             let callers = engine.registry.peers().callers(now, service);
             let others: Vec<HostId> =
                 callers.filter(|caller| caller.rate > 0).map(|caller| caller.host.clone()).collect();
             self.is_due(now, service)
-                && pasts.was_quiet(engine, now, service)
+                && histories.was_quiet(engine, now, service)
                 && is_carrier(1, service.as_str(), &me, &others)
         };
         let due = engine.config.names().filter_map(|name| ServiceName::parse(name).ok()).find(is_due);
@@ -211,7 +211,7 @@ impl Drills {
             .for_each(|(host, incarnation, word)| services.hear_status(turn, host, incarnation, word.clone()));
         engine.registry.invalidate_decision(drill.plan.service.as_str());
         let present = engine.registry.peers().live().cloned().collect();
-        self.ongoing = Some(Ongoing { drill, started: (host, uid), present, told: BTreeMap::new() });
+        self.ongoing = Some(Ongoing { drill, started: (host, uid), present, peer_statuses: BTreeMap::new() });
     }
 
     /// Handles the drill's deadlines, and aborts it if the service has a real problem.
@@ -260,8 +260,8 @@ impl Drills {
         let ongoing = self.ongoing.as_ref();
         let ended = ongoing.filter(|ongoing| !ongoing.drill.is_on()).map(|ongoing| ongoing.drill.since);
         let waits = ongoing.is_some_and(|ongoing| ongoing.waits_for_others());
-        let told_for = if waits { RECOVERING_MAX + TOLD_FOR } else { TOLD_FOR };
-        if ended.is_some_and(|ended| now.since(ended) >= told_for) {
+        let published_for = if waits { RECOVERING_MAX + PUBLISHED_FOR } else { PUBLISHED_FOR };
+        if ended.is_some_and(|ended| now.since(ended) >= published_for) {
             self.archive(engine, now);
         }
     }
@@ -352,7 +352,7 @@ impl Drills {
         let Some(Ongoing { drill, present, .. }) = &mut self.ongoing else {
             return (!is_of_drill).then_some(news);
         };
-        tell(&mut engine.turn(now).1, drill, &news);
+        forward(&mut engine.turn(now).1, drill, &news);
         if let GossipNews::Members(members) = &news {
             let is_live = |host: &&HostId| {
                 members.iter().any(|member| member.node == **host && member.liveness == Liveness::Live)
@@ -386,7 +386,7 @@ impl Drills {
             DrillStage::Broken(why) => Some(why.clone()),
             DrillStage::Failing | DrillStage::Recovering | DrillStage::Over => None,
         };
-        ongoing.told.insert(host, word);
+        ongoing.peer_statuses.insert(host, word);
         if let Some(why) = broken {
             self.break_off(engine, now, why);
         }
@@ -407,15 +407,15 @@ impl Drills {
 impl Ongoing {
     /// Whether any peer is still failing calls or recovering.
     fn waits_for_others(&self) -> bool {
-        self.told.values().any(|word| matches!(word.stage, DrillStage::Failing | DrillStage::Recovering))
+        self.peer_statuses.values().any(|word| matches!(word.stage, DrillStage::Failing | DrillStage::Recovering))
     }
 
     fn report(&self, now: MonoTime, me: &HostId) -> DrillReport {
-        let Self { drill, started, told, .. } = self;
+        let Self { drill, started, peer_statuses, .. } = self;
         let DrillPlan { number, service, fail, delay, lasting, hosts } = &drill.plan;
         let part = hosts.len() as u64 * 1_000_000 / (self.present.len() as u64 + 1);
         let mut known: BTreeMap<&HostId, (bool, DrillCounts)> =
-            told.iter().map(|(host, word)| (host, (word.is_drilled, word.seen))).collect();
+            peer_statuses.iter().map(|(host, word)| (host, (word.is_drilled, word.seen))).collect();
         if drill.is_drilled || drill.seen.opened.is_some() {
             known.insert(me, (drill.is_drilled, drill.seen));
         }
@@ -457,7 +457,7 @@ impl Ongoing {
 }
 
 /// Forwards gossip news to the drill's registry.
-fn tell(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
+fn forward(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
     let meant = |name: &ServiceName| drill.plan.meant_by(name);
     match news {
         GossipNews::Heard { testimony, way } => {
@@ -483,7 +483,7 @@ fn tell(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
 }
 
 fn delayed(wait: Duration, answer: Result<Permit, Rejection>) -> Delayed {
-    Delayed { wait_us: super::words::micros(wait), answer }
+    Delayed { wait_us: super::encoding::micros(wait), answer }
 }
 
 /// An injected failure. It is sent as a rejection, the only error that every application understands.
@@ -506,12 +506,12 @@ const PAST_MAX: usize = 200;
 const SHOWN_MAX: usize = 20;
 
 /// How often to check whether a weekly drill is due.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const CHECK_EVERY: Duration = Duration::from_secs(60);
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 /// How long the result of a drill is published to peers.
-const TOLD_FOR: Duration = Duration::from_secs(60);
+const PUBLISHED_FOR: Duration = Duration::from_secs(60);
 
 /// Most failure digests published for a drill.
 const DIGESTS_MAX: usize = 32;

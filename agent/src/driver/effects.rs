@@ -6,7 +6,7 @@
 use breaker_client::wire::{Event, Response, ResponseFrame, ShareChange};
 
 use super::engine::{Engine, PUBLISH_PAUSE};
-use super::{Connection, Driver, evidence, words};
+use super::{Connection, Driver, encoding, evidence};
 use crate::core::breaker::notice::{ClusterNotice, HostNotice, Notice, WayIn};
 use crate::core::name::ServiceName;
 use crate::core::recovery::ramp::StepCause;
@@ -16,14 +16,14 @@ use crate::observe::Observed;
 
 impl Driver {
     /// Carries out pending effects, and schedules an early publish if a state has changed.
-    pub(super) fn tell(&mut self, now: MonoTime) {
+    pub(super) fn flush_effects(&mut self, now: MonoTime) {
         // Update the page first, because clients keep making calls meanwhile.
         self.write_decisions(now);
         self.engine.push_alerts(now);
         self.drills.push_alerts(&self.engine, now);
         for notice in std::mem::take(&mut self.engine.registry.effects().host) {
             self.engine.observe(now, Observed::Host(&notice));
-            self.engine.tell_of_host(notice);
+            self.engine.log_host_notice(notice);
         }
         if self.engine.registry.effects().notices.is_empty() {
             return;
@@ -32,7 +32,7 @@ impl Driver {
         for (service, notice) in &notices {
             self.engine.observe(now, Observed::Service(service, notice));
             self.ledger.record(&self.engine, &self.failures, &self.warnings, service, notice);
-            self.engine.tell_of_service(service, notice);
+            self.engine.log_service_notice(service, notice);
         }
         let events: Vec<Event> = notices.iter().map(|(service, notice)| event(service, notice)).collect();
         self.announce(now, &events);
@@ -40,10 +40,10 @@ impl Driver {
 
     /// Stores events for later queries and sends them to watchers.
     pub(super) fn announce(&mut self, now: MonoTime, events: &[Event]) {
-        let before = self.events.told;
+        let before = self.events.total;
         events.iter().for_each(|event| self.events.keep(now, event));
-        if self.events.told > before {
-            self.engine.outlets.happened.send_replace(self.events.told);
+        if self.events.total > before {
+            self.engine.outlets.happened.send_replace(self.events.total);
         }
         self.tell_watchers(events);
     }
@@ -58,7 +58,7 @@ impl Driver {
 impl Engine {
     fn push_alerts(&mut self, at: MonoTime) {
         if !self.registry.effects().alerts.is_empty() {
-            self.take_back_soon();
+            self.publish_withdrawn_rates();
         }
         for alert in self.registry.effects().alerts.drain(..) {
             match self.outlets.alerts.try_send(RaisedAlert { alert, at }) {
@@ -68,7 +68,7 @@ impl Engine {
         }
     }
 
-    fn tell_of_host(&mut self, notice: HostNotice) {
+    fn log_host_notice(&mut self, notice: HostNotice) {
         self.publish_soon();
         match notice {
             HostNotice::Deaf(true) => {
@@ -84,7 +84,7 @@ impl Engine {
         }
     }
 
-    fn tell_of_service(&mut self, service: &ServiceName, notice: &Notice) {
+    fn log_service_notice(&mut self, service: &ServiceName, notice: &Notice) {
         match notice {
             Notice::Changed(change) => {
                 self.publish_soon();
@@ -100,11 +100,11 @@ impl Engine {
                 self.counters.conditions_exceeded.one();
                 tracing::info!(%service, %reason, "would have tripped");
             }
-            Notice::Cluster(step) => self.tell_of_opening(service, step),
+            Notice::Cluster(step) => self.log_opening_step(service, step),
         }
     }
 
-    fn tell_of_opening(&mut self, service: &ServiceName, step: &ClusterNotice) {
+    fn log_opening_step(&mut self, service: &ServiceName, step: &ClusterNotice) {
         self.publish_soon();
         match step {
             ClusterNotice::Entered { number, from, how, on_hearsay, .. } => {
@@ -129,7 +129,7 @@ impl Engine {
     }
 
     /// Publishes early if a failed call has invalidated a published call rate, which peers count as successful calls.
-    fn take_back_soon(&mut self) {
+    fn publish_withdrawn_rates(&mut self) {
         if self.publish_at <= self.published_at + PUBLISH_PAUSE {
             return;
         }
@@ -168,10 +168,10 @@ fn event(service: &ServiceName, notice: &Notice) -> Event {
     match notice {
         Notice::Changed(change) => Event::Transition {
             service,
-            from: words::state(change.from),
-            to: words::state(change.to),
-            reason: words::reason(&change.reason),
-            retry_after_ms: change.retry_after.map(words::millis_up),
+            from: encoding::state(change.from),
+            to: encoding::state(change.to),
+            reason: encoding::reason(&change.reason),
+            retry_after_ms: change.retry_after.map(encoding::millis_up),
         },
         Notice::Share { share, why } => Event::Share {
             service,
@@ -182,7 +182,7 @@ fn event(service: &ServiceName, notice: &Notice) -> Event {
                 StepCause::Failures => ShareChange::Failures,
             },
         },
-        Notice::Exceeded(reason) => Event::Exceeded { service, reason: words::reason(reason) },
+        Notice::Exceeded(reason) => Event::Exceeded { service, reason: encoding::reason(reason) },
         Notice::Cluster(step) => evidence::event(service, step),
     }
 }

@@ -9,7 +9,7 @@ use breaker_client::wire::{Failure, FailureCode, GossipHealth};
 use rand::rngs::StdRng;
 
 use super::member_list::MemberList;
-use super::{Asker, Identity, Outlets, answers, words};
+use super::{Asker, Identity, Outlets, answers, encoding};
 use crate::config::Config;
 use crate::core::cluster::ClusterSettings;
 use crate::core::cluster::peers::PeerTimeouts;
@@ -82,7 +82,7 @@ impl Engine {
     }
 
     pub(super) fn unix_ms(&self, now: MonoTime) -> u64 {
-        self.identity.born_ms + words::millis(now.since(MonoTime::START))
+        self.identity.born_ms + encoding::millis(now.since(MonoTime::START))
     }
 
     pub(super) fn observe(&mut self, now: MonoTime, what: Observed<'_>) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, Failure, OpeningStep, PastEvent, Response};
 
 use super::answers;
-use super::words::{PAGE_RESERVE, encoded_len, millis};
+use super::encoding::{PAGE_RESERVE, encoded_len, millis};
 use crate::core::time::{Moment, MonoTime};
 
 /// The last events, the oldest first, without a gap in their numbers.
@@ -17,7 +17,7 @@ use crate::core::time::{Moment, MonoTime};
 pub(super) struct Events {
     last: VecDeque<(Moment, Event)>,
     /// The total number of events so far.
-    pub(super) told: u64,
+    pub(super) total: u64,
     /// The incarnation in the events' ids.
     life: u64,
 }
@@ -37,23 +37,23 @@ impl Events {
 
     /// Returns the incarnation in the ids, the total number of events, and the retained events.
     pub(super) fn saved(&self, now: MonoTime) -> (u64, u64, Vec<PastEvent>) {
-        let first = self.told + 1 - self.last.len() as u64;
+        let first = self.total + 1 - self.last.len() as u64;
         let past = |(number, (at, event)): (u64, &(Moment, Event))| PastEvent {
             id: EventId { life: self.life, number },
             ago_ms: millis(at.age(now)),
             event: event.clone(),
         };
-        (self.life, self.told, (first..).zip(&self.last).map(past).collect())
+        (self.life, self.total, (first..).zip(&self.last).map(past).collect())
     }
 
     /// Restores events that were saved `away` ago, and continues their numbering.
-    pub(super) fn restore(&mut self, life: u64, told: u64, events: Vec<PastEvent>, away: Duration) {
-        if life == 0 || (events.len() as u64) > told {
+    pub(super) fn restore(&mut self, life: u64, total: u64, events: Vec<PastEvent>, away: Duration) {
+        if life == 0 || (events.len() as u64) > total {
             return;
         }
         let past =
             |past: PastEvent| (Moment::before(MonoTime::START, away + Duration::from_millis(past.ago_ms)), past.event);
-        (self.life, self.told) = (life, told);
+        (self.life, self.total) = (life, total);
         self.last = events.into_iter().map(past).collect();
     }
 
@@ -65,7 +65,7 @@ impl Events {
             self.last.pop_front();
         }
         self.last.push_back((Moment::before(now, Duration::ZERO), event.clone()));
-        self.told += 1;
+        self.total += 1;
     }
 
     pub(super) fn page(&self, now: MonoTime, wanted: EventFilter<'_>) -> Result<Response, Failure> {
@@ -73,14 +73,14 @@ impl Events {
         let limit = answers::page_limit(wanted.limit)?;
         let (life, known) = (self.life, self);
         // A cursor from another incarnation starts at the beginning.
-        let after = wanted.after.filter(|after| after.life == life).map_or(0, |after| after.number.min(known.told));
-        let oldest = known.told - known.last.len() as u64;
+        let after = wanted.after.filter(|after| after.life == life).map_or(0, |after| after.number.min(known.total));
+        let oldest = known.total - known.last.len() as u64;
         let is_wanted = |at: &Moment| wanted.within_ms.is_none_or(|within| millis(at.age(now)) < within);
         // Evicted events count as missed only if the oldest retained one is within the requested time.
         let missed =
             if known.last.front().is_some_and(|(at, _)| is_wanted(at)) { oldest.saturating_sub(after) } else { 0 };
         let mut page =
-            EventsPage { events: Vec::new(), missed, upto: EventId { life, number: known.told }, more: false };
+            EventsPage { events: Vec::new(), missed, upto: EventId { life, number: known.total }, more: false };
         let mut room = FRAME_MAX - PAGE_RESERVE;
         let skipped = usize::try_from(after.saturating_sub(oldest)).unwrap_or(usize::MAX);
         for (number, (at, event)) in (after.max(oldest) + 1..).zip(known.last.iter().skip(skipped)) {

@@ -8,8 +8,8 @@ use breaker_client::wire::{
     OpeningStatus, OpeningStep, PeerDigest, PeerOpening, Phase as WirePhase, Scope as WireScope, SpanCounts,
 };
 
+use super::encoding::{encoded_len, millis, millis_up, reason as told, state};
 use super::member_list::MemberList;
-use super::words::{encoded_len, millis, millis_up, reason as told, state};
 use crate::core::breaker::notice::{ClusterNotice, WayIn};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;

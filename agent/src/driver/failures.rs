@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use breaker_client::wire::{FirstFailure, KindCount};
 
+use super::encoding;
 use super::engine::Engine;
-use super::words;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::digest::Testimony;
@@ -38,7 +38,7 @@ struct ServiceFailures {
     /// Indices of the policy's named kinds that have occurred.
     seen: BTreeSet<usize>,
     /// The first failure of the latest outage.
-    first: Option<First>,
+    first: Option<OutageStart>,
 }
 
 #[derive(Debug)]
@@ -54,7 +54,7 @@ struct KindFailures {
 }
 
 #[derive(Clone, Debug)]
-struct First {
+struct OutageStart {
     at: MonoTime,
     kind: String,
     /// How many calls had failed before.
@@ -73,7 +73,7 @@ pub(super) struct Failing {
 
 /// Captures the service's health before the registry sees the call. Returns `None` if the call did not fail.
 pub(super) fn failing(engine: &Engine, now: MonoTime, service: &str, call: &Call) -> Option<Failing> {
-    word(call)?;
+    kind_of(call)?;
     let name = engine.services().view(service).map(|view| view.name.clone());
     let service = name.or_else(|| ServiceName::parse(service).ok())?;
     let mut well = [true; SEGMENTS_MAX];
@@ -85,7 +85,7 @@ pub(super) fn failing(engine: &Engine, now: MonoTime, service: &str, call: &Call
 
 impl Failures {
     /// How many calls to a service have failed since its latest outage began.
-    pub(super) fn in_trouble(&self, name: &ServiceName) -> u64 {
+    pub(super) fn in_outage(&self, name: &ServiceName) -> u64 {
         let of = self.services.get(name);
         of.and_then(|of| Some(of.failed - of.first.as_ref()?.before)).unwrap_or_default()
     }
@@ -122,7 +122,7 @@ impl Failures {
         let told = |kind: &KindFailures| KindCount {
             kind: kind.kind.clone(),
             calls: kind.calls,
-            last_ms: words::millis(now.since(kind.last)),
+            last_ms: encoding::millis(now.since(kind.last)),
             counts: kind.counts,
         };
         kinds.into_iter().map(told).collect()
@@ -138,7 +138,7 @@ impl Failures {
         let peers = heard.into_iter().flat_map(|view| view.peers);
         let peers = peers.filter_map(|peer| Some((failing_for(&peer)?, peer.host.to_string(), None)));
         let (ago, node, kind) = own.into_iter().chain(peers).max_by_key(|(ago, ..)| *ago)?;
-        Some(FirstFailure { node, kind, ago_ms: words::millis(ago) })
+        Some(FirstFailure { node, kind, ago_ms: encoding::millis(ago) })
     }
 
     /// Kinds that the service's policy names but that have never occurred, although other failures have.
@@ -153,9 +153,9 @@ impl Failures {
 
 impl ServiceFailures {
     fn note(&mut self, now: MonoTime, policy: &Policy, was_well: bool, ended_before: u64, call: &Call, calls: u32) {
-        let Some(word) = word(call) else { return };
+        let Some(word) = kind_of(call) else { return };
         if was_well || self.first.is_none() {
-            self.first = Some(First { at: now, kind: word.to_owned(), before: self.failed, ended_before });
+            self.first = Some(OutageStart { at: now, kind: word.to_owned(), before: self.failed, ended_before });
         }
         self.failed += u64::from(calls);
         let met = call.cause();
@@ -181,7 +181,7 @@ pub(super) fn levels(path: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The kind of a failed call, or its outcome if the application gave no kind.
-fn word(call: &Call) -> Option<&str> {
+fn kind_of(call: &Call) -> Option<&str> {
     let said = call.kind.as_ref().map(Kind::as_str);
     match call.outcome {
         Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => None,

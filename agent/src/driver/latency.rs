@@ -2,8 +2,8 @@
 
 use breaker_client::wire::{Event, Failure, LimitExceeded, Quantile as WireQuantile, Response};
 
+use super::encoding::micros;
 use super::engine::Engine;
-use super::words::micros;
 use super::{Asker, Driver, answers};
 use crate::core::latency::{Exceeded, LatencyLimit, Quantile};
 use crate::core::name::top_of;
@@ -33,7 +33,7 @@ impl Driver {
             changes.extend(self.warnings.limit(now, view.name.as_str(), exceeded));
         }
         if !changes.is_empty() {
-            self.tell_of_warnings(now, &changes);
+            self.announce_warnings(now, &changes);
         }
     }
 
@@ -46,14 +46,14 @@ impl Driver {
             changes.extend(self.warnings.limit(now, &name, exceeded));
         }
         if !changes.is_empty() {
-            self.tell_of_warnings(now, &changes);
+            self.announce_warnings(now, &changes);
         }
     }
 
-    fn tell_of_warnings(&mut self, now: MonoTime, changes: &[WarningChange]) {
+    fn announce_warnings(&mut self, now: MonoTime, changes: &[WarningChange]) {
         let mut events = Vec::new();
         for WarningChange { service, over, warning: Warning { failing, first_cause, exceeded, .. } } in changes {
-            let exceeded = exceeded.filter(|_| !over).map(told);
+            let exceeded = exceeded.filter(|_| !over).map(limit_exceeded);
             if *over {
                 tracing::info!(%service, "as usual again");
             } else {
@@ -94,7 +94,7 @@ fn classified(engine: &Engine, service: &str, call: &Call) -> Outcome {
     view.map_or(call.outcome, |view| view.breaker.policy().classify(call))
 }
 
-pub(super) fn told(exceeded: Exceeded) -> LimitExceeded {
+pub(super) fn limit_exceeded(exceeded: Exceeded) -> LimitExceeded {
     let Exceeded { limit: LatencyLimit { quantile, at_most }, is_critical, found } = exceeded;
     LimitExceeded {
         quantile: match quantile {

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use breaker_client::wire::{Cost, Evidence, FallbackKind, FirstFailure, Incident, IncidentReport};
 
+use super::encoding::millis;
 use super::engine::Engine;
 use super::evidence;
 use super::failures::{Failures, levels};
-use super::words::millis;
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
@@ -39,13 +39,13 @@ struct Account {
     incidents: VecDeque<IncidentRecord>,
     /// The calls that its breaker has refused, including those to descendants.
     refused: Cost,
-    unsure: Unsure,
+    unconfirmed: UnconfirmedSpared,
 }
 
 /// Calls refused since the last sign that the service is failing. It may have recovered at any time since, so half of
 /// them count as spared at once, and the other half at the next sign of failure.
 #[derive(Clone, Copy, Debug, Default)]
-struct Unsure {
+struct UnconfirmedSpared {
     /// The half that does not count yet, in millionths of a call.
     ppm: u64,
     /// The number of failed calls and probes known at the last refusal.
@@ -112,7 +112,7 @@ impl Ledger {
             first_cause: opened.first_cause.clone(),
             cost: match opened.lasted {
                 Some(_) => opened.cost,
-                None => account.cost_since(opened.cost, failures.in_trouble(service)),
+                None => account.cost_since(opened.cost, failures.in_outage(service)),
             },
         };
         opened.into_iter().map(report).collect()
@@ -177,7 +177,7 @@ impl Ledger {
                     let ended = engine.services().view(service.as_str()).map_or(0, |view| view.totals.ended.all());
                     account.before = Some(failures.before_opening(change.at, service, ended));
                 }
-                account.changed(change, first, first_cause, failures.in_trouble(service));
+                account.changed(change, first, first_cause, failures.in_outage(service));
             }
             Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
                 self.account(service).failed_ppm = share(judged.failed, judged.calls);
@@ -218,7 +218,7 @@ impl Ledger {
         let probes_failed = place.map_or(0, |place| u64::from(place.stay.probes.failures));
         let since = self.accounts.get(&by.name).and_then(|by| by.since);
         let account = self.account(&asked.name);
-        let spared_ppm = account.unsure.spared(failed_ppm * calls, failed + probes_failed, since);
+        let spared_ppm = account.unconfirmed.spared(failed_ppm * calls, failed + probes_failed, since);
         account.troubles.refused[cause] += calls;
         account.troubles.prevented_ppm += spared_ppm;
         engine.counters.failures_spared_ppm.add(spared_ppm);
@@ -227,7 +227,7 @@ impl Ledger {
     }
 }
 
-impl Unsure {
+impl UnconfirmedSpared {
     /// Adds refused calls that were expected to fail (`ppm`) during the incident that began at `since`. Returns how
     /// much now counts as spared in addition.
     fn spared(&mut self, ppm: u64, signs: u64, since: Option<Moment>) -> u64 {

@@ -5,7 +5,7 @@
 
 use breaker_client::wire::{GossipHealth, Member, Presence};
 
-use super::words::millis;
+use super::encoding::millis;
 use crate::core::digest::{HostView, Liveness};
 use crate::core::time::MonoTime;
 use crate::mail::MemberView;
@@ -25,7 +25,7 @@ impl MemberList {
     }
 
     /// Records gossip's health and this agent's current incarnation.
-    pub(super) fn fares(&mut self, health: GossipHealth, incarnation: u64) {
+    pub(super) fn update_health(&mut self, health: GossipHealth, incarnation: u64) {
         (self.health, self.incarnation) = (health, incarnation);
     }
 

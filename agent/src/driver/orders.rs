@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Response};
 
+use super::encoding::millis;
 use super::engine::Engine;
-use super::words::millis;
 use super::{Asker, Driver, answers};
 use crate::commands;
 use crate::core::breaker::state::{Action, Hold};
@@ -63,7 +63,7 @@ impl Driver {
 
     pub(super) fn act(&mut self, now: MonoTime, service: &str, action: Action) -> Result<Response, Failure> {
         let deploy = match &action {
-            Action::Deploy(hold) => told(now, hold),
+            Action::Deploy(hold) => deploy_status(now, hold),
             _ => None,
         };
         let (registry, mut turn) = self.engine.turn(now);
@@ -100,7 +100,7 @@ pub(super) fn command(
 }
 
 /// Converts a deploy to the protocol's type; `None` once it has ended.
-pub(super) fn told(now: MonoTime, Hold { uid, reason, until }: &Hold) -> Option<Deploy> {
+pub(super) fn deploy_status(now: MonoTime, Hold { uid, reason, until }: &Hold) -> Option<Deploy> {
     let ends_in_ms = millis(until.filter(|until| *until > now)?.since(now));
     Some(Deploy { uid: *uid, reason: reason.as_deref().map(str::to_owned), ends_in_ms })
 }

@@ -10,7 +10,7 @@ use breaker_client::wire::{
 
 use super::engine::Engine;
 use super::reload::ReplyTo;
-use super::{Driver, answers, words};
+use super::{Driver, answers, encoding};
 use crate::core::name::ServiceName;
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
@@ -21,17 +21,17 @@ use crate::mail::{PastAnswer, PastKind, PeerQuestion};
 
 /// The history of each service that has one.
 #[derive(Debug, Default)]
-pub(super) struct Pasts {
+pub(super) struct Histories {
     of: BTreeMap<ServiceName, Past>,
     /// The last service sampled; `None` at the start of a round.
-    looked_at: Option<ServiceName>,
+    last_sampled: Option<ServiceName>,
     /// The number of the latest history query.
     asked: u64,
 }
 
 /// A history query that waits for the peers' answers.
 #[derive(Debug)]
-pub(super) struct Gathering {
+pub(super) struct PendingQuery {
     waiting: ReplyTo,
     since: MonoTime,
     own: PastAnswer,
@@ -39,26 +39,26 @@ pub(super) struct Gathering {
 
 impl Driver {
     /// Samples the next services, and answers queries that gossip has not completed in time.
-    pub(super) fn note_past(&mut self, now: MonoTime) {
+    pub(super) fn sample_history(&mut self, now: MonoTime) {
         while let Some(lost) =
-            self.gatherings.first_entry().filter(|first| now.since(first.get().since) > GATHERED_WITHIN)
+            self.pending_queries.first_entry().filter(|first| now.since(first.get().since) > QUERY_TIMEOUT)
         {
             let number = *lost.key();
             let silent = PastAnswer::nothing(lost.get().own.what(), self.engine.registry.peers().live().count() as u64);
             self.gathered(number, vec![silent]);
         }
         let clock = self.engine.unix_ms(now);
-        let Self { engine, ledger, pasts, .. } = self;
-        engine.prune(&mut pasts.of);
-        let after = pasts.looked_at.take();
+        let Self { engine, ledger, histories, .. } = self;
+        engine.prune(&mut histories.of);
+        let after = histories.last_sampled.take();
         for (place, view) in engine.services().views_after(after.as_ref()).enumerate() {
-            if place == LOOKED_AT {
+            if place == SAMPLED_MAX {
                 return;
             }
-            pasts.note(clock, view, ledger.troubles_of(&view.name));
-            pasts.looked_at = Some(view.name.clone());
+            histories.note(clock, view, ledger.troubles_of(&view.name));
+            histories.last_sampled = Some(view.name.clone());
         }
-        pasts.looked_at = None;
+        histories.last_sampled = None;
     }
 
     /// This host's history of one service, or of all.
@@ -69,17 +69,17 @@ impl Driver {
         }
         let incidents: Vec<Incident> = reports.into_iter().map(|report| report.incident).collect();
         let clock = self.engine.unix_ms(now);
-        let Self { engine, ledger, pasts, .. } = self;
+        let Self { engine, ledger, histories, .. } = self;
         // Sample these services now, so that the totals agree with a follow-up query for any of them.
         let asked = service.map(ServiceName::as_str);
         let opened = incidents.iter().map(|incident| incident.service.as_str());
         for view in asked.into_iter().chain(opened).filter_map(|name| engine.services().view(name)) {
-            pasts.note(clock, view, ledger.troubles_of(&view.name));
+            histories.note(clock, view, ledger.troubles_of(&view.name));
         }
         // Include the service's instances, where most of its calls are counted.
         let is_wanted = |name: &ServiceName| service.is_none_or(|service| name == service || service.is_above(name));
         let from = service.map_or(Bound::Unbounded, |service| Bound::Included(service.clone()));
-        let after = pasts.of.range((from, Bound::Unbounded));
+        let after = histories.of.range((from, Bound::Unbounded));
         let begins_alike = |name: &ServiceName| service.is_none_or(|of| name.as_str().starts_with(of.as_str()));
         let wanted = after.take_while(|(name, _)| begins_alike(name)).filter(|(name, _)| is_wanted(name));
         let stretches = past::sum(wanted.flat_map(|(_, past)| past.stretches(clock)));
@@ -97,26 +97,26 @@ impl Driver {
     ) {
         let service = match service.map(answers::name).transpose() {
             Ok(service) => service,
-            Err(failure) => return self.tell_waiting(waiting, Response::Failed(failure)),
+            Err(failure) => return self.reply(waiting, Response::Failed(failure)),
         };
         let own = self.past_of(now, what, service.as_ref());
-        self.pasts.asked += 1;
-        let number = self.pasts.asked;
+        self.histories.asked += 1;
+        let number = self.histories.asked;
         let is_asked = cluster
             && self.engine.registry.peers().live().next().is_some()
-            && self.gatherings.len() < GATHERINGS_MAX
+            && self.pending_queries.len() < PENDING_QUERIES_MAX
             && self.engine.outlets.questions.try_send(PeerQuestion { number, what, service }).is_ok();
         if is_asked {
-            self.gatherings.insert(number, Gathering { waiting, since: now, own });
+            self.pending_queries.insert(number, PendingQuery { waiting, since: now, own });
         } else {
-            self.tell_waiting(waiting, answer([own]));
+            self.reply(waiting, answer([own]));
         }
     }
 
     /// Completes a query after the peers have answered or timed out.
     pub(super) fn gathered(&mut self, number: u64, pages: Vec<PastAnswer>) {
-        if let Some(Gathering { waiting, own, .. }) = self.gatherings.remove(&number) {
-            self.tell_waiting(waiting, answer(std::iter::once(own).chain(pages)));
+        if let Some(PendingQuery { waiting, own, .. }) = self.pending_queries.remove(&number) {
+            self.reply(waiting, answer(std::iter::once(own).chain(pages)));
         }
     }
 
@@ -133,7 +133,7 @@ impl Driver {
     }
 }
 
-impl Pasts {
+impl Histories {
     pub(super) fn saved(&self, service: &ServiceName) -> Option<SavedPast> {
         self.of.get(service)?.saved()
     }
@@ -196,20 +196,20 @@ fn figures(view: &Service, troubles: Troubles) -> Figures {
         took_us: totals.took_us,
         trips: troubles.trips,
         recovered: troubles.recovered,
-        recovering_ms: words::millis(troubles.recovering),
+        recovering_ms: encoding::millis(troubles.recovering),
         fallbacks: tried,
         answered,
     }
 }
 
 /// Services sampled each second. That takes a tenth of a millisecond and covers 10,000 in forty seconds.
-const LOOKED_AT: usize = 256;
+const SAMPLED_MAX: usize = 256;
 
 /// The timeout of a cluster query. Gossip answers much sooner if it is running.
-const GATHERED_WITHIN: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Most concurrent cluster queries. Further ones get only this host's answer.
-const GATHERINGS_MAX: usize = 64;
+const PENDING_QUERIES_MAX: usize = 64;
 
 /// Most entries read from one request. A client sends those of one service.
 const FALLBACKS_MAX: usize = 1_000;

@@ -99,9 +99,11 @@ impl Driver {
             } else {
                 PermitTiming::Later
             };
-            let is_lost = is_lost(&self.engine, now, &service);
+            let all_instances_refuse = all_instances_refuse(&self.engine, now, &service);
             for mut calls in ready {
-                if is_lost && self.engine.services().view(&calls.service).is_some_and(|view| refuses(now, view)) {
+                if all_instances_refuse
+                    && self.engine.services().view(&calls.service).is_some_and(|view| refuses(now, view))
+                {
                     service.as_str().clone_into(&mut calls.service);
                 }
                 self.take_calls(now, &calls, permits);
@@ -169,7 +171,7 @@ fn needs_permits(engine: &Engine, now: MonoTime, service: &str) -> bool {
 
 /// Whether all of a service's instances in use are refused. Instances trip separately, so the service would stay Closed
 /// although a proxy has no instance left to call.
-fn is_lost(engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
+fn all_instances_refuse(engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
     let is_called = |view: &&Service| view.state() != StateKind::Closed || view.breaker.tally(now).counts().total > 0;
     let instances = engine.services().views_from(service.as_str()).skip(1);
     let mut called = instances.filter(is_called).peekable();

@@ -18,10 +18,10 @@ impl Driver {
     /// Does the periodic housekeeping and rebuilds the published state. Wakes gossip if it has changed.
     pub(super) fn publish(&mut self, now: MonoTime) {
         self.engine.registry.reclaim(now, RECLAIM_PLACES);
-        self.note_past(now);
+        self.sample_history(now);
         self.end_warnings(now);
         self.drills.archive_if_due(&self.engine, now);
-        self.drills.start_weekly(&mut self.engine, now, &self.pasts);
+        self.drills.start_weekly(&mut self.engine, now, &self.histories);
         let digests = self.engine.registry.digests(now, DIGESTS_MAX);
         let digests = digests
             .into_iter()

@@ -27,17 +27,17 @@ impl Driver {
     /// Requests a reload. The answer is sent once the new configuration is applied or rejected.
     pub(super) fn reload(&mut self, asker: Asker<'_>, waiting: ReplyTo) {
         if let Err(failure) = self.engine.operator(asker) {
-            return self.tell_waiting(waiting, Response::Failed(failure));
+            return self.reply(waiting, Response::Failed(failure));
         }
         match &self.engine.outlets.reload {
             None => {
                 let text = "this agent has no configuration to read again".to_owned();
                 let failure = answers::failure(FailureCode::InvalidArgument, text);
-                self.tell_waiting(waiting, Response::Failed(failure));
+                self.reply(waiting, Response::Failed(failure));
             }
             Some(reload) => {
                 reload.notify_one();
-                self.reloading.push(waiting);
+                self.reload_requested.push(waiting);
             }
         }
     }
@@ -60,8 +60,8 @@ impl Driver {
                 Response::Failed(answers::failure(FailureCode::InvalidArgument, text))
             }
         };
-        for waiting in std::mem::take(&mut self.told_next) {
-            self.tell_waiting(waiting, response.clone());
+        for waiting in std::mem::take(&mut self.reload_in_progress) {
+            self.reply(waiting, response.clone());
         }
     }
 
@@ -81,10 +81,10 @@ impl Driver {
             };
             tuned.filter(allowed).unwrap_or(config)
         });
-        let begun_anew = self.hold(now, config);
+        let begun_anew = self.apply_config(now, config);
         tracing::info!(changes = changed.len(), begun_anew, "the configuration was read again");
-        changed.iter().take(TOLD_MAX).for_each(|change| tracing::info!(%change, "configuration"));
-        restart.iter().take(TOLD_MAX).for_each(|change| tracing::warn!(%change, "holds only after a restart"));
+        changed.iter().take(LISTED_MAX).for_each(|change| tracing::info!(%change, "configuration"));
+        restart.iter().take(LISTED_MAX).for_each(|change| tracing::warn!(%change, "holds only after a restart"));
         Reloaded { changed: shortened(changed), restart: shortened(restart) }
     }
 
@@ -95,13 +95,13 @@ impl Driver {
         if before == after {
             return;
         }
-        self.hold(now, config);
+        self.apply_config(now, config);
         tracing::warn!(%service, policy, "tuned: its last incidents would have cost less so");
         self.tuned.insert(service, policy);
     }
 
     /// Puts `config` into effect. Returns how many services start a new window.
-    fn hold(&mut self, now: MonoTime, config: Config) -> usize {
+    fn apply_config(&mut self, now: MonoTime, config: Config) -> usize {
         self.engine.config = Arc::new(config);
         self.engine.outlets.config.send_replace(Arc::clone(&self.engine.config));
         let settings = self.engine.cluster_settings();
@@ -111,7 +111,7 @@ impl Driver {
         begun_anew
     }
 
-    pub(super) fn tell_waiting(&mut self, waiting: ReplyTo, response: Response) {
+    pub(super) fn reply(&mut self, waiting: ReplyTo, response: Response) {
         match waiting {
             ReplyTo::Frame { connection, id } => self.send(connection, vec![ResponseFrame { id, response }]),
             // The requester may have gone.
@@ -122,9 +122,9 @@ impl Driver {
 
 /// Truncates the changes to fit in an answer, and appends how many were left out.
 fn shortened(mut changes: Vec<String>) -> Vec<String> {
-    if changes.len() > TOLD_MAX {
-        let more = changes.len() - TOLD_MAX;
-        changes.truncate(TOLD_MAX);
+    if changes.len() > LISTED_MAX {
+        let more = changes.len() - LISTED_MAX;
+        changes.truncate(LISTED_MAX);
         changes.push(format!("and {more} more"));
     }
     changes.iter_mut().for_each(|change| change.truncate(change.floor_char_boundary(CHANGE_MAX)));
@@ -135,7 +135,7 @@ fn shortened(mut changes: Vec<String>) -> Vec<String> {
 const RESTART: &[&str] = &["node.", "socket.", "http.", "proxies.", "gossip"];
 
 /// Most changes listed individually.
-const TOLD_MAX: usize = 100;
+const LISTED_MAX: usize = 100;
 
 /// Longest description of a change, in bytes.
 const CHANGE_MAX: usize = 400;

@@ -275,7 +275,7 @@ impl Driver {
 
     fn watch(&mut self, now: MonoTime, connection: ConnectionId, id: u32) -> Response {
         // Flush earlier events, including those of this batch, so that the watcher sees only later ones.
-        self.tell(now);
+        self.flush_effects(now);
         if let Some(connection) = self.connections.get_mut(&connection) {
             connection.watch = Some(Watcher { id, missed: 0 });
         }

@@ -16,7 +16,7 @@ impl Driver {
         let (kept, next) = self.engine.services().kept(now, after, SAVED_AT_ONCE);
         let service = |kept: &Snapshot| {
             let mut service = SavedService::of(kept, self.ledger.troubles_of(&kept.service));
-            service.past = self.pasts.saved(&kept.service);
+            service.past = self.histories.saved(&kept.service);
             service.with_incidents(self.ledger.incidents(now, Some(&kept.service), &self.failures))
         };
         let services = kept.iter().map(service).collect();
@@ -42,7 +42,7 @@ impl Driver {
             let (past, incidents) = (service.past.take(), service.take_incidents());
             let Some((kept, troubles)) = service.kept() else { continue };
             if let Some(past) = past {
-                self.pasts.restore(kept.service.clone(), Past::restored(&past));
+                self.histories.restore(kept.service.clone(), Past::restored(&past));
             }
             self.ledger.restore_incidents(&kept.service, kept.totals.ended.all(), incidents, away);
             if let Some(troubles) = troubles {

@@ -11,7 +11,7 @@ use crate::mail::ConnectionId;
 /// Calls in flight, by connection and summed by service.
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
-    told: BTreeMap<ConnectionId, BTreeMap<ServiceName, u32>>,
+    reported: BTreeMap<ConnectionId, BTreeMap<ServiceName, u32>>,
     sums: BTreeMap<ServiceName, u64>,
     /// The number of counts stored, over all connections.
     len: usize,
@@ -20,14 +20,14 @@ pub(super) struct UnderWay {
 impl UnderWay {
     /// Sets a connection's count for a service. A new entry is ignored when the table is full.
     pub(super) fn tell(&mut self, connection: ConnectionId, service: &ServiceName, calls: u32) {
-        let services = self.told.entry(connection).or_default();
+        let services = self.reported.entry(connection).or_default();
         let before = match services.entry(service.clone()) {
-            Entry::Occupied(told) if calls == 0 => {
+            Entry::Occupied(reported) if calls == 0 => {
                 self.len -= 1;
-                told.remove()
+                reported.remove()
             }
-            Entry::Occupied(mut told) => told.insert(calls),
-            Entry::Vacant(place) if calls > 0 && self.len < TOLD_MAX => {
+            Entry::Occupied(mut reported) => reported.insert(calls),
+            Entry::Vacant(place) if calls > 0 && self.len < ENTRIES_MAX => {
                 self.len += 1;
                 place.insert(calls);
                 0
@@ -39,7 +39,7 @@ impl UnderWay {
 
     /// Drops the counts of a closed connection.
     pub(super) fn end(&mut self, connection: ConnectionId) {
-        for (service, calls) in self.told.remove(&connection).unwrap_or_default() {
+        for (service, calls) in self.reported.remove(&connection).unwrap_or_default() {
             self.len -= 1;
             self.change(&service, calls, 0);
         }
@@ -61,7 +61,7 @@ impl UnderWay {
 }
 
 /// Most counts stored: the same limit as for permits.
-const TOLD_MAX: usize = crate::core::registry::PERMITS_MAX;
+const ENTRIES_MAX: usize = crate::core::registry::PERMITS_MAX;
 
 #[cfg(test)]
 mod tests {
@@ -84,22 +84,22 @@ mod tests {
         #[test]
         fn the_sum_is_what_each_that_is_still_there_told_last(steps in steps()) {
             let names = ["a", "b", "b/c"].map(|name| ServiceName::parse(name).unwrap());
-            let (mut under_way, mut told) = (UnderWay::default(), [[0_u32; 3]; 3]);
+            let (mut under_way, mut reported) = (UnderWay::default(), [[0_u32; 3]; 3]);
             for step in steps {
                 match step {
                     Step::Tell(who, service, calls) => {
                         under_way.tell(ConnectionId(who), &names[service], calls);
-                        told[who as usize][service] = calls;
+                        reported[who as usize][service] = calls;
                     }
                     Step::End(who) => {
                         under_way.end(ConnectionId(who));
-                        told[who as usize] = [0; 3];
+                        reported[who as usize] = [0; 3];
                     }
                 }
                 for (service, name) in names.iter().enumerate() {
-                    prop_assert_eq!(under_way.of(name), told.iter().map(|of| u64::from(of[service])).sum::<u64>());
+                    prop_assert_eq!(under_way.of(name), reported.iter().map(|of| u64::from(of[service])).sum::<u64>());
                 }
-                prop_assert_eq!(under_way.len, told.iter().flatten().filter(|calls| **calls > 0).count());
+                prop_assert_eq!(under_way.len, reported.iter().flatten().filter(|calls| **calls > 0).count());
             }
         }
     }

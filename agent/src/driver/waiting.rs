@@ -15,12 +15,12 @@ use crate::mail::ConnectionId;
 /// The last report for each connection and service.
 #[derive(Debug, Default)]
 pub(super) struct WaitingCalls {
-    told: BTreeMap<(ConnectionId, ServiceName), Since>,
+    reported: BTreeMap<(ConnectionId, ServiceName), WaitingSince>,
 }
 
 /// A number of calls that all began at or before `at`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Since {
+struct WaitingSince {
     calls: u32,
     at: Moment,
 }
@@ -29,7 +29,7 @@ impl Driver {
     /// Reports a closed connection's waiting calls as abandoned, up to the limit of one batch.
     pub(super) fn abandon_waiting(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
         let mut left = REPEAT_MAX;
-        for (service, Since { calls, at }) in self.waiting.end(connection) {
+        for (service, WaitingSince { calls, at }) in self.waiting.end(connection) {
             let calls = calls.min(left);
             left -= calls;
             let call = Call { duration: Some(at.age(now)), ..Call::of(Outcome::Abandoned) };
@@ -40,19 +40,19 @@ impl Driver {
 }
 
 impl WaitingCalls {
-    fn tell(&mut self, connection: ConnectionId, service: ServiceName, since: Since) {
+    fn tell(&mut self, connection: ConnectionId, service: ServiceName, since: WaitingSince) {
         let key = (connection, service);
         if since.calls == 0 {
-            self.told.remove(&key);
-        } else if self.told.len() < TOLD_MAX || self.told.contains_key(&key) {
-            self.told.insert(key, since);
+            self.reported.remove(&key);
+        } else if self.reported.len() < ENTRIES_MAX || self.reported.contains_key(&key) {
+            self.reported.insert(key, since);
         }
     }
 
-    fn end(&mut self, connection: ConnectionId) -> Vec<(ServiceName, Since)> {
+    fn end(&mut self, connection: ConnectionId) -> Vec<(ServiceName, WaitingSince)> {
         let theirs: Vec<(ConnectionId, ServiceName)> =
-            self.told.keys().filter(|(whose, _)| *whose == connection).cloned().collect();
-        theirs.into_iter().filter_map(|key| self.told.remove(&key).map(|since| (key.1, since))).collect()
+            self.reported.keys().filter(|(whose, _)| *whose == connection).cloned().collect();
+        theirs.into_iter().filter_map(|key| self.reported.remove(&key).map(|since| (key.1, since))).collect()
     }
 
     /// Records a client's report of its unfinished calls.
@@ -70,11 +70,11 @@ impl WaitingCalls {
             services.iter().map(|waiting| answers::name(&waiting.service)).collect::<Result<_, _>>()?;
         for (name, waiting) in names.into_iter().zip(services) {
             let at = Moment::before(now, Duration::from_millis(waiting.for_ms));
-            self.tell(connection, name, Since { calls: waiting.calls, at });
+            self.tell(connection, name, WaitingSince { calls: waiting.calls, at });
         }
         Ok(Response::Done)
     }
 }
 
 /// Most entries stored: a little more than a thousand processes with a dozen hanging services each.
-const TOLD_MAX: usize = 16_384;
+const ENTRIES_MAX: usize = 16_384;

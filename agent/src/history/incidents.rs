@@ -7,12 +7,12 @@ use breaker_client::wire::{Incident, IncidentReport, IncidentsPage};
 /// Merges the pages of several hosts into one.
 pub fn together(pages: Vec<IncidentsPage>) -> IncidentsPage {
     let (hosts, answered) = pages.iter().fold((0, 0), |sum, page| (sum.0 + page.hosts, sum.1 + page.answered));
-    let incidents = one_of_each(pages.into_iter().map(|page| page.incidents).collect());
+    let incidents = merge_overlapping(pages.into_iter().map(|page| page.incidents).collect());
     IncidentsPage { hosts, answered, incidents }
 }
 
 /// Merges a service's overlapping incidents from different hosts. Returns the newest first.
-pub fn one_of_each(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
+pub fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
     // Each incident keeps the last host that reported it, so that one host's separate incidents stay separate.
     let mut incidents: BTreeMap<String, Vec<(usize, IncidentReport)>> = BTreeMap::new();
     for (host, reports) in hosts.into_iter().enumerate() {

@@ -9,19 +9,19 @@ use std::collections::BTreeMap;
 use breaker_client::wire::{Cost, FIGURES, Figures, IncidentReport, PastPage, STRETCHES, Stretch};
 use serde::{Deserialize, Serialize};
 
-use super::incidents::one_of_each;
+use super::incidents::merge_overlapping;
 
 /// The history of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Past {
     /// The cumulative counts at the last sample.
     before: [u64; FIGURES],
-    rows: [Vec<Slot>; STRETCHES.len()],
+    rows: [Vec<TimeBucket>; STRETCHES.len()],
 }
 
 /// A bucket, numbered from 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Slot {
+struct TimeBucket {
     number: u64,
     figures: Figures,
 }
@@ -51,20 +51,20 @@ impl Past {
 
     /// All non-empty buckets.
     pub fn stretches(&self, now: u64) -> impl Iterator<Item = Stretch> {
-        STRETCHES.iter().zip(&self.rows).flat_map(move |((lasting_ms, most), slots)| {
-            let stretch = move |slot: &Slot| Stretch {
+        STRETCHES.iter().zip(&self.rows).flat_map(move |((lasting_ms, most), buckets)| {
+            let stretch = move |bucket: &TimeBucket| Stretch {
                 lasting_ms: *lasting_ms,
-                ago: (now / lasting_ms).saturating_sub(slot.number),
-                figures: slot.figures,
+                ago: (now / lasting_ms).saturating_sub(bucket.number),
+                figures: bucket.figures,
             };
-            slots.iter().map(stretch).filter(|stretch| stretch.ago < *most)
+            buckets.iter().map(stretch).filter(|stretch| stretch.ago < *most)
         })
     }
 
     /// The form to save; `None` if nothing was ever counted.
     pub fn saved(&self) -> Option<SavedPast> {
-        let of_row = |(row, slots): (usize, &Vec<Slot>)| -> Vec<_> {
-            slots.iter().map(|slot| (row, slot.number, slot.figures.numbers())).collect()
+        let of_row = |(row, buckets): (usize, &Vec<TimeBucket>)| -> Vec<_> {
+            buckets.iter().map(|bucket| (row, bucket.number, bucket.figures.numbers())).collect()
         };
         let stretches = self.rows.iter().enumerate().flat_map(of_row).collect();
         (self.before != [0; FIGURES]).then_some(SavedPast { before: self.before, stretches })
@@ -73,8 +73,8 @@ impl Past {
     pub fn restored(saved: &SavedPast) -> Self {
         let mut past = Self { before: saved.before, ..Self::default() };
         for (row, number, figures) in &saved.stretches {
-            if let Some(slots) = past.rows.get_mut(*row) {
-                slots.push(Slot { number: *number, figures: Figures::of(*figures) });
+            if let Some(buckets) = past.rows.get_mut(*row) {
+                buckets.push(TimeBucket { number: *number, figures: Figures::of(*figures) });
             }
         }
         past.fill_weeks();
@@ -85,25 +85,25 @@ impl Past {
     fn fill_weeks(&mut self) {
         let [.., days, weeks] = &mut self.rows;
         if weeks.is_empty() {
-            for Slot { number, figures } in days {
+            for TimeBucket { number, figures } in days {
                 match weeks.last_mut().filter(|week| week.number == *number / 7) {
                     Some(week) => week.figures = week.figures.and(*figures),
-                    None => weeks.push(Slot { number: *number / 7, figures: *figures }),
+                    None => weeks.push(TimeBucket { number: *number / 7, figures: *figures }),
                 }
             }
         }
     }
 
     fn add(&mut self, now: u64, new: Figures) {
-        for ((lasting, most), slots) in STRETCHES.iter().zip(&mut self.rows) {
+        for ((lasting, most), buckets) in STRETCHES.iter().zip(&mut self.rows) {
             let number = now / lasting;
             // A clock that was set back must not leave buckets out of order.
-            slots.retain(|slot| slot.number <= number && number - slot.number < *most);
-            match slots.last_mut().filter(|slot| slot.number == number) {
-                Some(slot) => slot.figures = slot.figures.and(new),
+            buckets.retain(|bucket| bucket.number <= number && number - bucket.number < *most);
+            match buckets.last_mut().filter(|bucket| bucket.number == number) {
+                Some(bucket) => bucket.figures = bucket.figures.and(new),
                 None => {
-                    slots.reserve_exact(1);
-                    slots.push(Slot { number, figures: new });
+                    buckets.reserve_exact(1);
+                    buckets.push(TimeBucket { number, figures: new });
                 }
             }
         }
@@ -131,7 +131,7 @@ pub fn together(pages: impl IntoIterator<Item = PastPage>) -> PastPage {
         incidents.push(page.incidents.into_iter().map(report).collect());
     }
     all.stretches = sum(stretches);
-    all.incidents = one_of_each(incidents).into_iter().map(|report| report.incident).collect();
+    all.incidents = merge_overlapping(incidents).into_iter().map(|report| report.incident).collect();
     all
 }
 

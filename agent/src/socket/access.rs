@@ -12,22 +12,22 @@ use breaker_client::accounts;
 /// Who may connect to this socket; for one that only root may use, also how to let others in.
 pub fn who_may_connect(socket: &Path) -> String {
     let read = |file: &str| fs::read_to_string(file).unwrap_or_default();
-    match Door::of(socket) {
-        Ok(door) => door.in_words(&read("/etc/passwd"), &read("/etc/group")),
+    match SocketPermissions::of(socket) {
+        Ok(door) => door.describe(&read("/etc/passwd"), &read("/etc/group")),
         Err(error) => format!("unknown: {error}"),
     }
 }
 
 #[derive(Clone, Debug)]
-struct Door {
+struct SocketPermissions {
     mode: u32,
     user: u32,
     group: u32,
     /// The nearest parent directory that blocks users whom the socket's own mode admits.
-    shut: Option<PathBuf>,
+    blocked_by: Option<PathBuf>,
 }
 
-impl Door {
+impl SocketPermissions {
     fn of(socket: &Path) -> io::Result<Self> {
         let socket = fs::canonicalize(socket)?;
         let file = fs::metadata(&socket)?;
@@ -36,11 +36,11 @@ impl Door {
             let right = if mode & ALL == 0 && directory.gid() == group { 0o010 } else { 0o001 };
             directory.mode() & right != 0
         };
-        let shut = socket.ancestors().skip(1).find(|path| !fs::metadata(path).is_ok_and(passes));
-        Ok(Self { mode, user: file.uid(), group, shut: shut.map(Path::to_path_buf) })
+        let blocked_by = socket.ancestors().skip(1).find(|path| !fs::metadata(path).is_ok_and(passes));
+        Ok(Self { mode, user: file.uid(), group, blocked_by: blocked_by.map(Path::to_path_buf) })
     }
 
-    fn in_words(&self, users: &str, groups: &str) -> String {
+    fn describe(&self, users: &str, groups: &str) -> String {
         let Self { mode, user, group, .. } = *self;
         let owner =
             if user == 0 { "root".to_owned() } else { format!("root and user {}", accounts::name(users, user)) };
@@ -53,7 +53,7 @@ impl Door {
         } else {
             return owner;
         };
-        match &self.shut {
+        match &self.blocked_by {
             Some(directory) => format!("{others}, if the directory {} lets them pass", directory.display()),
             None => others,
         }
@@ -70,10 +70,10 @@ const GROUP: u32 = 0o020;
 mod tests {
     use super::*;
 
-    fn said(mode: u32, user: u32, group: u32, shut: Option<&str>) -> String {
+    fn said(mode: u32, user: u32, group: u32, blocked_by: Option<&str>) -> String {
         let users = "root:x:0:0::/root:/bin/sh\nbreaker:x:998:997::/:/bin/false\n";
-        let door = Door { mode, user, group, shut: shut.map(PathBuf::from) };
-        door.in_words(users, "root:x:0:\napps:x:42:a,b\n")
+        let door = SocketPermissions { mode, user, group, blocked_by: blocked_by.map(PathBuf::from) };
+        door.describe(users, "root:x:0:\napps:x:42:a,b\n")
     }
 
     #[test]

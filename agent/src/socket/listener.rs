@@ -36,7 +36,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use super::path::SocketPlace;
 use claim::Claim;
 use file::SocketFile;
-use users::Users;
+use users::UidMap;
 
 pub use claim::SOCKET_PATH_MAX;
 pub use error::BindError;
@@ -81,18 +81,18 @@ pub trait Listener: Send + 'static {
 pub struct UnixSocket {
     path: PathBuf,
     /// `None` for a socket inherited from the service manager, whose file is not ours to maintain.
-    own: Option<Own>,
+    own: Option<OwnedPath>,
     /// Newest first. The file of an older listener is gone, but clients can still reach it through a bind mount.
     listeners: VecDeque<UnixListener>,
-    users: Users,
+    users: UidMap,
     look: Interval,
     /// The error of the last attempt to recreate the file.
-    trouble: Option<String>,
+    last_error: Option<String>,
 }
 
 /// A socket file that this agent created, and the claim on its path.
 #[derive(Debug)]
-struct Own {
+struct OwnedPath {
     file: SocketFile,
     access: Access,
     /// Declared last, so that it is released after the file is removed.
@@ -111,10 +111,10 @@ impl UnixSocket {
         Ok(Self::new(path, None, UnixListener::from_std(listener)?))
     }
 
-    fn new(path: PathBuf, own: Option<Own>, listener: UnixListener) -> Self {
+    fn new(path: PathBuf, own: Option<OwnedPath>, listener: UnixListener) -> Self {
         let mut look = interval(LOOK_EVERY);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { path, own, listeners: [listener].into(), users: Users::known(), look, trouble: None }
+        Self { path, own, listeners: [listener].into(), users: UidMap::known(), look, last_error: None }
     }
 
     /// Binds the first of `places` that can be written, and listens. Call it within a tokio runtime.
@@ -144,7 +144,7 @@ impl UnixSocket {
     pub fn bind(place: &SocketPlace, access: Access) -> Result<Self, BindError> {
         let claim = Claim::new(place)?;
         let (file, listener) = file::listen(&place.path, access)?;
-        Ok(Self::new(place.path.clone(), Some(Own { file, access, claim }), listener))
+        Ok(Self::new(place.path.clone(), Some(OwnedPath { file, access, claim }), listener))
     }
 
     pub fn path(&self) -> &Path {
@@ -156,7 +156,7 @@ impl UnixSocket {
     fn look_after_file(&mut self) {
         let Some(own) = &mut self.own else { return };
         if own.file.is_there() {
-            self.trouble = None;
+            self.last_error = None;
             // The lock file alone may be gone. An agent that has taken the lock since will find us live and release it.
             own.claim.renew().ok();
             return;
@@ -164,18 +164,18 @@ impl UnixSocket {
         let socket = self.path().display().to_string();
         match self.listen_anew() {
             Ok(()) => {
-                self.trouble = None;
+                self.last_error = None;
                 tracing::warn!(socket, "the socket's file was gone; it is there again");
             }
             Err(error) => {
                 let error = error.to_string();
-                if self.trouble.as_ref() != Some(&error) {
+                if self.last_error.as_ref() != Some(&error) {
                     tracing::error!(
                         socket,
                         error,
                         "no new client can connect: the socket's file is gone; trying again"
                     );
-                    self.trouble = Some(error);
+                    self.last_error = Some(error);
                 }
             }
         }

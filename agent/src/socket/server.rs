@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::listener::{Listener, Stream};
-use super::session::{self, Caller, Links};
+use super::session::{self, ClientIdentity, Links};
 use crate::counters::Counters;
 use crate::mail::{ConnectionId, MAILBOX_MAX};
 
@@ -74,7 +74,7 @@ impl Server {
             self.links.counters.connections_refused_full.one();
             return refuse(stream);
         }
-        let caller = Caller { connection: ConnectionId(self.arrivals), uid };
+        let caller = ClientIdentity { connection: ConnectionId(self.arrivals), uid };
         self.arrivals += 1;
         self.sessions.spawn(session::serve(stream, caller, self.links.clone(), self.cut.clone()));
     }

@@ -41,7 +41,7 @@ pub struct Links {
 
 /// Whose connection it is.
 #[derive(Clone, Copy, Debug)]
-pub struct Caller {
+pub struct ClientIdentity {
     pub connection: ConnectionId,
     /// The client's user, if known.
     pub uid: Option<u32>,
@@ -51,11 +51,11 @@ pub struct Caller {
 ///
 /// # Panics
 /// Only by a bug of ours, and not before the driver was told that the connection is gone.
-pub async fn serve<S: Stream>(mut stream: S, caller: Caller, links: Links, cut: CancellationToken) {
+pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Links, cut: CancellationToken) {
     let hello = greet(&mut stream, &links.counters);
     let Some(Some(version)) = links.shutdown.run_until_cancelled(hello).await else { return };
 
-    let Caller { connection, uid } = caller;
+    let ClientIdentity { connection, uid } = caller;
     let (answers, outbox) = mpsc::channel(OUTBOX_MAX);
     let mailbox = links.mailbox.clone();
     if mailbox.send(Mail::Connected { connection, uid, version, outbox: answers }).await.is_err() {

@@ -9,7 +9,7 @@ use super::Queries;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 use crate::driver::answers;
-use crate::driver::words::{PAGE_RESERVE, encoded_len, page};
+use crate::driver::encoding::{PAGE_RESERVE, encoded_len, page};
 
 impl Queries<'_> {
     pub(crate) fn details(

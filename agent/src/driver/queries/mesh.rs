@@ -6,7 +6,7 @@ use super::Queries;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 use crate::driver::answers;
-use crate::driver::words::encoded_len;
+use crate::driver::encoding::encoded_len;
 
 impl Queries<'_> {
     /// The proxies of all hosts, and the health checks of one service or of all whose pings fail.

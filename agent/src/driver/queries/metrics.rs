@@ -10,7 +10,7 @@ use crate::core::calls::durations::Durations;
 use crate::core::name::ServiceName;
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
-use crate::driver::words::{PAGE_RESERVE, micros, millis, page};
+use crate::driver::encoding::{PAGE_RESERVE, micros, millis, page};
 use crate::driver::{answers, latency, orders};
 use crate::history::measures::{Measures, MeasuresPage};
 
@@ -86,8 +86,8 @@ impl Queries<'_> {
         let breaker = &self.engine.services().view(name.as_str())?.breaker;
         let failing_ppm = breaker.usual.as_ref().and_then(|usual| usual.failing(now)).map(|rate| rate.ppm());
         let exceeded =
-            self.warnings.warning(now, name.as_str()).and_then(|warning| warning.exceeded).map(latency::told);
-        let deploy = breaker.deployed(now).and_then(|hold| orders::told(now, hold));
+            self.warnings.warning(now, name.as_str()).and_then(|warning| warning.exceeded).map(latency::limit_exceeded);
+        let deploy = breaker.deployed(now).and_then(|hold| orders::deploy_status(now, hold));
         let is_known = failing_ppm.is_some() || exceeded.is_some() || deploy.is_some();
         is_known.then(|| ServiceUsual { service: name.to_string(), failing_ppm, exceeded, deploy })
     }

@@ -9,7 +9,7 @@ use crate::core::digest::Testimony;
 use crate::core::name::ServiceName;
 use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
-use crate::driver::words::{PAGE_RESERVE, encoded_len, millis};
+use crate::driver::encoding::{PAGE_RESERVE, encoded_len, millis};
 use crate::driver::{answers, evidence};
 
 impl Queries<'_> {

@@ -16,8 +16,8 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
 use crate::core::recovery::probes::Probes;
 use crate::core::services::{OpeningView, Rejected};
+use crate::driver::encoding::encoded_len;
 use crate::driver::evidence::{PEERS_BYTES_MAX, cluster, peers};
-use crate::driver::words::encoded_len;
 use crate::mail::MemberView;
 
 const JUDGED: Judgement = Judgement {

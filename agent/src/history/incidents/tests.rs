@@ -20,7 +20,7 @@ fn report(ago_ms: u64, by: &str, noticed_ms: u64, lasted_ms: Option<u64>) -> Inc
 
 #[test]
 fn one_outage_on_three_hosts_is_one_incident_noticed_by_the_first() {
-    let all = one_of_each(vec![
+    let all = merge_overlapping(vec![
         vec![report(60_000, "b", 500, Some(20_000))],
         vec![report(60_100, "a", 900, Some(21_000))],
         vec![report(59_900, "c", 100, Some(20_000))],
@@ -34,5 +34,5 @@ fn one_outage_on_three_hosts_is_one_incident_noticed_by_the_first() {
 #[test]
 fn what_one_host_tells_apart_stays_apart() {
     let told = vec![report(1_000, "a", 0, Some(500)), report(2_000, "a", 0, Some(500))];
-    assert_eq!(one_of_each(vec![told.clone()]), told);
+    assert_eq!(merge_overlapping(vec![told.clone()]), told);
 }

@@ -29,13 +29,13 @@ use crate::socket::path::{Directory, SocketPlace};
 pub(super) struct Claim {
     place: SocketPlace,
     /// The parent directory at the time of the claim; `None` if the path names none.
-    directory: Option<Found>,
+    directory: Option<DirectorySnapshot>,
     lock: OwnedFd,
 }
 
 /// What is needed to recreate a directory.
 #[derive(Debug)]
-struct Found {
+struct DirectorySnapshot {
     path: PathBuf,
     mode: u32,
     owner: (u32, u32),
@@ -55,7 +55,7 @@ impl Claim {
         }
         prepare(place)?;
         let lock = lock(path)?;
-        let claim = Self { place: place.clone(), directory: Found::of(path), lock };
+        let claim = Self { place: place.clone(), directory: DirectorySnapshot::of(path), lock };
         claim.clear()?;
         Ok(claim)
     }
@@ -84,7 +84,7 @@ impl Claim {
     }
 }
 
-impl Found {
+impl DirectorySnapshot {
     fn of(socket: &Path) -> Option<Self> {
         let path = socket.parent().filter(|path| !path.as_os_str().is_empty())?;
         let found = fs::metadata(path).ok()?;

@@ -209,7 +209,7 @@ async fn a_socket_whose_file_is_gone_gets_a_new_one_and_loses_no_client() {
         let _early = StdUnixStream::connect(&place.path).unwrap();
         fs::remove_file(&place.path).unwrap();
         socket.look_after_file();
-        assert_eq!((mode(&place.path), socket.trouble.as_ref()), (0o620, None));
+        assert_eq!((mode(&place.path), socket.last_error.as_ref()), (0o620, None));
         let _late = StdUnixStream::connect(&place.path).unwrap();
         for _ in 0..2 {
             assert_eq!(socket.accept().await.unwrap().1, Some(own_uid()));
@@ -231,7 +231,7 @@ async fn a_directory_that_is_gone_comes_back_as_it_was() {
         let mut socket = UnixSocket::bind(&place, OWN).unwrap();
         fs::remove_dir_all(directory).unwrap();
         socket.look_after_file();
-        assert!(connects(&place.path), "{kind:?}: {:?}", socket.trouble);
+        assert!(connects(&place.path), "{kind:?}: {:?}", socket.last_error);
         assert_eq!(mode(directory), 0o750, "{kind:?}");
         assert!(matches!(UnixSocket::bind(&place, OWN), Err(BindError::Live { .. })), "{kind:?}");
     }
@@ -247,7 +247,7 @@ async fn what_stands_where_the_file_was_stays_and_the_socket_comes_back_after_it
     for _ in 0..2 {
         socket.look_after_file();
         assert_eq!(fs::read_to_string(&place.path).unwrap(), "precious");
-        assert!(socket.trouble.as_ref().is_some_and(|why| why.contains("is not a stream socket")), "{socket:?}");
+        assert!(socket.last_error.as_ref().is_some_and(|why| why.contains("is not a stream socket")), "{socket:?}");
     }
     fs::remove_file(&place.path).unwrap();
 
@@ -257,10 +257,10 @@ async fn what_stands_where_the_file_was_stays_and_the_socket_comes_back_after_it
     let theirs = identity(&place.path).unwrap();
     socket.look_after_file();
     assert_eq!(identity(&place.path).unwrap(), theirs);
-    assert!(socket.trouble.as_ref().is_some_and(|why| why.contains("another agent is live")), "{socket:?}");
+    assert!(socket.last_error.as_ref().is_some_and(|why| why.contains("another agent is live")), "{socket:?}");
     drop(other);
     socket.look_after_file();
-    assert!(connects(&place.path) && socket.trouble.is_none(), "{socket:?}");
+    assert!(connects(&place.path) && socket.last_error.is_none(), "{socket:?}");
 }
 
 #[tokio::test]

@@ -8,20 +8,20 @@ use std::fs;
 
 /// The users whom the kernel can tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Users {
+pub(super) struct UidMap {
     /// The overflow uid, if any users are unmapped.
     unmapped: Option<u32>,
 }
 
-impl Users {
+impl UidMap {
     /// Reads the mapping of this process's user namespace, which it never leaves.
     pub(super) fn known() -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-        Self::told(&read("/proc/self/uid_map"), &read("/proc/sys/kernel/overflowuid"))
+        Self::parse(&read("/proc/self/uid_map"), &read("/proc/sys/kernel/overflowuid"))
     }
 
     /// Parses `uid_map` and `overflowuid`. A line of the map has the first uid inside, the first outside, and a count.
-    fn told(map: &str, overflow: &str) -> Self {
+    fn parse(map: &str, overflow: &str) -> Self {
         let counts = map.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse::<u64>().ok());
         let all_mapped = counts.sum::<u64>() >= u64::from(u32::MAX);
         Self { unmapped: (!all_mapped).then(|| overflow.trim().parse().unwrap_or(OVERFLOW)) }
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn where_all_are_mapped_every_number_is_a_user() {
-        let users = Users::told("         0          0 4294967295\n", "65534\n");
+        let users = UidMap::parse("         0          0 4294967295\n", "65534\n");
         for uid in [0, 1_000, OVERFLOW, u32::MAX - 1] {
             assert_eq!(users.name(uid), Some(uid));
         }
@@ -59,7 +59,7 @@ mod tests {
             ("", "65534\n", 65_534),
             ("", "", 65_534),
         ] {
-            let users = Users::told(map, overflow);
+            let users = UidMap::parse(map, overflow);
             assert_eq!(users.name(nobody), None, "{map:?} {overflow:?}");
             assert_eq!((users.name(0), users.name(1_000)), (Some(0), Some(1_000)), "{map:?} {overflow:?}");
         }

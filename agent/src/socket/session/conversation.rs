@@ -43,7 +43,7 @@ pub(super) struct Conversation<S> {
     intake: Intake,
     /// Requests that the driver has not answered yet.
     in_flight: usize,
-    patience: Patience,
+    idle_limit: IdleLimit,
     last_frame: Instant,
     /// The idle timer. It never fires late, and often early, which is harmless.
     alarm: Pin<Box<Sleep>>,
@@ -62,7 +62,7 @@ enum Intake {
 
 /// How long an idle client may stay connected.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Patience {
+enum IdleLimit {
     /// For [`IDLE_MAX`].
     Limited,
     /// Forever, because it watches events.
@@ -70,7 +70,7 @@ enum Patience {
 }
 
 /// Why a session woke up.
-enum Turn {
+enum Wakeup {
     Shutdown,
     Answers(Option<Vec<ResponseFrame>>),
     Room,
@@ -101,7 +101,7 @@ impl<S: Stream> Conversation<S> {
             outgoing: BytesMut::from(&hello[handed_over.min(HELLO_LEN)..]),
             intake: Intake::Open,
             in_flight: 0,
-            patience: Patience::Limited,
+            idle_limit: IdleLimit::Limited,
             last_frame: now,
             alarm: Box::pin(sleep_until(now + IDLE_MAX)),
             shutdown,
@@ -113,8 +113,8 @@ impl<S: Stream> Conversation<S> {
             if self.ask().is_break() || self.flush().await.is_break() || self.is_finished() {
                 return;
             }
-            let turn = self.wait().await;
-            if self.apply(turn).is_break() {
+            let wakeup = self.wait().await;
+            if self.apply(wakeup).is_break() {
                 return;
             }
         }
@@ -149,9 +149,9 @@ impl<S: Stream> Conversation<S> {
         while frames.len() < IN_FLIGHT_MAX {
             match AgentCodec::default().decode(&mut self.incoming) {
                 Ok(Some(frame)) => {
-                    let asks_for_much = asks_for_much(&frame.request);
+                    let is_expensive = is_expensive(&frame.request);
                     frames.push(frame);
-                    if asks_for_much {
+                    if is_expensive {
                         break;
                     }
                 }
@@ -205,7 +205,7 @@ impl<S: Stream> Conversation<S> {
 
     /// Waits for the next wakeup. If several are ready, shutdown comes first, answers come before new requests, and the
     /// idle timer comes last.
-    async fn wait(&mut self) -> Turn {
+    async fn wait(&mut self) -> Wakeup {
         let reads = self.in_flight == 0 && self.intake == Intake::Open;
         if reads {
             if self.incoming.is_empty() {
@@ -215,24 +215,24 @@ impl<S: Stream> Conversation<S> {
         }
         tokio::select! {
             biased;
-            () = self.shutdown.as_mut(), if self.intake != Intake::Ended => Turn::Shutdown,
-            batch = self.outbox.recv() => Turn::Answers(batch),
-            _ = self.links.mailbox.reserve(), if self.intake == Intake::AwaitingRoom => Turn::Room,
-            read = self.stream.read_buf(&mut self.incoming), if reads => Turn::Read(read),
-            () = self.alarm.as_mut() => Turn::Alarm,
+            () = self.shutdown.as_mut(), if self.intake != Intake::Ended => Wakeup::Shutdown,
+            batch = self.outbox.recv() => Wakeup::Answers(batch),
+            _ = self.links.mailbox.reserve(), if self.intake == Intake::AwaitingRoom => Wakeup::Room,
+            read = self.stream.read_buf(&mut self.incoming), if reads => Wakeup::Read(read),
+            () = self.alarm.as_mut() => Wakeup::Alarm,
         }
     }
 
-    fn apply(&mut self, turn: Turn) -> ControlFlow<()> {
-        match turn {
-            Turn::Answers(Some(batch)) => self.take_answers(batch),
+    fn apply(&mut self, wakeup: Wakeup) -> ControlFlow<()> {
+        match wakeup {
+            Wakeup::Answers(Some(batch)) => self.take_answers(batch),
             // The driver dropped this client or has stopped, or the read failed.
-            Turn::Answers(None) | Turn::Read(Err(_)) => return ControlFlow::Break(()),
+            Wakeup::Answers(None) | Wakeup::Read(Err(_)) => return ControlFlow::Break(()),
             // A client may close its half and still wait for answers.
-            Turn::Shutdown | Turn::Read(Ok(0)) => self.intake = Intake::Ended,
-            Turn::Read(Ok(_)) => {}
-            Turn::Room => self.intake = Intake::Open,
-            Turn::Alarm => return self.judge_idleness(),
+            Wakeup::Shutdown | Wakeup::Read(Ok(0)) => self.intake = Intake::Ended,
+            Wakeup::Read(Ok(_)) => {}
+            Wakeup::Room => self.intake = Intake::Open,
+            Wakeup::Alarm => return self.judge_idleness(),
         }
         ControlFlow::Continue(())
     }
@@ -253,7 +253,7 @@ impl<S: Stream> Conversation<S> {
             // An event does not complete a request.
             Response::Event(_) => {}
             Response::Watching => {
-                self.patience = Patience::Endless;
+                self.idle_limit = IdleLimit::Endless;
                 self.in_flight = self.in_flight.saturating_sub(1);
             }
             _ => self.in_flight = self.in_flight.saturating_sub(1),
@@ -273,9 +273,9 @@ impl<S: Stream> Conversation<S> {
 
     fn judge_idleness(&mut self) -> ControlFlow<()> {
         let now = Instant::now();
-        let until = match self.patience {
-            Patience::Limited => self.last_frame + IDLE_MAX,
-            Patience::Endless => now + IDLE_MAX,
+        let until = match self.idle_limit {
+            IdleLimit::Limited => self.last_frame + IDLE_MAX,
+            IdleLimit::Endless => now + IDLE_MAX,
         };
         if until <= now {
             self.links.counters.connections_closed_idle.one();
@@ -287,7 +287,7 @@ impl<S: Stream> Conversation<S> {
 }
 
 /// Whether a request has a large answer or takes much work. Such a request ends its batch.
-fn asks_for_much(request: &Request) -> bool {
+fn is_expensive(request: &Request) -> bool {
     match request {
         Request::Status { .. }
         | Request::Details { .. }

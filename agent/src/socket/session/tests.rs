@@ -44,7 +44,7 @@ fn serve_with_room(room: usize) -> (End, Served) {
 fn serve_with_links(room: usize, links: Links) -> (End, Served) {
     let (theirs, ours) = connection(room);
     let cut = CancellationToken::new();
-    let caller = Caller { connection: ConnectionId(1), uid: Some(1_000) };
+    let caller = ClientIdentity { connection: ConnectionId(1), uid: Some(1_000) };
     let session = tokio::spawn(serve(ours, caller, links.clone(), cut.clone()));
     let (_, diary) = tokio::sync::watch::channel(Vec::new());
     (theirs, Served { links, diary, cut, session })

@@ -195,7 +195,7 @@ impl AsyncWrite for Trap {
 async fn a_session_that_panics_tells_the_driver_that_it_is_gone_and_then_dies_of_it() {
     let (links, mut diary) = stand_in();
     let (theirs, ours) = connection(ROOM);
-    let caller = Caller { connection: ConnectionId(1), uid: None };
+    let caller = ClientIdentity { connection: ConnectionId(1), uid: None };
     let session = tokio::spawn(serve(Trap(ours, HELLO_LEN), caller, links, CancellationToken::new()));
     let mut client = Client::welcome(theirs).await;
     client.closed().await;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use rustix::mm::{Advice, madvise};
 
 /// Waits until the agent has joined its peers, then releases the code pages.
-pub(super) async fn give_back() {
+pub(super) async fn release() {
     tokio::time::sleep(SETTLED_AFTER).await;
     let program = fs::read_link("/proc/self/exe").unwrap_or_default();
     let maps = fs::read_to_string("/proc/self/maps").unwrap_or_default();

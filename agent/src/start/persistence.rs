@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use breaker_agent::daemon::{KeepKeys, Memory};
+use breaker_agent::daemon::{KeepKeys, Persistence};
 use breaker_agent::seal::keyring::{Keyring, Ring};
 use breaker_agent::storage::replace::{PRIVATE, replace};
 use breaker_agent::storage::saved::{self, Saved};
 
 /// Loads the state file of this node. A damaged file is set aside.
-pub(super) fn memory(socket: &Path, node: &str) -> Memory {
+pub(super) fn load(socket: &Path, node: &str) -> Persistence {
     let path = path(socket, "state");
     let before = match saved::read(&path) {
         // State saved under another node id does not describe this host.
@@ -32,7 +32,7 @@ pub(super) fn memory(socket: &Path, node: &str) -> Memory {
             tracing::warn!(%error, file = %path.display(), "cannot write down what is to outlive this agent");
         }
     };
-    Memory { before: before.map(away), save: Arc::new(save) }
+    Persistence { before: before.map(away), save: Arc::new(save) }
 }
 
 /// Applies the operators' saved changes to the configured keyring. A damaged file of changes is set aside.

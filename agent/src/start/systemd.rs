@@ -26,7 +26,7 @@ pub(super) fn watchdog() -> Option<Watchdog> {
 }
 
 /// Waits for `end`, then reports that the agent is stopping.
-pub(super) async fn told_of_the_end(end: impl Future<Output = ()>) {
+pub(super) async fn notify_stopping(end: impl Future<Output = ()>) {
     end.await;
     tell(NotifyState::Stopping);
 }
