@@ -1,8 +1,8 @@
 //! Which policy would have served best: recorded calls of a service, played against several.
 //!
-//! The record says of each call whether it failed, also of those that a breaker would have refused. So it is known what a policy
-//! would have spared, and what it would have refused for nothing. Not known is whether the service would have been back sooner with
-//! fewer calls.
+//! The record has every call's outcome, including calls that a breaker would have refused. So it shows which failures a
+//! policy would have spared and which good calls it would have refused. It cannot show whether the service would have
+//! recovered sooner under less load.
 
 mod access;
 mod remembered;
@@ -16,7 +16,7 @@ use crate::core::policy::Policy;
 pub use access::{Access, AccessError, ServiceCalls};
 pub use trial::Verdict;
 
-/// The policy that would have served a service best over what is written for it, of those that may be taken, and what it costs.
+/// Returns the best allowed policy to layer over the service's settings, and its cost.
 pub fn best(
     config: &Config,
     service: &ServiceName,
@@ -30,7 +30,7 @@ pub fn best(
     POLICIES.iter().filter_map(cost).min_by_key(|(cost, _)| *cost)
 }
 
-/// What is tried where nobody says what: each as it is written below `circuit_breaker`.
+/// The default candidates, each a `circuit_breaker` map.
 pub const POLICIES: [&str; 8] = [
     "{}",
     "{failure_threshold: 5}",

@@ -1,9 +1,9 @@
-//! The configuration: a YAML file, or nothing at all, turned into values that cannot be wrong.
+//! The configuration: turns an optional YAML file into validated values.
 //!
-//! The file is read once into a tree (`config::tree`), walked by key (`section`, `setting`), and its policies are
-//! layers (`layer`) that cover one another (`services`) and are checked against themselves (`contradiction`) before
-//! any becomes a policy of the core (`effective`). All of it is pure: reading the file, finding the host's name and
-//! printing are the caller's. Everything wrong is listed at once, each fault with file, line, column and key.
+//! The file is parsed once into a tree (`tree`) and walked by key (`section`, `setting`). Policies are layers (`layer`)
+//! that are merged (`services`), checked for consistency (`contradiction`) and converted for the core (`effective`).
+//! All of this is pure: the caller reads the file, finds the host name and prints. All errors are listed at once, each
+//! with file, line, column and key.
 //!
 //! **Invariant:** nothing but [`Config::load_tree`] makes a policy from text, so that what the core is given was checked.
 //!
@@ -76,13 +76,13 @@ mod tests;
 /// All settings of an agent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// Who this agent is.
+    /// This agent's identity.
     pub node: NodeSettings,
     /// The socket it answers on.
     pub socket: SocketSettings,
     /// Where it speaks HTTP.
     pub http: HttpSettings,
-    /// What proxies are told, and where they tell how calls went.
+    /// The integration with proxies on this host.
     pub proxies: ProxySettings,
     pub gossip: GossipSettings,
     /// How it judges together with others.
@@ -127,7 +127,7 @@ impl Config {
         Self::load_tree(&parsed(text, file)?, file)
     }
 
-    /// Reads the bytes of a file that flags and variables add to: only together they must make sense.
+    /// Loads a file with overrides from flags and variables. Only their combination must be valid.
     ///
     /// # Errors
     /// As [`Config::load_bytes`] and [`Config::apply`].
@@ -139,7 +139,7 @@ impl Config {
         config.apply(overrides)
     }
 
-    /// Reads what is part of another file.
+    /// Loads a configuration that is embedded in another file.
     pub fn load_tree(node: &Node, file: &str) -> Result<Self, ConfigErrors> {
         let mut findings = Findings::default();
         let config = Self::read(node, file, &mut findings);
@@ -184,7 +184,7 @@ impl Config {
         }
     }
 
-    /// Whether the file names a service, or has a pattern for it; a policy for all says nothing of one.
+    /// Whether the file names the service or has a pattern for it. The defaults do not count.
     pub fn lists(&self, service: &ServiceName) -> bool {
         self.services.lists(service)
     }
@@ -199,13 +199,13 @@ impl Config {
         self.services.effective(service).tune
     }
 
-    /// Whether any policy may be changed so.
+    /// Whether any policy allows tuning.
     pub fn tunes(&self) -> bool {
         self.services.tune()
     }
 
-    /// The same with another policy over what is written for a service, as it would be written below `circuit_breaker`. It replaces
-    /// one from before. `None` where it contradicts what is written.
+    /// Returns a copy with `policy`, a `circuit_breaker` map, layered over the service's settings in place of any
+    /// earlier tuning. Returns `None` if they contradict each other.
     pub fn tuned(&self, service: &ServiceName, policy: &str) -> Option<Self> {
         let node = Node::parse(policy).ok()?;
         Some(Self { services: self.services.tuned(service, &Found::top(&node))?, ..self.clone() })
@@ -216,7 +216,7 @@ impl Config {
         self.services.effective(service).fallback.as_ref()
     }
 
-    /// How the services that the file names are pinged, those that are.
+    /// Returns the health checks of the services that the file names.
     pub fn health_checks(&self) -> BTreeMap<ServiceName, HealthCheck> {
         let named = self.names().filter_map(|name| ServiceName::parse(name).ok());
         named
@@ -225,7 +225,7 @@ impl Config {
             .collect()
     }
 
-    /// What is told about a service's breaker.
+    /// The metrics and alert settings of a service's breaker.
     pub fn monitoring_for(&self, service: &ServiceName) -> Monitoring {
         self.services.effective(service).monitoring
     }

@@ -1,13 +1,12 @@
-//! Gossip: what this host has to say goes out, what others say comes in, whatever becomes of chitchat meanwhile.
+//! Gossip: publishes this host's state and receives its peers', and survives crashes of chitchat.
 //!
-//! Chitchat (Scuttlebutt reconciliation) runs over the sealed transport in *lives*, each under a higher incarnation
-//! than the one before: it may die of its own assertions, and it must speak anew when somebody else claims our name.
-//! The transport and its socket outlive the lives. [`run`] is one task: it waits, then takes one synchronous turn over
-//! two values, `Publisher` (what to write, at most four times a second) and `Peers` (who is there and what they say),
-//! and hands the driver what changed without ever waiting for it. Beside it, for as long as a life lasts, `Dispatch`
-//! carries what cannot wait for chitchat's turns: the alert plane. Where membership is given, that is all there is.
+//! Chitchat (Scuttlebutt reconciliation) runs over the sealed transport. It restarts with a higher incarnation when one
+//! of its assertions fails or another agent claims our name; the transport and its socket stay. [`run`] is one task. It
+//! waits, takes one synchronous turn over `Publisher` (what to write, at most four times a second) and `Peers` (the
+//! members and their values), and sends the changes to the driver without waiting for it. Each incarnation also runs
+//! `Dispatch`, the alert plane, for news that cannot wait for chitchat. With static membership, chitchat does not run.
 //!
-//! `life` and `socket` are the only files that name chitchat.
+//! `chitchat_node` and `socket` are the only files that import chitchat.
 //!
 //! **Invariant:** every task here is noticed when it dies; nothing here decides anything about a breaker.
 
@@ -72,7 +71,7 @@ use crate::seal::{Received, SealedTransport};
 
 /// Gossips until told to shut down, then says goodbye within half a second.
 ///
-/// The socket is bound already and is read by nobody else. Dropped instead, gossip ends without a goodbye.
+/// The socket must be bound and have no other reader. Dropping the future ends gossip without a goodbye.
 pub async fn run(
     setup: GossipSetup,
     datagrams: Arc<dyn Datagrams>,
@@ -88,17 +87,17 @@ struct Gossip {
     interval: Duration,
     transport: Arc<SealedTransport>,
     seeds: Seeds,
-    /// How often a seed was greeted.
+    /// Round-robin counter for contacting seeds.
     greeted: usize,
     former: Former,
-    /// When peers that are missing were sought last in this life.
+    /// When this incarnation last tried a lost peer.
     sought: Option<MonoTime>,
     incarnation: u64,
     published: watch::Receiver<Published>,
     publisher: Publisher,
     pulse: Pulse,
     peers: Peers,
-    /// As `peers` showed them last.
+    /// The latest member list from `peers`.
     members: Vec<MemberView>,
     restarts: Restarts,
     told: DriverNews,
@@ -106,11 +105,11 @@ struct Gossip {
     own_pause: Arc<OwnPause>,
     rng: StdRng,
     is_near_size_limit: bool,
-    /// When it last spoke to peers before its turn.
+    /// When the last unscheduled exchange began.
     spoke_out: Option<MonoTime>,
 }
 
-/// Why a life ended.
+/// Why an incarnation ended.
 enum End {
     Shutdown,
     Died {
@@ -119,7 +118,7 @@ enum End {
     Outnumbered {
         by: u64,
     },
-    /// This agent was away for so long that chitchat would take its missed turns for a while.
+    /// This agent was paused for so long that chitchat would be slow to catch up on its missed turns.
     Away,
 }
 
@@ -196,7 +195,7 @@ impl Gossip {
         }
     }
 
-    /// A life with chitchat.
+    /// Runs one incarnation with chitchat.
     async fn gossiped(&mut self, shutdown: &CancellationToken) -> End {
         let (state, inbox) = StatePlane::open();
         let wires = Wires::lay(self.fittings(), state);
@@ -206,7 +205,7 @@ impl Gossip {
         }
     }
 
-    /// One life of chitchat, from its first turn to its end.
+    /// The event loop of one incarnation.
     async fn live(&mut self, mut life: Life, mut wires: Wires, shutdown: &CancellationToken) -> End {
         self.peers.begin_anew(self.incarnation);
         let now = self.transport.now();
@@ -219,7 +218,7 @@ impl Gossip {
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let wakes = life.wakes();
         loop {
-            // In this order: the end before all else, then what came, then what may be written by now.
+            // Shutdown and dead tasks come first, then received values, then writes that have become due.
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => {
@@ -230,7 +229,7 @@ impl Gossip {
                 why = life.death() => return End::Died { why },
                 why = wires.death() => return End::Died { why },
                 () = wakes.notified() => {}
-                // What woke us counts as seen; the turn is to look at it.
+                // Waking marks the value as seen, but the turn must still find it changed.
                 Ok(()) = self.published.changed() => self.published.mark_changed(),
                 _ = turns.tick() => self.greet_seed(&life),
             }
@@ -240,15 +239,15 @@ impl Gossip {
         }
     }
 
-    /// Writes what may be written, looks at everybody, tells the driver. Awaits chitchat's state and, after a pause,
-    /// a moment.
+    /// Publishes what is due, reads the peers' state and updates the driver. It awaits only chitchat's lock and, after
+    /// a pause, a short sleep.
     async fn turn(&mut self, life: &Life, wires: &Wires) -> Option<End> {
         let now = self.transport.now();
         if self.own_pause.turn(now) == Belief::Stale {
             if self.own_pause.absence() >= self.interval * TURNS_MISSED_MAX {
                 return Some(End::Away);
             }
-            // What was published waits and would wake us again at once.
+            // Without the sleep, a pending change to `published` would wake the loop again at once.
             tokio::time::sleep(TURN_MIN).await;
             return None;
         }
@@ -270,14 +269,14 @@ impl Gossip {
         self.outnumber(self.peers.outnumbered_by().max(wires.outnumbered_by())?, now)
     }
 
-    /// Ends the life to go above a namesake, unless that was done too often lately.
+    /// Ends this incarnation to outnumber another agent with our name, unless that has happened too often recently.
     fn outnumber(&mut self, by: u64, now: MonoTime) -> Option<End> {
         if !self.restarts.outnumber(now) {
             return None;
         }
         self.setup.counters.gossip_name_clashes.one();
         let (node, ours) = (&self.setup.node, self.incarnation);
-        // Should it go on, the notice says so.
+        // A lasting clash is reported as a notice instead.
         if !self.restarts.is_clashing(now) {
             tracing::error!(
                 node,
@@ -309,8 +308,8 @@ impl Gossip {
         }
     }
 
-    /// Exchanges with some peers at once, but no more often than eight times an interval. Joins are not pushed, but a host
-    /// that stays just short of judging goes with the majority, and this is how it learns that there is one.
+    /// Gossips with a few peers immediately, at most eight times an interval. Joins are not sent as alerts, so this is
+    /// how a host just short of its threshold learns that there is a majority to follow.
     fn speak_out_of_turn(&mut self, life: &Life, now: MonoTime) {
         if self.spoke_out.is_some_and(|at| now.since(at) < self.interval / 8) {
             return;
@@ -320,7 +319,7 @@ impl Gossip {
         live.sample(&mut self.rng, TOLD_AT_ONCE).for_each(|peer| life.gossip_with(*peer));
     }
 
-    /// Says so once when chitchat's list of incarnations nears the size that kills it.
+    /// Warns once when chitchat's list of incarnations nears the size that crashes it.
     fn watch_size(&mut self, digest_bytes: usize) {
         let is_near = digest_bytes * 10 >= DIGEST_BYTES_MAX * 7;
         if is_near && !self.is_near_size_limit {
@@ -331,7 +330,7 @@ impl Gossip {
     }
 
     fn raise_above(&mut self, incarnation: u64) {
-        // The last number there is cannot be outnumbered; whoever claims it keeps our name.
+        // `u64::MAX` cannot be outnumbered; an agent that claims it keeps our name.
         self.incarnation = incarnation.saturating_add(1);
         (self.setup.on_incarnation)(self.incarnation);
     }
@@ -373,25 +372,25 @@ impl Gossip {
     }
 }
 
-/// Turns are taken twice an interval, but not more often than a slow host bears, nor so seldom that a write waits.
+/// Turns run twice an interval within these bounds: shorter overloads a slow host, longer delays writes.
 const TURN_MIN: Duration = Duration::from_millis(25);
 const TURN_MAX: Duration = Duration::from_millis(250);
 
-/// Gossiping more often than this is asking for trouble: a hundred exchanges a second.
+/// The shortest gossip interval: a hundred exchanges a second.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// Turns chitchat may miss: it makes up for each, and composes messages that nobody gets. Each life costs peers an entry for
-/// ten minutes, so a short pause begins none.
+/// Most turns that chitchat may miss without a restart. It catches up on each with messages that are never sent. A
+/// restart costs peers an entry for ten minutes, so a short pause causes none.
 const TURNS_MISSED_MAX: u32 = 60;
 
-/// How many peers a host exchanges with at once that enters an opening or hears of one who does: as all others do so in
-/// that moment, each hears of most within two such rounds.
+/// Peers contacted immediately when this host or a peer enters an opening. All hosts do so at the same time, so each
+/// learns of most others within two rounds.
 const TOLD_AT_ONCE: usize = 3;
 
-/// How many peers hear a goodbye from us; they tell the others.
+/// Peers that get our goodbye directly; they relay it.
 const GOODBYES_MAX: usize = 3;
 
-/// How to keep the library's own log to errors: it warns of every lost datagram.
+/// The log filter that limits chitchat to errors. It would warn about every lost datagram.
 pub const QUIET: &str = "chitchat=error";
 
 #[cfg(test)]

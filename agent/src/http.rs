@@ -1,10 +1,10 @@
 //! The edge towards browsers, Prometheus and programs without a library: HTTP and JSON.
 //!
-//! It is asked on a Unix socket beside the agent's own, and if the configuration says so on an address too. `connections`
-//! takes in both, `rights` says who may do what, and each answer comes from the driver by its mailbox (`desk`), in the same
-//! words in which clients of the agent's own socket get theirs. Nothing here decides anything about a call.
+//! It listens on a Unix socket next to the agent's own, and optionally on a TCP address. `connections` accepts on both,
+//! `rights` authorizes, and `context` sends the driver the same requests that clients of the agent's socket do. Nothing
+//! here decides anything about a call.
 //!
-//! It lives beside the agent: whatever happens to it, calls are judged on.
+//! It runs as a separate task: if it fails, the breakers keep working.
 
 mod carried;
 mod connections;
@@ -36,13 +36,13 @@ use connections::serve;
 use desk::Desk;
 use rights::{Door, Keeper};
 
-/// Where the agent speaks HTTP.
+/// The HTTP listeners.
 #[derive(Debug, Default)]
 pub struct Doors {
     /// The socket beside the agent's own.
     pub socket: Option<UnixSocket>,
     pub address: Option<TcpListener>,
-    /// What allows more than reading over the address.
+    /// The token that grants write access over TCP.
     pub token: Option<Token>,
 }
 
@@ -52,11 +52,11 @@ pub struct Links {
     /// Changes when something has happened to a service.
     pub happened: watch::Receiver<u64>,
     pub config: watch::Receiver<Arc<Config>>,
-    /// The user the agent runs as, for whom the token speaks.
+    /// The user that the agent runs as. The token grants this user's rights.
     pub uid: Option<u32>,
 }
 
-/// Serves both doors until told to stop.
+/// Serves both listeners until `stop` is cancelled.
 pub async fn run(doors: Doors, links: Links, stop: CancellationToken) {
     let Links { mailbox, happened, config, uid } = links;
     let (envoy_log, logged) = mpsc::channel(proxies::LOGS_MAX);

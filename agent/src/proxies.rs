@@ -1,9 +1,9 @@
 //! The edge towards proxies of this host: HAProxy, Envoy and nginx.
 //!
-//! HAProxy's agent checks are answered here. Envoy and nginx ask over HTTP (`http/proxies`), and Envoy tells there how calls
-//! went. What passes the others is learned here, from where each tells it best, and goes to the driver by its mailbox.
+//! HAProxy's agent checks are answered here. Outcomes are read from HAProxy's statistics and nginx's log, and sent to
+//! the driver. Envoy and nginx ask over HTTP (`http/proxies`), where Envoy also reports its outcomes.
 //!
-//! It lives beside the agent: whatever happens to it, calls are judged on.
+//! It runs as a separate task: if it fails, the breakers keep working.
 
 mod desk;
 mod haproxy;
@@ -18,7 +18,7 @@ use crate::mail::Mail;
 
 pub(crate) use desk::Desk;
 
-/// Where proxies ask, and where they can be asked.
+/// The sockets shared with proxies.
 #[derive(Debug, Default)]
 pub struct Doors {
     /// For HAProxy's agent checks.

@@ -1,9 +1,8 @@
-//! The logs in which Envoy and nginx tell how calls went.
+//! Batches the call outcomes from Envoy's and nginx's logs for the driver.
 //!
-//! A call that had a permit is reported at once, because a service that comes back is steered by it. All others are gathered, and
-//! told four times a second, those that were alike together: so a busy proxy costs the driver little. What the driver was told, it
-//! may keep until it is told again, because an application may still report the same calls. So it is told once more when there is
-//! nothing new.
+//! A call with a permit is reported at once, because it steers a recovery. Other calls are sent four times a second,
+//! with equal ones merged, so a busy proxy costs the driver little. The driver may hold a batch until the next one,
+//! because an application may still report the same calls. So an empty batch follows the last one.
 
 use std::future::pending;
 use std::time::Duration;
@@ -20,11 +19,11 @@ pub struct ProxyLog {
     proxy: ProxyKind,
     mailbox: mpsc::Sender<Mail>,
     gathered: Gathered,
-    /// Whether it was said that there are lines which make no sense.
+    /// Whether an unparsable line has been logged.
     is_strange: bool,
 }
 
-/// What one line tells.
+/// One parsed log line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Line {
     /// How a call went that had a permit.
@@ -34,12 +33,12 @@ pub enum Line {
 }
 
 impl ProxyLog {
-    /// That of this proxy.
+    /// Creates an empty log for a proxy.
     pub fn new(proxy: ProxyKind, mailbox: mpsc::Sender<Mail>) -> Self {
         Self { proxy, mailbox, gathered: Gathered::default(), is_strange: false }
     }
 
-    /// Takes in a line; `None` for one that makes no sense.
+    /// Handles a line; `line` is `None` if `text` could not be parsed.
     pub async fn take(&mut self, text: &str, line: Option<Line>) {
         match line {
             Some(Line::Permitted(call)) => drop(self.mailbox.send(Mail::Permitted(call)).await),
@@ -53,7 +52,7 @@ impl ProxyLog {
         }
     }
 
-    /// Waits until there is something to tell the driver.
+    /// Waits until a batch is due.
     pub async fn due(&self) {
         self.gathered.due().await;
     }
@@ -64,19 +63,19 @@ impl ProxyLog {
     }
 }
 
-/// Calls that wait to be told, in order: how many fail in a row, and which instances take turns in it, decides who is refused. Only
-/// what comes between two failures is put together.
+/// Pending calls in order. Order matters because consecutive failures, and their instances, decide what is refused. So
+/// only calls between two failures are merged.
 #[derive(Debug, Default)]
 struct Gathered {
     calls: Vec<ProxiedCalls>,
-    /// Where those begin that came after the last failure.
+    /// The index of the first call after the last failure.
     since_failure: usize,
-    /// When they are to be told; `None` while nothing has happened.
+    /// When the batch is due; `None` while idle.
     due: Option<Instant>,
 }
 
 impl Gathered {
-    /// One more call to a service, or to an instance of it. It is lost where too many different ones wait already.
+    /// Adds a call to a service or instance. It is dropped if the batch is full.
     fn add(&mut self, service: String, call: CallReport) {
         self.due.get_or_insert_with(|| Instant::now() + TOLD_EVERY);
         let call = CallReport { duration_us: call.duration_us.map(rounded), ..call };
@@ -92,7 +91,7 @@ impl Gathered {
         }
     }
 
-    /// Waits until they are to be told: for ever, if nothing has happened.
+    /// Waits until the batch is due; forever while idle.
     async fn due(&self) {
         match self.due {
             Some(due) => sleep_until(due).await,
@@ -100,7 +99,7 @@ impl Gathered {
         }
     }
 
-    /// All that wait.
+    /// Removes and returns the pending calls.
     fn take(&mut self) -> Vec<ProxiedCalls> {
         self.due = (!self.calls.is_empty()).then(|| Instant::now() + TOLD_EVERY);
         self.since_failure = 0;
@@ -108,13 +107,13 @@ impl Gathered {
     }
 }
 
-/// A duration with its first six binary digits, so that many calls are alike. It is up to 3 % too short.
+/// Truncates a duration to six significant bits, so that more calls merge. The result is up to 3 % too short.
 fn rounded(us: u64) -> u64 {
     let lost = (u64::BITS - us.leading_zeros()).saturating_sub(6);
     us >> lost << lost
 }
 
-/// So much is shown of a line that makes no sense.
+/// How much of an unparsable line is logged.
 const SHOWN_MAX: usize = 200;
 
 /// How long calls wait. Applications report theirs within a tenth of a second.
@@ -149,7 +148,7 @@ mod tests {
         assert!(tokio::time::timeout(Duration::from_secs(3_600), gathered.due()).await.is_err());
     }
 
-    /// Of two instances that fail in turn neither may look as if it failed alone, and a failure now and then is no row of them.
+    /// Instances that fail alternately must not seem to fail alone, and scattered failures must not seem consecutive.
     #[test]
     fn failures_stay_in_their_places() {
         let mut gathered = Gathered::default();

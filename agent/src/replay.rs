@@ -1,9 +1,8 @@
 //! A recorded or invented sequence of calls, played through one policy offline, in virtual time.
 //!
-//! It is how a policy is tuned before it is trusted: the registry that answers here is the one that answers in the
-//! agent. Two things differ by intent. Nobody waits: time is what the trace says. And Open becomes HalfOpen only when
-//! somebody asks, so that a trace alone decides what happens; leases, `max_wait` and the end of operators' states take
-//! effect at their own time, before the next line.
+//! Use it to tune a policy before deploying it. It runs the agent's own registry, with two deliberate differences. Time
+//! comes from the trace. And Open becomes HalfOpen only on an acquire, so that the trace alone decides what happens.
+//! Leases, `max_wait` and overrides expire at their own time, before the next line.
 
 mod calls;
 mod error;
@@ -38,7 +37,7 @@ pub use error::ReplayError;
 pub use lines::{Lines, unzipped};
 pub use warned::{Warned, warned};
 
-/// What followed from one line of a trace.
+/// The result of one line of a trace.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Outcomes {
     at_ms: u64,
@@ -62,7 +61,7 @@ pub struct Replay<'a> {
     registry: Registry,
     rng: StdRng,
     now: MonoTime,
-    /// What was asked under a name: a permit, or nothing if that was refused.
+    /// The permit acquired under each token; `None` if it was refused.
     tokens: BTreeMap<String, Option<PermitId>>,
 }
 
@@ -90,14 +89,14 @@ impl<'a> Replay<'a> {
         })
     }
 
-    /// A call wants to go at that time, which is not before that of another. Its permit, if it has one; nothing if it is refused.
+    /// Acquires at `now`, which must not go backwards. Returns `None` if refused, otherwise the call's permit, if any.
     pub(crate) fn begin(&mut self, now: MonoTime) -> Option<Option<PermitId>> {
         self.now = now;
         let (allowed, permit) = self.ask();
         allowed.then_some(permit)
     }
 
-    /// It has ended.
+    /// Reports the outcome of a permitted call.
     pub(crate) fn end(&mut self, now: MonoTime, permit: PermitId, call: &Call) {
         self.now = now;
         self.report(Some(permit), call);
@@ -110,10 +109,10 @@ impl<'a> Replay<'a> {
             .map_or(StateKind::Closed, |view| view.breaker.state().kind())
     }
 
-    /// Plays one line, and holds it to what it expects, if it does (`expect_state`, `expect_allowed`, …).
+    /// Plays one line and checks its expectations (`expect_state`, `expect_allowed`, …).
     ///
     /// # Errors
-    /// [`ReplayError`]; but for [`ReplayError::Disappointed`] nothing has changed.
+    /// [`ReplayError`]. The state is unchanged, except after [`ReplayError::Disappointed`].
     pub fn line(&mut self, text: &str) -> Result<Outcomes, ReplayError> {
         let Line { step, expectations } = Line::parse(text)?;
         let outcomes = self.step(&step)?;
@@ -186,7 +185,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// How long a call took where the line does not say: a slow one was slow.
+    /// The default duration of a call. For a slow call, it is long enough to count as slow.
     fn usual_duration(&self, op: Op) -> Option<Duration> {
         let limit = self.config.policy_of(&self.service).conditions.slow_call_duration;
         (op == Op::Slow).then(|| limit + Duration::from_millis(1))
@@ -239,7 +238,7 @@ impl<'a> Replay<'a> {
 
     fn report(&mut self, permit: Option<PermitId>, call: &Call) {
         if let Some(permit) = permit {
-            // One whose lease has run out is unknown, and counts no more.
+            // An expired permit is unknown and no longer counts.
             self.with_turn(|registry, turn| registry.report(turn, permit, call).ok());
         }
     }
@@ -247,7 +246,7 @@ impl<'a> Replay<'a> {
     fn with_turn<T>(&mut self, act: impl FnOnce(&mut Registry, &mut Turn<'_>) -> T) -> T {
         let (now, caller) = (self.now, Caller::User(0));
         let done = act(&mut self.registry, &mut Turn { now, caller, rng: &mut self.rng, rulings: self.config });
-        // Nobody is told of anything.
+        // A replay discards the effects.
         *self.registry.effects() = Effects::default();
         done
     }
@@ -321,7 +320,7 @@ fn percent(rate: Rate) -> Number {
     }
 }
 
-/// Most names of asks that are remembered, used or not: hours of a recording, and some 200 MB with names of uuids.
+/// Most tokens remembered, used or not: hours of a recording, about 200 MB with UUIDs.
 const TOKENS_MAX: usize = 1_000_000;
 
 #[cfg(test)]

@@ -1,23 +1,23 @@
-//! The sealed transport: messages between agents, encrypted, authenticated, never twice, never from another life.
+//! The sealed transport: encrypts and authenticates messages between agents, and rejects replays even across restarts.
 //!
-//! Every datagram says, under the seal, who sent it (a boot id drawn anew in each life), its number in that life, and
-//! the boot id of the receiver as last heard there. It is used only if it names *this* life of the receiver and its
-//! number is new for its sender. So a recording does nothing: in the same life the number is known, in a later one the
-//! receiver's boot id is. A recording of a sender's former life fails by that life's numbers, which are kept.
+//! Each datagram's sealed header has the sender's boot id (random for each start), a counter, and the receiver's last
+//! known boot id. It is accepted only if it names the receiver's *current* boot id and its counter is new for the
+//! sender. So a replay fails on the counter or, after the receiver restarts, on the boot id. Counters of a sender's
+//! earlier boots are kept, so those cannot be replayed either.
 //!
-//! First contact: a datagram that names no or another life of the receiver is not used, however genuine. It is answered
-//! by a *hello*, which is no longer than what it answers, names the asker's life (so it is no recording itself) and the
-//! datagram it answers; the asker learns the boot id and sends its message once more. Who knows whom is kept by
-//! address and forgotten freely; the numbers of senders must not be forgotten, so when their table is full, the
-//! transport takes a new boot id, which makes all recordings stale at once, and begins with an empty table.
+//! First contact: an authentic datagram with a missing or stale receiver boot id is answered with a *hello* instead of
+//! being delivered. The hello is no longer than that datagram and names its boot id and counter, so it cannot be a
+//! replay itself. The sender learns the boot id and resends its message. Boot ids are cached by address and may be
+//! evicted, but senders' counters may not. When their table is full, the transport takes a new boot id, which
+//! invalidates all recorded datagrams, and clears the table.
 //!
 //! Without a key the same framing and the same checks hold, but only between loopback addresses.
 //!
 //! [`Seal`] is a value: `now` and the generator are arguments, and it does no I/O; [`SealedTransport`] is the thin shell
 //! around it.
 //!
-//! **Invariant:** bytes that do not open are counted, and where they came from is noted for people (`refusals`), and nothing
-//! else: no reply, no parser, no memory of them.
+//! **Invariant:** a datagram that does not open is only counted and its source noted for diagnostics (`refusals`). It
+//! is never answered, parsed or stored.
 
 mod contacts;
 mod envelope;
@@ -48,18 +48,18 @@ use crate::core::time::MonoTime;
 use crate::counters::{Count, Counters};
 use keyring::Keyring;
 
-/// What a message is about: it decides who reads it.
+/// The channel that a message belongs to, which selects its reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plane {
     /// Chitchat's messages.
     State,
     /// News that cannot wait for chitchat's turn.
     Alert,
-    /// What somebody wants to see of all hosts at once.
+    /// Queries to all hosts, and their answers.
     Question,
 }
 
-/// The state of one life of the sealed transport.
+/// The state of the sealed transport.
 #[derive(Clone, Debug)]
 pub struct Seal {
     keyring: Option<Keyring>,
@@ -68,9 +68,9 @@ pub struct Seal {
     counter: u64,
     /// The number of the last message sealed.
     message: u32,
-    /// Numbers of those who named this life.
+    /// Replay windows of senders that have named our current boot id.
     senders: BTreeMap<BootId, Window>,
-    /// Numbers of those who have not.
+    /// Replay windows of senders that have not.
     strangers: BTreeMap<BootId, Window>,
     contacts: Contacts,
     partials: Partials,
@@ -85,18 +85,18 @@ pub struct Outgoing {
     pub datagram: Vec<u8>,
 }
 
-/// What opening a datagram came to.
+/// The result of opening a datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Opened {
     /// Nothing: refused and counted, or a part of a message whose rest is missing.
     Nothing,
     /// A whole message.
     Message {
-        /// Who reads it.
+        /// The plane that it belongs to.
         plane: Plane,
         message: Vec<u8>,
     },
-    /// The transport's own business: these are to be sent.
+    /// Handshake datagrams that the caller must send.
     Send(Vec<Outgoing>),
 }
 
@@ -109,7 +109,7 @@ pub enum SealError {
     /// Without a key nothing is sent beyond loopback.
     #[error("{to} is beyond loopback, and there is no key")]
     NonLoopback {
-        /// Where it was to go.
+        /// The destination.
         to: SocketAddr,
     },
 }
@@ -129,7 +129,7 @@ impl Plane {
 }
 
 impl Seal {
-    /// A new life. Without a keyring it speaks with loopback addresses only.
+    /// Starts with a fresh boot id. Without a keyring, only loopback addresses are allowed.
     pub fn new(keyring: Option<Keyring>, counters: Arc<Counters>, rng: &mut impl CryptoRng) -> Self {
         Self {
             keyring,
@@ -150,17 +150,17 @@ impl Seal {
         self.keyring = Some(keyring);
     }
 
-    /// Whether somebody was heard at that address, so that a message there is used when it arrives.
+    /// Whether a boot id is known for the address, so that a message needs no handshake.
     pub fn knows(&self, address: SocketAddr) -> bool {
         self.contacts.at(address).is_some()
     }
 
-    /// Notes that whoever reads a message from there cannot use it.
+    /// Records that a message from this address was unusable.
     pub fn refuse(&mut self, from: SocketAddr, why: Refusal, now: MonoTime) {
         self.refusals.note(from, why, now);
     }
 
-    /// Whose datagrams have been refused for some seconds, and why.
+    /// Returns the addresses whose datagrams have been refused for some seconds, with the reasons.
     pub fn refused_lately(&self, now: MonoTime) -> Vec<(SocketAddr, Refusal)> {
         self.refusals.lasting(now)
     }
@@ -219,8 +219,8 @@ impl Seal {
         self.take(from, header, &unread, now, rng)
     }
 
-    /// Whether the number is new for its sender; it is taken. Numbers of strangers, who have not named this life yet,
-    /// may be forgotten: all they can bring about is a hello.
+    /// Records the counter and returns whether it is new for its sender. Windows of strangers, which have not named our
+    /// boot id, may be evicted: their replays cause at most a hello.
     fn is_new(&mut self, header: Header, is_meant: bool) -> bool {
         let sender = header.sender;
         if is_meant && !self.senders.contains_key(&sender) {
@@ -235,7 +235,7 @@ impl Seal {
         self.strangers.entry(sender).or_insert_with(Window::new).take(header.counter)
     }
 
-    /// The opened text, or what kept it closed, counted.
+    /// Returns the plaintext, or counts the reason why the datagram does not open.
     fn text_of(&mut self, from: SocketAddr, datagram: &[u8], now: MonoTime) -> Option<Vec<u8>> {
         let counters = &self.counters;
         let (counter, why) = if self.is_beyond(from) {
@@ -260,7 +260,7 @@ impl Seal {
         None
     }
 
-    /// Uses a datagram that is genuine, new, and meant for this life.
+    /// Handles a datagram that is authentic, new and addressed to our boot id.
     fn take(
         &mut self,
         from: SocketAddr,
@@ -292,7 +292,7 @@ impl Seal {
         }
     }
 
-    /// Tells a sender that names another life which one this is.
+    /// Sends our boot id to a sender that does not know it.
     fn hello(&mut self, to: SocketAddr, header: Header, now: MonoTime, rng: &mut impl CryptoRng) -> Opened {
         if !self.contacts.may_greet(now) {
             return self.refused(|c| &c.seal_hellos_withheld);
@@ -302,7 +302,7 @@ impl Seal {
         Opened::Send(vec![self.close(to, Some(header.sender), body, rng)])
     }
 
-    /// Learns who is at an address a message was sent to, and sends the message again if it was the first one.
+    /// Handles a hello: records the peer's boot id, and resends the message if it was the first to that address.
     fn greeted(&mut self, sender: BootId, answers: u64, now: MonoTime, rng: &mut impl CryptoRng) -> Opened {
         let Some(contact) = self.contacts.answered(answers) else { return Opened::Nothing };
         // An agent may answer from another address than the one it is reached at; both lead to it.
@@ -337,7 +337,7 @@ impl Seal {
         Outgoing { to, datagram }
     }
 
-    /// Takes a new boot id: what named the old one is stale from now on, so the senders' numbers are no longer needed.
+    /// Takes a new boot id. Datagrams that name the old one become stale, so the replay windows can be dropped.
     fn renew(&mut self, rng: &mut impl CryptoRng) {
         self.counters.seal_renewals.one();
         self.boot = BootId::draw(rng);
@@ -359,17 +359,16 @@ impl Seal {
     }
 }
 
-/// Bytes a datagram is longer than the message it carries whole.
+/// Bytes added to a message that fits in one datagram.
 pub const OVERHEAD: usize = envelope::OVERHEAD + header::PART_HEADER_LEN;
 
 /// Longest datagram of ours in bytes.
 pub const DATAGRAM_MAX: usize = OVERHEAD + header::PART_MAX;
 
-/// Most lives of senders whose numbers are kept: four lives each of the 500 hosts of a pool, 330 KB. Full, it costs
-/// every peer one more round trip, once.
+/// Most replay windows: four boots for each of 500 hosts, 330 KB. An overflow costs each peer one extra round trip.
 pub const SENDERS_MAX: usize = 2_048;
 
-/// Most strangers whose numbers are kept: half a pool making its first contact at once.
+/// Most replay windows of strangers: half a pool making first contact at once.
 const STRANGERS_MAX: usize = 256;
 
 #[cfg(test)]

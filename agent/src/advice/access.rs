@@ -1,7 +1,7 @@
 //! Access logs as proxies and web servers write them: nginx and Apache (common and combined), Envoy, HAProxy, and JSON.
 //!
-//! Each line tells by itself which of them it is. Which service was called is what the proxy calls its backend; where a log does not
-//! say it, all calls are to one.
+//! The format is detected per line. The service is the proxy's backend; if the log has none, all calls count as one
+//! service.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -52,7 +52,7 @@ pub enum AccessError {
         .0.as_ref().map(|first| format!("; the first line is {first:?}")).unwrap_or_default()
     )]
     NoCalls(Option<String>),
-    /// More than are kept.
+    /// The file exceeds a limit.
     #[error("more than {CALLS_MAX} calls; split the file")]
     TooMany,
 }
@@ -103,7 +103,7 @@ impl ServiceCalls {
         Self { service, calls, failed }
     }
 
-    /// Calls that are known otherwise than by a log: when each began, in milliseconds, how long it took, and whether it failed.
+    /// Builds calls without a log, from each one's start in milliseconds, its duration, and whether it failed.
     pub(crate) fn made(service: &str, calls: impl Iterator<Item = (u64, Duration, bool)>) -> Self {
         let call = |(began_ms, took, failed): (u64, Duration, bool)| Logged {
             began_ms,
@@ -140,7 +140,7 @@ impl Logged {
     }
 }
 
-/// Web servers write whole seconds: the calls of one ended in their order, and not all at its beginning.
+/// Spreads the calls of each second across it in order, because web servers log only whole seconds.
 fn spread(calls: &mut [Logged]) {
     let ended = |call: &Logged| call.began_ms + u64::from(call.took_ms);
     if calls.iter().any(|call| ended(call) % 1_000 != 0) {
@@ -162,7 +162,7 @@ fn read(line: &str) -> Option<(String, Logged)> {
     if let Some(began_ms) = rfc3339(time) {
         return of_envoy(began_ms, rest);
     }
-    // HAProxy's own stands in a line of syslog, whose process is in brackets too.
+    // HAProxy logs through syslog, which also puts the process id in brackets.
     let is_process = !time.is_empty() && time.bytes().all(|byte| byte.is_ascii_digit());
     if is_process {
         let (_, rest) = rest.split_once('[')?;
@@ -173,8 +173,8 @@ fn read(line: &str) -> Option<(String, Logged)> {
     if before.contains('"') { None } else { of_web(at_ms, rest).or_else(|| of_haproxy(at_ms, rest)) }
 }
 
-/// `"GET / HTTP/1.1" 200 2326 "referrer" "agent" 0.005`: the time is that of the answer, and how long it took is what somebody has
-/// added, in seconds.
+/// `"GET / HTTP/1.1" 200 2326 "referrer" "agent" 0.005`: the timestamp is that of the response, and the optional last
+/// field is the duration in seconds.
 fn of_web(ended_ms: u64, rest: &str) -> Option<(String, Logged)> {
     let (_, rest) = unquoted(rest.trim_start())?;
     let status = rest.split_whitespace().next()?.parse().ok()?;
@@ -236,7 +236,7 @@ impl Logged {
     }
 }
 
-/// A number, also as a text, of which nginx makes several where it has tried several servers: then the last.
+/// Reads a number, which may be a string. nginx lists one per server tried, and the last counts.
 fn number(line: &Map<String, Value>, keys: &[&str]) -> Option<f64> {
     keys.iter().find_map(|key| match line.get(*key)? {
         Value::String(text) => text.rsplit([',', ' ']).next()?.parse().ok(),
@@ -255,10 +255,10 @@ fn unquoted(text: &str) -> Option<(&str, &str)> {
     text.strip_prefix('"')?.split_once("\" ")
 }
 
-/// Where JSON has the time, the beginning first.
+/// JSON keys for the time, with the start time preferred.
 const TIMES: [&str; 8] = ["start_time", "time_iso8601", "time_local", "@timestamp", "timestamp", "time", "msec", "ts"];
 
-/// Where JSON has the service, the best first.
+/// JSON keys for the service, in order of preference.
 const SERVICES: [&str; 9] = [
     "service",
     "upstream_cluster",

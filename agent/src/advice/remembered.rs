@@ -1,7 +1,7 @@
-//! The calls of a service as an agent remembers them: how often it was called, and when it failed, for how long and how much.
+//! Reconstructs a service's calls from the agent's history of call rates and incidents.
 //!
-//! Agents keep figures and incidents, no single calls. So calls are made from them: as many a second as there were, of which as many
-//! fail. Each incident has usual calls before and after it, so that a policy that trips for nothing shows.
+//! Agents keep no individual calls, so these are synthesized with the recorded call and failure rates. Normal traffic
+//! surrounds each incident, which exposes policies that trip falsely.
 
 use std::time::Duration;
 
@@ -17,12 +17,12 @@ struct Stretch {
     lasts_ms: u64,
     /// Calls in a thousand seconds.
     rate: u64,
-    /// Of a million calls.
+    /// Failures per million calls.
     failing: u64,
 }
 
 impl ServiceCalls {
-    /// Its calls around the incidents that are remembered, and as drills had them fail; `None` if there were none.
+    /// Synthesizes calls around the recorded incidents and drills. Returns `None` if there were none.
     pub fn remembered(
         service: &str,
         past: &PastPage,
@@ -44,7 +44,7 @@ impl ServiceCalls {
             // At first calls failed, perhaps many in a moment, and then they were refused.
             let noticed = Stretch::of(incident.noticed_ms.unwrap_or(0), cost.failed, usually.rate);
             let refused = Stretch::of(incident.lasted_ms.unwrap_or(incident.ago_ms), cost.refused, usually.rate);
-            // It was refused for longer than it failed: by so much as calls were refused that would have gone well.
+            // The outage was shorter than the opening, by the share of refused calls that would have succeeded.
             let failing = cost.spared_ppm.checked_div(cost.refused).unwrap_or(MILLION).clamp(FAILING_MIN, MILLION);
             let refused = Stretch { lasts_ms: (refused.lasts_ms * failing / MILLION).max(1), ..refused };
             let around = Stretch { rate: refused.rate, ..usually };
@@ -65,7 +65,7 @@ impl ServiceCalls {
 }
 
 impl Stretch {
-    /// So many calls in so long that all fail, and no fewer than usual.
+    /// A period in which all calls fail, at no less than the usual rate.
     fn of(lasts_ms: u64, calls: u64, usual_rate: u64) -> Self {
         let lasts_ms = lasts_ms.clamp(1, OUTAGE_MS);
         let rate = (calls * 1_000_000).div_ceil(lasts_ms).clamp(usual_rate, RATE_MAX.max(usual_rate));
@@ -96,13 +96,13 @@ const MILLION: u64 = 1_000_000;
 
 const DAY_MS: u64 = 86_400_000;
 
-/// So long before and after an incident calls go as usual.
+/// Normal traffic before and after each incident.
 const AROUND_MS: u64 = 5 * 60_000;
 
-/// So much of an outage says all that a policy does in it.
+/// Outages are cut to this length, which is enough to show a policy's behaviour.
 const OUTAGE_MS: u64 = 10 * 60_000;
 
-/// In a thousand seconds. With fewer calls nothing trips, and more take long to play: at 200 a second a policy shows what it does.
+/// Calls per thousand seconds. Fewer trip nothing, and more than 200 a second only slow the replay down.
 const RATE_MIN: u64 = 200;
 const RATE_MAX: u64 = 200_000;
 

@@ -24,7 +24,7 @@ pub struct Verdict {
     pub lost: u64,
     /// How often the breaker would have tripped.
     pub trips: u64,
-    /// How often for nothing: most of the calls that it refused went well.
+    /// Trips in which most of the refused calls would have succeeded.
     pub false_trips: u64,
 }
 

@@ -1,14 +1,14 @@
-//! Writes settings of one service into a configuration as people have written it: comments, order and everything else stay.
+//! Edits one service's settings in a configuration file, preserving comments, order and layout.
 //!
-//! Works on lines, and knows the ways in which people write this file: blocks, and braces on one line. What it cannot change it
-//! leaves alone, so whoever uses it loads what comes out, and looks at what that changes.
+//! It works on lines and supports block style and single-line braces. It leaves anything else alone, so the caller must
+//! load the result and check what changed.
 
 use std::borrow::Cow;
 
 use crate::core::name::ServiceName;
 
-/// The text with these settings, in braces, below the service's `circuit_breaker`; `None` if it is written in a way that this does not
-/// know.
+/// Returns `text` with `policy`, a map in braces, merged into the service's `circuit_breaker`. Returns `None` if the
+/// file's style is unsupported.
 pub fn amended(text: &str, service: &ServiceName, policy: &str) -> Option<String> {
     let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
     let mut settings = Vec::new();
@@ -34,7 +34,7 @@ fn flatten(policy: &str, path: &[&str], settings: &mut Vec<(Vec<String>, String)
     Some(())
 }
 
-/// Sets what is at the end of a path that begins below a line, or at the top.
+/// Sets the value at `path`, starting below the line `above` or at the top level.
 fn amend(lines: &mut Vec<String>, above: Option<usize>, path: &[&str], value: &str) -> Option<()> {
     let (key, rest) = path.split_first()?;
     let Some(at) = child(lines, above, key) else {
@@ -43,7 +43,7 @@ fn amend(lines: &mut Vec<String>, above: Option<usize>, path: &[&str], value: &s
         let inner = above.map_or(String::new(), |above| inner_indent(lines, above));
         let is_section = above.is_none() && !rest.is_empty();
         let text = if is_section { format!("{}:", quoted(key)) } else { nested(path, value) };
-        // As its neighbours end.
+        // Keep the file's line endings.
         let line_end = if lines.first().is_some_and(|line| line.ends_with('\r')) { "\r" } else { "" };
         lines.insert(at, format!("{inner}{text}{line_end}"));
         if at + 1 == lines.len() {
@@ -65,7 +65,7 @@ fn amend(lines: &mut Vec<String>, above: Option<usize>, path: &[&str], value: &s
     }
 }
 
-/// Braces with this among what they have.
+/// Returns a map in braces with the value merged in.
 fn merged(text: &str, path: &[&str], value: &str) -> Option<String> {
     let (key, rest) = path.split_first()?;
     let (mut items, after) = flow(text)?;
@@ -90,7 +90,7 @@ fn nested(path: &[&str], value: &str) -> String {
     above.iter().rev().fold(format!("{}: {value}", quoted(last)), |inner, key| format!("{}: {{{inner}}}", quoted(key)))
 }
 
-/// What stands between braces, apart by its commas, and what follows them.
+/// Splits a map in braces into its items and the text after it.
 fn flow(text: &str) -> Option<(Vec<String>, &str)> {
     let inner = text.trim().strip_prefix('{')?;
     let (mut depth, mut quote, mut items, mut from) = (0, None, Vec::new(), 0);
@@ -125,7 +125,7 @@ fn child(lines: &[String], above: Option<usize>, wanted: &str) -> Option<usize> 
     range.clone().zip(&lines[range]).find(|(_, line)| is_content(line) && is_it(line)).map(|(at, _)| at)
 }
 
-/// A key and everything below it, with the comments that are moved in as far.
+/// The lines of a key and its children, including indented comments.
 fn block(lines: &[String], key: usize) -> std::ops::Range<usize> {
     let is_below = |line: &String| !line.trim().is_empty() && indent(line) > indent(&lines[key]);
     let reach = lines[key + 1..].iter().take_while(|line| !is_content(line) || is_below(line));
@@ -133,7 +133,7 @@ fn block(lines: &[String], key: usize) -> std::ops::Range<usize> {
     key..key + 1 + below.iter().rposition(|is_below| *is_below).map_or(0, |last| last + 1)
 }
 
-/// How far what stands below a key is moved in.
+/// The indentation of a key's children.
 fn inner_indent(lines: &[String], key: usize) -> String {
     let first = lines[key + 1..].iter().find(|line| is_content(line)).map(|line| indent(line));
     " ".repeat(first.filter(|first| *first > indent(&lines[key])).unwrap_or(indent(&lines[key]) + 2))
@@ -189,7 +189,7 @@ fn indent(line: &str) -> usize {
     line.len() - line.trim_start_matches(' ').len()
 }
 
-/// A name as a key: in quotes, unless nothing in it means anything.
+/// Quotes a name for use as a key if it has special characters.
 fn quoted(name: &str) -> String {
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
     if is_plain && name.starts_with(|c: char| c.is_ascii_alphabetic()) {

@@ -1,11 +1,10 @@
-//! Settings of judging together: what the word of others may do here, how soon, and how long an opening lasts.
+//! Settings for cluster decisions: the authority of peers' evidence, the span judged, and the length of an opening.
 //!
-//! One section for the whole agent, because these are promises hosts make to each other: hosts that judge over other
-//! spans, or open for other times, disagree about the same evidence. A host may still be told to hold back
-//! (`authority`), which harms nobody else. Which cluster it is stands in `gossip.cluster`; without gossip all of this
-//! means nothing.
+//! They apply to the whole agent and should match on all hosts, or hosts would disagree about the same evidence. Only
+//! `authority` can differ without harm to others. The cluster's name is `gossip.cluster`. Without gossip these settings
+//! have no effect.
 //!
-//! The spans are those that hosts tell their calls over, four times as long each; anything between them has no counts.
+//! Hosts publish counts for fixed spans, each four times the previous one, so only those spans can be chosen.
 
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use super::unit::{Between, millis};
 /// How this agent judges together with others.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterSettings {
-    /// What the word of others may do here.
+    /// What peers' evidence may do on this host.
     pub authority: Sourced<Authority>,
     /// The shortest span judged. Shorter opens sooner, with fewer failed calls, and also on a blip as short.
     pub sustained: Sourced<Sustained>,
@@ -31,7 +30,7 @@ pub struct ClusterSettings {
     pub recovery_timeout: Sourced<Duration>,
 }
 
-/// One of the spans that calls are told over.
+/// One of the spans that counts are published for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sustained(usize);
 
@@ -107,11 +106,11 @@ const KEYS: &[&str] = &["authority", "sustained", "recovery_timeout"];
 /// 64 ms: a blip shorter than half of it opens nothing, and one that opens a service costs few more calls than itself.
 const SUSTAINED: Sustained = Sustained(1);
 
-/// As long as many a hiccup: the first probe finds it over. Waiting for longer is outage, and probes are few.
+/// Many hiccups are over by the first probe. A longer wait would extend the outage, and probes are few.
 const RECOVERY: Duration = Duration::from_millis(100);
 
 /// Shortest time in Open: below this the news of an opening would not be everywhere before it ends.
 pub const RECOVERY_MIN: Duration = Duration::from_millis(100);
 
-/// Longest time in Open: whoever wants a service refused for longer than an hour is an operator and says so.
+/// Longest time in Open. Refusing a service for more than an hour takes an operator's override.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(60 * 60);

@@ -1,8 +1,8 @@
-//! What cannot both be meant: the checks between the fields of one merged policy.
+//! Consistency checks between the fields of one merged policy.
 //!
-//! They run on the merged layer of every name and pattern, because two layers that are fine alone can contradict each
-//! other. Each contradiction is said at the place of its more telling value and names the line of the other one. A
-//! service is never named: what a thousand services inherit is one fault.
+//! They run on the merged layer of every name and pattern, because two valid layers can contradict each other. An error
+//! points at the more relevant value and gives the other's line. It names no service, so a contradiction that a
+//! thousand services inherit is reported once.
 //!
 //! A threshold that can never be reached is a contradiction: a breaker that never trips looks like a healthy service.
 
@@ -21,14 +21,14 @@ use super::spelling::duration_text;
 /// Looks for contradictions in one merged layer.
 pub(super) struct Check<'a> {
     pub(super) layer: &'a Layer,
-    /// What it gives.
+    /// The policy built from the layer.
     pub(super) policy: &'a Policy,
     /// The key of every layer's `circuit_breaker:` map, by its number.
     pub(super) keys: &'a [String],
 }
 
 impl Check<'_> {
-    /// Adds all there are.
+    /// Adds all contradictions to `findings`.
     pub(super) fn run(&self, findings: &mut Findings) {
         self.window_type(findings);
         self.buckets(findings);

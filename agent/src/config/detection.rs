@@ -37,7 +37,7 @@ impl Setting for Option<Sensitivity> {
     }
 }
 
-/// What is left out is as with `adaptive`.
+/// Omitted keys take the defaults of `adaptive`.
 fn sensitivity(found: &Found<'_>, findings: &mut Findings) -> Option<Sensitivity> {
     let before = findings.count();
     let section = found.section(&["false_trip_every", "deploy_failures"], findings);

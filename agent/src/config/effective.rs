@@ -18,7 +18,7 @@ use super::setting::Count;
 use super::tuning::Tuning;
 use super::unit::{DURATION_MAX, Multiplier};
 
-/// All that holds for a service.
+/// The effective settings of a service.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Effective {
     pub(super) policy: Arc<Policy>,
@@ -41,7 +41,7 @@ impl Effective {
         }
     }
 
-    /// The same as a layer that nobody wrote, complete.
+    /// Converts back to a complete layer without origins.
     pub(super) fn layer(&self) -> Layer {
         let policy = &*self.policy;
         let (permits, successes) = match policy.half_open.verdict {
@@ -71,7 +71,7 @@ impl Effective {
         layer.latency_critical = unwritten(policy.latency_critical);
         layer.tune = unwritten(self.tune);
         layer.fallback = unwritten(self.fallback.clone());
-        // Which service has one is for `Config::health_checks`.
+        // `Config::health_checks` decides which services have one.
         layer.health_check = unwritten(None);
         layer.metrics_enabled = unwritten(self.monitoring.metrics_enabled);
         layer.alerts_enabled = unwritten(self.monitoring.alerts_enabled);
@@ -207,14 +207,14 @@ fn unwritten<T>(value: T) -> Option<Written<T>> {
     Some(Written { value, origin: None })
 }
 
-/// A window of time that says no size: ours, and Hystrix's.
+/// The default size of a time window, as in Hystrix.
 pub(super) const SPAN: Duration = Duration::from_secs(10);
 
 /// Its buckets: a tenth of the window leaves at once as time goes on.
 const BUCKETS: usize = 10;
 
-/// A count window that says no size: resilience4j's.
+/// The default size of a count window, as in resilience4j.
 const COUNT_SIZE: usize = 100;
 
-/// The longest backoff that is not written is so many recovery timeouts: two doublings.
+/// The default for the longest backoff, in recovery timeouts: two doublings.
 const BACKOFF_MAX_FACTOR: u32 = 4;

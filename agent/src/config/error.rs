@@ -1,16 +1,15 @@
-//! What is wrong with a configuration: every fault with its place, its key and what was expected instead.
+//! Configuration errors, each with its position, its key and what was expected.
 //!
-//! All faults are listed, in the order of the file: a user who fixes one at a time starts the agent a dozen times.
-//! Only a file that is no YAML at all has a single one, because nothing after it means anything.
+//! All errors are listed in file order, so that a user can fix them in one go. Invalid YAML gives a single error,
+//! because the rest cannot be parsed.
 //!
-//! What of the file is repeated in a message is cut and its control characters escaped, so that a hostile file can
-//! neither flood nor steer a terminal.
+//! Text quoted from the file is truncated and escaped, so that a hostile file cannot flood or control a terminal.
 
 use std::fmt;
 
 use super::lookalike::is_hidden;
 
-/// Where something stands in the file; both numbers count from 1, and are 0 for what is not in it.
+/// A position in the file. Both numbers count from 1, and are 0 for values from elsewhere.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     pub line: u32,
@@ -34,7 +33,7 @@ pub struct ConfigErrors {
 }
 
 impl Position {
-    /// Right behind a text.
+    /// The position just after `text`.
     pub(super) fn after(text: &str) -> Self {
         let last = text.rsplit('\n').next().unwrap_or_default();
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX).saturating_add(1);
@@ -108,7 +107,7 @@ impl Findings {
         self.0.len()
     }
 
-    /// Nothing if there was nothing; otherwise each fault once: two services can inherit the same contradiction.
+    /// Succeeds if there were no errors. Duplicates are removed, because services can inherit the same contradiction.
     ///
     /// # Errors
     /// All that was found, in the order of the file.
@@ -122,7 +121,7 @@ impl Findings {
     }
 }
 
-/// A character of the file as messages repeat it: none can move the cursor of a terminal, turn the line around or hide.
+/// Escapes a character for a message if it is invisible, moves the cursor or changes the text direction.
 pub(super) fn shown(character: char) -> impl Iterator<Item = char> {
     let is_seen = character == ' ' || !character.is_whitespace() && !is_hidden(character);
     let (escaped, plain) = if is_seen { (None, Some(character)) } else { (Some(character), None) };
@@ -132,5 +131,5 @@ pub(super) fn shown(character: char) -> impl Iterator<Item = char> {
 /// Longest key repeated in a message: the longest good one has a service's name and a kind in it, 320 bytes.
 const KEY_SHOWN_MAX: usize = 400;
 
-/// Most faults in one message: who has more than this reads the first screens of them and starts over.
+/// Most errors in one message: users read only the first few screens.
 pub(super) const ERRORS_SHOWN_MAX: usize = 100;

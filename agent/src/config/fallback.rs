@@ -1,10 +1,9 @@
 //! What an application does instead of a refused call, as its policy names it.
 //!
-//! Checked and shown here, and told to clients that ask for it; they do it. Names and settings follow
-//! the usual five: a cached answer, a fixed answer, a lesser function, another service, or the feature left out.
+//! Fallbacks are validated and shown here, and carried out by clients. Names and settings follow the usual five: a
+//! cached response, a default value, a degraded function, another service, or the feature turned off.
 //!
-//! A fallback is a value as a whole: the settings of one strategy mean nothing to another, so layers do not mix them,
-//! and `off` covers an inherited one.
+//! Layers replace a fallback as a whole, because strategies share no settings. `off` overrides an inherited one.
 
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ use super::tree::{Node, ScalarKind, Value};
 pub enum Fallback {
     /// Give the last good answer.
     CachedResponse {
-        /// If it is no older than this; needed, because an answer of unknown age is not one.
+        /// The oldest response to use. Required, because a response of unknown age is useless.
         max_age: Duration,
         /// Most answers kept; the application's own limit where left out.
         max_entries: Option<u64>,
@@ -32,7 +31,7 @@ pub enum Fallback {
     },
     /// Give this answer.
     DefaultValue { value: serde_json::Value },
-    /// Do with less.
+    /// Use reduced functionality.
     DegradedFunction,
     /// Ask others, in this order.
     AlternativeServices {
@@ -48,7 +47,7 @@ pub enum Fallback {
     FeatureOff,
 }
 
-/// What is told about a service's breaker.
+/// The metrics and alert settings of a service's breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Monitoring {
     /// Whether its figures are published.
@@ -63,7 +62,7 @@ impl Default for Monitoring {
     }
 }
 
-/// `off` covers an inherited fallback.
+/// `off` overrides an inherited fallback.
 impl Setting for Option<Fallback> {
     fn read(found: &Found<'_>, findings: &mut Findings) -> Option<Self> {
         match &found.node.value {

@@ -1,8 +1,8 @@
 //! Keys of other circuit breakers, and other words for our own.
 //!
-//! Most people come with a working policy of resilience4j, Hystrix, Envoy, Istio or Polly and paste it. An answer with ours is
-//! worth more than a list of all keys, so each known one is answered with its counterpart, and with its value as it is
-//! written here: `50` is `50%`, `30000` is `30s`. None is accepted: numbers without units mean something else in each of them.
+//! Many users paste a policy from resilience4j, Hystrix, Envoy, Istio or Polly. So the error for a known foreign key
+//! gives our equivalent and the converted value: `50` becomes `50%`, `30000` becomes `30s`. Foreign keys are never
+//! accepted, because numbers without units mean different things in each.
 //!
 //! Spellings are compared by their letters and digits alone, since the same key is `failureRateThreshold` in Java, in
 //! properties `failure-rate-threshold`, and ends a long path in Hystrix. The names are those of each one's own documentation.
@@ -12,20 +12,20 @@ use std::time::Duration;
 use super::spelling::{as_percentage, duration_text, other_duration};
 use super::tree::{Node, Scalar, ScalarKind, Value};
 
-/// Where else a key may belong: the keys of a policy, as seen from another place.
+/// The policy keys to suggest for a misplaced key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Elsewhere<'p> {
-    /// What leads from there to them: `circuit_breaker.`, or nothing.
+    /// The prefix that leads to them from the current section: `circuit_breaker.`, or nothing.
     pub(super) above: &'static str,
     /// Each as a path.
     pub(super) paths: &'p [&'p [&'p str]],
 }
 
-/// What a key of another breaker is here; `None` if it is known nowhere.
+/// Returns our equivalent of another breaker's key, if it is known.
 pub(super) fn counterpart(key: &str, node: &Node, elsewhere: Elsewhere<'_>) -> Option<String> {
     let letters = letters(key);
     let exact = KEYS.iter().find(|(spelling, ..)| *spelling == letters);
-    // The longest of those it ends with: Hystrix has whole paths in one word.
+    // Match the longest suffix, because Hystrix's keys are whole paths.
     let ending = KEYS.iter().filter(|(spelling, ..)| spelling.len() >= ENDING_MIN && letters.ends_with(spelling));
     if let Some((_, path, unit)) = exact.or_else(|| ending.max_by_key(|(spelling, ..)| spelling.len())) {
         let value = match &node.value {
@@ -43,14 +43,14 @@ pub(super) fn letters(key: &str) -> String {
     key.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
 }
 
-/// In what a number is over there.
+/// The unit of a foreign value.
 #[derive(Clone, Copy)]
 enum Unit {
     /// As here.
     Same,
     /// A whole percentage.
     Percent,
-    /// A part of one.
+    /// A fraction from 0 to 1.
     Fraction,
     Millis,
     Seconds,
@@ -61,7 +61,7 @@ enum Unit {
 }
 
 impl Unit {
-    /// The value as it is written here, if it is another text.
+    /// Converts the value to our notation, if that differs.
     fn here(self, scalar: &Scalar) -> Option<String> {
         let text = scalar.text.as_str();
         let number = (scalar.kind == ScalarKind::Number).then_some(text);
@@ -82,7 +82,7 @@ impl Unit {
     }
 }
 
-/// Spelling, the key here, and in what its numbers are.
+/// The foreign spelling, our key, and the foreign unit.
 const KEYS: &[(&str, &str, Unit)] = &[
     // resilience4j, the older names and those of its time limiter and bulkhead included.
     ("failureratethreshold", "failure_criteria.error_rate", Unit::Percent),
@@ -142,7 +142,7 @@ const KEYS: &[(&str, &str, Unit)] = &[
     ("durationofbreak", "recovery_timeout", Unit::Span),
     ("exceptionsallowedbeforebreaking", "failure_threshold", Unit::Same),
     ("attempttimeout", "timeout", Unit::Span),
-    // What people write by heart.
+    // Common guesses.
     ("failurerate", "failure_criteria.error_rate", Unit::Percent),
     ("errorpercentage", "failure_criteria.error_rate", Unit::Percent),
     ("errorratethreshold", "failure_criteria.error_rate", Unit::Percent),

@@ -1,13 +1,13 @@
-//! Names that are written alike: `é` is one character, or an `e` with an accent behind it.
+//! Lookup of names under Unicode normalization: `é` is one character, or an `e` with a combining accent.
 //!
-//! Keyboards make the first, some file systems and copied texts the second, and nobody can see which. Both are names of
-//! services, so what a file says of one holds for the other too, unless the file names both.
+//! Keyboards produce the first form, some file systems and pasted texts the second, and they look the same. So settings
+//! for one form also apply to the other, unless the file names both.
 
 use std::collections::BTreeMap;
 
 use icu_normalizer::{ComposingNormalizerBorrowed, DecomposingNormalizerBorrowed};
 
-/// What stands under a name, in the form it is asked for or else in another one.
+/// Looks a name up as given, then in its other normal forms.
 pub(super) fn find<'m, T>(map: &'m BTreeMap<Box<str>, T>, name: &str) -> Option<&'m T> {
     if let found @ Some(_) = map.get(name) {
         return found;

@@ -1,8 +1,8 @@
-//! Settings of gossip: where to listen, whom to call first, and the checks that keep it off open networks without a key.
+//! Gossip settings: addresses, seeds, and the checks that keep gossip on loopback unless there is a key.
 //!
-//! On by default, and on loopback: two agents of one host find each other once one is named as the other's seed, and
-//! nothing leaves the machine until somebody writes an address and a keyring. The port 7373 has no meaning; it is none
-//! that Serf, Consul or Docker gossip on (7946, 8301), so that it can run beside them.
+//! Gossip is on by default, on loopback: two agents on one host meet once one is the other's seed. Nothing leaves the
+//! machine until an address and a keyring are set. Port 7373 is arbitrary, but avoids those of Serf, Consul and Docker
+//! (7946, 8301).
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -19,13 +19,13 @@ use super::unit::{Between, millis};
 /// How this agent gossips.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GossipSettings {
-    /// Whether at all; the other settings mean nothing otherwise.
+    /// Whether gossip is enabled. If not, the other settings have no effect.
     pub on: Sourced<bool>,
-    /// Where it hears datagrams.
+    /// The UDP address to bind.
     pub listen: Sourced<SocketAddr>,
     /// Where others reach it; where it listens if nothing is written.
     pub advertise: Sourced<Option<SocketAddr>>,
-    /// Whom it calls first; at most [`SEEDS_MAX`].
+    /// The peers to contact first; at most [`SEEDS_MAX`].
     pub seeds: Sourced<Vec<Seed>>,
     /// Agents of other clusters are not heard.
     pub cluster: Sourced<PlainName>,
@@ -90,7 +90,7 @@ impl GossipSettings {
         }
     }
 
-    /// What cannot both be meant.
+    /// Reports settings that contradict each other.
     pub(super) fn check(&self, findings: &mut Findings) {
         if !self.on.value {
             return;

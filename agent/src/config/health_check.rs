@@ -1,10 +1,9 @@
-//! How a service is pinged, as its policy says it.
+//! The health check settings of a policy.
 //!
-//! `{instance}` stands for the last part of a service's name, so that one check written for `payments/*` is that of all its
-//! instances. A check without it is one of the service that writes it, and no other inherits it: ten instances with one
-//! address would be pinged ten times at the same place.
+//! `{instance}` stands for the last part of a service's name, so one check under `payments/*` covers all instances. A
+//! check without it is not inherited, or ten instances would all ping the same address.
 //!
-//! There is no TLS here: what has to be asked by HTTPS is asked by a command.
+//! TLS is not supported: use a command for HTTPS.
 
 use std::time::Duration;
 
@@ -29,7 +28,7 @@ pub struct HealthCheck {
     pub interval: Duration,
     /// How long it may take to answer.
     pub timeout: Duration,
-    /// So many pings must fail in a row, of all hosts together.
+    /// Consecutive failed pings, across all hosts, that make the service unhealthy.
     pub unhealthy_after: u32,
 }
 
@@ -63,7 +62,7 @@ pub enum Ping {
 }
 
 impl HealthCheck {
-    /// That of a service, if it has one: `own` says whether it was written for this very service.
+    /// Returns the check as it applies to a service, if it does. `own` is false for an inherited check.
     pub(super) fn of(&self, service: &ServiceName, own: bool) -> Option<Self> {
         let instance = service.as_str().rsplit('/').next().filter(|_| service.parent().is_some());
         let is_for_instances = self.ping.words().iter().any(|word| word.contains(INSTANCE));
@@ -84,7 +83,7 @@ impl HealthCheck {
         CheckPlan { interval: self.interval, unhealthy_after: self.unhealthy_after }
     }
 
-    /// What is wrong with the one of a service, now that its instance stands in it.
+    /// Validates the check after `{instance}` has been substituted.
     pub(super) fn fault(&self, service: &ServiceName) -> Option<String> {
         let (Ping::Http { address, .. } | Ping::Tcp { address } | Ping::Grpc { address, .. }) = &self.ping else {
             return None;
@@ -127,7 +126,7 @@ impl Ping {
     }
 }
 
-/// `off` covers an inherited check.
+/// `off` overrides an inherited check.
 impl Setting for Option<HealthCheck> {
     fn read(found: &Found<'_>, findings: &mut Findings) -> Option<Self> {
         match &found.node.value {
@@ -273,7 +272,7 @@ fn with_port(address: &str) -> String {
     if has_port { address.to_owned() } else { format!("{address}:80") }
 }
 
-/// Whether it can be one, once an instance stands in it.
+/// Whether the text can be an address once `{instance}` is substituted.
 fn is_address(text: &str) -> bool {
     let is_plain =
         |host: &str| !host.is_empty() && host.bytes().all(|b| b.is_ascii_graphic() && !b"/?#@\"{}$".contains(&b));

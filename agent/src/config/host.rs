@@ -13,7 +13,7 @@ use super::setting::{Shown, Word, Wrong};
 use super::source::{Flag, Overrides, Sourced};
 use super::tree::{Scalar, ScalarKind, Value};
 
-/// Who this agent is.
+/// This agent's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeSettings {
     /// Its id in gossip; the caller gives the host's name where nothing is written.
@@ -130,7 +130,7 @@ impl PlainName {
         &self.0
     }
 
-    /// A name of ours.
+    /// Wraps a built-in name without validation.
     pub(super) fn constant(name: &'static str) -> Self {
         Self(name.to_owned())
     }

@@ -1,7 +1,7 @@
 //! Settings of the agent's HTTP interface: a socket beside the agent's own, and an address for browsers and Prometheus.
 //!
-//! The address is off by default, and a port alone means loopback: what services a host calls is nobody else's business
-//! until somebody says so.
+//! The address is off by default, and a bare port means loopback, so the list of services that a host calls stays
+//! private unless configured otherwise.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

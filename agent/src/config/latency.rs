@@ -12,7 +12,7 @@ use super::setting::{Setting, Shown};
 use super::spelling::duration_text;
 use super::tree::{ScalarKind, Value};
 
-/// `off` covers an inherited limit.
+/// `off` overrides an inherited limit.
 impl Setting for Option<LatencyLimit> {
     fn read(found: &Found<'_>, findings: &mut Findings) -> Option<Self> {
         match &found.node.value {
@@ -44,7 +44,7 @@ fn limit(found: &Found<'_>, findings: &mut Findings) -> Option<LatencyLimit> {
             Duration::read(&found, findings).map(|at_most| LatencyLimit { quantile, at_most })
         }
         _ => {
-            // A wrong key has been answered.
+            // An unknown key has already been reported.
             if findings.count() == before {
                 found.complain(findings, "expected one of p50, p95 and p99, such as {p99: 2s}");
             }

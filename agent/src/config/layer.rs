@@ -1,13 +1,11 @@
-//! One layer of a policy: what one `circuit_breaker:` map writes, and how a more specific layer covers it.
+//! One layer of a policy: the values of one `circuit_breaker:` map, and how a more specific layer overrides them.
 //!
-//! A key is described once, in the table below, with its type and its path; reading, covering and showing follow from
-//! it. Each written value keeps which layer wrote it and where, so that a contradiction between two layers can name
-//! both lines and `config show` can say where every value comes from.
+//! The table below gives each key's type and path once; parsing, merging and display derive from it. Each value keeps
+//! its layer and position, so that a contradiction can name both lines and `config show` can give every source.
 //!
-//! Covering goes key by key, with two exceptions that keep the result meaningful. `permits` and `success_threshold`
-//! answer the same question, so either replaces both of the layers below. And a layer that makes the window a count
-//! (or a time) covers the other kind's type, size and buckets: 10 buckets of a time window mean nothing to a count.
-//! `fallback` and `health_check` are one value each: the settings of one sort mean nothing to another.
+//! Layers merge key by key, with two exceptions. `permits` and `success_threshold` are alternatives, so either replaces
+//! both in lower layers. A layer that switches the window between count and time discards the other kind's type, size
+//! and buckets. `fallback` and `health_check` are each replaced as a whole, because their variants share no settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,11 +26,11 @@ use super::tree::Value;
 use super::tuning::Tuning;
 use super::unit::Multiplier;
 
-/// A value and who wrote it.
+/// A value and its origin.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Written<T> {
     pub(super) value: T,
-    /// `None` for what nobody wrote.
+    /// `None` for a default.
     pub(super) origin: Option<Origin>,
 }
 
@@ -66,7 +64,7 @@ macro_rules! layer {
         pub(super) struct Layer {
             $(pub(super) $field: Option<Written<$type>>,)+
             pub(super) kinds: BTreeMap<Kind, KindLayer>,
-            /// Keys with a wrong value, already said: nothing can be concluded from their absence.
+            /// Keys whose invalid value was already reported. Later checks must not treat them as unset.
             pub(super) broken: BTreeSet<&'static [&'static str]>,
         }
 
@@ -88,7 +86,7 @@ macro_rules! layer {
                 }
             }
 
-            /// What is written, in the order of the table, kinds last.
+            /// Such a kind would never match a call.
             pub(super) fn rows(&self) -> Vec<Row> {
                 let mut rows = Vec::new();
                 $(if let Some(written) = &self.$field {
@@ -139,7 +137,7 @@ layer! {
     sustained: Option<Duration> = ["failure_criteria", "sustained"];
 }
 
-/// The keys of a policy as seen from beside one.
+/// The policy keys, as suggested from the section that contains `circuit_breaker`.
 pub(super) const IN_A_POLICY: Elsewhere<'_> = Elsewhere { above: "circuit_breaker.", paths: PATHS };
 
 const KINDS: &[&str] = &["failure_criteria", "kinds"];
@@ -178,7 +176,7 @@ impl Layer {
         self.covering(below)
     }
 
-    /// What this layer makes of the window, if it says.
+    /// The window type that this layer sets or implies.
     pub(super) fn window_kind(&self) -> Option<WindowType> {
         match self.window_size.as_ref().map(|written| written.value) {
             Some(WindowSize::Calls(_)) => Some(WindowType::Count),

@@ -1,19 +1,18 @@
 //! What looks like YAML and is not: the no-break space of a web page, typographic quotes of a word processor, the colon of a
 //! Chinese keyboard, a colon without a space behind it.
 //!
-//! To YAML all of them are letters, so that a file with one fails in another line, or says something else than people read
-//! in it. Nothing is mended here: where something is wrong anyway, the cause is added to the message. Only plain words that
-//! are in typographic quotes or have a foreign comma are refused by themselves, since a list of one strange kind is a list
-//! that never matches; in plain quotes they are taken as written.
+//! YAML treats these as ordinary letters, so the file fails on another line or means something unexpected. Nothing is
+//! repaired here: the likely cause is added to an existing error. Only unquoted words with typographic quotes or a
+//! non-ASCII comma are errors by themselves, because they would never match. In plain quotes they are taken literally.
 
 use breaker_client::text::visible;
 
-/// What in a text looks like something else, in words: `a no-break space, U+00A0`.
+/// Describes the first lookalike character in a text: `a no-break space, U+00A0`.
 pub(super) fn found_in(text: &str) -> Option<String> {
     text.chars().find_map(named)
 }
 
-/// The text as it looks: what seems a space, a colon or a letter of ASCII is one, what nobody sees is gone.
+/// Replaces lookalikes with their ASCII equivalents and removes invisible characters.
 pub(super) fn as_it_looks(text: &str) -> String {
     let looks = |c: char| match c {
         '“' | '”' | '„' | '‟' | '«' | '»' | '‘' | '’' | '‚' | '‛' => None,
@@ -35,12 +34,12 @@ pub(super) fn misquoted(word: &str) -> Option<String> {
     Some(format!("{}; in plain quotes it is taken as written", named(wrong?)?))
 }
 
-/// Whether a character is not seen itself and changes what else is seen.
+/// Whether a character is invisible but affects how other text is displayed.
 pub(super) fn is_hidden(c: char) -> bool {
     visible(c.encode_utf8(&mut [0; 4])) == "?" && c != '?'
 }
 
-/// A key of which the colon has no space behind it, so that all of it is one word: `mode` of `mode:0666`.
+/// Returns the key if the space after its colon is missing: `mode` for `mode:0666`.
 pub(super) fn key_without_space(text: &str) -> Option<&str> {
     let (key, value) = text.split_once(':')?;
     let is_key = key.starts_with(|c: char| c.is_ascii_alphabetic())
@@ -48,12 +47,12 @@ pub(super) fn key_without_space(text: &str) -> Option<&str> {
     (is_key && !value.is_empty() && !value.starts_with(' ') && !value.starts_with("//")).then_some(key)
 }
 
-/// Whether a plain word is a key with its value, which only look parted: `mode:0666`.
+/// Whether a plain scalar is `key` run together with its value: `mode:0666`.
 pub(super) fn is_key_of(word: &str, key: &str) -> bool {
     as_it_looks(word).strip_prefix(key).is_some_and(|rest| rest.trim_start().starts_with(':'))
 }
 
-/// What may be the cause where a file is no YAML: the nearest thing in that line or the few before that only looks right.
+/// Returns the likely cause of a syntax error: the nearest lookalike in that line or the few before it.
 pub(super) fn cause_before(text: &str, line: u32) -> Option<String> {
     let last = usize::try_from(line).ok()?;
     let before: Vec<(usize, &str)> = (1..=last).zip(text.lines()).skip(last.saturating_sub(LINES_BEFORE)).collect();
@@ -72,7 +71,7 @@ pub(super) fn cause_before(text: &str, line: u32) -> Option<String> {
     before.iter().rev().find_map(said)
 }
 
-/// A line break that only some editors show, in a comment: whoever sees it reads a setting where YAML reads on the comment.
+/// Finds a line break in a comment that only some editors show. The user sees a setting where YAML sees a comment.
 pub(super) fn setting_in_comment(text: &str) -> Option<(usize, String)> {
     let is_break = |c: char| matches!(c, '\u{b}' | '\u{c}' | '\u{85}' | '\u{2028}' | '\u{2029}');
     if !text.contains(is_break) {

@@ -61,7 +61,7 @@ impl Setting for Vec<Kind> {
         for (item, text) in texts {
             match Kind::parse(text) {
                 Err(error) => item.complain(findings, error),
-                // No call ends with it.
+                // Such a kind would never match a call.
                 Ok(_) if invisible_in(text).is_some() => {
                     item.complain(findings, format!("{} has an invisible character; type it anew", quoted(text)));
                 }

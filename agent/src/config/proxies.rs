@@ -1,7 +1,7 @@
-//! Settings of what proxies of this host are told, and of what is learned from them.
+//! Settings for the integration with proxies on this host.
 //!
-//! Everything is off until somebody writes it down. What a proxy serves itself, such as its statistics, is named here as the
-//! proxy's own configuration names it: by a socket's path or by an address.
+//! Everything is off by default. A proxy's own endpoints, such as its statistics, are given as in its configuration: by
+//! socket path or address.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use super::setting::{Shown, Word, Wrong};
 use super::source::Sourced;
 use super::tree::Scalar;
 
-/// What proxies are told, and where they tell how calls went.
+/// The integration with proxies on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxySettings {
     /// Where HAProxy's agent checks are answered.

@@ -10,7 +10,7 @@ pub fn schema() -> Value {
     let mut top = object("The configuration of breakerd.");
     let mut above: Vec<(usize, String)> = Vec::new();
     let mut said: Vec<&str> = Vec::new();
-    // Settings without a default follow their words, and examples of a setting stand between it and its own.
+    // A setting without a default follows its description. Examples come between a description and its setting.
     let mut is_used = false;
     let mut words = String::new();
     for line in EXAMPLE.lines() {
@@ -37,7 +37,7 @@ pub fn schema() -> Value {
         for (_, key) in &above {
             place = &mut place["properties"][key];
         }
-        // A key that follows another without words of its own is explained by those of the other.
+        // A key without a description shares that of the previous key.
         if !said.is_empty() {
             words = said.join(" ");
         }
@@ -45,7 +45,7 @@ pub fn schema() -> Value {
         match value.trim() {
             "" => above.push((indent, key.to_owned())),
             value => {
-                // What it may be, `config check` says.
+                // Validation of the value is left to `config check`.
                 entry = json!({ "description": entry["description"] });
                 let example = if setting.is_some() { "examples" } else { "default" };
                 let value = json!(value.trim_matches('"'));

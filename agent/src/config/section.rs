@@ -1,8 +1,8 @@
 //! Walking the tree by key: a map becomes a section with known keys, and everything else in it is a fault.
 //!
-//! An unknown key is answered with the near one if there is one (the same letters, two of them away at most, the right word
-//! in the wrong section, or another breaker's word for it), else with all that are known: a misspelt key that is silently
-//! ignored is a breaker that never trips. A key written twice is a fault too, and the first one is read on.
+//! An unknown key is an error, because an ignored typo can mean a breaker that never trips. The message suggests a
+//! close match (up to two edits away, in another section, or another breaker's name for it), or else lists all known
+//! keys. A duplicate key is an error too; parsing continues with the first.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use super::foreign::{Elsewhere, counterpart, letters};
 use super::lookalike::{as_it_looks, found_in, key_without_space};
 use super::tree::{Key, Node, Value};
 
-/// A value and the key it stands under, from the top: `circuit_breaker.backoff.max`.
+/// A value with its full key, such as `circuit_breaker.backoff.max`.
 #[derive(Clone, Debug)]
 pub struct Found<'a> {
-    /// The key, with those above it.
+    /// The full dotted key.
     pub key: String,
     pub node: &'a Node,
 }
@@ -22,7 +22,7 @@ pub struct Found<'a> {
 /// A map of which the keys are known.
 #[derive(Debug)]
 pub struct Section<'a> {
-    /// The key it stands under, with those above it.
+    /// The full dotted key.
     pub key: String,
     entries: BTreeMap<&'a str, &'a Node>,
 }
@@ -32,7 +32,7 @@ impl<'a> Found<'a> {
         Self { key: String::new(), node }
     }
 
-    /// Where the value stands.
+    /// Its position in the file.
     pub fn place(&self) -> Position {
         self.node.place
     }
@@ -42,7 +42,7 @@ impl<'a> Found<'a> {
         Self { key: joined(&self.key, key), node }
     }
 
-    /// Says that something else was expected here.
+    /// Reports that a different value was expected.
     pub fn refuse(&self, findings: &mut Findings, expected: &str) {
         let odd = match &self.node.value {
             Value::Scalar(scalar) => found_in(&scalar.text).map(|odd| format!("it has {odd}")),
@@ -56,7 +56,7 @@ impl<'a> Found<'a> {
         self.complain(findings, format!("expected {expected}, got {}{because}", self.node.described()));
     }
 
-    /// Says what is wrong here.
+    /// Reports an error at this value.
     pub fn complain(&self, findings: &mut Findings, what: impl std::fmt::Display) {
         findings.add(self.place(), &self.key, what);
     }
@@ -101,7 +101,7 @@ impl<'a> Found<'a> {
         self.section_among(known, Elsewhere { above: "", paths: &[] }, findings)
     }
 
-    /// A map with these keys, where a wrong key may be one of another place.
+    /// Like `section`, but also suggests keys from `elsewhere`.
     pub(super) fn section_among(
         &self,
         known: &[&str],
@@ -114,8 +114,8 @@ impl<'a> Found<'a> {
                 entries.insert(key.text.as_str(), found.node);
                 continue;
             }
-            // Whole files of other breakers have their keys below ones that mean nothing here.
-            // A map is no misspelt setting of one word, as `timeouts: {…}` is not `timeout`.
+            // Other breakers' files nest their keys under names unknown here. A map is not a misspelt scalar setting:
+            // `timeouts: {…}` is not `timeout`.
             let is_one_word = |word| elsewhere.paths.iter().any(|path| **path == [word]);
             let is_misspelt = near(&key.text, known).is_some_and(|word| !is_one_word(word));
             let is_answered = !is_misspelt && found.answer_below(elsewhere, findings);
@@ -127,7 +127,7 @@ impl<'a> Found<'a> {
         Section { key: self.key.clone(), entries }
     }
 
-    /// Answers the keys of this map that are known elsewhere, and those of maps in it; whether there was any.
+    /// Reports misplaced and foreign keys in this map, recursively. Returns whether there were any.
     fn answer_below(&self, elsewhere: Elsewhere<'_>, findings: &mut Findings) -> bool {
         let Value::Map(entries) = &self.node.value else { return false };
         let mut any = false;
@@ -191,7 +191,7 @@ fn belongs(key: &str, elsewhere: Elsewhere<'_>) -> Option<String> {
     Some(format!("did you mean {}{}?", elsewhere.above, path.join(".")))
 }
 
-/// What a key of another breaker is here.
+/// Returns our equivalent of another breaker's key, if it is known.
 fn foreign(key: &Key, node: &Node, elsewhere: Elsewhere<'_>) -> Option<String> {
     if elsewhere.paths.is_empty() { None } else { counterpart(&key.text, node, elsewhere) }
 }

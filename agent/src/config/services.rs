@@ -1,12 +1,11 @@
-//! Which layers hold for a service, and what they come to.
+//! Resolves which layers apply to a service, and merges them.
 //!
 //! Each key comes from the most specific layer that writes it: the service's own, then patterns from the longest to
 //! the shortest, then the ancestors from the nearest to the furthest, then `defaults`, then what is built in.
 //!
-//! Everything is worked out once, at loading. Patterns only end in `/*`, so which layers hold for a service that is
-//! not listed depends on its nearest listed ancestor alone, and there are no more answers than lines in the file; equal
-//! answers are one shared value, so that ten thousand services with one policy cost one. Asking is at most five
-//! look-ups, without a lock or a cache that could grow.
+//! Everything is computed at load time. Patterns can only end in `/*`, so an unlisted service's layers depend only on
+//! its nearest listed ancestor, and there are no more results than lines in the file. Equal results are shared, so ten
+//! thousand services with one policy store it once. A query takes at most five lookups, with no lock or growing cache.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,12 +30,12 @@ pub(super) struct Services {
     layers: Vec<NamedLayer>,
     /// Layers of single services.
     names: BTreeMap<Box<str>, u32>,
-    /// Layers of patterns, under what stands before `/*`; `*` alone stands under nothing.
+    /// Layers of patterns, keyed by the prefix before `/*`. The key for `*` is empty.
     patterns: BTreeMap<Box<str>, u32>,
     exact: BTreeMap<Box<str>, Arc<Effective>>,
     below: BTreeMap<Box<str>, Arc<Effective>>,
     top: Arc<Effective>,
-    /// What the agent has learned to do otherwise.
+    /// Settings changed by automatic tuning.
     tuned: BTreeMap<Box<str>, Arc<Effective>>,
 }
 
@@ -93,7 +92,7 @@ impl<'a> Listed<'a> {
 }
 
 impl Services {
-    /// Reads every layer and works out what they come to.
+    /// Parses and merges all layers.
     pub(super) fn build(defaults: Option<&Found<'_>>, listed: Vec<Listed<'_>>, findings: &mut Findings) -> Self {
         let key = defaults.map_or_else(|| "circuit_breaker".to_owned(), |found| found.key.clone());
         let written = defaults.map(|found| Layer::read(found, 0, findings)).unwrap_or_default();
@@ -124,7 +123,7 @@ impl Services {
         services
     }
 
-    /// What holds for a service.
+    /// Returns a service's effective settings.
     pub(super) fn effective(&self, service: &ServiceName) -> &Effective {
         let own = find(&self.tuned, service.as_str()).or_else(|| find(&self.exact, service.as_str()));
         own.or_else(|| above(service.as_str()).find_map(|path| find(&self.below, path))).unwrap_or(&self.top)
@@ -136,7 +135,7 @@ impl Services {
         all.into_iter().any(|effective| effective.tune.is_some())
     }
 
-    /// The same with a policy over what is written for a service; nothing where they contradict each other.
+    /// Returns a copy with `policy` layered over a service's settings, or `None` if they contradict each other.
     pub(super) fn tuned(&self, service: &ServiceName, policy: &Found<'_>) -> Option<Self> {
         let mut findings = Findings::default();
         let layer = Layer::read(policy, 0, &mut findings).over(self.merged(service));
@@ -166,7 +165,7 @@ impl Services {
         self.written_check(service).map(|(check, _)| check)
     }
 
-    /// The same, with who wrote it.
+    /// Returns the health check with its origin.
     fn written_check(&self, service: &ServiceName) -> Option<(HealthCheck, Origin)> {
         let Written { value, origin } = self.merged(service).health_check?;
         let own = find(&self.names, service.as_str());
@@ -178,7 +177,7 @@ impl Services {
         &self.layers
     }
 
-    /// What `defaults` alone come to.
+    /// The effective settings of `defaults` alone.
     pub(super) fn defaults(&self) -> Effective {
         Effective::of(&self.merge(vec![0]))
     }
@@ -205,7 +204,7 @@ impl Services {
         self.complain_of_checks(keys, findings);
     }
 
-    /// A check that many instances inherit is complained of once.
+    /// Reports invalid health checks, once each however many instances inherit them.
     fn complain_of_checks(&self, keys: &[String], findings: &mut Findings) {
         let mut complained_of = BTreeSet::new();
         for service in self.names.keys().filter_map(|name| ServiceName::parse(name).ok()) {
@@ -267,7 +266,7 @@ fn above(path: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Equal values found again by what they print as: policies have no order of their own.
+/// Interns equal values by their printed form, because policies have no ordering.
 #[derive(Default)]
 struct Shared {
     policies: BTreeMap<String, (usize, Arc<Policy>)>,

@@ -1,4 +1,4 @@
-//! Values a setting can have: how each is read from a word of the file, and how it is shown again.
+//! The types of setting values: how each is parsed and displayed.
 //!
 //! Every kind of value is a type with one `expected` text, so that each wrong value is answered with what to write.
 //! What is shown can be read back: `config show` prints a file that loads to the same values.
@@ -15,25 +15,25 @@ use super::tree::{Node, Scalar, ScalarKind, Value, quoted};
 
 /// A value that can stand under a key.
 pub(super) trait Setting: Sized {
-    /// Reads it; what is wrong is said.
+    /// Parses the value, reporting errors to `findings`.
     fn read(found: &Found<'_>, findings: &mut Findings) -> Option<Self>;
 
-    /// As it is shown.
+    /// Returns the value for display.
     fn shown(&self) -> Shown;
 }
 
-/// A setting that is a single word.
+/// A setting that is a single YAML scalar.
 pub(super) trait Word: Sized {
     /// What to write: `a duration such as 30s`.
     fn expected() -> String;
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong>;
 
-    /// As it is shown.
+    /// Returns the value for display.
     fn shown(&self) -> Shown;
 }
 
-/// Why a word is not a value: it is something else, or there is more to say.
+/// Why a scalar is invalid, with or without a specific reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Wrong {
     Else,
@@ -43,11 +43,8 @@ pub(super) enum Wrong {
 /// A value as it is shown.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Shown {
-    /// Nothing.
     Nothing,
-    /// A number.
     Number(u64),
-    /// A yes or no.
     Flag(bool),
     /// A word of ours, such as `30s` or `off`: never needs quotes.
     Plain(String),
@@ -80,14 +77,14 @@ impl<T: Word> Setting for T {
 }
 
 impl Section<'_> {
-    /// The setting under a key with its place; nothing if it is not written, or wrong, which is then said.
+    /// Returns a key's setting and position, or `None` if it is absent or invalid. An invalid one is reported.
     pub(super) fn read<T: Setting>(&self, key: &str, findings: &mut Findings) -> Option<(T, Position)> {
         let found = self.found(key)?;
         Some((T::read(&found, findings)?, found.place()))
     }
 }
 
-/// Reads a word that does not come from the file.
+/// Parses the value of a flag or variable.
 pub(super) fn parse_outside<T: Word>(text: &str) -> Result<T, String> {
     let node = Node::word(text);
     let Value::Scalar(scalar) = &node.value else { return Err(T::expected()) };
@@ -95,7 +92,7 @@ pub(super) fn parse_outside<T: Word>(text: &str) -> Result<T, String> {
 }
 
 impl Wrong {
-    /// What was expected and what came, with the reason: the one there is, or a character that is not what it looks like.
+    /// Formats the expected and the actual value, with the specific reason or any lookalike character.
     fn said_of<T: Word>(self, text: &str) -> String {
         let reason = match self {
             Self::Else => found_in(text).map(|odd| format!("it has {odd}")),
@@ -131,7 +128,7 @@ pub(super) struct Count<const MAX: u64>(pub(super) u64);
 /// A number of calls in a window of time.
 pub(super) type Calls = Count<CALLS_MAX>;
 
-/// A number of calls that one by one cost something.
+/// A number of calls with a lower maximum, for settings where each call has a cost.
 pub(super) type FewCalls = Count<{ COUNT_SIZE_MAX as u64 }>;
 
 impl<const MAX: u64> Word for Count<MAX> {

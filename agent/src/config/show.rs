@@ -1,11 +1,11 @@
-//! The page of `breakerd config show`: every value that holds, with where it comes from.
+//! The output of `breakerd config show`: every effective value with its source.
 //!
-//! A page is rows of path, value and source, in the order of the example file; as text it is YAML with the sources as
-//! comments, as JSON an object of `{value, source, layer}`. A service's page shows its merged policy and can be loaded
-//! again: it gives the same policy, and so does the page of everything. Settings without a value are comments there, and
-//! so are defaults that follow other settings: written down, they would no longer follow those of single services.
+//! A listing has rows of path, value and source, in the order of the example file. As text it is YAML with the sources
+//! as comments; as JSON, an object of `{value, source, layer}`. Loading the text again, for one service or for all,
+//! gives the same policies. Unset values are commented out. So are defaults derived from other settings, which would
+//! otherwise stop following each service's own values.
 //!
-//! Sources name the file without its directory, so that a line stays a line.
+//! Sources omit the file's directory to keep lines short.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -34,14 +34,14 @@ struct Line {
     path: Vec<String>,
     shown: Shown,
     source: String,
-    /// Which service, pattern or `defaults` wrote it; `None` outside policies, and for what nobody wrote.
+    /// The service, pattern or `defaults` that set it; `None` outside policies and for built-in values.
     layer: Option<String>,
-    /// Whether it is said and not set.
+    /// Whether the line is commented out.
     is_comment: bool,
 }
 
 impl Listing {
-    /// The same, with something to say above it, a line each.
+    /// Adds notes above the listing, one per line.
     pub fn noting(mut self, notes: impl IntoIterator<Item = String>) -> Self {
         self.notes.extend(notes);
         self
@@ -173,7 +173,7 @@ impl Listing {
         page
     }
 
-    /// What holds here and not there, as `key: before -> now`, in the order of the file.
+    /// Returns the differences as `key: before -> now`, in file order.
     pub fn changes_since(&self, before: &Self) -> Vec<String> {
         let key = |line: &Line| line.path.join(".");
         let shown = |line: Option<&Line>| match line.map(|line| line.shown.json()) {
@@ -229,7 +229,7 @@ const FOLLOWING: &[[&str; 3]] = &[
     ["circuit_breaker", "backoff", "max"],
 ];
 
-/// Written down below the `timeout`, it would be refused.
+/// An explicit lease shorter than `timeout` would be rejected.
 const LEASE: [&str; 3] = ["circuit_breaker", "half_open", "permit_lease"];
 
 fn optional<T: Word>(value: &Option<T>) -> Shown {

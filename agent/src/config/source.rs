@@ -1,8 +1,8 @@
 //! Where a setting of the host comes from, and what may replace what the file says: flags and variables.
 //!
-//! A flag beats its variable, which beats the file, which beats the default; which of the first two it was is the
-//! caller's to say, because only the command line knows.
-//! What the host itself says (its name, a directory that can be written) comes last: only where nobody said anything.
+//! A flag overrides its variable, which overrides the file, which overrides the default. The caller says whether a
+//! value came from a flag or a variable. Values detected on the host (its name, a writable directory) apply only if
+//! nothing else is set.
 
 use std::fmt;
 
@@ -21,7 +21,7 @@ pub struct Sourced<T> {
 /// Where a value comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// Nobody said anything.
+    /// The built-in default.
     Default,
     /// The file.
     File(Position),
@@ -98,7 +98,7 @@ impl<T> Sourced<T> {
         }
     }
 
-    /// Lets what was given replace this; what is wrong with it is said.
+    /// Applies an override, or reports why it is invalid.
     pub(super) fn replace<S: Word>(
         &mut self,
         flag: Flag,
@@ -119,7 +119,7 @@ impl<T> Sourced<T> {
 }
 
 impl Given {
-    /// Where a value of this flag given so comes from.
+    /// Returns the source to record for this override.
     pub(super) fn source(&self, flag: Flag) -> Source {
         match self.by {
             GivenBy::CommandLine => Source::CommandLine(flag),
@@ -130,7 +130,7 @@ impl Given {
 }
 
 impl Flag {
-    /// As the user meets it.
+    /// Returns the name of the flag, variable or key that the user set.
     pub(super) fn named(self, source: Source) -> &'static str {
         let (flag, variable, key) = match self {
             Self::Socket => ("--socket", "BREAKERD_SOCKET", "socket"),

@@ -9,7 +9,7 @@ pub(super) fn duration_text(duration: Duration) -> String {
     humantime::format_duration(duration).to_string().replace(' ', "")
 }
 
-/// A duration as .NET (`00:00:30`) and ISO 8601 (`PT30S`) write it, as it is written here.
+/// Converts a .NET (`00:00:30`) or ISO 8601 (`PT30S`) duration to our notation.
 pub(super) fn other_duration(text: &str) -> Option<String> {
     let number = |part: &str| part.parse::<u64>().ok().filter(|_| part.bytes().all(|b| b.is_ascii_digit()));
     let seconds = if let Some(iso) = text.strip_prefix("PT") {

@@ -65,7 +65,7 @@ pub enum ScalarKind {
 /// The key of an entry of a map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// Where it stands.
+    /// Its position in the file.
     pub place: Position,
     /// As written, without quotes.
     pub text: String,
@@ -130,7 +130,7 @@ impl Node {
         Ok(Self { place, value })
     }
 
-    /// What stands there, for a message.
+    /// Describes the value for an error message.
     pub fn described(&self) -> String {
         match &self.value {
             Value::Nothing => "nothing".to_owned(),
@@ -238,7 +238,7 @@ fn written(text: &str, at: Location) -> String {
     slice.unwrap_or_default().trim().trim_matches(['\'', '"']).to_owned()
 }
 
-/// Whether a text does not stand in the file as it is, but in quotes or a block.
+/// Whether the scalar is quoted or a block in the file.
 fn is_quoted(text: &str, at: Location, word: &str) -> bool {
     let start = at.span().byte_offset().and_then(|offset| usize::try_from(offset).ok());
     let rest = start.and_then(|start| text.get(start..)).unwrap_or_default();

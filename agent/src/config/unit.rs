@@ -41,7 +41,7 @@ impl Word for Duration {
     }
 }
 
-/// A duration between two bounds, which may be met, in milliseconds.
+/// A duration within inclusive bounds, which are given in milliseconds.
 pub(super) struct Between<const MIN_MS: u64, const MAX_MS: u64>(pub(super) Duration);
 
 impl<const MIN_MS: u64, const MAX_MS: u64> Word for Between<MIN_MS, MAX_MS> {
@@ -74,7 +74,7 @@ impl Word for Rate {
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
         let text = scalar.text.as_str();
         if scalar.kind == ScalarKind::Number {
-            // 0.5 is a half to most programs, and a two-hundredth to who forgot the sign.
+            // 0.5 is ambiguous: 50% in most programs, or 0.5% without its sign.
             let part = as_percentage(text).filter(|part| text.contains('.') || part == "100%");
             return Err(Wrong::Because(match part {
                 Some(part) => format!("write {part} if that part of the calls is meant, {text}% if that percentage"),
@@ -117,5 +117,5 @@ impl Word for Multiplier {
     }
 }
 
-/// Longest duration, humantime's year: the core's clock is made for no more, and who means longer means `off`.
+/// Longest duration: humantime's year. The core's clock supports no more; use `off` for longer.
 pub(super) const DURATION_MAX: Duration = Duration::from_secs(31_557_600);

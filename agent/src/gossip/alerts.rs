@@ -1,28 +1,26 @@
-//! The alert plane: what is pushed at once, what is passed on, and what is better left unsaid.
+//! The alert plane: decides which news is pushed at once, relayed or suppressed.
 //!
-//! An epidemic by push: a place, or the trip of a host's own breaker, goes to [`FAN_OUT`] peers, testimony to
-//! [`FAN_OUT_TESTIMONY`], most of them random, and whoever hears it for the first time does the same, once. With links of
-//! 1 to 3 ms and a loss of 5 % six reach 99 % of a hundred hosts within 10 ms; three never reach the last 6 %. Nothing is
-//! acknowledged or repeated: the state plane repairs.
+//! Alerts spread as a push epidemic. An *opening update* (a new opening or phase, or the trip of a host's own breaker)
+//! goes to [`FAN_OUT`] peers and testimony to [`FAN_OUT_TESTIMONY`], most of them random. Each receiver relays it once.
+//! With links of 1 to 3 ms and 5 % loss, a fan-out of six reaches 99 % of a hundred hosts within 10 ms; three never
+//! reaches the last 6 %. Nothing is acknowledged or resent: the state plane repairs losses.
 //!
-//! News is judged by content. A testimony is news if nothing newer was heard of its host and service; but once its
-//! host is in an opening, only a place not heard of before is: an opening, its phase, a claim, a verdict of a probe.
-//! That one more host joined is not passed on, but for the second: a host whose own calls fail joins two. Others' testimony
-//! of a refused service is, until a place of it has been known for [`PLACE_SETTLES`]; our own failures are told unless our
-//! newest digest says that we are in the opening. So an outage is told for as long as it takes to convince everybody, not
-//! once per failure and host for all its length.
+//! Duplicates are detected by content. Testimony is news if it is the newest for its host and service. Once its host is
+//! in an opening, only a new opening, phase, probe claim or probe result is news. Only the first two joins are relayed,
+//! because a host whose own calls fail follows two others. Peers' testimony about a refused service is relayed until
+//! [`OPENING_SETTLES`] after an opening update. Our own failures are sent unless our newest failure digest is in the
+//! opening. So an outage causes traffic only until all hosts are convinced.
 //!
-//! What cannot be told to all, because hundreds of services fail at once, goes to the listeners, who keep it to themselves.
-//! They are the same for every host: so somebody hears everything, and judges.
+//! When hundreds of services fail at once, alerts beyond the budget go only to the listeners, which do not relay them.
+//! All hosts choose the same listeners, so a few hosts still have all the evidence and can judge.
 //!
-//! A first alert leaves at once; what follows is gathered for a millisecond or two, longer as the budget is used up. A
-//! place waits for other places only, so that it crosses a network full of testimony as fast as a silent one, and once
-//! the budget is used up until a fan-out can be paid. All of it is told as old as it is, and what waited for [`WAIT_MAX`]
-//! not at all.
+//! The first alert is sent at once. Later ones are batched for a millisecond or two, and longer as the budget runs low.
+//! Opening updates queue only behind each other, so testimony does not slow them down; with the budget spent, they wait
+//! until it covers a fan-out. Each alert carries its age, and is dropped after waiting for [`WAIT_MAX`].
 //!
-//! A value: `now` and the generator are arguments, and nothing is sent here.
+//! This module does no I/O: `now` and the generator are arguments.
 //!
-//! **Invariant:** what one host says in one digest is passed on at most once; our own word, told by others, never.
+//! **Invariant:** each failure digest of a host is relayed at most once, and our own is never relayed when it returns.
 //! **Invariant:** without news nothing is sent.
 
 mod budget;
@@ -54,25 +52,25 @@ use crate::counters::Counters;
 use crate::mail::Published;
 use crate::storage::incarnation::INCARNATION_MAX;
 
-/// The alert plane of one life of gossip.
+/// The alert plane of one incarnation.
 #[derive(Debug)]
 pub(super) struct Alerts {
     me: Speaker,
     view: View,
     memory: Memory,
     queue: Queue,
-    /// Services our own newest digest says are refused.
+    /// Services that are refused according to our own newest failure digests.
     refused_here: BTreeSet<ServiceName>,
     datagrams: Bucket,
     lone: Bucket,
     aside: Bucket,
-    /// Until when to gather what came since something was last sent.
+    /// When the current batches are due.
     gathering: Gather,
     outnumbered_by: Option<u64>,
     counters: Arc<Counters>,
 }
 
-/// Who speaks, in which life and cluster.
+/// The identity under which this host sends alerts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Speaker {
     pub(super) host: HostId,
@@ -80,12 +78,12 @@ pub(super) struct Speaker {
     pub(super) cluster: ClusterTag,
 }
 
-/// A message that came.
+/// A received message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Came<'a> {
     pub(super) from: SocketAddr,
     pub(super) message: &'a [u8],
-    /// How long it had waited here.
+    /// Time spent in the inbox.
     pub(super) waited: Duration,
 }
 
@@ -113,7 +111,7 @@ impl Alerts {
         }
     }
 
-    /// These are live.
+    /// Replaces the list of live peers.
     pub(super) fn neighbours_are(&mut self, live: &[Neighbour]) {
         self.view.choose(live);
         if live.is_empty() {
@@ -121,13 +119,13 @@ impl Alerts {
         }
     }
 
-    /// This is what we publish.
+    /// Records which services this host publishes as refused.
     pub(super) fn published(&mut self, published: &Published) {
         let refused = published.digests.values().filter(|digest| is_refused(digest));
         self.refused_here = refused.map(|digest| digest.service.clone()).collect();
     }
 
-    /// Takes in our own news, which has waited for so long.
+    /// Queues one of our own alerts, raised `waited` ago.
     pub(super) fn push(&mut self, alert: Alert, waited: Duration, now: MonoTime) {
         if waited > WAIT_MAX {
             return self.counters.gossip_alerts_late.one();
@@ -164,7 +162,7 @@ impl Alerts {
         self.add(kind, testimony, None, now);
     }
 
-    /// Takes in a message; what is news in it, for the driver.
+    /// Handles a message and returns its new testimony for the driver.
     pub(super) fn receive(&mut self, came: Came<'_>, now: MonoTime) -> Vec<Testimony> {
         let mut news = Vec::new();
         for told in wire::read(self.me.cluster, came.message) {
@@ -183,7 +181,7 @@ impl Alerts {
         news
     }
 
-    /// When something is to be sent, if anything is.
+    /// Returns when the next batch is due, if anything is queued.
     pub(super) fn next_at(&self) -> Option<MonoTime> {
         let gathered_until = |kind| match kind {
             Kind::Place => self.gathering.place,
@@ -193,7 +191,7 @@ impl Alerts {
         self.queue.kinds().map(gathered_until).min()
     }
 
-    /// What is to be sent now.
+    /// Returns the messages that are due now.
     pub(super) fn send<R: Rng>(&mut self, now: MonoTime, rng: &mut R) -> Vec<Parcel> {
         if self.next_at().is_none_or(|at| now < at) {
             return Vec::new();
@@ -209,22 +207,22 @@ impl Alerts {
         parcels
     }
 
-    /// Those spoken with.
+    /// The peers that alerts may go to.
     pub(super) fn neighbours(&self) -> &[Neighbour] {
         self.view.chosen()
     }
 
-    /// A message that says nothing, so that two ends know each other before there is something to say.
+    /// Returns an empty message, which completes the transport's handshake ahead of the first alert.
     pub(super) fn greeting(&self) -> Vec<u8> {
         Message::new(self.me.cluster).into_bytes()
     }
 
-    /// The number of somebody else under our name that is above ours.
+    /// The higher incarnation of another agent with our name, if any.
     pub(super) fn outnumbered_by(&self) -> Option<u64> {
         self.outnumbered_by
     }
 
-    /// One testimony of somebody else; told to the driver if there was nothing newer.
+    /// Handles a peer's testimony and returns it if it is the newest.
     fn hear(&mut self, told: AlertEntry, from: SocketAddr, now: MonoTime) -> Option<Testimony> {
         let testimony = told.testimony.clone();
         let was_settled = self.is_settled(&testimony.digest.service, now);
@@ -261,8 +259,8 @@ impl Alerts {
         }
     }
 
-    /// Whether calls to the service have been refused somewhere for so long that those who judge by what they hear have
-    /// judged. Before that each more testimony may be the one that convinces somebody.
+    /// Whether the service has been refused long enough for all hosts to have judged. Until then, any further testimony
+    /// may be the one that convinces a host.
     fn is_settled(&self, service: &ServiceName, now: MonoTime) -> bool {
         self.memory.refused_at(service).is_some_and(|at| {
             let since = now.since(at);
@@ -270,9 +268,9 @@ impl Alerts {
         })
     }
 
-    /// As much of what waits as so many datagrams hold, and whose turn that was.
+    /// Packs queued alerts into at most `tokens` datagrams. Also returns the queue entries to remove.
     fn pack<R: Rng>(&self, tokens: u32, now: MonoTime, rng: &mut R) -> (Vec<Turn>, Vec<Parcel>) {
-        // Whoever told us needs it no more, nor does whose word it is.
+        // Draw spare peers, because an alert's sender and author are skipped.
         let drawn = self.view.draw(FAN_OUT + TO_SPARE, rng);
         let is_listener = |peer: &Neighbour| self.view.listeners().contains(peer);
         let beside = self.view.listeners().iter().filter(|peer| !drawn.contains(peer));
@@ -298,7 +296,7 @@ impl Alerts {
                 To::Listeners => mail.iter_mut().filter(|(peer, _)| is_listener(peer)).collect(),
             };
             if turn.kind == Kind::Poll {
-                // The first ones are the same each time, and a poll asks others.
+                // The first targets are the fixed ring successors, and a poll needs random ones.
                 targets.reverse();
             }
             targets.truncate(turn.kind.fan_out());
@@ -331,15 +329,15 @@ impl Alerts {
     }
 }
 
-/// Whether a digest says that its host refuses calls because of an opening.
+/// Whether the failure digest's host refuses calls because of an opening.
 fn is_refused(digest: &FailureDigest) -> bool {
     digest.stay.is_some_and(|stay| stay.is_in())
 }
 
 impl Gather {
-    /// After this left: for a millisecond or two, and longer the more of the budget is used up, so that each datagram
-    /// carries more. Nor do places leave one datagram by one as the budget refills: each would carry what has waited the
-    /// longest, and the rest would wait.
+    /// Sets the deadlines after a send: a millisecond or two, and longer as the budget runs low, so that each datagram
+    /// carries more. Opening updates wait for a whole fan-out's budget. Sent one datagram at a time, only the oldest of
+    /// them would get out.
     fn go_on<R: Rng>(&mut self, left: Left, now: MonoTime, rng: &mut R) {
         let half = (DATAGRAMS_BURST - KEPT_FOR_PLACES) / 2;
         let missing = half.saturating_sub(left.tokens.saturating_sub(KEPT_FOR_PLACES));
@@ -355,29 +353,27 @@ impl Gather {
     }
 }
 
-/// Peers drawn beyond a fan-out: who told us needs it no more, nor does whose word it is.
+/// Extra peers drawn for a fan-out, because an alert's sender and author are skipped.
 const TO_SPARE: usize = 2;
 
-/// How long what follows an alert is gathered: about the time a datagram travels, so that a burst of failures leaves
-/// in one datagram and not in ten.
+/// The batching delay: about one network hop, so that a burst of failures takes one datagram instead of ten.
 const GATHER_MIN: Duration = Duration::from_millis(1);
 const GATHER_USUAL: Duration = Duration::from_millis(2);
 
-/// When the budget is used up: a fan-out of places in so long is just what refills, one of testimony less.
+/// The delay with the budget spent: the time to refill one fan-out of opening updates. Testimony needs less.
 const GATHER_MAX: Duration = Duration::from_millis(20);
 
-/// With nothing left a fan-out of places takes half of what refills, or hundreds of probes would silence all polls.
+/// With the budget spent, opening updates use half of the refill. Otherwise hundreds of probes would starve the polls.
 const GATHER_PLACES_MAX: Duration = Duration::from_millis(40);
 
-/// What waited longer, because gossip was being started again or this process did not run, is not told: peers have
-/// ceased to count a host that was silent for so long, and the state plane says what is true by now.
+/// Alerts delayed for longer, by a restart of gossip or a pause of the process, are dropped. Peers no longer count a
+/// host that was silent for this long, and the state plane has the current state.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// So long after a place was told, those who judge by testimony have judged; later ones take the place most others
-/// have.
+/// Time after an opening update by which hosts have judged from testimony. Later hosts follow the majority.
 const PLACE_SETTLES: Duration = Duration::from_millis(500);
 
-/// So long after a place was told, its service is known to be refused, though this host may not have joined yet.
+/// Time after an opening update during which the service counts as refused, even if this host has not joined.
 const PLACE_FRESH: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

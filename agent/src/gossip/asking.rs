@@ -1,7 +1,7 @@
-//! Questions that one agent puts to all others, for whoever wants to see the whole cluster at once.
+//! Queries that one agent sends to all peers, to show the history of the whole cluster.
 //!
-//! A question goes to everybody who is heard; each answers with what it knows. Who has not answered within
-//! [`ANSWERED_WITHIN`] is left out. Nothing is decided by the answers, and nobody waits but the one who looks.
+//! A query goes to every live peer. Peers that do not answer within [`ANSWERED_WITHIN`] are left out. The answers are
+//! only displayed, and only the requester waits for them.
 //!
 //! ```text
 //! tag of the cluster, 4 | bincode
@@ -25,7 +25,7 @@ use crate::core::name::ServiceName;
 use crate::mail::{Mail, PastAnswer, PastKind, PeerQuestion};
 use crate::seal::{Plane, SealedTransport};
 
-/// What the task works with.
+/// The task that sends and answers queries.
 pub(super) struct Asking {
     pub(super) cluster: ClusterTag,
     pub(super) transport: Arc<SealedTransport>,
@@ -35,7 +35,7 @@ pub(super) struct Asking {
     pub(super) news: mpsc::Sender<Mail>,
 }
 
-/// Append-only: a kind's number is its place.
+/// Append-only: variants are encoded by position.
 #[derive(Serialize, Deserialize)]
 enum Message {
     Past { number: u64, service: Option<String> },
@@ -44,17 +44,17 @@ enum Message {
     IncidentsAnswer { number: u64, page: IncidentsPage },
 }
 
-/// A question that is out.
+/// A query that awaits answers.
 struct Open {
     what: PastKind,
     asked: usize,
-    /// One answer of each.
+    /// One answer per peer.
     answers: BTreeMap<SocketAddr, PastAnswer>,
     until: Instant,
 }
 
 impl Asking {
-    /// Asks and answers until nobody can tell it anything any more.
+    /// Sends and answers queries until its input channels close.
     pub(super) async fn run(mut self) {
         let questions = Arc::clone(&self.questions);
         let mut questions = questions.lock().await;
@@ -75,7 +75,7 @@ impl Asking {
             for (number, Open { what, asked, answers, .. }) in open.extract_if(.., |_, open| is_over(open)) {
                 let missing = PastAnswer::nothing(what, asked.saturating_sub(answers.len()) as u64);
                 let pages = answers.into_values().chain([missing]).collect();
-                // A driver that has no room answers by itself a moment later.
+                // If the mailbox is full, the driver answers on its own shortly afterwards.
                 let _ = self.news.try_send(Mail::Gathered { number, pages });
             }
         }
@@ -90,13 +90,13 @@ impl Asking {
             PastKind::Incidents => Message::Incidents { number, service },
         });
         for peer in &peers {
-            // Refused only where nothing may be sent at all, which the seal counts.
+            // Fails only if the seal forbids the message, which it counts.
             let _ = self.transport.send(Plane::Question, *peer, &message).await;
         }
         (number, Open { what, asked: peers.len(), answers: BTreeMap::new(), until: Instant::now() + ANSWERED_WITHIN })
     }
 
-    /// Answers a question, or takes in an answer. What is neither is nothing.
+    /// Answers a query or records an answer. Anything else is ignored.
     async fn hear(&self, inbound: &Inbound, open: &mut BTreeMap<u64, Open>) {
         let received = &inbound.received;
         let Some(message) = received.message.strip_prefix(&self.cluster.bytes()) else { return };
@@ -137,7 +137,7 @@ impl Asking {
     }
 }
 
-/// Takes in an answer, if it is to a question that is out.
+/// Records an answer if it matches a pending query.
 fn take(open: &mut BTreeMap<u64, Open>, number: u64, from: SocketAddr, told: PastAnswer) {
     let open = open.get_mut(&number).filter(|open| open.what == told.what() && open.answers.len() < open.asked);
     if let Some(open) = open {
@@ -145,5 +145,5 @@ fn take(open: &mut BTreeMap<u64, Open>, number: u64, from: SocketAddr, told: Pas
     }
 }
 
-/// How long to wait for answers: a first message to a host takes three travels, and one that is busy a moment more.
+/// How long to wait for answers: a first message takes three trips, and a busy host needs a moment more.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(500);

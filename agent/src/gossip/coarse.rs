@@ -1,8 +1,8 @@
-//! What a host says of itself, as it is published: small, and not rewritten for every call more or less.
+//! A host's status as published: compact, and rounded so that small changes in traffic cause no write.
 //!
-//! Rates are rounded to half octaves: a rate must change by some 40 % to be written anew, and one byte holds any. Names
-//! are sorted and share beginnings with the one before, so that instances of a service cost a few bytes each. What does
-//! not fit is left out, the busiest last.
+//! Rates are rounded to half octaves: one byte holds any rate, and it must change by about 40 % to be rewritten. Names
+//! are sorted and prefix-compressed, so each instance of a service costs a few bytes. If the value is too long, the
+//! least busy services are left out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::digest_wire::{Malformed, encode, is_word};
 use crate::core::digest::{HostStatus, RATES_MAX};
 use crate::core::name::ServiceName;
 
-/// A host's word, rounded.
+/// A host's status with rounded rates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Coarse {
     pub(super) zone: Option<Arc<str>>,
@@ -36,31 +36,31 @@ pub(super) struct WireHost {
 
 #[derive(Serialize, Deserialize)]
 struct WireRate {
-    /// Bytes the name begins with as the one before it.
+    /// The length in bytes of the prefix shared with the previous name.
     shared: u8,
     rest: String,
     rate: Octaves,
 }
 
 impl Coarse {
-    /// Rounds a word. A rate of zero is none.
+    /// Rounds a status, omitting rates of zero.
     pub(super) fn of(word: &HostStatus) -> Self {
         let rates = word.rates.iter().filter_map(|(service, rate)| Some((service.clone(), Octaves::of(*rate)?)));
         Self { zone: word.zone.clone(), sick: word.sick, deaf: word.deaf, rates: rates.collect() }
     }
 
-    /// Whether it takes something back that `before` said, or says something that cannot wait.
+    /// Whether a rate was withdrawn since `before`, or the zone or a flag changed.
     pub(super) fn is_urgent_after(&self, before: &Self) -> bool {
         (&self.zone, self.sick, self.deaf) != (&before.zone, before.sick, before.deaf)
             || before.rates.keys().any(|service| !self.rates.contains_key(service))
     }
 
-    /// Its bytes, with as many of the busiest services as `bytes_max` holds.
+    /// Encodes the status with as many of the busiest services as fit in `bytes_max`.
     pub(super) fn fit(&self, bytes_max: usize) -> Vec<u8> {
         let mut busiest: Vec<_> = self.rates.iter().collect();
         busiest.sort_by_key(|(_, rate)| std::cmp::Reverse(**rate));
         let (mut fits, mut tried) = (0, busiest.len().min(RATES_MAX) + 1);
-        // The length grows with the number of services, but for a byte or two where a name helps the next one.
+        // Bisection works because the length grows with the number of services, give or take a byte or two.
         while tried - fits > 1 {
             let middle = fits + (tried - fits) / 2;
             if self.with(&busiest[..middle]).len() <= bytes_max {
@@ -91,7 +91,7 @@ impl Coarse {
 }
 
 impl WireHost {
-    /// What it says.
+    /// Validates and decodes the status.
     pub(super) fn into_word(self) -> Result<HostStatus, Malformed> {
         let Self { zone, flags, rates } = self;
         if rates.len() > RATES_MAX || !zone.as_deref().is_none_or(is_word) {
@@ -110,21 +110,21 @@ impl WireHost {
 }
 
 impl Octaves {
-    /// Of so many calls per 1,000 seconds; `None` of none.
+    /// Rounds a rate in calls per 1,000 seconds; `None` for zero.
     pub(super) fn of(rate: u32) -> Option<Self> {
         let whole = rate.checked_ilog2()?;
         let is_upper_half = u64::from(rate) * u64::from(rate) >= 1 << (2 * whole + 1);
         u8::try_from(2 * whole + u32::from(is_upper_half)).ok().map(Self)
     }
 
-    /// The middle of it.
+    /// Returns the rate at the middle of this half octave.
     fn calls(self) -> Result<u32, Malformed> {
         if self.0 > OCTAVES_MAX {
             return Err(Malformed);
         }
         let permille: u64 = if self.0.is_multiple_of(2) { 1_189 } else { 1_682 };
         let calls = ((1_u64 << (self.0 / 2)) * permille).div_ceil(1_000).min(u32::MAX.into());
-        // Of the smallest rates the middle is the next one already.
+        // For the smallest rates, the middle would round up into the next half octave.
         let calls = if self.0 < 4 { [1, 1, 2, 3][usize::from(self.0)] } else { calls };
         u32::try_from(calls).or(Err(Malformed))
     }

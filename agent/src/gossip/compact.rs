@@ -1,10 +1,9 @@
-//! Chitchat's messages made small: every exchange names every host, at some fifty bytes each, and most of these are
-//! zeros or the same as in the entry before.
+//! Compression of chitchat's messages. Every exchange lists every host at about fifty bytes each, most of which are
+//! zero or repeat the previous entry.
 //!
-//! The list of known incarnations (chitchat's own "digest") is written as differences from one entry to the next:
-//! names by the letters they do not share, numbers by how far they are apart, all in as few bytes as they need. A list
-//! of a hundred hosts shrinks to less than a third, in a few microseconds. A general compressor would do no better on
-//! the list alone and would cost ten times as much; what comes after the list chitchat has compressed already.
+//! The list of known incarnations (chitchat's own "digest") is delta-encoded: names without their shared prefix,
+//! numbers as variable-length differences. A list of a hundred hosts shrinks to under a third in a few microseconds. A
+//! general compressor would do no better on the list and cost ten times as much. Chitchat already compresses the rest.
 //!
 //! ```text
 //! whole      0 | the message
@@ -13,17 +12,15 @@
 //! ```
 //! Numbers are LEB128; signed ones zigzag. Any message reads back to the byte, or it is sent whole.
 //!
-//! **Invariant:** nothing that is read grows beyond [`MESSAGE_MAX`], however small it was.
+//! **Invariant:** no input decompresses to more than [`MESSAGE_MAX`] bytes.
 
 use super::digest_wire::Malformed;
 use crate::seal::MESSAGE_MAX;
 
-/// Makes a message small.
 pub(super) fn shrink(message: &[u8]) -> Vec<u8> {
     shrink_list(message).filter(|small| small.len() <= message.len()).unwrap_or_else(|| [&[WHOLE], message].concat())
 }
 
-/// The message that was made small.
 pub(super) fn grow(small: &[u8]) -> Result<Vec<u8>, Malformed> {
     let (form, rest) = small.split_first().ok_or(Malformed)?;
     let message = match *form {
@@ -91,7 +88,7 @@ fn grow_list(small: &[u8]) -> Result<Vec<u8>, Malformed> {
 }
 
 impl Incarnation<'_> {
-    /// As chitchat writes it.
+    /// Appends the entry in chitchat's format.
     fn write(&self, message: &mut Vec<u8>) {
         let len = u16::try_from(self.id.len()).unwrap_or(u16::MAX);
         message.extend_from_slice(&len.to_le_bytes());
@@ -113,7 +110,7 @@ impl Incarnation<'_> {
         }
     }
 
-    /// As we write it.
+    /// Appends the entry as a delta from `before`.
     fn put_after(&self, before: &Incarnation<'_>, small: &mut Vec<u8>) {
         let shared = before.id.iter().zip(self.id).take_while(|(a, b)| a == b).count();
         put(small, shared as u64);
@@ -168,7 +165,7 @@ impl<'a> Reader<'a> {
         Some(Incarnation { id, generation, address, port, heartbeat, forgotten, newest })
     }
 
-    /// The next one; `id` is that of the one before, and becomes its own.
+    /// Reads the next entry. `id` holds the previous id and is updated in place.
     fn incarnation_after(&mut self, before: &Incarnation<'_>, id: &mut Vec<u8>) -> Option<Incarnation<'static>> {
         let shared = usize::try_from(self.number()?).ok().filter(|shared| *shared <= id.len())?;
         let rest = usize::try_from(self.number()?).ok()?;

@@ -1,10 +1,10 @@
-//! A failure digest as it travels, on either plane: numbers only, without its service.
+//! The wire format of a failure digest on both planes: numbers only, without the service's name.
 //!
-//! The encoded types are private mirrors of the core's: the core may change, the wire may only be joined by new flags
-//! and by new kinds at the end of an enum. Spans travel as differences, so that they are nested however they are read,
-//! and because bincode writes small numbers in one byte: a digest of a usual service takes about forty.
+//! The encoded types are private mirrors of the core's, so the core may change. The wire format may only gain flags,
+//! and variants at the end of an enum. Spans are sent as differences, which keeps them nested for any input and lets
+//! bincode use one byte for most: a typical failure digest takes about forty.
 //!
-//! What a peer wrote is checked here, once, and becomes a value that cannot be wrong. Ages are whole milliseconds.
+//! A peer's input is validated once, here. Ages are whole milliseconds.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::core::policy::Rate;
 use crate::core::recovery::probes::Probes;
 use crate::core::recovery::ramp::{DELAY_CLASSES, Delays};
 
-/// What somebody wrote is not what it promises to be.
+/// A peer sent an invalid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Malformed;
 
@@ -37,7 +37,7 @@ pub(super) struct WireDigest {
     /// Calls and failures of each span beyond those of the next shorter one.
     more: [(u32, u32); SPANS],
     stay: Option<WireStay>,
-    /// Earlier agents tell here what they judged by. Nothing follows from it.
+    /// Unused, but part of the format: older agents send the basis of their judgement here.
     judged: Option<(u32, bool, u8)>,
     demand: u32,
     ramp: Option<WireRamp>,
@@ -64,7 +64,7 @@ struct WireStay {
     fastest_us: Option<NonZeroU32>,
 }
 
-/// Append-only: a state's number is its place.
+/// Append-only: variants are encoded by position.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum WireState {
     Closed,
@@ -85,7 +85,6 @@ enum WirePhase {
 }
 
 impl WireDigest {
-    /// What a digest says.
     pub(super) fn of(digest: &FailureDigest) -> Self {
         let FailureDigest { sequence, state, age, total, failed, flags, spans, stay, demand, ramp, service: _ } =
             digest;
@@ -109,7 +108,7 @@ impl WireDigest {
         }
     }
 
-    /// The digest, of that service.
+    /// Validates and decodes the failure digest.
     pub(super) fn into_digest(self, service: ServiceName) -> Result<FailureDigest, Malformed> {
         let Self { sequence, state, age_ms, total, failed, flags, more, stay, judged: _, demand, ramp } = self;
         if failed > total {
@@ -206,7 +205,7 @@ pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
     to_bytes(value).expect("invariant: plain structs have an encoding")
 }
 
-/// The value that fills these bytes.
+/// Decodes a value that must use all of `bytes`.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
     from_bytes(bytes).or(Err(Malformed))
 }
@@ -225,7 +224,7 @@ fn bits(flags: Flags) -> u8 {
     (0..).zip([standing, sick, deaf, advisory, wanted]).map(|(bit, is_set)| u8::from(is_set) << bit).sum()
 }
 
-/// Bits of a later version are passed over.
+/// Ignores bits that a later version may add.
 fn flags_of(bits: u8) -> Flags {
     let is_set = |bit: u8| bits & 1 << bit != 0;
     Flags { standing: is_set(0), sick: is_set(1), deaf: is_set(2), advisory: is_set(3), wanted: is_set(4) }
@@ -253,7 +252,7 @@ fn sums(more: [(u32, u32); SPANS]) -> Result<Spans, Malformed> {
     Ok(spans)
 }
 
-/// Longest name of a node or a zone in bytes: each known node's is in every exchange.
+/// Longest node or zone name in bytes. Every exchange carries the names of all known nodes.
 pub const WORD_MAX: usize = 64;
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
-//! The task of the alert plane: carries what [`Alerts`] decides.
+//! The alert plane's task: does the I/O for [`Alerts`].
 //!
-//! It stands beside chitchat, not behind it: an alert waits for no lock and no turn of the state plane. The driver is
-//! never waited for; news that finds its mailbox full is lost and counted, and the state plane brings it again.
+//! It runs independently of chitchat, so an alert waits for no lock or turn of the state plane. It never waits for the
+//! driver either: news that finds the mailbox full is dropped and counted, and arrives later on the state plane.
 //!
-//! Peers it may speak to are greeted once in each of their lives, a few at a time, unless they are known already: a
-//! first message to a stranger takes three travels.
+//! Unknown peers in the view are greeted once per incarnation, one at a time, because a first message takes three
+//! trips.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ use crate::counters::Counters;
 use crate::mail::{GossipNews, Mail, Published, RaisedAlert};
 use crate::seal::{Plane, SealedTransport};
 
-/// What the task works with.
+/// The task's state and channels.
 pub(super) struct Dispatch {
     pub(super) alerts: Alerts,
     pub(super) transport: Arc<SealedTransport>,
@@ -44,7 +44,7 @@ pub(super) struct Dispatch {
 }
 
 impl Dispatch {
-    /// Pushes, hears and passes on until nobody can tell it anything any more.
+    /// Sends, receives and relays alerts until its input channels close.
     pub(super) async fn run(mut self) {
         let source = Arc::clone(&self.source);
         let mut source = source.lock().await;
@@ -55,8 +55,8 @@ impl Dispatch {
         let mut is_greeting = false;
         loop {
             let due = self.due();
-            // What the rest is judged by first; then our own news, because it is the newest there is; then what came;
-            // then time, which is looked at after each of them.
+            // Membership and published state come first because the rest depends on them. Our own alerts are the
+            // freshest, so they precede received ones. Deadlines are checked after every branch.
             tokio::select! {
                 biased;
                 Ok(()) = self.live.changed() => {
@@ -71,7 +71,7 @@ impl Dispatch {
                 else => return,
             }
             for parcel in self.alerts.send(self.transport.now(), &mut rng) {
-                // Refused only where nothing may be sent at all, which the seal counts.
+                // Fails only if the seal forbids the message, which it counts.
                 let _ = self.transport.send(Plane::Alert, parcel.to, &parcel.message).await;
             }
         }
@@ -119,14 +119,14 @@ impl Dispatch {
         self.outnumbered.send_if_modified(|known| std::mem::replace(known, by) != by);
     }
 
-    /// Greets one that is not known; whether there may be more.
+    /// Greets one unknown peer. Returns whether there may be more.
     async fn greet_next(&self, greeted: &mut BTreeMap<SocketAddr, u64>) -> bool {
         let lives: BTreeMap<_, _> =
             self.alerts.neighbours().iter().map(|peer| (peer.address, peer.incarnation)).collect();
         greeted.retain(|address, _| lives.contains_key(address));
         for (address, incarnation) in lives {
             let former = greeted.insert(address, incarnation);
-            // Who is known at an address may be the former life of who is there now.
+            // The transport may know only the previous incarnation at this address.
             let is_met = if former.is_some() { former == Some(incarnation) } else { self.transport.knows(address) };
             if !is_met {
                 self.counters.gossip_greetings.one();
@@ -138,9 +138,9 @@ impl Dispatch {
     }
 }
 
-/// Most alerts, or messages, taken in before something is sent: a millisecond of work.
+/// Most alerts or messages handled between two sends: a millisecond of work.
 const AT_ONCE_MAX: usize = 64;
 
-/// How often a peer is greeted: everybody in a view within 1.3 s, and a host that comes into a cluster of a thousand is
-/// not met by all at once.
+/// Time between greetings. It covers a view in 1.3 s, and spreads out the greetings to a host that joins a cluster of a
+/// thousand.
 const GREET_EVERY: Duration = Duration::from_millis(20);

@@ -1,4 +1,4 @@
-//! What a host tells of a drill as it travels: a value of the state plane, checked once when it is read.
+//! The wire format of a host's drill status: a value of the state plane, validated once when read.
 
 use std::time::Duration;
 
@@ -10,14 +10,13 @@ use crate::core::drill::{DELAY_MAX, DrillCounts, DrillPlan, DrillStage, DrillSta
 use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
 
-/// See the file's head.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct WireDrill {
     number: u32,
     plan: Option<WirePlan>,
     is_drilled: bool,
     stage: WireStage,
-    /// Calls, and of these those that failed; and refused ones.
+    /// Total, failed and refused calls.
     calls: [u64; 3],
     opened_ms: Option<u64>,
     back_ms: Option<u64>,
@@ -99,7 +98,7 @@ impl WireDrill {
     }
 }
 
-/// Longest reason that is told, in characters.
+/// Longest reason sent, in characters.
 const WHY_MAX: usize = 200;
 
 #[cfg(test)]

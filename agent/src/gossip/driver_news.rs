@@ -1,7 +1,7 @@
-//! What the driver is told, and when: at once if there is room in its mailbox, otherwise a turn later.
+//! Sends gossip's news to the driver: at once if its mailbox has room, otherwise on a later turn.
 //!
-//! Gossip never waits for the driver. What is to be told is kept as state, not as a queue of messages, so a driver that
-//! is slow costs no memory and, when it reads again, hears the present.
+//! Gossip never waits for the driver. Pending news is kept as state instead of a queue, so a slow driver costs no
+//! memory and gets the current state when it catches up.
 
 use std::time::Duration;
 
@@ -15,18 +15,18 @@ use super::peers::Peers;
 use crate::core::time::MonoTime;
 use crate::mail::{GossipNews, Mail, MemberView};
 
-/// What the driver was told last, and what it is to be told.
+/// Tracks what the driver has yet to receive.
 #[derive(Debug)]
 pub(super) struct DriverNews {
     news: mpsc::Sender<Mail>,
-    /// Not told yet.
+    /// Health and incarnation, until they are sent.
     health: Option<(GossipHealth, u64)>,
-    /// Whether members changed since they were told, and when that was.
+    /// Whether the members changed since they were last sent, at `members_at`.
     members_changed: bool,
     members_at: MonoTime,
 }
 
-/// Why telling stopped.
+/// Why sending stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stop {
     /// The mailbox is full.
@@ -42,9 +42,9 @@ pub(super) struct Gone;
 /// How a wait ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Waited {
-    /// Its time is over.
+    /// The time elapsed.
     Out,
-    /// Nothing is to go on.
+    /// Gossip must stop.
     Shutdown,
 }
 
@@ -53,19 +53,19 @@ impl DriverNews {
         Self { news, health: None, members_changed: false, members_at: MonoTime::START }
     }
 
-    /// Gossip fares so from now on.
+    /// Records gossip's health for the next send.
     pub(super) fn health_is(&mut self, health: GossipHealth, incarnation: u64) {
         self.health = Some((health, incarnation));
     }
 
-    /// More changed of the members than how long ago they were heard.
+    /// Records that the members changed in more than their ages.
     pub(super) fn members_changed(&mut self) {
         self.members_changed = true;
     }
 
-    /// Tells all that is new, as far as there is room; the members are these.
+    /// Sends as much pending news as the mailbox takes.
     pub(super) fn tell(&mut self, members: &[MemberView], peers: &mut Peers, now: MonoTime) -> Result<(), Gone> {
-        // Also when there is nothing to tell: gossip without a driver is gossip without a purpose.
+        // Checked even without news, because gossip must stop when the driver is gone.
         if self.news.is_closed() {
             return Err(Gone);
         }
@@ -76,7 +76,7 @@ impl DriverNews {
         if told == Err(Stop::Gone) { Err(Gone) } else { Ok(()) }
     }
 
-    /// Waits, and meanwhile says how gossip fares.
+    /// Waits for `pause`, and meanwhile tries to send gossip's health.
     pub(super) async fn wait(&mut self, pause: Duration, shutdown: &CancellationToken) -> Waited {
         let end = Instant::now() + pause;
         while Instant::now() < end {
@@ -126,8 +126,8 @@ impl DriverNews {
     }
 }
 
-/// How often ages are told anew: people read them, and whoever keeps them adds the time since.
+/// How often members' ages are resent. They are for display, and the receiver adds the time since.
 const AGES_EVERY: Duration = Duration::from_secs(1);
 
-/// How soon a full mailbox is tried again: a death of gossip is to be told within a second.
+/// The retry delay for a full mailbox: the driver should learn within a second that gossip died.
 const RETRY: Duration = Duration::from_millis(100);

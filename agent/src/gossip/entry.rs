@@ -1,22 +1,22 @@
 //! The keys and values agents publish to each other.
 //!
 //! ```text
-//! d/SERVICE   a failure digest        base64 of bincode, at most DIGEST_VALUE_MAX characters
-//! o/SERVICE   an operator's word for the whole cluster
-//! deploy/SERVICE      that the service is being deployed
-//! host        what a host says of itself      base64 of bincode, at most HOST_VALUE_MAX characters
-//! settings    what should be the same on all hosts, in words for people
-//! keys        the keys the agent gossips with, and changes of them
-//! p/SERVICE   what the host's pings say of a service in trouble
-//! checks/N    the services it pings, as marks
-//! proxies     how its proxies fare
-//! waits       which services wait for which others that are slow, as it sees
-//! drill       what it has to do with a drill
-//! bye         the agent is leaving    whatever
+//! d/SERVICE        a failure digest: base64 of bincode, at most DIGEST_VALUE_MAX characters
+//! o/SERVICE        a cluster-wide override
+//! deploy/SERVICE   the service is being deployed
+//! host             the host's status: base64 of bincode, at most HOST_VALUE_MAX characters
+//! settings         settings that should match on all hosts, as readable text
+//! keys             the agent's gossip keys, and changes to them
+//! p/SERVICE        the host's ping results for a failing service
+//! checks/N         the services it pings, as marks
+//! proxies          the state of its proxies
+//! waits            which services it sees waiting for which slow ones
+//! drill            its drill status
+//! bye              the agent is leaving; the value is ignored
 //! ```
-//! The encoded types are private mirrors of the core's: the core may change, what is on the wire may only be joined by
-//! new keys. What a peer wrote is decoded once, here, into values that cannot be wrong. A digest has its [`Stamp`]
-//! beside it, because nobody can tell from a value how long it was on its way.
+//! The encoded types are private mirrors of the core's, so the core may change; the wire format may only gain keys. A
+//! peer's input is decoded and validated once, here. A failure digest carries a [`Stamp`], because the value alone does
+//! not show how long it was in transit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,26 +41,22 @@ use crate::core::name::ServiceName;
 use crate::core::warnings::Waits;
 use crate::seal::keyring::KeysWord;
 
-/// What a key and its value say.
+/// A decoded key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KeyValue {
     /// A failure digest, and when it was written.
     Digest { digest: FailureDigest, stamp: Stamp },
-    /// An operator's word for the whole cluster, and when it was written.
+    /// A cluster-wide override, and when it was written.
     Order { order: Order, stamp: Stamp },
-    /// What the host says of itself.
     Host(HostStatus),
     /// Its settings that should be the same on all hosts.
     Settings(Arc<str>),
-    /// What it tells of its keys.
     Keys(KeysWord),
-    /// What its pings say of a service.
+    /// Its ping results for a service.
     Pings { service: ServiceName, pings: Pings },
     /// Which services wait for which others.
     Waits(Waits),
-    /// How its proxies fare.
     Proxies(BTreeMap<ProxyKind, ProxyState>),
-    /// What it tells of a drill; `None` if nothing.
     Drill(Option<Box<DrillStatus>>),
     /// A list of what it pings.
     Checks { list: usize, marks: BTreeSet<Mark> },
@@ -116,12 +112,12 @@ impl KeyValue {
     }
 }
 
-/// The service a key speaks of, if it is a digest's.
+/// Returns the service, if the key is a failure digest's.
 pub(super) fn service_of(key: &str) -> Option<ServiceName> {
     ServiceName::heard(key.strip_prefix(DIGEST_PREFIX)?).ok()
 }
 
-/// What a key has an operator's word on, if it has one.
+/// Returns the subject, if the key is an override's.
 pub(super) fn order_of(key: &str) -> Option<Subject> {
     let (is_deploy, service) = match key.strip_prefix(DEPLOY_PREFIX) {
         Some(service) => (true, service),
@@ -130,32 +126,28 @@ pub(super) fn order_of(key: &str) -> Option<Subject> {
     Some(Subject { service: ServiceName::heard(service).ok()?, is_deploy })
 }
 
-/// The service whose pings a key speaks of, if it does.
+/// Returns the service, if the key holds ping results.
 pub(super) fn pinged_of(key: &str) -> Option<ServiceName> {
     ServiceName::heard(key.strip_prefix(PINGS_PREFIX)?).ok()
 }
 
-/// The key of what pings say of a service.
 pub(super) fn pings_key(service: &ServiceName) -> String {
     format!("{PINGS_PREFIX}{service}")
 }
 
-/// The value of what pings say.
 pub(super) fn pings_value(pings: Pings) -> String {
     write(&WirePings::from(pings))
 }
 
-/// The value of how proxies fare.
 pub(super) fn proxies_value(proxies: &BTreeMap<ProxyKind, ProxyState>) -> String {
     write(proxies)
 }
 
-/// The value of which services wait for which others.
 pub(super) fn waits_value(waits: &Waits) -> String {
     write(waits)
 }
 
-/// The value of what is told of a drill; empty for nothing.
+/// Encodes a drill status; `None` becomes the empty string.
 pub(super) fn drill_value(word: Option<&DrillStatus>) -> String {
     word.map_or_else(String::new, |word| write(&WireDrill::of(word)))
 }
@@ -170,32 +162,27 @@ pub(super) fn checks_value(list: &[u8]) -> String {
     STANDARD_NO_PAD.encode(list)
 }
 
-/// The key of an operator's word.
 pub(super) fn order_key(Subject { service, is_deploy }: &Subject) -> String {
     format!("{}{service}", if *is_deploy { DEPLOY_PREFIX } else { ORDER_PREFIX })
 }
 
-/// The value of an operator's word.
 pub(super) fn order_value(order: &Order, stamp: Stamp) -> String {
     write(&WireOrder::of(order, stamp))
 }
 
-/// The value of what is told of keys.
 pub(super) fn keys_value(word: &KeysWord) -> String {
     write(&WireKeys::of(word))
 }
 
-/// The key of a service's digest.
 pub(super) fn digest_key(service: &ServiceName) -> String {
     format!("{DIGEST_PREFIX}{service}")
 }
 
-/// The value of a service's digest.
 pub(super) fn digest_value(digest: &FailureDigest, stamp: Stamp) -> String {
     write(&DigestValue { word: WireDigest::of(digest), stamp: stamp.into() })
 }
 
-/// How long a value is without its base64.
+/// The decoded length of a base64 value.
 pub(super) fn value_bytes(value: &str) -> usize {
     value.len() * 3 / 4
 }
@@ -222,40 +209,36 @@ fn read<T: DeserializeOwned>(value: &str, chars_max: usize) -> Result<T, Malform
     decode(&STANDARD_NO_PAD.decode(value).or(Err(Malformed))?)
 }
 
-/// The key of the host's own value.
 pub(super) const HOST: &str = "host";
 
 /// The key of the settings that should be the same on all hosts.
 pub(super) const SETTINGS: &str = "settings";
 
-/// The key of what is told of keys.
 pub(super) const KEYS: &str = "keys";
 
-/// Longest word on keys in base64: as many as there may be, and as many that were removed.
+/// Longest `keys` value in base64: a full ring, and as many removed keys.
 const KEYS_VALUE_MAX: usize = 1_100;
 
-/// The key of how proxies fare.
 pub(super) const PROXIES: &str = "proxies";
 
-/// Longest word on proxies in base64: two bytes for each program.
+/// Longest `proxies` value in base64: two bytes for each kind of proxy.
 const PROXIES_VALUE_MAX: usize = 16;
 
 /// The key of which services wait for which others.
 pub(super) const WAITS: &str = "waits";
 
-/// Longest word on that in base64: 1.5 KB.
+/// Longest `waits` value in base64: 1.5 KB.
 const WAITS_VALUE_MAX: usize = 2_000;
 
-/// The key of what is told of a drill.
 pub(super) const DRILL: &str = "drill";
 
-/// Longest word on a drill in base64: with the marks of 256 hosts, the longest name and the longest reason.
+/// Longest `drill` value in base64: the marks of 256 hosts, the longest name and the longest reason.
 const DRILL_VALUE_MAX: usize = 3_200;
 
 /// The key that says goodbye.
 pub(super) const BYE: &str = "bye";
 
-/// Longest words about settings, in bytes.
+/// Longest `settings` value in bytes.
 const SETTINGS_MAX: usize = 400;
 
 const DIGEST_PREFIX: &str = "d/";
@@ -268,10 +251,10 @@ const PINGS_PREFIX: &str = "p/";
 
 const CHECKS_PREFIX: &str = "checks/";
 
-/// Longest word on pings in base64: four numbers.
+/// Longest ping results in base64: four numbers.
 const PINGS_VALUE_MAX: usize = 28;
 
-/// Longest operator's word in base64: the longest reason and host, and numbers.
+/// Longest override in base64: the longest reason and host, plus numbers.
 const ORDER_VALUE_MAX: usize = 500;
 
 /// Longest digest in base64: 300 bytes; with the largest numbers there are it takes 190.

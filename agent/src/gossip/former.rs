@@ -1,13 +1,12 @@
-//! Peers that were heard once and are not any more: where they were, so that two halves of a cluster find each other however
-//! long they were apart.
+//! The last addresses of lost peers, so that a cluster heals even after a long partition.
 //!
-//! Chitchat tries dead peers for as long as it remembers them, which is ten minutes, and afterwards nobody but seeds; where
-//! those are gone, too, a cut of an hour would be for ever. So each peer's last address is kept here, and once chitchat has
-//! forgotten it, one such address a second is tried in turn: a few hundred bytes a second, and the two halves meet within a
-//! second of the cut's end if there is one host on either side, sooner with more. Who said goodbye is forgotten at once, others
-//! after a week, by when the address is somebody else's.
+//! Chitchat retries dead peers for ten minutes, and after that only seeds. If the seeds are gone too, a longer
+//! partition would never heal. So the peers that chitchat has forgotten are tried from here in turn, one a second, for
+//! a few hundred bytes a second. With one host on each side, they meet within a second of the partition's end; with
+//! more, sooner. A peer that said goodbye is forgotten at once, others after a week, when the address is probably
+//! reused.
 //!
-//! A value: `now` is an argument.
+//! This module does no I/O: `now` is an argument.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,13 +17,13 @@ use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::mail::MemberView;
 
-/// Where peers were last.
+/// The last known address of each peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Former {
     peers: BTreeMap<HostId, Last>,
-    /// Who was tried last.
+    /// The peer tried last.
     tried: Option<HostId>,
-    /// Since when nobody is heard.
+    /// Since when no peer has been live.
     alone: Option<MonoTime>,
 }
 
@@ -43,7 +42,7 @@ pub(super) struct Missing {
 }
 
 impl Former {
-    /// These are known to gossip now.
+    /// Updates the addresses from the current member list.
     pub(super) fn note(&mut self, members: &[MemberView], now: MonoTime) {
         let is_alone = members.iter().all(|member| member.liveness != Liveness::Live);
         self.alone = is_alone.then(|| self.alone.unwrap_or(now));
@@ -65,7 +64,7 @@ impl Former {
         }
     }
 
-    /// Whom to try now: the next of those that are missing among the peers known to gossip.
+    /// Returns the next peer to try among those that are not in `members`.
     pub(super) fn next(&mut self, members: &[MemberView]) -> Option<SocketAddr> {
         let last = self.tried.as_ref();
         let is_known = |node: &HostId| members.binary_search_by(|member| member.node.cmp(node)).is_ok();
@@ -77,14 +76,14 @@ impl Former {
         Some(address)
     }
 
-    /// Where those were that were heard last, the latest first.
+    /// Returns all addresses, the most recently heard first.
     pub(super) fn latest(&self) -> impl Iterator<Item = SocketAddr> + use<> {
         let mut peers: Vec<&Last> = self.peers.values().collect();
         peers.sort_by_key(|last| std::cmp::Reverse(last.heard));
         peers.into_iter().map(|last| last.address).collect::<Vec<_>>().into_iter()
     }
 
-    /// Who is missing, if nobody has been heard for a while.
+    /// Returns a summary of the missing peers once none has been live for [`MISSED_AFTER`].
     pub(super) fn all_missing(&self, now: MonoTime) -> Option<Missing> {
         self.alone.filter(|since| now.since(*since) >= MISSED_AFTER)?;
         let since = self.peers.values().map(|last| now.since(last.heard)).min()?;
@@ -95,10 +94,10 @@ impl Former {
 /// Most peers kept: a whole pool.
 pub(super) const FORMER_MAX: usize = 512;
 
-/// How long nobody must be heard, by an agent that runs, until it says so: hosts that start again are back by then.
+/// How long a running agent must be alone before it reports so. Restarting hosts are back by then.
 const MISSED_AFTER: Duration = Duration::from_secs(15);
 
-/// How long one is kept that is not heard: longer than a cut that nobody mends over a weekend.
+/// How long a silent peer is kept: longer than a partition that lasts a weekend.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 #[cfg(test)]

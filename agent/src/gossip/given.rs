@@ -1,7 +1,7 @@
-//! Gossip with a membership given at start: no chitchat, only the alert plane.
+//! Gossip with a static member list: the alert plane without chitchat.
 //!
-//! For clusters larger than a pool of the state plane, and for measuring the alert plane by itself. Everybody given
-//! counts as live for ever: there is nobody to say otherwise.
+//! It serves clusters too large for the state plane, and measurements of the alert plane alone. There is no failure
+//! detector, so every member always counts as live.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::core::name::HostId;
 use crate::mail::MemberView;
 
 impl Gossip {
-    /// One life without chitchat.
+    /// Runs one incarnation without chitchat.
     pub(super) async fn given(&mut self, peers: &[GivenPeer], shutdown: &CancellationToken) -> End {
         self.members = peers.iter().take(PEERS_MAX).map(member).collect();
         peers.iter().skip(PEERS_MAX).for_each(|_| self.setup.counters.gossip_beyond_limits.one());

@@ -1,11 +1,10 @@
-//! What an agent tells of its keys, as it travels: a value of the state plane, sealed as all of gossip.
+//! The wire format of an agent's keys: a value of the state plane, sealed like all gossip.
 
 use serde::{Deserialize, Serialize};
 
 use super::digest_wire::Malformed;
 use crate::seal::keyring::{Choice, KEYS_MAX, Key, KeyId, KeysWord, SharedKey};
 
-/// A word on keys.
 #[derive(Serialize, Deserialize)]
 pub(super) struct WireKeys {
     seals: u32,
@@ -13,7 +12,7 @@ pub(super) struct WireKeys {
     keys: Vec<(u32, u64, WireKey)>,
 }
 
-/// Append-only: a kind's number is its place.
+/// Append-only: variants are encoded by position.
 #[derive(Serialize, Deserialize)]
 enum WireKey {
     Held,

@@ -1,11 +1,12 @@
-//! One life of chitchat: its tasks, its state read and written, its end noticed.
+//! One incarnation of chitchat: starts it, reads and writes its state, and detects its death.
 //!
-//! Facts about chitchat 0.11.2 that shape this file. Its task dies of an assertion when the list of known incarnations
-//! nears a datagram's size, and of malformed state from whoever has the key; nobody notices unless the termination
-//! watcher is watched. It keeps dead incarnations for the grace period, so that is short. It resolves names in a task
-//! nobody watches, so it is given addresses only. It has no goodbye, so there is a key for it. Its timer
-//! makes up for every turn it missed, so a life does not outlast a long pause, and after a short one the socket sends nothing
-//! for a moment.
+//! These facts about chitchat 0.11.2 shape the file:
+//! - Its task panics when the list of incarnations nears a datagram's size, or on malformed state from a key holder.
+//!   Only the termination watcher reveals that.
+//! - It keeps dead incarnations for the grace period, so ours is short.
+//! - It resolves names in an unsupervised task, so it gets only addresses.
+//! - It has no leave message, so we use a key.
+//! - Its timer catches up on every missed turn. So a long pause restarts it, and a short one briefly mutes its socket.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,7 +30,6 @@ use crate::core::time::MonoTime;
 use crate::counters::Counters;
 use crate::seal::{Received, SealedTransport};
 
-/// What a life begins with.
 pub(super) struct Beginning {
     pub(super) me: Identity,
     pub(super) cluster: String,
@@ -41,15 +41,14 @@ pub(super) struct Beginning {
     pub(super) counters: Arc<Counters>,
 }
 
-/// What a look at chitchat's state came to.
 pub(super) struct Observed {
-    /// Bytes chitchat needs to name everybody.
+    /// The size of chitchat's list of incarnations.
     pub(super) digest_bytes: usize,
     /// Our own heartbeat.
     pub(super) heartbeat: u64,
 }
 
-/// A running chitchat. Dropped, it ends without a goodbye.
+/// A running chitchat. Dropping it stops it without a goodbye.
 pub(super) struct Life {
     handle: ChitchatHandle,
     tasks: JoinSet<()>,
@@ -60,7 +59,7 @@ pub(super) struct Life {
 }
 
 impl Life {
-    /// Starts chitchat; why not, in words.
+    /// Starts chitchat, or returns an error message.
     pub(super) async fn begin(beginning: Beginning) -> Result<Self, String> {
         let Beginning { me, cluster, seeds, interval, transport, inbox, own_pause, counters } = beginning;
         let (exchanges, exchanges_ended) = watch::channel(0);
@@ -81,7 +80,7 @@ impl Life {
             failure_detector_config: failure_detector(interval),
             marked_for_deletion_grace_period: TOMBSTONE_LIFE,
             catchup_callback: None,
-            // Chitchat would copy everybody's state at each change, for watchers we have none of.
+            // Otherwise chitchat copies every node's state on each change, for watchers that we do not use.
             extra_liveness_predicate: Some(Box::new(|_| false)),
         };
         let handle =
@@ -95,7 +94,7 @@ impl Life {
         Ok(Self { handle, tasks, exchanges: exchanges_ended, wakes, resolved, counters })
     }
 
-    /// Waits for the end of any of its tasks; why, in words.
+    /// Waits until one of the tasks ends and returns the reason.
     pub(super) async fn death(&mut self) -> String {
         tokio::select! {
             ended = self.handle.termination_watcher() => match ended {
@@ -109,7 +108,7 @@ impl Life {
         }
     }
 
-    /// Notified when a peer's value came.
+    /// Notified when a peer's value arrives.
     pub(super) fn wakes(&self) -> Arc<Notify> {
         Arc::clone(&self.wakes)
     }
@@ -149,7 +148,7 @@ impl Life {
             .await;
     }
 
-    /// Shows everybody known to `peers`.
+    /// Passes the state of every known node to `peers`.
     pub(super) async fn observe(&self, peers: &mut Peers, now: MonoTime) -> Observed {
         self.handle
             .with_chitchat(|chitchat| {
@@ -166,7 +165,7 @@ impl Life {
             .await
     }
 
-    /// Seeds that were written as names, with what these stand for at present.
+    /// Returns the seeds given as names, with their current addresses.
     pub(super) fn named_seeds(&self) -> Vec<Seed> {
         self.resolved.borrow().clone()
     }
@@ -191,7 +190,7 @@ impl Life {
 }
 
 impl Drop for Life {
-    /// Chitchat would end by itself at its next turn; a life that is over must not speak once more.
+    /// Chitchat would stop on its next turn, but an ended incarnation must not send again.
     fn drop(&mut self) {
         self.handle.abort();
     }
@@ -218,12 +217,12 @@ fn digest_len(id: &ChitchatId) -> usize {
     2 + id.node_id.len() + 8 + address + 3 * 8
 }
 
-/// Tuned to be told apart from a pause, not to be fast: our own bookkeeping decides who is live, this one only whom
-/// chitchat speaks with. With its threshold a peer is dead after eight of its usual silences.
+/// Tuned to tolerate pauses rather than for speed: it only selects chitchat's partners, and `Peers` decides liveness. A
+/// peer counts as dead after eight times its usual gap between heartbeats.
 fn failure_detector(interval: Duration) -> FailureDetectorConfig {
     FailureDetectorConfig {
         phi_threshold: 8.0,
-        // Its samples are the largest thing chitchat keeps of a peer; a hundred heartbeats tell its rhythm.
+        // The samples are most of chitchat's memory per peer, and a hundred are enough.
         sampling_window_size: 100,
         max_interval: interval * 10,
         initial_interval: interval,

@@ -1,11 +1,11 @@
-//! What keeps this agent from its peers, in words for people: shown by status and said once in the log.
+//! Notices that explain why this agent cannot reach its peers. They appear in the status and once in the log.
 //!
-//! Two agents that cannot hear each other have no way to find out why, so each says what it sees: seeds that never answered,
-//! and datagrams that came and could not be used. Anybody can send such datagrams. So they are told only of addresses that are
-//! a seed of ours, or when nobody is heard at all; a cluster that works shows nothing, whatever strangers send. And each kind
-//! of trouble is logged once in ten minutes at most, however often it comes and goes.
+//! Two agents that cannot communicate cannot compare notes, so each reports what it sees: seeds that never answered,
+//! and unusable datagrams. Anyone can send those, so they are reported only if they come from a seed or no peer is
+//! live. Strangers therefore cause no notices in a working cluster. Each kind of notice is logged at most once in ten
+//! minutes.
 //!
-//! [`Around::notices`] is pure; [`Notices`] is what others read, and the log.
+//! [`Connectivity::notices`] is pure; [`Notices`] shares and logs the result.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,7 +20,7 @@ use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::seal::Refusal;
 
-/// What is amiss at present, for whoever shows it.
+/// The current notices, shared with the code that displays them.
 #[derive(Debug, Default)]
 pub struct Notices(Mutex<NoticeLog>);
 
@@ -38,33 +38,33 @@ pub(super) struct Around<'a> {
     /// Where peers reach this agent.
     pub(super) here: SocketAddr,
     pub(super) cluster: &'a str,
-    /// Whether it has had the time to find its peers.
+    /// Whether the grace period after startup is over.
     pub(super) has_begun: bool,
-    /// Without this agent itself.
+    /// Excludes this agent.
     pub(super) seeds: Vec<Seed>,
-    /// Where seeds are that ever answered.
+    /// Addresses of seeds that have ever answered.
     pub(super) answered: Vec<SocketAddr>,
-    /// Where peers are that are heard.
+    /// Addresses of live peers.
     pub(super) live: Vec<SocketAddr>,
-    /// Those that were heard, if nobody has been for a while.
+    /// Set if all known peers have been silent for a while.
     pub(super) missing: Option<Missing>,
-    /// Whose datagrams cannot be used.
+    /// Senders of unusable datagrams.
     pub(super) refused: Vec<(SocketAddr, Refusal)>,
-    /// What should be the same on all hosts, as it is here.
+    /// Our values of the settings that should match on all hosts.
     pub(super) settings: Arc<str>,
-    /// Peers where it is not, with what they have.
+    /// Peers with different settings, and their values.
     pub(super) set_otherwise: Vec<(HostId, Arc<str>)>,
     /// Another agent with the name of this one.
     pub(super) namesake: Option<SocketAddr>,
 }
 
 impl Notices {
-    /// All of it.
+    /// Returns the current notices.
     pub fn list(&self) -> Vec<Reason> {
         self.lock().now.clone()
     }
 
-    /// This is amiss now.
+    /// Replaces the notices and logs the new ones.
     pub(super) fn update(&self, notices: Vec<Reason>, now: MonoTime) {
         let mut told = self.lock();
         for notice in &notices {
@@ -85,7 +85,7 @@ impl Notices {
 }
 
 impl Around<'_> {
-    /// What is amiss, the surest cause first.
+    /// Returns the notices, the most certain cause first.
     pub(super) fn notices(&self) -> Vec<Reason> {
         let refused = self.refused.iter().filter(|(from, _)| self.matters(*from));
         let mut notices: Vec<Reason> = Vec::new();
@@ -100,7 +100,7 @@ impl Around<'_> {
         notices
     }
 
-    /// Whether it matters that datagrams from there cannot be used.
+    /// Whether unusable datagrams from this address deserve a notice.
     fn matters(&self, from: SocketAddr) -> bool {
         let is_seed = self.seeds.iter().any(|seed| seed.addresses.contains(&from));
         self.live.is_empty() || is_seed && !self.live.contains(&from)
@@ -211,10 +211,10 @@ fn reason(code: &str, text: String) -> Reason {
     Reason { code: code.to_owned(), text }
 }
 
-/// Seeds named in a sentence.
+/// Most seeds named in one notice.
 const NAMED_MAX: usize = 3;
 
-/// How often each kind of trouble is logged at most.
+/// The shortest time between log lines for one kind of notice.
 const LOGGED_EVERY: Duration = Duration::from_secs(600);
 
 #[cfg(test)]

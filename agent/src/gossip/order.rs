@@ -1,4 +1,4 @@
-//! An operator's word for the whole cluster as it travels: a value of the state plane, checked once when it is read.
+//! The wire format of a cluster-wide override: a value of the state plane, validated once when read.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::commands;
 use crate::core::cluster::orders::Order;
 use crate::core::name::{HostId, ServiceName};
 
-/// A word without its service, and when it was written.
+/// An override without its service, and when it was written.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct WireOrder {
     number: u64,
@@ -37,7 +37,7 @@ impl WireOrder {
         }
     }
 
-    /// The word, and when it was written.
+    /// Validates and decodes the override and its stamp.
     pub(super) fn into_order(self, service: ServiceName) -> Result<(Order, Stamp), Malformed> {
         let Self { number, host, uid, command, reason, lasting_ms, stamp } = self;
         let is_plain = |text: &String| text.len() <= REASON_MAX && !text.chars().any(char::is_control);

@@ -1,8 +1,7 @@
-//! Whether this agent was there: a host that was paused wakes up to a socket full of old news.
+//! Detects pauses of this agent. A paused host wakes up to a socket full of old news.
 //!
-//! Gossip's own turns come several times a second. One that is more than a second late says that nothing ran
-//! meanwhile, or too little: what then waits in queues and in the socket is of unknown age and must not be believed.
-//! Everything that comes for a moment after is dropped.
+//! Gossip takes several turns a second. A turn that is over a second late means that the process barely ran, so the
+//! messages in its queues and socket are of unknown age. All input is then dropped for a moment.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -17,12 +16,11 @@ pub(super) struct OwnPause {
     seen: Mutex<Seen>,
 }
 
-/// Whether what comes now is to be believed.
+/// Whether the input that arrives now can be trusted to be recent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Belief {
-    /// It is.
     Believed,
-    /// This agent was away: it is of unknown age.
+    /// This agent was paused, so the input is of unknown age.
     Stale,
 }
 
@@ -30,9 +28,9 @@ pub(super) enum Belief {
 struct Seen {
     /// When the last turn was taken; `None` while none is expected.
     turned: Option<MonoTime>,
-    /// Until when what comes was in the socket before.
+    /// Input before this time may have been buffered during the pause.
     stale_until: MonoTime,
-    /// How long we were away last.
+    /// The length of the last pause.
     absence: Duration,
 }
 
@@ -41,19 +39,19 @@ impl OwnPause {
         Self { counters, seen: Mutex::default() }
     }
 
-    /// Gossip takes a turn now.
+    /// Records a turn of gossip.
     pub(super) fn turn(&self, now: MonoTime) -> Belief {
         let belief = self.look(now);
         self.lock().turned = Some(now);
         belief
     }
 
-    /// How long the last absence was, until [`OwnPause::rest`].
+    /// The length of the last pause, until [`OwnPause::rest`] clears it.
     pub(super) fn absence(&self) -> Duration {
         self.lock().absence
     }
 
-    /// No turn is expected for a while.
+    /// Suspends detection until the next turn.
     pub(super) fn rest(&self) {
         let mut seen = self.lock();
         (seen.turned, seen.absence) = (None, Duration::ZERO);
@@ -74,7 +72,7 @@ impl OwnPause {
 }
 
 impl Seen {
-    /// How late the next turn is, when it is too late.
+    /// Records a pause and returns its length if the next turn is overdue.
     fn notice(&mut self, now: MonoTime) -> Option<Duration> {
         let late = now.since(self.turned?).saturating_sub(super::TURN_MAX);
         if late < AWAY_MIN {
@@ -91,11 +89,11 @@ impl Seen {
     }
 }
 
-/// How late a turn must be: far beyond what a busy host does to a thread, and well below the three seconds after which
-/// peers no longer count us.
+/// The delay that counts as a pause: far above scheduling delays on a busy host, and well below the three seconds after
+/// which peers stop counting us.
 pub(super) const AWAY_MIN: Duration = Duration::from_secs(1);
 
-/// How long after waking what comes may have been in the socket: reading a full buffer takes some 30 ms.
+/// How long input is dropped after a pause. Draining a full socket buffer takes about 30 ms.
 pub(super) const STALE_AFTER: Duration = Duration::from_millis(100);
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
-//! The cluster as gossip shows it: who is there, in which life, and what each says of which service.
+//! The members of the cluster, their incarnations and their published values.
 //!
-//! Fed with what chitchat knows, turn by turn; says what changed since it was last asked. Of every node only the newest
-//! incarnation counts: the former life disappears, with all it said, as soon as the next is heard of. What bears our
-//! own name is not a peer: it is our former life, or, with a number not below ours, somebody who must be outnumbered.
+//! Each turn feeds in chitchat's state and takes out the changes. Only a node's newest incarnation counts: it replaces
+//! the previous one and all its values. A node with our own name is not a peer. It is our previous incarnation or, if
+//! its number is not below ours, another agent that we must outnumber.
 //!
-//! A peer is live while its heartbeat moves. The first heartbeat heard proves nothing (it may be the memory of a dead
-//! peer, passed on by another), only the second one does.
+//! A peer is live while its heartbeat advances. The first heartbeat seen proves nothing, because it may be a dead
+//! peer's last one, relayed by another.
 //!
-//! A value: `now` is an argument. What changed is kept as names, not as a queue, so a slow reader costs nothing.
+//! `now` is an argument. Changes are kept as a set of keys instead of a queue, so a slow reader costs nothing.
 
 mod peer;
 mod roll;
@@ -37,12 +37,12 @@ pub(super) struct Peers {
     peers: Roll<Peer>,
     changed: BTreeSet<(HostId, Change)>,
     outnumbered_by: Option<u64>,
-    /// Where somebody else under our name was last.
+    /// The last address of another agent with our name.
     namesake: Option<SocketAddr>,
     counters: Arc<Counters>,
 }
 
-/// Who somebody is. Compares by life: the newer is greater.
+/// One incarnation of a node. A newer one compares greater.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) node: HostId,
@@ -50,7 +50,7 @@ pub(super) struct Identity {
     pub(super) address: SocketAddr,
 }
 
-/// Somebody as chitchat shows him, nothing copied.
+/// A node's identity, borrowed from chitchat.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shown<'a> {
     pub(super) node: &'a Arc<str>,
@@ -58,7 +58,7 @@ pub(super) struct Shown<'a> {
     pub(super) address: SocketAddr,
 }
 
-/// How far somebody's state is known; all of it rises within one life, unless the state is sent anew.
+/// How much of a node's state is known. All fields rise within an incarnation, unless the state is resent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     pub(super) heartbeat: u64,
@@ -68,7 +68,7 @@ pub(super) struct Progress {
     pub(super) forgotten: u64,
 }
 
-/// One value somebody wrote.
+/// One value published by a node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Value<'a> {
     pub(super) key: &'a str,
@@ -82,7 +82,7 @@ impl Peers {
         Self { me, interval, peers, changed, outnumbered_by: None, namesake: None, counters }
     }
 
-    /// Begins a new life of gossip, in which nobody is known yet.
+    /// Forgets all peers when gossip restarts.
     pub(super) fn begin_anew(&mut self, incarnation: u64) {
         self.me.incarnation = incarnation;
         self.outnumbered_by = None;
@@ -91,7 +91,7 @@ impl Peers {
         }
     }
 
-    /// Takes in all of what is known now, somebody after somebody, ourselves included.
+    /// Reads one node's current state. Call it for every known node, including ourselves.
     pub(super) fn observe<'a, V>(&mut self, who: Shown<'_>, progress: Progress, values: V, now: MonoTime)
     where
         V: Iterator<Item = Value<'a>>,
@@ -100,12 +100,12 @@ impl Peers {
         let interval = self.interval;
         let Some(peer) = self.present(who, now) else { return };
         let before = std::mem::replace(&mut peer.progress, progress);
-        // The first value heard is no movement.
+        // The first heartbeat seen does not count as an advance.
         if before.heartbeat > 0 && progress.heartbeat > before.heartbeat {
             peer.heard = Some(now);
         }
         if peer.is_mute(now) {
-            // Should it speak again, everything is read again.
+            // If the peer returns, all its values are read again.
             peer.progress.newest = 0;
         } else if (before.newest, before.forgotten) != (progress.newest, progress.forgotten) {
             let resent = progress.forgotten != before.forgotten || progress.newest < before.newest;
@@ -116,7 +116,7 @@ impl Peers {
         }
     }
 
-    /// Ends a turn in which everybody known was observed: forgets the others and judges who is heard.
+    /// Ends a turn: updates liveness and forgets the peers that were not observed.
     pub(super) fn settle(&mut self, now: MonoTime) {
         let silent_after = SILENT_AFTER.max(self.interval * 6);
         let changed = &mut self.changed;
@@ -130,7 +130,7 @@ impl Peers {
         });
     }
 
-    /// Brings a list of everybody, in order of id, up to date. Whether more than ages changed.
+    /// Updates `members`, which is sorted by id. Returns whether more than the ages changed.
     pub(super) fn show(&self, members: &mut Vec<MemberView>, now: MonoTime) -> bool {
         let is_alike = |(member, (node, peer)): (&mut MemberView, &(HostId, Peer))| {
             member.heard = peer.silence(now);
@@ -143,7 +143,7 @@ impl Peers {
         changed
     }
 
-    /// The first of what changed since it was last told, if anything did.
+    /// Returns the first change that the driver has not received.
     pub(super) fn next_change(&mut self, now: MonoTime) -> Option<GossipNews> {
         while let Some((node, change)) = self.changed.first() {
             let news = match (change, self.peers.get(node)) {
@@ -184,7 +184,7 @@ impl Peers {
         None
     }
 
-    /// Whether what is to be told next is pressing: a host that has just entered an opening, or an operator's word.
+    /// Whether a pending change is urgent: a host that just entered an opening, an override, keys or a drill.
     pub(super) fn hears_what_presses(&self, now: MonoTime) -> bool {
         self.changed.iter().any(|(node, change)| match (change, self.peers.get(node)) {
             (Change::Digest(service), Some(peer)) => {
@@ -196,7 +196,7 @@ impl Peers {
         })
     }
 
-    /// What [`Peers::next_change`] said was told.
+    /// Marks the result of [`Peers::next_change`] as delivered.
     pub(super) fn told(&mut self) {
         let Some((node, change)) = self.changed.pop_first() else { return };
         let Some(peer) = self.peers.get_mut(&node) else { return };
@@ -212,24 +212,24 @@ impl Peers {
         self.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::Live).map(|(_, peer)| peer.address)
     }
 
-    /// Live peers that have other settings than these, where those should be the same; with what they have.
+    /// Returns the live peers whose cluster-wide settings differ from `ours`, with their values.
     pub(super) fn set_otherwise(&self, ours: &str) -> Vec<(HostId, Arc<str>)> {
         let live = self.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::Live);
         let theirs = live.filter_map(|(node, peer)| Some((node.clone(), peer.settings.clone()?)));
         theirs.filter(|(_, theirs)| **theirs != *ours).collect()
     }
 
-    /// The number of somebody else under our name that is not below ours.
+    /// The incarnation of another agent with our name, if it is not below ours.
     pub(super) fn outnumbered_by(&self) -> Option<u64> {
         self.outnumbered_by
     }
 
-    /// Where somebody else under our name was last.
+    /// The last address of another agent with our name.
     pub(super) fn namesake(&self) -> Option<SocketAddr> {
         self.namesake
     }
 
-    /// The peer, in this life of it; `None` if that is ourselves, a newer life is known, or there is no room.
+    /// Finds or adds the peer. Returns `None` for our own name, an outdated incarnation, a bad name or a full table.
     fn present(&mut self, who: Shown<'_>, now: MonoTime) -> Option<&mut Peer> {
         let place = match self.peers.find(who.node) {
             Found::At(place) => place,
@@ -262,7 +262,7 @@ impl Peers {
         Some(peer)
     }
 
-    /// Somebody under our own name: ourselves, our former life, or one who must be outnumbered.
+    /// Handles a node with our name: ourselves, a previous incarnation, or an agent to outnumber.
     fn meet_namesake(&mut self, who: Shown<'_>) {
         let is_me = (who.incarnation, who.address) == (self.me.incarnation, self.me.address);
         if !is_me && (self.me.incarnation..=INCARNATION_MAX).contains(&who.incarnation) {
@@ -272,8 +272,7 @@ impl Peers {
     }
 }
 
-/// How long a peer may not be heard and still be live, at least: longer than a pause nobody would notice. With slow
-/// gossip it is six intervals.
+/// How long a silent peer stays live: longer than a harmless pause. With slow gossip it is six intervals.
 pub(super) const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// Most peers kept: twice the pool the state plane is made for.

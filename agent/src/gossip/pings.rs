@@ -1,4 +1,4 @@
-//! Health checks as they travel: what a host checks, in a few lists of marks, and what its pings say of services in trouble.
+//! The wire format of health checks: lists of marks for the services a host checks, and ping results for failing ones.
 //!
 //! The marks are written once, when the configuration is read, three bytes each.
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::digest_wire::Malformed;
 use crate::core::checks::{CHECKS_MAX, MARK_BITS, Mark, NEEDED_MAX, Pings};
 
-/// What pings say, without their service.
+/// Ping results without their service.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct WirePings {
     failed: u32,
@@ -26,7 +26,7 @@ impl From<Pings> for WirePings {
 }
 
 impl WirePings {
-    /// What they say, as far as a host can say it.
+    /// Validates and decodes the results.
     pub(super) fn into_pings(self) -> Result<Pings, Malformed> {
         let Self { failed, needed, interval_ms, number } = self;
         if failed <= needed && (1..=NEEDED_MAX).contains(&needed) {
@@ -55,7 +55,7 @@ pub(super) fn marks(list: &[u8]) -> Result<BTreeSet<Mark>, Malformed> {
 
 const MARK_BYTES: usize = MARK_BITS as usize / 8;
 
-/// Most marks in a list: 1.5 KB, as much as a host says of itself.
+/// Most marks in a list: 1.5 KB, the same as the host's status.
 const LIST_MAX: usize = 500;
 
 /// Most lists of a host.

@@ -1,12 +1,11 @@
-//! Which of our words are written when: at most four writes a second, what changed most in meaning first.
+//! Schedules writes to the state plane: at most four a second, the most important first.
 //!
-//! Every write reaches every host, so a host in trouble with two hundred services must not write them all at once, and
-//! counts that tick with every call must not be written with every call. First goes what a host takes back of what it
-//! said of itself; then a digest withdrawn, or of a service not yet told, or with another place; then, one a second,
-//! new counts, the longest unwritten first. What a host says of itself is otherwise written twice a minute, and more
-//! often while a life is young.
+//! Every write reaches every host, so two hundred failing services must not be written at once, nor counts on every
+//! call. Overrides, keys and drills go first, then urgent changes of the host's status, and pings. Failure digests
+//! follow that are withdrawn, new or in another state; then new counts, one a second, the stalest first. Otherwise the
+//! host's status is written twice a minute, and more often just after a start.
 //!
-//! A value: `now` is an argument, and nothing is sent here.
+//! This module does no I/O: `now` is an argument.
 
 mod each;
 mod host;
@@ -36,7 +35,7 @@ use crate::core::warnings::Waits;
 use crate::mail::{ProxyKind, Published};
 use crate::seal::keyring::KeysWord;
 
-/// What is to be told and what has been.
+/// The values to publish, and those already written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Publisher {
     wanted: BTreeMap<ServiceName, Wanted>,
@@ -57,7 +56,7 @@ pub(super) struct Publisher {
     counted: Option<MonoTime>,
 }
 
-/// A word that is written when it is another than before.
+/// A value that is written whenever it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Once<T> {
     wanted: Option<T>,
@@ -68,32 +67,28 @@ struct Once<T> {
 pub(super) enum Write {
     /// A digest, and how long ago it was made.
     Digest { digest: FailureDigest, held: Duration },
-    /// A service is no longer spoken of.
+    /// Withdraws a service's failure digest.
     Delete(ServiceName),
-    /// What the host says of itself.
     Host(Coarse),
-    /// An operator's word for the whole cluster, and how long ago it was taken down so.
+    /// A cluster-wide override, and its age.
     Order { order: Order, held: Duration },
-    /// An operator's word is no longer passed on.
+    /// Stops relaying an override.
     DropOrder(Subject),
-    /// What is told of keys.
     Keys(KeysWord),
     /// The settings that should be the same on all hosts.
     Settings(Arc<str>),
-    /// What pings say of a service, or that they say nothing more.
+    /// A service's ping results; `None` withdraws them.
     Pings(ServiceName, Option<Pings>),
     /// A list of what this host pings.
     Checks(usize, Vec<u8>),
-    /// How the host's proxies fare.
     Proxies(BTreeMap<ProxyKind, ProxyState>),
     /// Which services wait for which others.
     Waits(Waits),
-    /// What the host tells of a drill.
     Drill(Option<DrillStatus>),
 }
 
 impl Write {
-    /// Whether others should know it before the next turn: the host has just entered an opening, or an operator spoke.
+    /// Whether peers should get it before the next turn: entry into an opening, an override, keys or a drill.
     pub(super) fn is_pressing(&self) -> bool {
         match self {
             Self::Digest { digest, held } => is_entry(digest, *held),
@@ -121,7 +116,7 @@ struct Written {
     at: MonoTime,
 }
 
-/// What others decide by.
+/// The fields that peers base decisions on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Decisive {
     state: StateKind,
@@ -129,7 +124,7 @@ struct Decisive {
     stay: Option<(u64, Phase, Probes)>,
 }
 
-/// What ticks with every call.
+/// The fields that change with every call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Counts {
     total: u64,
@@ -139,7 +134,7 @@ struct Counts {
 }
 
 impl Publisher {
-    /// Takes the newest words, heard of now; how many services had to be left out.
+    /// Sets the values to publish. Returns the number of services left out.
     pub(super) fn want(&mut self, published: &Published, now: MonoTime) -> usize {
         self.host.want(Coarse::of(&published.host));
         self.orders.want(&published.orders, now);
@@ -165,7 +160,7 @@ impl Publisher {
         left_out
     }
 
-    /// The next write, if there is one and it may be made now. It counts as made.
+    /// Returns the next write that the rate limit allows, and marks it as done.
     pub(super) fn next(&mut self, now: MonoTime) -> Option<Write> {
         let is_early = self.recent.front().is_some_and(|first| now.since(*first) < Duration::from_secs(1));
         if self.recent.len() >= WRITES_PER_SECOND && is_early {
@@ -193,7 +188,7 @@ impl Publisher {
         Some(write)
     }
 
-    /// Begins a new life of gossip, in which nothing is written yet.
+    /// Forgets what was written, for a new incarnation.
     pub(super) fn begin_anew(&mut self, now: MonoTime) {
         self.written.clear();
         self.host.begin_anew(now);
@@ -236,7 +231,7 @@ impl Publisher {
         Some(Write::Digest { digest: digest.clone(), held: now.since(*made) })
     }
 
-    /// At most [`PUBLISHED_MAX`]: those that refuse before those that do not, those already told before others.
+    /// Selects at most [`PUBLISHED_MAX`], preferring breakers that are not Closed, then those already written.
     fn choose<'a>(&self, published: &'a Published) -> Vec<&'a FailureDigest> {
         let mut digests: Vec<_> = published.digests.values().collect();
         if digests.len() > PUBLISHED_MAX {
@@ -255,7 +250,7 @@ impl<T> Default for Once<T> {
 }
 
 impl<T: Clone + PartialEq> Once<T> {
-    /// The word, if it is to be written. It counts as written.
+    /// Returns the value if it changed, and marks it as written.
     fn next(&mut self) -> Option<T> {
         let word = self.wanted.clone().filter(|word| self.written.as_ref() != Some(word))?;
         self.written = Some(word.clone());
@@ -263,11 +258,10 @@ impl<T: Clone + PartialEq> Once<T> {
     }
 }
 
-/// What goes first is smallest: a change of state, then counts by when they were last written.
+/// The smallest goes first: state changes, then counts by when they were last written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
-    /// The never written first, then the longest unwritten: places that change every second must not be all that is
-    /// ever written.
+    /// New services first, then the stalest, so that states that change every second do not starve the rest.
     State {
         written: Option<MonoTime>,
     },
@@ -302,12 +296,12 @@ impl Counts {
     }
 }
 
-/// Whether a digest that is so old says that its host has just entered an opening.
+/// Whether a failure digest of this age shows that its host has just entered an opening.
 pub(super) fn is_entry(digest: &FailureDigest, age: Duration) -> bool {
     digest.stay.is_some_and(|stay| stay.phase == Phase::Open && stay.age.saturating_add(age) < ENTERED_WITHIN)
 }
 
-/// Who has been in an opening for longer has said so before.
+/// A host that has been in an opening for longer has already published that.
 const ENTERED_WITHIN: Duration = Duration::from_millis(500);
 
 /// Most writes in any second: five hundred hosts in trouble at once then make two thousand writes a second in all,
@@ -317,16 +311,15 @@ pub(super) const WRITES_PER_SECOND: usize = 4;
 /// Most services published: what one reply of chitchat's can carry, with names of the longest kind.
 pub(super) const PUBLISHED_MAX: usize = 512;
 
-/// How often a service's counts are written anew at most. What others decide by counts comes as alerts; this repairs
-/// what was lost, and is a second or two old whenever it arrives.
+/// The shortest time between writes of one service's counts. Peers decide from alerts; these writes only repair losses
+/// and arrive a second or two late anyway.
 pub(super) const COUNTS_EVERY: Duration = Duration::from_secs(2);
 
-/// How often any counts are written anew: two hundred services whose calls trickle cost a cluster of a hundred hosts
-/// a hundred writes a second, some 10 KB/s at each host.
+/// The shortest time between any two writes of counts. A hundred hosts with a trickle of calls to two hundred services
+/// then make a hundred writes a second, about 10 KB/s at each host.
 pub(super) const COUNTS_PAUSE: Duration = Duration::from_secs(1);
 
-/// A state entered this much later than the one told is another stay in it. Ages are rounded on the way here,
-/// and the way itself takes a moment.
+/// A state entered this much later than the written one counts as re-entered. The margin covers rounding and delay.
 const REENTRY: Duration = Duration::from_millis(250);
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
-//! How old a value of the state plane is, told by the writer's heartbeat.
+//! Estimates the age of a state-plane value from its writer's heartbeat.
 //!
-//! A value travels through others and may have waited in a partition; no clock says for how long. But chitchat carries
-//! each agent's heartbeat, and faster than its values. So a writer notes its heartbeat beside the value, and how long
-//! its heartbeats lately took; a reader counts how many there have been since, as far as it knows. (Chitchat's
-//! heartbeat also moves with each message received, so its pace depends on the cluster and must be told.) The result is
-//! coarse: it leaves out the last stretch of the way, which takes up to two intervals. Whoever counts by it makes the
-//! counts as much older, so that testimony that came this way counts for nothing in short spans.
+//! A value is relayed and may be held up by a partition, and no clock says for how long. But chitchat spreads
+//! heartbeats faster than values. So the writer stamps a value with its heartbeat and the recent time per beat, and the
+//! reader counts the beats since. (The heartbeat also advances with each received message, so its pace depends on the
+//! cluster and must be sent.) The estimate omits the last hop, which takes up to two intervals. The reader ages the
+//! counts by that much, so testimony from the state plane has no weight in short spans.
 
 use std::time::Duration;
 
@@ -17,13 +16,13 @@ use crate::core::time::MonoTime;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
     pub(super) heartbeat: u64,
-    /// How long a heartbeat took lately.
+    /// The recent time per heartbeat.
     pub(super) beat: Duration,
-    /// How old the digest was by then.
+    /// The value's age when it was written.
     pub(super) held: Duration,
 }
 
-/// The pace of our own heartbeat in this life.
+/// The pace of our own heartbeat in this incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pulse {
     interval: Duration,
@@ -38,7 +37,7 @@ pub(super) struct Mark {
     pub(super) heartbeat: u64,
 }
 
-/// Microseconds and milliseconds, to be short.
+/// A [`Stamp`] in microseconds and milliseconds, to save bytes.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct WireStamp {
     heartbeat: u64,
@@ -47,7 +46,7 @@ pub(super) struct WireStamp {
 }
 
 impl Stamp {
-    /// How old the digest is, as far as can be told, now that the writer is known to be at that heartbeat.
+    /// Estimates the value's age from the writer's current heartbeat.
     pub(super) fn age(self, heartbeat: u64) -> Duration {
         let beats = u32::try_from(heartbeat.saturating_sub(self.heartbeat)).unwrap_or(u32::MAX);
         self.held.saturating_add(self.beat.saturating_mul(beats))
@@ -60,7 +59,7 @@ impl Pulse {
         Self { interval, older: mark, newer: mark }
     }
 
-    /// Our heartbeat is there by now.
+    /// Records our current heartbeat.
     pub(super) fn note(&mut self, mark: Mark) {
         if mark.at.since(self.newer.at) >= LATELY {
             (self.older, self.newer) = (self.newer, mark);
@@ -93,7 +92,7 @@ impl From<WireStamp> for Stamp {
 /// a cluster that grows or falls apart.
 const LATELY: Duration = Duration::from_secs(8);
 
-/// A heartbeat takes at least so long: a burst of messages in a first moment is no pace.
+/// The shortest time per beat, so that a burst of messages at startup does not set the pace.
 const BEAT_MIN: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

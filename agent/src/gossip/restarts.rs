@@ -1,13 +1,13 @@
-//! How soon gossip is started again after it died, and how often it may take a higher incarnation than a namesake.
+//! Backoff for restarting gossip, and the rate limit for outnumbering another agent with our name.
 //!
-//! A value: `now` is an argument.
+//! This module does no I/O: `now` is an argument.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::core::time::MonoTime;
 
-/// The memory of former lives.
+/// Recent crashes and name clashes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Restarts {
     deaths_in_a_row: u32,
@@ -15,7 +15,7 @@ pub(super) struct Restarts {
 }
 
 impl Restarts {
-    /// How long to wait after a life that lasted so long.
+    /// Returns the backoff after an incarnation that ran for `lived`.
     pub(super) fn after_death(&mut self, lived: Duration) -> Duration {
         if lived >= HEALTHY_LIFE {
             self.deaths_in_a_row = 0;
@@ -25,12 +25,12 @@ impl Restarts {
         (PAUSE_MIN * 2_u32.pow(doublings)).min(PAUSE_MAX)
     }
 
-    /// Whether going above a namesake did not end it.
+    /// Whether a name clash has recurred after we raised our incarnation.
     pub(super) fn is_clashing(&self, now: MonoTime) -> bool {
         self.outnumbered.iter().filter(|at| now.since(**at) < CLASH_FOR).count() > 1
     }
 
-    /// Whether a namesake may be outnumbered now; it counts as done.
+    /// Returns whether we may raise our incarnation now, and records it if so.
     pub(super) fn outnumber(&mut self, now: MonoTime) -> bool {
         self.outnumbered.retain(|at| now.since(*at) < CLASH_FOR);
         let may = self.outnumbered.len() < OUTNUMBERED_PER_MINUTE;
@@ -41,18 +41,17 @@ impl Restarts {
     }
 }
 
-/// A life that lasted this long ended for a reason of its own.
+/// An incarnation that runs this long resets the backoff.
 const HEALTHY_LIFE: Duration = Duration::from_secs(60);
 
-/// After a first death: long enough for a burst of what killed it to pass, short against the second in which peers
-/// would miss us.
+/// The first backoff: long enough for a burst of bad input to pass, and well under the second in which peers miss us.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// However often it dies: each life costs peers an entry for ten minutes, sixty of them fill a sixteenth of chitchat's
+/// The longest backoff. Each incarnation costs peers an entry for ten minutes, and sixty fill a sixteenth of chitchat's
 /// datagram.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// How long going above a namesake is remembered.
+/// How long a name clash is remembered.
 const CLASH_FOR: Duration = Duration::from_secs(60);
 
 /// Two agents of one name would otherwise outnumber each other as fast as gossip carries it.

@@ -1,8 +1,7 @@
-//! Where the first peers are: addresses as written, names resolved again and again.
+//! Seed peers: literal addresses, and names that are resolved periodically.
 //!
-//! A name may stand for many hosts, may not resolve yet when the agent starts, and may mean others tomorrow. So names
-//! are asked for all through the agent's life, here rather than by chitchat, whose resolver delays its start and runs in
-//! a task nobody watches.
+//! A name may cover many hosts, fail to resolve at startup, or change later. So names are resolved for as long as the
+//! agent runs. Chitchat's own resolver would delay its start and run in an unsupervised task.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -11,7 +10,7 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::sync::watch;
 
-/// Seeds, told apart.
+/// The configured seeds, split into addresses and names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Seeds {
     /// Written as addresses.
@@ -20,7 +19,7 @@ pub(super) struct Seeds {
     pub(super) names: Vec<String>,
 }
 
-/// A seed as it was written, and where that is; nowhere, if it is a name that does not resolve.
+/// A configured seed and its addresses, which are empty if the name does not resolve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Seed {
     pub(super) written: String,
@@ -28,8 +27,8 @@ pub(super) struct Seed {
 }
 
 impl Seed {
-    /// Whether it is this very agent, reached there, and nobody else: many write one list of seeds for all hosts. A host's
-    /// own name often stands for loopback on that host.
+    /// Whether the seed refers only to this agent, as happens when all hosts share one list. A host's own name often
+    /// resolves to loopback on that host.
     pub(super) fn is_only(&self, here: SocketAddr) -> bool {
         let is_here = |at: &SocketAddr| *at == here || at.ip().is_loopback() && !here.ip().is_loopback();
         !self.addresses.is_empty() && self.addresses.iter().all(is_here)
@@ -37,7 +36,7 @@ impl Seed {
 }
 
 impl Seeds {
-    /// All of them, with what their names stand for.
+    /// Returns the literal seeds followed by `resolved`.
     pub(super) fn with(&self, resolved: &[Seed]) -> Vec<Seed> {
         let written = self.addresses.iter().map(|at| Seed { written: at.to_string(), addresses: vec![*at] });
         written.chain(resolved.iter().cloned()).collect()
@@ -55,12 +54,12 @@ impl Seeds {
     }
 }
 
-/// Resolves names for ever; what they stand for replaces what they stood for. `here` is where this agent is reached.
+/// Resolves the names periodically and publishes each result. `here` is this agent's advertised address.
 pub(super) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watch::Sender<Vec<Seed>>) {
     if names.is_empty() {
         return std::future::pending().await;
     }
-    // Said once for each name, and again when it had resolved in between.
+    // Each name is logged once, and again only if it has resolved in between.
     let mut unresolved = BTreeSet::new();
     let mut is_warned = false;
     loop {
@@ -81,7 +80,7 @@ pub(super) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watc
         }
         let mut addresses = seeds.iter().flat_map(|seed| &seed.addresses);
         let is_lost = addresses.clone().next().is_none();
-        // Written as an address, such a seed is refused with the configuration.
+        // The configuration already rejects such a seed if it is a literal address.
         let beyond = addresses.find(|seed| here.ip().is_loopback() && !seed.ip().is_loopback());
         if let Some(seed) = beyond.filter(|_| !std::mem::replace(&mut is_warned, true)) {
             tracing::warn!(
@@ -98,10 +97,10 @@ pub(super) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watc
 /// Most addresses taken from one name: any of them leads to all the others.
 const PER_NAME_MAX: usize = 16;
 
-/// How soon names that do not resolve are asked for again.
+/// The retry delay while no name resolves.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// How soon names that resolve are asked for again: the usual life of a record for a moving set of hosts.
+/// The refresh interval: a typical DNS TTL for a changing set of hosts.
 const REFRESH: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
-//! Whom gossip seeks beside the peers it knows, and what it tells people where it finds nobody.
+//! Contacts peers that chitchat does not know, and updates the notices about unreachable ones.
 //!
-//! Chitchat speaks with its peers, and with seeds that were written as addresses. Here are the others: seeds that are names,
-//! and peers that were heard once and are missing.
+//! Chitchat contacts its own peers and the literal seeds. This file covers named seeds and lost peers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,8 +13,7 @@ use super::{Gossip, TOLD_AT_ONCE};
 use crate::core::time::MonoTime;
 
 impl Gossip {
-    /// Speaks with a seed known by name that is no live peer, another one each time: chitchat does so with those known
-    /// by address.
+    /// Contacts the next named seed that is not a live peer. Chitchat does the same for literal seeds.
     pub(super) fn greet_seed(&mut self, life: &Life) {
         let seeds = life.named_seeds();
         let mut strangers: Vec<SocketAddr> = seeds.into_iter().flat_map(|seed| seed.addresses).collect();
@@ -26,10 +24,10 @@ impl Gossip {
         }
     }
 
-    /// Tries a peer that is missing, and says what is amiss; once a second.
+    /// Tries one lost peer and updates the notices, once a second.
     pub(super) fn seek(&mut self, life: &Life, now: MonoTime) {
         match self.sought {
-            // A new life knows nobody, and must not wait for a seed to be there.
+            // A new incarnation knows no peers and must not depend on a seed being up.
             None => self.former.latest().take(TOLD_AT_ONCE).for_each(|peer| life.gossip_with(peer)),
             Some(at) if now.since(at) < SEEK_EVERY => return,
             Some(_) => {}
@@ -60,17 +58,16 @@ impl Gossip {
             live,
             refused: self.transport.refused_lately(),
             settings: Arc::clone(&settings),
-            // Nobody has said yet what holds here.
+            // The driver has not published our settings yet.
             set_otherwise: if settings.is_empty() { Vec::new() } else { self.peers.set_otherwise(&settings) },
             namesake: self.peers.namesake().filter(|_| self.restarts.is_clashing(now)),
         }
     }
 }
 
-/// How often a missing peer is tried, and its surroundings are looked at: chitchat does not try those it has forgotten, and
-/// so this is all that a lasting cut costs.
+/// How often a lost peer is tried and the notices are updated. This is the whole cost of a lasting partition, because
+/// chitchat does not try peers that it has forgotten.
 const SEEK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long after the agent's start a seed that has not answered is no trouble: hosts of a cluster start one after the
-/// other.
+/// Time after startup during which silent seeds are not reported, because hosts start one after another.
 const BEGINNING: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! What gossip needs to know from whoever starts it.
+//! The parameters for starting gossip.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,13 +12,13 @@ use crate::counters::Counters;
 use crate::mail::{PeerQuestion, RaisedAlert};
 use crate::seal::keyring::Keyring;
 
-/// What gossip needs to know.
+/// Gossip's settings and its links to the rest of the agent.
 pub struct GossipSetup {
-    /// This agent's id: its own in the cluster, and short, because every exchange names everybody.
+    /// This agent's id. It must be unique in the cluster, and short because every exchange lists all ids.
     pub node: String,
     /// The failure domain it is in.
     pub zone: Option<String>,
-    /// The cluster; agents of another one are not spoken with.
+    /// The cluster's name. Agents of other clusters are ignored.
     pub cluster: String,
     /// Where peers reach the socket.
     pub advertise: SocketAddr,
@@ -26,32 +26,32 @@ pub struct GossipSetup {
     pub seeds: Vec<String>,
     /// How often to gossip; up to a tenth is added or taken off, drawn once.
     pub interval: Duration,
-    /// The keys; without any, only loopback addresses are spoken with.
+    /// The keys. Without them, gossip is limited to loopback.
     pub keyring: Option<Keyring>,
-    /// The number of this life of the agent, higher than any before.
+    /// The agent's incarnation, higher than any before.
     pub incarnation: u64,
-    /// What all chance comes from. Must differ from life to life and from host to host.
+    /// The random seed. It must differ between restarts and between hosts.
     pub seed: [u8; 32],
-    /// Told when gossip had to take a higher incarnation, before it is used; it is to outlive the agent.
+    /// Called with each higher incarnation before it is used, so that it can be persisted.
     pub on_incarnation: Box<dyn Fn(u64) + Send + Sync>,
     /// Where everything is counted.
     pub counters: Arc<Counters>,
-    /// Where it says what is amiss.
+    /// Receives notices about connectivity problems.
     pub notices: Arc<Notices>,
-    /// News that goes out at once.
+    /// Alerts to send at once.
     pub alerts: AlertSource,
-    /// What it is to ask all peers.
+    /// Queries to send to all peers.
     pub questions: QuestionSource,
-    /// The agent's clock, by which they are stamped.
+    /// The agent's clock, which also stamps the alerts.
     pub clock: Clock,
     /// How peers become known.
     pub membership: Membership,
 }
 
-/// News that goes out at once; it outlives the lives of gossip.
+/// The receiver of alerts. It is shared so that it survives restarts of gossip.
 pub type AlertSource = Arc<tokio::sync::Mutex<mpsc::Receiver<RaisedAlert>>>;
 
-/// Questions to all peers; as long-lived.
+/// The receiver of queries, shared for the same reason.
 pub type QuestionSource = Arc<tokio::sync::Mutex<mpsc::Receiver<PeerQuestion>>>;
 
 /// How peers become known.
@@ -60,7 +60,7 @@ pub enum Membership {
     /// By gossip.
     #[default]
     Gossiped,
-    /// They are these, always; there is no state plane, only alerts.
+    /// From a static list. There is no state plane, only alerts.
     Given(Vec<GivenPeer>),
 }
 
@@ -70,6 +70,6 @@ pub struct GivenPeer {
     pub node: String,
     /// The failure domain it is in.
     pub zone: Option<String>,
-    /// Where it hears gossip.
+    /// Its gossip address.
     pub address: SocketAddr,
 }

@@ -1,7 +1,7 @@
 //! The sealed transport as chitchat sees it, and chitchat's messages as bytes.
 //!
-//! Chitchat opens its transport once per life and owns what it gets; the sealed transport outlives it. Messages come
-//! through a bounded inbox filled by [`Pump`], because the transport is read for the alert plane, too.
+//! Chitchat opens and owns one socket per incarnation, but the sealed transport outlives it. Messages arrive through a
+//! bounded inbox that [`Demultiplexer`] fills, because the other planes share the transport.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,20 +28,20 @@ pub(super) struct SealedSocket {
     pub(super) cluster: String,
     pub(super) transport: Arc<SealedTransport>,
     pub(super) inbox: mpsc::Receiver<Received>,
-    /// How many exchanges we ended: the peer then has what we have.
+    /// The number of exchanges completed. After each, the peer has our state.
     pub(super) exchanges: watch::Sender<u64>,
     pub(super) own_pause: Arc<OwnPause>,
     pub(super) counters: Arc<Counters>,
 }
 
-/// A message of the alert plane, and when it came.
+/// An alert or query message, and when it arrived.
 #[derive(Debug)]
 pub(super) struct Inbound {
     pub(super) received: Received,
     pub(super) at: MonoTime,
 }
 
-/// Reads the transport, for both planes.
+/// Reads the transport and routes each message to its plane's inbox.
 pub(super) struct Pump {
     pub(super) transport: Arc<SealedTransport>,
     /// `None` where there is no state plane.
@@ -53,7 +53,7 @@ pub(super) struct Pump {
 }
 
 impl Pump {
-    /// Reads for as long as somebody takes the messages.
+    /// Runs until an inbox closes.
     pub(super) async fn run(self) {
         loop {
             let received = self.transport.receive().await;
@@ -90,7 +90,6 @@ impl Pump {
     }
 }
 
-/// Nobody takes the messages any more.
 struct Unread;
 
 impl Doorway {
@@ -101,7 +100,7 @@ impl Doorway {
 
 #[async_trait]
 impl Transport for Doorway {
-    /// The address is the transport's own business: it is bound already.
+    /// Ignores the address, because the transport is already bound.
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let socket = self.socket.lock().unwrap_or_else(PoisonError::into_inner).take();
         socket.map(|socket| Box::new(socket) as Box<dyn Socket>).ok_or_else(|| anyhow::anyhow!("already open"))
@@ -110,7 +109,7 @@ impl Transport for Doorway {
 
 #[async_trait]
 impl Socket for SealedSocket {
-    /// Never an error: a message not sent is a message lost, and gossip repeats itself.
+    /// Never fails: an unsent message counts as lost, and gossip retries anyway.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         // After a pause chitchat makes up for the turns it missed, all in a moment.
         if self.own_pause.look(self.transport.now()) == Belief::Stale {
@@ -141,7 +140,7 @@ impl Socket for SealedSocket {
     }
 }
 
-/// The cluster a message is of, if it is not ours; `None` within if it does not say.
+/// Returns `Some` if the message is from another cluster, with that cluster's name if the message has it.
 fn other_cluster(message: &ChitchatMessage, ours: &str) -> Option<Option<String>> {
     match message {
         ChitchatMessage::Syn { cluster_id, .. } if cluster_id != ours => {
@@ -152,7 +151,7 @@ fn other_cluster(message: &ChitchatMessage, ours: &str) -> Option<Option<String>
     }
 }
 
-/// A message that fills its bytes.
+/// Decodes a message, rejecting trailing bytes.
 fn read(small: &[u8]) -> Option<ChitchatMessage> {
     let message = grow(small).ok()?;
     let mut bytes = message.as_slice();
@@ -165,8 +164,7 @@ const CLUSTER_SHOWN: usize = 64;
 /// Most messages waiting for chitchat: two intervals' worth in a pool of 500 hosts, 4 MB if all are of the largest size.
 pub(super) const INBOX_MAX: usize = 64;
 
-/// Most messages of alerts waiting to be read: what all others push in the few milliseconds in which an outage is told,
-/// in a pool of 500 hosts; 1.2 MB.
+/// Most alert messages waiting: what 500 hosts push in the first few milliseconds of an outage; 1.2 MB.
 pub(super) const ALERT_INBOX_MAX: usize = 1_024;
 
 /// Most questions and answers waiting to be read: those of a pool of 500 hosts; 2 MB.

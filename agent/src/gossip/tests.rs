@@ -59,7 +59,7 @@ async fn after_a_kill_and_a_restart_all_is_right_within_ten_intervals_and_the_ol
     a.until(|seen| seen.heard("c", "other")).await;
     a.until(|seen| seen.live(["b", "c"])).await;
     assert!(restarted.elapsed() <= INTERVAL * 10, "{:?}", restarted.elapsed());
-    // The former life is remembered by chitchat for minutes; it must not come back in any of them.
+    // Chitchat remembers the previous incarnation for minutes, and it must never reappear.
     for _ in 0..60 {
         tokio::time::sleep(INTERVAL).await;
         for agent in [&mut a, &mut b, &mut c] {
@@ -243,7 +243,7 @@ async fn a_hundred_thousand_malformed_datagrams_leave_gossip_as_it_was() {
     }
 }
 
-/// Chitchat's own limit, reached by whoever has a key and names enough incarnations: said beforehand, survived after.
+/// A key holder can reach chitchat's limit by listing enough incarnations. The agent warns first, and survives it.
 #[tokio::test(start_paused = true)]
 async fn a_list_of_incarnations_too_long_for_chitchat_is_told_before_and_survived_after() {
     let fabric = Fabric::default();
@@ -276,7 +276,7 @@ async fn what_chitchat_does_not_understand_is_counted_and_hurts_nothing() {
     assert_eq!(a.counted("gossip_deaths"), 0);
 }
 
-/// Gossip never waits for the driver: one that does not read is told the present when it reads again.
+/// Gossip never waits for the driver. A stalled driver gets the current state when it resumes.
 #[tokio::test(start_paused = true)]
 async fn a_driver_that_does_not_read_holds_nothing_up_and_misses_nothing_that_still_is_so() {
     let fabric = Fabric::default();

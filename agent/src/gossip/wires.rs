@@ -1,6 +1,6 @@
-//! The tasks of one life of gossip that read the transport and carry alerts, and what connects them to its loop.
+//! The tasks of one incarnation that read the transport and carry alerts and queries, and the channels to them.
 //!
-//! They live and die with the life: whoever holds this waits for their [`Wires::death`], and dropping it ends them.
+//! The owner watches [`GossipTasks::death`]. Dropping the value stops the tasks.
 
 use std::sync::Arc;
 
@@ -22,7 +22,6 @@ use crate::counters::Counters;
 use crate::mail::{Mail, MemberView, Published};
 use crate::seal::{Received, SealedTransport};
 
-/// What the wires of a life are made of.
 pub(super) struct Fittings {
     pub(super) host: HostId,
     pub(super) incarnation: u64,
@@ -38,11 +37,11 @@ pub(super) struct Fittings {
     pub(super) seed: [u8; 32],
 }
 
-/// Who reads the state plane.
+/// Where messages of the state plane go.
 pub(super) enum StatePlane {
-    /// Whoever holds the other end.
+    /// To chitchat's inbox.
     Read(mpsc::Sender<Received>),
-    /// Nobody: there is none.
+    /// Nowhere: membership is static.
     Absent,
 }
 
@@ -53,7 +52,7 @@ pub(super) struct Wires {
 }
 
 impl StatePlane {
-    /// One that is read.
+    /// Creates chitchat's inbox.
     pub(super) fn open() -> (Self, mpsc::Receiver<Received>) {
         let (filler, inbox) = mpsc::channel(INBOX_MAX);
         (Self::Read(filler), inbox)
@@ -61,7 +60,6 @@ impl StatePlane {
 }
 
 impl Wires {
-    /// Starts reading and carrying.
     pub(super) fn lay(fittings: Fittings, state: StatePlane) -> Self {
         let Fittings {
             host,
@@ -124,7 +122,7 @@ impl Wires {
         Self { tasks, live, outnumbered: outnumbered_by }
     }
 
-    /// Alerts go to the live ones among these.
+    /// Passes the live members to the tasks.
     pub(super) fn members_are(&self, members: &[MemberView]) {
         let live: Vec<_> = members.iter().filter(|member| member.liveness == Liveness::Live).collect();
         self.live.send_if_modified(|known| {
@@ -136,12 +134,12 @@ impl Wires {
         });
     }
 
-    /// The number of somebody else under our name that is above ours.
+    /// The higher incarnation of another agent with our name, if any.
     pub(super) fn outnumbered_by(&self) -> Option<u64> {
         *self.outnumbered.borrow()
     }
 
-    /// Waits for the end of any of them; why, in words.
+    /// Waits until one of the tasks ends and returns the reason.
     pub(super) async fn death(&mut self) -> String {
         match self.tasks.join_next().await {
             Some(Err(death)) => death.to_string(),

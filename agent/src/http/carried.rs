@@ -1,4 +1,4 @@
-//! What requests and answers carry: parameters and JSON in, with what is wrong with them as a problem, and JSON out.
+//! Payloads: extracts query parameters and JSON bodies, turns their errors into problems, and writes JSON responses.
 
 use axum::Json;
 use axum::extract::Query;
@@ -11,25 +11,25 @@ use serde::Serialize;
 
 use super::problem::Problem;
 
-/// A document as JSON that does no harm in a terminal.
+/// Serializes a document as JSON that is safe to print in a terminal.
 pub(super) fn json(document: &impl Serialize) -> Result<Answer, Problem> {
     let text = serde_json::to_string(document).map_err(|_not_json| Problem::bug())?;
     Ok(([(CONTENT_TYPE, "application/json")], visible_json(&text).into_owned() + "\n").into_response())
 }
 
-/// Thousands of services are work for milliseconds, in which calls would wait.
+/// Builds a response on another thread. Thousands of services take milliseconds, which would delay calls.
 pub(super) async fn apart(
     answer: impl FnOnce() -> Result<Answer, Problem> + Send + 'static,
 ) -> Result<Answer, Problem> {
     tokio::task::spawn_blocking(answer).await.map_err(|_died| Problem::bug())?
 }
 
-/// What stands behind the question mark.
+/// Extracts the query parameters.
 pub(super) fn query<T>(given: Result<Query<T>, QueryRejection>) -> Result<T, Problem> {
     given.map(|Query(given)| given).map_err(|wrong| Problem::invalid(wrong.body_text()))
 }
 
-/// What stands in the body.
+/// Extracts the JSON body.
 pub(super) fn body<T>(given: Result<Json<T>, JsonRejection>) -> Result<T, Problem> {
     let wrong = match given {
         Ok(Json(given)) => return Ok(given),

@@ -1,4 +1,4 @@
-//! Connections of HTTP: taken in, limited in number and in time, and brought to their end when the agent stops.
+//! Accepts HTTP connections, limits their number and duration, and drains them when the agent stops.
 
 use std::convert::Infallible;
 use std::io;
@@ -85,7 +85,7 @@ async fn converse<S: Stream>(stream: S, uid: Option<u32>, keeper: Arc<Keeper>, a
     let mut stream = Box::pin(TimeoutStream::new(stream));
     stream.as_mut().set_write_timeout_pinned(Some(WRITE_MAX));
     let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
-    // Whatever ends it is the other end's affair.
+    // Connection errors are the client's concern.
     tokio::select! {
         _ = connection.as_mut() => {}
         () = stop.cancelled() => {
@@ -100,13 +100,13 @@ fn refuse<S: Stream>(mut stream: S) {
     stream.write_all(FULL.as_bytes()).now_or_never();
 }
 
-/// Most connections at a time at each door: dashboards that watch, a few Prometheus, and programs that ask.
+/// Most concurrent connections per listener: enough for dashboards, a few Prometheus servers and applications.
 pub(super) const CONNECTIONS_MAX: usize = 256;
 
 /// Longest time the head of a request may take, also the first of a connection that is kept open.
 const HEAD_MAX: Duration = Duration::from_secs(60);
 
-/// How long a reader may take nothing of its answer.
+/// How long a client may stall in reading its response.
 const WRITE_MAX: Duration = Duration::from_secs(10);
 
 /// Bytes kept of a request that has not been read.

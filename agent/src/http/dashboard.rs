@@ -1,6 +1,6 @@
-//! The dashboard: one page with its style and its script, which reads what this interface gives to everybody.
+//! The dashboard: one page with its style and script, which uses only the read-only API.
 //!
-//! It needs nothing from elsewhere, and the browser is told to fetch nothing from elsewhere.
+//! It is self-contained, and the browser is forbidden to load anything from other origins.
 
 use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,

@@ -1,4 +1,4 @@
-//! Where a request's questions are put to the driver, one after the other.
+//! The state that request handlers share, with typed queries to the driver.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::history::measures::Measures;
 use crate::mail::{Guidance, Mail, ProxyKind};
 use crate::proxies;
 
-/// What every request has at hand.
+/// The state available to every handler.
 #[derive(Clone)]
 pub(super) struct Desk {
     pub(super) mailbox: mpsc::Sender<Mail>,
@@ -32,12 +32,12 @@ pub(super) struct Desk {
 }
 
 impl Desk {
-    /// One question, and its answer.
+    /// Sends a request to the driver and awaits the response.
     pub(super) async fn ask(&self, asker: Asker, request: Request) -> Result<Response, Problem> {
         self.ask_as(asker, None, request).await
     }
 
-    /// The same, of somebody who says which service it is.
+    /// Like `ask`, for a caller that names its own service.
     pub(super) async fn ask_as(
         &self,
         Asker(uid): Asker,
@@ -55,7 +55,7 @@ impl Desk {
         }
     }
 
-    /// What a proxy should do with calls to a service. `None` if nobody knows it.
+    /// Returns what a proxy should do with calls to a service, or `None` if the service is unknown.
     pub(super) async fn guide(&self, proxy: ProxyKind, service: &str) -> Result<Option<Guidance>, Problem> {
         let desk = proxies::Desk { mailbox: self.mailbox.clone() };
         desk.guide(proxy, service).await.map_err(|_busy| Problem::busy())
@@ -102,7 +102,7 @@ impl Desk {
         self.all_pages(asker, ask, read).await
     }
 
-    /// What is usual: of one service, or of all.
+    /// Returns the baselines of one service, or of all.
     pub(super) async fn usual(&self, asker: Asker, service: Option<String>) -> Result<Vec<ServiceUsual>, Problem> {
         let ask = |after| Request::Usual { service: service.clone(), after, limit: PAGE };
         let read = |answer| match answer {
@@ -180,7 +180,7 @@ impl Desk {
         }
     }
 
-    /// What is amiss with the agent itself.
+    /// Returns notices about the agent's own problems.
     pub(super) async fn notices(&self, asker: Asker) -> Result<Vec<Reason>, Problem> {
         match self.ask(asker, Request::Details { service: None, after: None, limit: 1 }).await? {
             Response::Details(page) => Ok(page.notices),

@@ -1,4 +1,4 @@
-//! What requests say and what answers look like, where the client's documents have no such thing.
+//! Request and response types that the client library's documents do not cover.
 
 use std::time::SystemTime;
 
@@ -127,7 +127,6 @@ pub(super) struct Members {
     pub(super) members: Vec<Member>,
 }
 
-/// What the clock on the wall shows.
 #[expect(clippy::disallowed_methods, reason = "people read when something happened, and no decision rests on it")]
 pub(super) fn wall_clock() -> SystemTime {
     SystemTime::now()

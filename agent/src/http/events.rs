@@ -1,7 +1,7 @@
-//! What has happened: a page of it, or a stream that goes on and can be taken up again.
+//! Events, as a page or as a resumable stream.
 //!
-//! Browsers and whoever else accepts `text/event-stream` get the stream: each event has its id, and a reader that comes back with
-//! the last one it saw (`Last-Event-ID`, as browsers do by themselves) misses nothing that is still kept.
+//! Clients that accept `text/event-stream` get the stream. Each event has an id, and a client that reconnects with
+//! `Last-Event-ID`, as browsers do, misses no event that is still retained.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -39,7 +39,7 @@ pub(super) async fn events(
     let since = since.map(|text| breaker_client::duration::parse(&text)).transpose();
     let within = since.map_err(|wrong| Problem::invalid(format!("since: {wrong}")))?;
     let within_ms = within.map(|within| u64::try_from(within.as_millis()).unwrap_or(u64::MAX));
-    // Who only listens wants what comes, and not what was.
+    // A new stream starts with future events by default.
     let within_ms = if streams && after.is_none() { Some(within_ms.unwrap_or(0)) } else { within_ms };
     let limit = limit.unwrap_or(LIMIT);
     if !(1..=LIMIT_MAX).contains(&limit) {
@@ -58,15 +58,15 @@ fn accepts_stream(header: &HeaderValue) -> bool {
     header.to_str().is_ok_and(|types| types.split(',').any(|one| one.trim().starts_with("text/event-stream")))
 }
 
-/// Somebody who reads what happens as it happens.
+/// The state of one event stream.
 struct Reader {
     desk: Desk,
     asker: Asker,
     service: Option<String>,
-    /// Up to where it has read, with what is waiting.
+    /// The last event fetched, including those in `waiting`.
     upto: EventId,
     waiting: VecDeque<PastEvent>,
-    /// Events it has missed and not been told of.
+    /// Missed events not yet reported to the client.
     missed: u64,
 }
 
@@ -108,14 +108,14 @@ impl Reader {
     }
 }
 
-/// Events in a page where nobody says how many.
+/// The default page size.
 const LIMIT: u32 = 100;
 
 /// Most events in a page.
 const LIMIT_MAX: u32 = 1_000;
 
-/// Until a busy agent is asked again.
+/// The retry delay while the agent is busy.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How often a silent stream gives a sign of life, so that nobody between takes it for dead.
+/// The keep-alive interval, so that proxies do not close an idle stream.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);

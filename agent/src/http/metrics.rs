@@ -1,9 +1,9 @@
 //! What Prometheus reads: the agent's counters, its peers, and the figures of each service, as OpenMetrics.
 //!
-//! The driver is asked for a page of services at a time. Writing the text of ten thousand is work for tens of milliseconds, so a
-//! thread of its own does that, and hands it on in pieces: no call waits for it, and it is never in memory as a whole.
+//! Services are fetched from the driver page by page. Encoding ten thousand takes tens of milliseconds, so another
+//! thread does it and streams the text in chunks. No call waits for it, and it is never all in memory.
 //!
-//! A service without a call or a trouble has no series, and labels have only names of services and words of ours.
+//! A service without calls or problems has no series. Labels hold only service names and fixed strings.
 
 use std::fmt;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub(super) async fn metrics(State(desk): State<Desk>, Extension(asker): Extensio
         let mut registry = Registry::with_prefix("breakerd");
         registry.register_collector(Box::new(scrape));
         let mut text = Pieces { to, piece: String::with_capacity(PIECE) };
-        // It ends early if nobody reads on.
+        // Encoding stops early if the client disconnects.
         if encode(&mut text, &registry).is_ok() {
             text.hand_on().ok();
         }
@@ -48,7 +48,7 @@ pub(super) async fn metrics(State(desk): State<Desk>, Extension(asker): Extensio
     Ok(([(CONTENT_TYPE, OPENMETRICS)], Body::from_stream(pieces)).into_response())
 }
 
-/// All that there is to tell at one moment.
+/// The data of one scrape.
 #[derive(Debug)]
 struct Scrape {
     agent: StatusPage,
@@ -132,7 +132,7 @@ impl Scrape {
         })?;
         self.encode_counters(to, "transitions", "Changes of the breaker's state, by the new one.", "to", |service| {
             let entered = STATES.into_iter().zip(service.troubles.entered);
-            // How often it was opened is asked of all, also before the first time.
+            // The count for Open is always exported, even while it is zero.
             let told = entered.filter(|(state, times)| *state == StateKind::Open || *times > 0);
             told.map(|(state, times)| (state.as_str(), times)).collect()
         })?;
@@ -249,7 +249,7 @@ fn seconds(ms: u64) -> f64 {
     Duration::from_millis(ms).as_secs_f64()
 }
 
-/// Text that is handed on in pieces, for as long as somebody takes them.
+/// A writer that sends text in chunks until the receiver closes.
 struct Pieces {
     to: mpsc::Sender<Bytes>,
     piece: String,

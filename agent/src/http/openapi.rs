@@ -127,7 +127,7 @@ fn responses<T: JsonSchema>(all: &mut SchemaGenerator) -> Value {
     })
 }
 
-/// The fields of a type as what stands behind the question mark.
+/// Describes a type's fields as query parameters.
 fn parameters<T: JsonSchema>(all: &mut SchemaGenerator) -> Vec<Value> {
     let schema: Schema = T::json_schema(all);
     let fields = schema.get("properties").and_then(Value::as_object).into_iter().flatten();

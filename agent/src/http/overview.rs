@@ -1,4 +1,4 @@
-//! All services at a glance, for the dashboard: few figures of each, and what is amiss with the agent.
+//! The dashboard's overview: a few figures for each service, and the agent's notices.
 
 use std::time::Duration;
 

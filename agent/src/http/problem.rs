@@ -1,4 +1,4 @@
-//! What went wrong, as RFC 9457 has it: `application/problem+json`, with the word for programs as `code`.
+//! Error responses in the format of RFC 9457 (`application/problem+json`), with a machine-readable `code`.
 
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
@@ -26,17 +26,17 @@ impl Problem {
         Self { title, status: status.as_u16(), detail: detail.into(), code }
     }
 
-    /// A request that makes no sense.
+    /// The request is invalid.
     pub(super) fn invalid(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "invalid_argument", detail)
     }
 
-    /// The agent does not get to it.
+    /// The agent is overloaded or stopping.
     pub(super) fn busy() -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", "the agent is behind, or stops; ask again later")
     }
 
-    /// An answer of another kind than the question.
+    /// The driver's response does not match the request.
     pub(super) fn bug() -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "bug", "the agent gave an answer of another kind")
     }

@@ -1,14 +1,14 @@
-//! What proxies ask before they pass a call on.
+//! The endpoints that proxies query before they forward a call.
 //!
-//! Envoy (`ext_authz`) and nginx (`auth_request`) ask for each call. While the service is well, the answer costs no more than a
-//! look. While it is probed or comes back, each call needs a permit, or every host would send all it has. The permit's number goes
-//! along in a header, and the proxy's log brings it home with the outcome. Who has no such log asks without permits: to him a
-//! service that is probed is refused, because a probe that nobody reports counts as failed.
+//! Envoy (`ext_authz`) and nginx (`auth_request`) ask for each call. For a healthy service the answer is a lookup.
+//! During probing and the ramp each call needs a permit, or every host would send all its traffic. The permit's id
+//! travels in a header and returns with the outcome in the proxy's log. A proxy without such a log gets no permits and
+//! is refused during probing, because an unreported probe counts as failed.
 //!
-//! The proxies take any answer but a refusal for a broken agent, and let the call go. So whatever is wrong with a question is
-//! answered with 503, and a refusal never is: Envoy gets 429, and nginx 403, the only one it understands.
+//! Proxies treat any error other than a refusal as a broken agent and forward the call. So a bad request gets 503, and
+//! a refusal never does: Envoy gets 429, and nginx 403, the only one it understands.
 //!
-//! Envoy asks for the health of each instance too, and tells here how calls went (`told`).
+//! Envoy also checks each instance's health here, and reports outcomes (`envoy_log`).
 
 mod otlp;
 mod told;
@@ -42,14 +42,14 @@ pub(super) enum Proxy {
     Nginx,
 }
 
-/// Whether the proxy's log tells how permitted calls went.
+/// Whether the proxy's log reports the outcomes of permitted calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcomes {
     Told,
     Unknown,
 }
 
-/// May this call go ahead? Its outcome will be told.
+/// Decides on a call whose outcome will be reported.
 pub(super) async fn acquire(
     State(desk): State<Desk>,
     Extension(asker): Extension<Asker>,
@@ -59,7 +59,7 @@ pub(super) async fn acquire(
     admit(&desk, proxy, service(asker, &headers)?, Outcomes::Told).await
 }
 
-/// May this call go ahead? Nobody will tell how it went.
+/// Decides on a call whose outcome will not be reported.
 pub(super) async fn ask(
     State(desk): State<Desk>,
     Extension(asker): Extension<Asker>,
@@ -69,9 +69,9 @@ pub(super) async fn ask(
     admit(&desk, proxy, service(asker, &headers)?, Outcomes::Unknown).await
 }
 
-/// Whether Envoy should send calls to an instance. Only the instance's own state counts: what is refused above it is refused
-/// before Envoy chooses one. While it is probed or comes back the answer is a plain yes. Envoy could be told that it is degraded,
-/// but sends such an instance nothing at all as long as most others are well, and so it would never be probed.
+/// Answers Envoy's health check of an instance. Only the instance's own state counts, because its parents refuse calls
+/// before Envoy picks one. During probing and the ramp the answer is healthy, not degraded: Envoy sends a degraded
+/// instance nothing while most others are healthy, so it would never be probed.
 pub(super) async fn health(
     State(desk): State<Desk>,
     Extension(asker): Extension<Asker>,
@@ -91,7 +91,7 @@ pub(super) async fn health(
     Ok("ok\n")
 }
 
-/// Envoy tells how calls went.
+/// Receives Envoy's access log.
 pub(super) async fn log(
     State(desk): State<Desk>,
     records: Result<Bytes, BytesRejection>,
@@ -117,14 +117,14 @@ async fn admit(desk: &Desk, proxy: Proxy, service: &str, outcomes: Outcomes) -> 
         }
         _ => {}
     }
-    // Of nobody but the agent: calls of all users pass the proxy.
+    // The permit belongs to the agent's user, because the proxy carries calls of all users.
     let asker = Asker(desk.uid);
     let (hold, pick) = (Hold::Detached, Pick::Agent);
     let acquire = Request::Acquire { service: service.to_owned(), timeout_us: None, hold, pick };
     match (desk.ask(asker, acquire).await, outcomes) {
         (Ok(Response::Granted(Permit { id, .. })), Outcomes::Told) => Ok(proxy.allows(id)),
         (Ok(Response::Granted(Permit { id, .. })), Outcomes::Unknown) => {
-            // It has taken its place among the share of calls that go. Nothing more will be heard of it.
+            // The call has counted towards the ramp's share, and no outcome will follow.
             if let Some(permit) = id {
                 desk.ask(asker, Request::Cancel { permit }).await.ok();
             }
@@ -138,13 +138,13 @@ async fn admit(desk: &Desk, proxy: Proxy, service: &str, outcomes: Outcomes) -> 
 /// The service that a proxy asks for.
 fn service(asker: Asker, headers: &HeaderMap) -> Result<&str, Problem> {
     if asker.0.is_none() {
-        // A permit is more than reading.
+        // A permit requires write access.
         return Err(unserved("proxies ask on the agent's socket, not at an address"));
     }
     let named = headers.get(SERVICE).and_then(|name| name.to_str().ok());
     let named = named.ok_or_else(|| unserved("the header x-breaker-service names the service that is to be called"))?;
     if let Err(error) = ServiceName::parse(named) {
-        // The call goes, and the proxy says nothing.
+        // The proxy forwards the call without logging anything.
         static IS_SAID: AtomicBool = AtomicBool::new(false);
         if !IS_SAID.swap(true, Ordering::Relaxed) {
             tracing::warn!(service = named, %error, "a proxy asks for what is no service; such calls go unguarded");
@@ -153,7 +153,7 @@ fn service(asker: Asker, headers: &HeaderMap) -> Result<&str, Problem> {
     Ok(named)
 }
 
-/// No answer to what was asked. A proxy lets the call go.
+/// An error response, on which a proxy forwards the call.
 fn unserved(detail: &str) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "unserved", detail)
 }
@@ -169,13 +169,13 @@ impl Proxy {
     fn allows(self, permit: Option<u64>) -> Answer {
         match permit {
             Some(permit) => [(PERMIT, HeaderValue::from(permit))].into_response(),
-            // A permit of the caller's invention must not get into Envoy's log.
+            // A permit header forged by the caller must not reach Envoy's log.
             None if self == Self::Envoy => [(FORGET, PERMIT)].into_response(),
             None => StatusCode::OK.into_response(),
         }
     }
 
-    /// What the caller reads of it says nothing of the service's inner life: he may be anybody.
+    /// Builds a refusal. It reveals nothing about the service, because the caller may be untrusted.
     fn refuses(self, retry_after_ms: Option<u64>) -> Answer {
         let status = match self {
             Self::Envoy => StatusCode::TOO_MANY_REQUESTS,
@@ -198,5 +198,5 @@ const PERMIT: &str = "x-breaker-permit";
 /// Has Envoy take a header off the request.
 const FORGET: &str = "x-envoy-auth-headers-to-remove";
 
-/// Seconds after which to try again at the earliest: HTTP knows no parts of a second.
+/// The shortest `Retry-After`: HTTP allows only whole seconds.
 const RETRY_MIN: f64 = 1.0;

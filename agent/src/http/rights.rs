@@ -1,10 +1,10 @@
-//! Who may do what over HTTP.
+//! Authorization of HTTP requests.
 //!
-//! On the socket the kernel says who asks, and the driver knows what that user may. Over an address nobody is known: there
-//! everybody may read, and who has the token may do what the agent's own user may.
+//! On the Unix socket the kernel identifies the user, and the driver checks that user's rights. TCP clients are
+//! anonymous and may only read, unless they have the token, which grants the rights of the agent's own user.
 //!
-//! A page from elsewhere that runs in a user's browser can send requests to loopback. It cannot read the answers, unless its own
-//! name is made to lead to loopback; so a request over loopback must name an address or `localhost` as its host.
+//! A foreign web page can make a browser send requests to loopback, and read the responses through DNS rebinding. So
+//! the `Host` of a request over loopback must be an IP address or `localhost`.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -15,11 +15,11 @@ use axum::http::{Method, Request, StatusCode};
 
 use super::problem::Problem;
 
-/// Who asks; `None` for somebody unknown, who may read.
+/// The requester's uid; `None` for an anonymous client, which may only read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asker(pub(super) Option<u32>);
 
-/// By which way a request came.
+/// The kind of listener that a request arrived on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Door {
     /// The Unix socket.
@@ -30,21 +30,21 @@ pub(super) enum Door {
     Network,
 }
 
-/// What lets somebody do more than read over an address.
+/// The secret that grants write access over TCP.
 #[derive(Clone)]
 pub struct Token(Arc<str>);
 
-/// Says who is let in at a door.
+/// Authenticates the requests of one listener.
 #[derive(Debug)]
 pub(super) struct Keeper {
     pub(super) door: Door,
     pub(super) token: Option<Token>,
-    /// For whom the token speaks.
+    /// The user whose rights the token grants.
     pub(super) uid: Option<u32>,
 }
 
 impl Keeper {
-    /// Who asks, if they may.
+    /// Identifies the requester, or rejects the request.
     pub(super) fn admit<B>(&self, request: &Request<B>, uid: Option<u32>) -> Result<Asker, Problem> {
         if self.door == Door::Socket {
             return Ok(Asker(uid));
@@ -71,7 +71,7 @@ impl Keeper {
 }
 
 impl Token {
-    /// A token, without the line's end that files have.
+    /// Parses a token, ignoring surrounding whitespace.
     ///
     /// # Errors
     /// If it can be guessed.
@@ -82,7 +82,7 @@ impl Token {
         if good { Ok(Self(token.into())) } else { Err(expected()) }
     }
 
-    /// Takes as long whatever is right of it.
+    /// Compares in constant time.
     fn is(&self, given: &[u8]) -> bool {
         let own = self.0.as_bytes();
         let differences = own.iter().zip(given).fold(0, |all, (own, given)| all | (own ^ given));

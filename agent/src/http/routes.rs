@@ -1,7 +1,7 @@
 //! The paths, and what each of them asks the driver.
 //!
-//! Names of services may have slashes. In a path they may stand as they are or as `%2F`; that is why what is done to a service
-//! names it in the body.
+//! Service names may contain slashes, which a path may have literally or as `%2F`. That is why actions name their
+//! service in the body.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -245,13 +245,13 @@ async fn config(State(desk): State<Desk>, wanted: Result<Query<Settings>, QueryR
     }
 }
 
-/// Whether calls are judged: the driver answers.
+/// The health check: succeeds if the driver answers.
 async fn healthy(State(desk): State<Desk>, Extension(asker): Extension<Asker>) -> Result<&'static str, Problem> {
     let answer = timeout(HEALTHY_WITHIN, desk.members(asker)).await;
     answer.unwrap_or_else(|_late| Err(Problem::busy())).map(|_members| "ok\n")
 }
 
-/// Services in a page where nobody says how many.
+/// The default page size.
 const SERVICES: u32 = 1_000;
 
 /// Most services in a page: all that an agent tracks.

@@ -1,4 +1,4 @@
-//! The description of the interface describes what is there.
+//! The OpenAPI description matches the interface.
 
 use std::collections::BTreeSet;
 

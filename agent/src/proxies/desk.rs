@@ -1,4 +1,4 @@
-//! Where proxies' questions are put to the driver, and what they tell.
+//! Sends proxies' queries and reports to the driver.
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -10,15 +10,15 @@ pub(crate) struct Desk {
     pub(crate) mailbox: mpsc::Sender<Mail>,
 }
 
-/// The agent cannot say at the moment.
+/// The driver cannot answer at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Busy;
 
 impl Desk {
-    /// What a proxy should do with calls to a service. `None` if nobody knows it.
+    /// Returns what a proxy should do with calls to a service, or `None` if the service is unknown.
     ///
     /// # Errors
-    /// [`Busy`]; the proxy had better stay as it is.
+    /// [`Busy`]; the proxy should keep its current state.
     pub(crate) async fn guide(&self, proxy: ProxyKind, service: &str) -> Result<Option<Guidance>, Busy> {
         let (answer, answered) = oneshot::channel();
         let question = Mail::Guide { proxy, service: service.to_owned(), answer };
@@ -26,7 +26,7 @@ impl Desk {
         answered.await.map_err(|_gone| Busy)
     }
 
-    /// What has passed a proxy since it last told. To be called each time it was asked, also with nothing.
+    /// Reports the calls since the last report. Call it after every poll of the proxy, even if there were none.
     pub(crate) async fn tell(&self, proxy: ProxyKind, calls: Vec<ProxiedCalls>) {
         self.mailbox.send(Mail::Proxied { proxy, calls }).await.ok();
     }

@@ -53,7 +53,7 @@ fn read(datagram: &str) -> Option<Line> {
         return Some(Line::Passed(attempts.map(|(name, call)| (of(name), call)).collect()));
     }
     let permit = permit.parse().ok()?;
-    // Without an attempt the call did not happen, and somebody else may have its permit.
+    // Without an attempt the call did not happen, so its permit is released.
     let last = attempts.filter_map(|(name, call)| name.map(|_| call)).last();
     let call = last.unwrap_or_else(|| CallReport::of(Outcome::Cancelled));
     Some(Line::Permitted(PermittedCall { service: service.to_owned(), permit, call }))
@@ -67,7 +67,7 @@ fn each(list: &str) -> impl Iterator<Item = &str> {
 /// The name of an instance. `None` where nginx called none, and writes the name of the whole group.
 fn named(service: &str, instance: &str) -> Option<String> {
     if instance.starts_with("unix:") {
-        // A path would be levels of a name.
+        // The slashes of a path would be read as levels of the name.
         return Some(service.to_owned());
     }
     instance.parse::<SocketAddr>().ok().map(|address| format!("{service}/{address}"))
@@ -79,7 +79,7 @@ fn call(status: &str, (answered, ended): (&str, &str)) -> Option<CallReport> {
     let call = match (status, answered) {
         // The caller has gone.
         ("-", _) => CallReport::of(Outcome::Abandoned),
-        // Nginx's own words for a service that gave no answer.
+        // nginx generates these statuses when the service does not answer.
         ("502", None) => CallReport::failure("connect"),
         ("504", None) => CallReport::of(Outcome::Timeout),
         (status, _) => http_answer(StatusCode::from_bytes(status.as_bytes()).ok()?, &HeaderMap::new()),

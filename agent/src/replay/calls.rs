@@ -55,11 +55,11 @@ pub enum CallsError {
         /// Counted from 1.
         line: u64,
         column: &'static str,
-        /// What stands there.
+        /// The value found.
         value: String,
         expected: &'static str,
     },
-    /// More than are kept.
+    /// The file exceeds a limit.
     #[error("line {line}: more than {most} {what}; split the file")]
     TooMany {
         /// Counted from 1.
@@ -202,7 +202,7 @@ impl<'a> Row<'a> {
         let text = self.text(column);
         let text = if self.separator == b',' { text.to_owned() } else { text.replace(',', ".") };
         let ms = text.parse::<f64>().ok().filter(|ms| ms.is_finite() && *ms >= 0.0);
-        // What takes more than an hour is as long as that; casting saturates.
+        // The cast saturates at a little over an hour.
         ms.map(|ms| (ms * 1_000.0) as u32).ok_or_else(|| self.wrong(column, NEEDED[3], "milliseconds, such as 12.5"))
     }
 

@@ -1,4 +1,4 @@
-//! Why a trace cannot be played on, in words for whoever wrote it; the caller adds file and line.
+//! Errors in a trace, worded for its author. The caller adds the file and line.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::config::section::one_of;
 use crate::config::tree::quoted;
 use crate::core::outcome::KindError;
 
-/// Why a line could not be played. Nothing has changed, but after [`ReplayError::Disappointed`].
+/// Why a line could not be played. The state is unchanged, except after [`ReplayError::Disappointed`].
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
     /// The configuration does not admit the service.
@@ -38,17 +38,17 @@ pub enum ReplayError {
     #[error("{key} is {}, expected a text in quotes", quoted(&.got.to_string()))]
     NoText {
         key: &'static str,
-        /// What stands there.
+        /// The value found.
         got: Value,
     },
     /// A number is expected there.
     #[error("{key} is {}, expected a whole number", quoted(&.got.to_string()))]
     NoNumber {
         key: &'static str,
-        /// What stands there.
+        /// The value found.
         got: Value,
     },
-    /// It expects something that no line is answered with.
+    /// The expectation names no field of the result.
     #[error("expect_{0} is no expectation; one can expect {list}", list = EXPECTABLE.join(", "))]
     UnknownExpectation(String),
     /// Time went back.
@@ -59,7 +59,7 @@ pub enum ReplayError {
         /// The time reached before.
         before: u64,
     },
-    /// A time no agent lives to see.
+    /// The time is beyond the supported range.
     #[error("at_ms is {0}, expected at most {AT_MS_MAX} (a hundred years)")]
     TooLate(u64),
     /// The token was never asked for.
@@ -68,19 +68,19 @@ pub enum ReplayError {
     /// More names than are remembered.
     #[error("this would be token number {}; at most {TOKENS_MAX} are remembered, so use some again", TOKENS_MAX + 1)]
     TooManyTokens,
-    /// A cancellation of nothing.
+    /// A cancellation has no token.
     #[error("cancel needs the token of an earlier ask")]
     CancelWithoutToken,
     /// Too many repeats, or none.
     #[error("repeat is {0}, expected 1 to {REPEAT_MAX}")]
     Repeat(u64),
-    /// A kind that is none.
+    /// The failure kind is invalid.
     #[error("kind: {0}")]
     Kind(#[from] KindError),
     /// The line is too long.
     #[error("the line has {0} bytes, at most {LINE_MAX} are allowed")]
     TooLong(usize),
-    /// What the line expects is not what followed.
+    /// The result differs from the line's expectation.
     #[error("expected {key} {expected}, got {found}")]
     Disappointed {
         /// The key, without `expect_`.

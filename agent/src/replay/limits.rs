@@ -1,6 +1,6 @@
 //! What a line of a trace may expect, and how much a line may ask for.
 
-/// What follows from a line, as it is printed, but for what the line itself says.
+/// The printed fields of a result, except those that repeat the input.
 pub(super) const EXPECTABLE: &[&str] =
     &["allowed", "state", "total", "failed", "slow", "failure_rate_pct", "retry_after_ms", "reason"];
 

@@ -13,13 +13,13 @@ use crate::config::encoding::{decoded, is_utf16};
 /// A trace that is read line by line.
 pub struct Lines<'t> {
     source: Box<dyn BufRead + 't>,
-    /// Read and not yet given.
+    /// Lines read but not yet returned.
     read: VecDeque<String>,
     number: u64,
 }
 
 impl<'t> Lines<'t> {
-    /// Begins.
+    /// Opens a trace and detects its encoding.
     ///
     /// # Errors
     /// If it cannot be read.
@@ -65,7 +65,7 @@ impl<'t> Lines<'t> {
     }
 }
 
-/// The same text, if it was gzipped.
+/// Decompresses the source if it is gzipped.
 ///
 /// # Errors
 /// If it cannot be read.
@@ -75,7 +75,7 @@ pub fn unzipped<'t>(source: impl Read + 't) -> io::Result<Box<dyn BufRead + 't>>
     Ok(if is_zipped { Box::new(BufReader::new(MultiGzDecoder::new(source))) } else { Box::new(source) })
 }
 
-/// The same text in UTF-8, if it was UTF-16.
+/// Converts the source to UTF-8 if it is UTF-16.
 pub(super) fn utf8<'t>(mut source: impl BufRead + 't) -> io::Result<Box<dyn BufRead + 't>> {
     if !is_utf16(source.fill_buf()?) {
         return Ok(Box::new(source));

@@ -1,8 +1,7 @@
 //! One line of a trace: what to do, when, how often, and what is expected to follow.
 //!
-//! Everything that is wrong with a line by itself is found here, before anything is played: its length, its numbers, keys
-//! that nobody knows, and keys that mean nothing to its operation, which a typing error would otherwise turn into nothing.
-//! A key without a value (`null`) is not written: programs that write tables fill every column.
+//! Each line is validated before it is played: its length, its numbers, and unknown or misplaced keys, which would
+//! otherwise hide typos. A `null` value counts as absent, because programs that export tables fill every column.
 
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -10,7 +9,7 @@ use serde_json::{Map, Value};
 use super::error::ReplayError;
 use super::limits::{AT_MS_MAX, EXPECTABLE, LINE_MAX, REPEAT_MAX};
 
-/// A line that is whole.
+/// A validated line.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Line {
     pub(super) step: Step,
@@ -54,7 +53,7 @@ macro_rules! operations {
                 }
             }
 
-            /// The keys that mean something to it, beside those of every line.
+            /// The keys that this operation takes, besides the common ones.
             fn keys(self) -> &'static [&'static str] {
                 match self {
                     $(Self::$op => &[$($key),*],)+
@@ -132,7 +131,7 @@ impl Step {
     }
 }
 
-/// A line's own keys, but for what it expects.
+/// A line's fields, except its expectations.
 struct Written<'l>(&'l Map<String, Value>);
 
 impl Written<'_> {
@@ -178,5 +177,5 @@ const OF_ALL: &[&str] = &["at_ms", "op", "repeat"];
 /// Keys that belong to some operations.
 const OF_SOME: &[&str] = &["token", "duration_ms", "kind", "open_ms", "for_ms"];
 
-/// Up to here a number with a point is exactly the whole number it says: 2^53.
+/// The limit up to which a float represents every integer exactly: 2^53.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;

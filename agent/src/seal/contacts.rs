@@ -1,6 +1,6 @@
-//! Who is at which address, as far as heard, and first messages that wait for an answer.
+//! The boot id last seen at each address, and first messages that await a hello.
 //!
-//! Everything here may be forgotten at any time: it costs a round trip, no safety.
+//! Any entry may be evicted at any time. That costs a round trip but is safe.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -10,7 +10,7 @@ use super::Plane;
 use super::header::BootId;
 use crate::core::time::MonoTime;
 
-/// What is known of other ends.
+/// The handshake state of all peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Contacts {
     known: BTreeMap<SocketAddr, Known>,
@@ -25,7 +25,7 @@ struct Known {
     heard: MonoTime,
 }
 
-/// Messages sent lately, by the number of their first datagram.
+/// A recently sent message, identified by the counter of its first datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Unanswered {
     number: u64,
@@ -38,11 +38,11 @@ struct Unanswered {
 pub(super) struct Contact {
     /// Where it went.
     pub(super) to: SocketAddr,
-    /// The message, if nobody was known there when it left.
+    /// The message itself, if the receiver's boot id was unknown when it was sent.
     pub(super) first: Option<(Plane, Vec<u8>)>,
 }
 
-/// Hellos of the present second.
+/// Hellos sent in the current second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Greeted {
     since: MonoTime,
@@ -50,12 +50,12 @@ struct Greeted {
 }
 
 impl Contacts {
-    /// Who is at that address.
+    /// Returns the boot id last seen at the address.
     pub(super) fn at(&self, address: SocketAddr) -> Option<BootId> {
         self.known.get(&address).map(|known| known.boot)
     }
 
-    /// Notes who is at that address.
+    /// Records the boot id at the address.
     pub(super) fn heard(&mut self, address: SocketAddr, boot: BootId, now: MonoTime) {
         if self.known.len() >= ADDRESSES_MAX && !self.known.contains_key(&address) {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.heard).map(|(address, _)| *address);
@@ -64,7 +64,7 @@ impl Contacts {
         self.known.insert(address, Known { boot, heard: now });
     }
 
-    /// Notes a message on its way whose first datagram has that number.
+    /// Records a sent message whose first datagram has the counter `number`.
     pub(super) fn sent(&mut self, to: SocketAddr, number: u64, plane: Plane, message: &[u8], now: MonoTime) {
         let first = self.at(to).is_none().then(|| (plane, message.to_vec()));
         self.unanswered_bytes += first.as_ref().map_or(0, |(_, message)| message.len());
@@ -74,7 +74,7 @@ impl Contacts {
         }
     }
 
-    /// The message whose first datagram has that number; each is answered once.
+    /// Removes and returns the message whose first datagram has the counter `number`.
     pub(super) fn answered(&mut self, number: u64) -> Option<Contact> {
         let at = self.unanswered.iter().position(|message| message.number == number)?;
         let contact = self.unanswered.remove(at)?.contact;
@@ -82,7 +82,7 @@ impl Contacts {
         Some(contact)
     }
 
-    /// Whether one more hello may be said now.
+    /// Counts a hello and returns whether the rate limit allows it.
     pub(super) fn may_greet(&mut self, now: MonoTime) -> bool {
         if now.since(self.greeted.since) >= Duration::from_secs(1) {
             self.greeted = Greeted { since: now, hellos: 0 };
@@ -108,7 +108,7 @@ impl Contact {
     }
 }
 
-/// Most addresses with a known life: as many as senders.
+/// Most addresses with a known boot id: as many as senders.
 pub(super) const ADDRESSES_MAX: usize = super::SENDERS_MAX;
 
 /// Most messages that can still be answered by a hello: what an agent sends within [`ANSWER_LIFE`] when its alerts are
@@ -121,8 +121,8 @@ pub(super) const UNANSWERED_BYTES_MAX: usize = 512 * 1024;
 /// How long a message can still be answered: the slowest round trip worth waiting for.
 const ANSWER_LIFE: Duration = Duration::from_secs(2);
 
-/// Most hellos a second: a pool of 500 hosts finds a restarted one within two seconds, and a flood of recordings from
-/// a former life is answered with at most 25 KB a second.
+/// Most hellos a second: 500 hosts find a restarted one within two seconds, and a flood of replays draws at most 25 KB
+/// a second.
 pub(super) const HELLOS_PER_SECOND_MAX: u32 = 256;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! One datagram, closed and opened: the only place that touches the cipher.
+//! Encrypts and decrypts one datagram. This is the only file that uses the cipher.
 //!
 //! ```text
 //! sealed   0xB5 | key id, 4 | nonce, 24 | sealed text | tag, 16       the first five bytes are associated data
@@ -21,17 +21,17 @@ pub(super) enum Unopened {
     Truncated,
     /// It names a key that is not in the ring.
     WrongKey(KeyId),
-    /// It is not what it claims to be.
+    /// It fails authentication.
     Forged,
     /// It is sealed, and there is no key here.
     Sealed,
     /// It is not sealed, and there is a key here.
     Unsealed,
-    /// It is nothing of ours.
+    /// It belongs to another protocol.
     Foreign,
 }
 
-/// Closes a text into a datagram.
+/// Wraps plaintext in a datagram, encrypted if there is a keyring.
 pub(super) fn close(keyring: Option<&Keyring>, text: &[u8], rng: &mut impl CryptoRng) -> Vec<u8> {
     match keyring {
         Some(ring) => seal(ring.sealing(), text, rng),
@@ -39,7 +39,7 @@ pub(super) fn close(keyring: Option<&Keyring>, text: &[u8], rng: &mut impl Crypt
     }
 }
 
-/// Opens a datagram into its text.
+/// Returns a datagram's plaintext.
 pub(super) fn open(keyring: Option<&Keyring>, datagram: &[u8]) -> Result<Vec<u8>, Unopened> {
     match (keyring, datagram.first()) {
         (_, None) => Err(Unopened::Truncated),
@@ -51,7 +51,7 @@ pub(super) fn open(keyring: Option<&Keyring>, datagram: &[u8]) -> Result<Vec<u8>
     }
 }
 
-/// The key that a datagram says it is sealed with, if it is.
+/// Returns the key id of a sealed datagram, without authenticating it.
 pub(super) fn key_of(datagram: &[u8]) -> Option<KeyId> {
     let [SEALED, id @ ..] = *datagram.first_chunk::<CLEAR_LEN>()? else { return None };
     Some(KeyId(u32::from_le_bytes(id)))
@@ -94,7 +94,7 @@ fn cipher(key: &Key) -> XChaCha20Poly1305 {
     XChaCha20Poly1305::new(key.secret().into())
 }
 
-/// Bytes a sealed datagram is longer than its text.
+/// Bytes that sealing adds to the plaintext.
 pub(super) const OVERHEAD: usize = CLEAR_LEN + NONCE_LEN + TAG_LEN;
 
 // Far apart, and neither is the first byte of a bare chitchat message.

@@ -1,12 +1,12 @@
-//! The words at the beginning of every sealed text, and what follows them.
+//! The layout of a datagram's plaintext: header and body.
 //!
 //! ```text
 //! plane, 1 | sender's boot id, 8 | counter, 8 | receiver's boot id as last heard, 8 | body
-//! part     message, 4 | index, 1 | count, 1 | bytes of the message            plane 0 or 1
+//! part     message, 4 | index, 1 | count, 1 | bytes of the message            plane 0 to 2
 //! hello    counter of the datagram it answers, 8                              plane 255, the transport's own
 //! ```
-//! All integers are little endian. A boot id of zero stands for "not heard yet". The first four fields stay in their
-//! places in every later version, so that replays are told before anything else is looked at.
+//! All integers are little endian. A boot id of zero means "unknown". The first four fields keep their positions in all
+//! later versions, so that replays are detected before anything else is parsed.
 
 use std::num::NonZeroU64;
 
@@ -14,20 +14,19 @@ use rand_core::CryptoRng;
 
 use super::Plane;
 
-/// The number of one life of a transport, drawn at random.
+/// A random id for one start of a transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BootId(NonZeroU64);
 
-/// Who speaks to whom, the how manyeth time.
+/// A datagram's sender, sequence number and receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) sender: BootId,
     pub(super) counter: u64,
-    /// Who the sender believes to be at the other end.
+    /// The receiver's boot id, as far as the sender knows it.
     pub(super) receiver: Option<BootId>,
 }
 
-/// What a datagram is there for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Body<'a> {
     /// A part of a message.
@@ -61,7 +60,7 @@ impl BootId {
     }
 }
 
-/// The text of one datagram.
+/// Encodes the plaintext of one datagram.
 pub(super) fn write(header: Header, body: Body<'_>) -> Vec<u8> {
     let mut text = Vec::with_capacity(TEXT_MAX);
     text.push(match body {
@@ -82,7 +81,7 @@ pub(super) fn write(header: Header, body: Body<'_>) -> Vec<u8> {
     text
 }
 
-/// Reads who speaks; `None` if the text is too short or names no sender.
+/// Parses the header. Returns `None` if the text is too short or names no sender.
 pub(super) fn read(text: &[u8]) -> Option<(Header, Unread<'_>)> {
     let (&plane, rest) = text.split_first()?;
     let (sender, rest) = take_u64(rest)?;
@@ -93,14 +92,13 @@ pub(super) fn read(text: &[u8]) -> Option<(Header, Unread<'_>)> {
     Some((Header { sender, counter, receiver }, Unread { plane, body }))
 }
 
-/// A body not looked at yet.
 pub(super) struct Unread<'a> {
     plane: u8,
     body: &'a [u8],
 }
 
 impl<'a> Unread<'a> {
-    /// Whether it begins a message. Only that is answered by a hello: one answer per message, and none to an answer.
+    /// Whether this is a message's first part. Only that gets a hello, so there is one per message and none per hello.
     pub(super) fn begins(&self) -> bool {
         matches!(self.read(), Ok(Body::Part { place, .. }) if place.index == 0)
     }

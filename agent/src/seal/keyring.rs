@@ -1,7 +1,7 @@
 //! The keys gossip is sealed with, as a text file people edit.
 //!
-//! One key a line, `ID KEY`: the id is one to eight hex digits and travels in clear, the key is 32 bytes as 64 hex
-//! digits or as base64. `#` begins a comment. The first key seals, every key opens, so keys change without a silence:
+//! One key a line, `ID KEY`: the id is one to eight hex digits and is sent in the clear, the key is 32 bytes as 64 hex
+//! digits or as base64. `#` begins a comment. The first key seals and every key opens, so keys rotate without downtime:
 //! install (add the new key below, everywhere), use (move it to the top, everywhere), remove (delete the old one).
 //!
 //! **Invariant:** a key's secret is never printed but by [`Keyring`]'s `Display`, which is what `breakerd keygen`
@@ -41,15 +41,15 @@ pub struct KeyId(pub u32);
 #[derive(Debug)]
 pub struct KeyringFile {
     pub keyring: Keyring,
-    /// Whether the file's mode keeps others out. The caller says so in its log; a shared directory of secrets mounted
-    /// by an orchestrator often cannot do better, so it is no error.
+    /// Whether the file's mode keeps others out. The caller logs an exposed file. It is not an error, because secrets
+    /// mounted by an orchestrator often allow nothing stricter.
     pub exposure: Exposure,
 }
 
 /// Who can read a file, by its mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exposure {
-    /// Its owner, and its group: by that a service reads the file that root wrote.
+    /// Its owner and group. The group lets a service read a file that root wrote.
     Private,
     /// Everybody.
     Exposed,
@@ -73,25 +73,25 @@ pub enum KeyringError {
     /// A line that is not an id and a key.
     #[error("line {line}: expected 'ID KEY', two words")]
     NotTwoWords {
-        /// Which, from 1.
+        /// The line number, from 1.
         line: usize,
     },
     /// An id that is not a hexadecimal number.
     #[error("line {line}: expected an id of one to eight hex digits")]
     BadId {
-        /// Which, from 1.
+        /// The line number, from 1.
         line: usize,
     },
     /// A key that is not 32 bytes.
     #[error("line {line}: expected a key of 32 bytes, as 64 hex digits or as base64")]
     BadKey {
-        /// Which, from 1.
+        /// The line number, from 1.
         line: usize,
     },
     /// An id used before.
     #[error("line {line}: expected an id of its own, this one is used above")]
     SameId {
-        /// Which, from 1.
+        /// The line number, from 1.
         line: usize,
     },
 }

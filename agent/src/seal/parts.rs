@@ -66,7 +66,7 @@ impl Partials {
         self.partials.remove(&key).map_or(Rejoined::Waiting, |partial| Rejoined::Whole(partial.bytes))
     }
 
-    /// Gives up what waited too long, and the oldest where there are too many; how many parts never came.
+    /// Drops expired messages and the oldest beyond the limit. Returns the number of parts that never arrived.
     pub(super) fn give_up(&mut self, now: MonoTime) -> u64 {
         let mut lost = 0;
         self.partials.retain(|_, partial| {
@@ -124,7 +124,7 @@ pub(super) const PARTS_MAX: usize = MESSAGE_MAX.div_ceil(PART_MAX);
 /// a few others with as much.
 pub(super) const PARTIALS_MAX: usize = 32;
 
-/// How long a message may take to be complete: parts leave together, so this is a generous spread of their travel.
+/// The reassembly timeout. Parts are sent together, so this is generous.
 pub(super) const PARTIAL_LIFE: Duration = Duration::from_secs(2);
 
 const _: () = assert!(PARTS_MAX <= 64, "the parts of a message must fit the bits of a word");

@@ -1,8 +1,7 @@
-//! Who sent datagrams lately that could not be used, and why: what people need to know where two agents do not hear each
-//! other.
+//! Recent senders of unusable datagrams, with the reasons, to diagnose agents that cannot communicate.
 //!
-//! Nothing rests on it. Anybody can send such datagrams, under any address, so the table is small, a single one counts for
-//! nothing, and whoever shows it must first ask whether the address matters to anybody.
+//! No decision depends on this. Anyone can send such datagrams from a spoofed address, so the table is small, a single
+//! datagram is not reported, and callers must check that an address is relevant before showing it.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,7 +10,7 @@ use std::time::Duration;
 use super::keyring::KeyId;
 use crate::core::time::MonoTime;
 
-/// Why datagrams of somebody are not used.
+/// Why a sender's datagrams are refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// They name a key that is not in the keyring.
@@ -24,11 +23,11 @@ pub enum Refusal {
     Unsealed,
     /// They are genuine, and do not hold what this version expects.
     NotUnderstood,
-    /// They are genuine, and whoever sends them does not hear the answers.
+    /// They are authentic, but the sender does not receive our answers.
     Unheard,
-    /// The same, and they are sealed with another key than this agent seals with.
+    /// Like `Unheard`, and the sender seals with a different key than this agent.
     OtherChoice(KeyId),
-    /// They are of another cluster; which, where it says.
+    /// They come from another cluster, named here if known.
     OtherCluster(Option<String>),
 }
 
@@ -46,7 +45,7 @@ struct Refused {
 }
 
 impl Refusals {
-    /// A datagram from there was refused.
+    /// Records a refused datagram.
     pub(super) fn note(&mut self, from: SocketAddr, why: Refusal, now: MonoTime) {
         if let Some(refused) = self.by.get_mut(&from).filter(|refused| refused.is_recent(now)) {
             (refused.why, refused.last) = (why, now);
@@ -80,11 +79,10 @@ impl Refused {
 /// Most addresses kept: those of a few misled agents, not those of a flood.
 const REFUSED_MAX: usize = 32;
 
-/// How long the trouble must last: a restart, or keys that are being changed host by host, make it for a moment.
+/// How long refusals must last to be reported. A restart or a key rotation causes them briefly.
 const LASTS: Duration = Duration::from_secs(5);
 
-/// How long after the last such datagram the trouble is taken to be over: an agent that hears nobody tries each of its
-/// seeds every few seconds.
+/// How long an entry outlives its last datagram. An isolated agent tries each seed every few seconds.
 const RECENT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Which datagrams of one sender's life were seen: a sliding window over its counter.
+//! Replay protection: a sliding window over the counter of one boot of a sender.
 //!
-//! The window is as of IPsec (RFC 6479, a ring of bits): what is newer than all before moves it, what is within it is
-//! taken once, what is older is refused. A sender counts over all its receivers, so one receiver sees gaps; the
-//! window's size says how much a sender may send, to everybody, while one datagram is on its way.
+//! The window works as in IPsec (RFC 6479, a ring of bits): a higher counter advances it, one inside it is accepted
+//! once, and an older one is refused. A sender uses one counter for all receivers, so each sees gaps. The window's size
+//! bounds how much the sender may send in total while one datagram is in flight.
 
 /// The counters of one sender seen lately.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ impl Window {
         Self { newest: 0, seen: [0; WORDS] }
     }
 
-    /// Takes a counter; false if it was taken before or is too old to tell.
+    /// Records a counter. Returns false if it was seen before or is too old to check.
     pub(super) fn take(&mut self, counter: u64) -> bool {
         if counter > self.newest {
             self.slide_to(counter);
@@ -32,7 +32,7 @@ impl Window {
     fn slide_to(&mut self, counter: u64) {
         let steps = (counter - self.newest).min(WINDOW);
         for ahead in 1..=steps {
-            // Wrapping, because the last counter there is must not panic; it is authenticated but not ours.
+            // Wrapping, because a peer chooses the counter and `u64::MAX` must not cause a panic.
             let (word, bit) = place(self.newest.wrapping_add(ahead));
             self.seen[word] &= !bit;
         }

@@ -30,20 +30,20 @@ struct Inner {
     rng: StdRng,
 }
 
-/// A message that came.
+/// A received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
     pub from: SocketAddr,
-    /// Who reads it.
+    /// The plane that it belongs to.
     pub plane: Plane,
     pub message: Vec<u8>,
 }
 
 impl SealedTransport {
-    /// A new life on a bound socket.
+    /// Starts a transport on a bound socket.
     ///
-    /// The seed must differ from life to life and from host to host: nonces and the boot id come from it, and two
-    /// datagrams under one key and nonce give their contents away.
+    /// The seed must differ between restarts and between hosts. Nonces and the boot id come from it, and two datagrams
+    /// with the same key and nonce reveal their contents.
     pub fn new(
         datagrams: Arc<dyn Datagrams>,
         keyring: Option<Keyring>,
@@ -55,7 +55,7 @@ impl SealedTransport {
         Self { datagrams, clock: Clock::start(), inner: Mutex::new(Inner { seal, rng }), counters }
     }
 
-    /// The same, with the agent's clock instead of one of its own.
+    /// Uses the agent's clock instead of its own.
     pub fn with_clock(self, clock: Clock) -> Self {
         Self { clock, ..self }
     }
@@ -65,18 +65,18 @@ impl SealedTransport {
         self.lock().seal.use_keys(keyring);
     }
 
-    /// Whether somebody was heard at that address, so that a message there is used when it arrives.
+    /// Whether a boot id is known for the address, so that a message needs no handshake.
     pub fn knows(&self, address: SocketAddr) -> bool {
         self.lock().seal.knows(address)
     }
 
-    /// Notes that whoever reads a message from there cannot use it.
+    /// Records that a message from this address was unusable.
     pub fn refuse(&self, from: SocketAddr, why: Refusal) {
         let now = self.now();
         self.lock().seal.refuse(from, why, now);
     }
 
-    /// Whose datagrams have been refused for some seconds, and why.
+    /// Returns the addresses whose datagrams have been refused for some seconds, with the reasons.
     pub fn refused_lately(&self) -> Vec<(SocketAddr, Refusal)> {
         let now = self.now();
         self.lock().seal.refused_lately(now)
@@ -97,7 +97,7 @@ impl SealedTransport {
         Ok(())
     }
 
-    /// Waits for a message, answering hellos meanwhile. Cancelled, it loses no message, at most an answer.
+    /// Waits for a message and handles handshakes meanwhile. Cancelling it may lose a reply, but never a message.
     pub async fn receive(&self) -> Received {
         // One byte more than any datagram of ours, so that a longer one is seen to be longer.
         let mut buffer = [0; DATAGRAM_MAX + 1];
@@ -156,7 +156,7 @@ impl SealedTransport {
     }
 }
 
-/// A socket that fails at once each time must not keep a core busy; one that failed once must not be deaf for long.
+/// Exponential backoff: a broken socket must not keep a core busy, and a single error must not stall receiving.
 fn pause_after(errors_in_a_row: u32) -> Duration {
     Duration::from_millis(1 << errors_in_a_row.min(10))
 }

@@ -87,7 +87,7 @@ fn json(value: &serde_json::Value) -> String {
         serde_json::Value::Object(entries) => {
             let entry = |(key, value): (&String, &serde_json::Value)| {
                 let key = quoted(key);
-                // YAML looks no further for the end of a key, unless it is announced.
+                // YAML requires `? ` before a longer key.
                 let announced = if width(&key) > KEY_MAX { "? " } else { "" };
                 format!("{announced}{key}: {}", json(value))
             };
@@ -105,7 +105,7 @@ fn text(word: &str) -> String {
     if plain && !reserved { word.to_owned() } else { quoted(word) }
 }
 
-/// A text in quotes; what nobody sees is escaped, unless it is part of the writing.
+/// Quotes a text and escapes invisible characters, except those that its script needs.
 fn quoted(word: &str) -> String {
     let is_clean = visible(word) == word;
     let mut text = String::from('"');

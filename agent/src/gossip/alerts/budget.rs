@@ -1,29 +1,29 @@
-//! How much may be pushed: time saved up, which datagrams spend.
+//! Token buckets that limit the rate of alerts, and the deadlines for batching them.
 //!
-//! A bucket of tokens that refill at a rate is kept as the time it took to refill them: exact integers, whatever the
-//! rate, and a rate may change (that of lone failures does, with the size of the cluster).
+//! A bucket stores its tokens as the time needed to refill them. That is exact at any rate and lets the rate change, as
+//! the rate of lone failures does with the size of the cluster.
 
 use std::time::Duration;
 
 use crate::core::time::MonoTime;
 
-/// Until when to gather.
+/// When each kind of batch is due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Gather {
-    /// Places: the usual since some last left, or until a whole fan-out can be paid.
+    /// Opening updates: after the usual delay, or when the budget covers a whole fan-out.
     pub(super) place: MonoTime,
-    /// Anything else: the longer the less there is left to spend.
+    /// Other alerts: later as the budget runs low.
     pub(super) other: MonoTime,
-    /// What only listeners are told.
+    /// Alerts for the listeners only.
     pub(super) aside: MonoTime,
 }
 
-/// What has just left.
+/// The result of sending a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Left {
-    /// What is left of the budget.
+    /// The remaining budget.
     pub(super) tokens: u32,
-    /// Whether places were among it.
+    /// Whether the batch had opening updates.
     pub(super) places: bool,
 }
 
@@ -35,12 +35,11 @@ pub(super) struct Bucket {
 }
 
 impl Bucket {
-    /// With everything saved.
     pub(super) fn full(now: MonoTime) -> Self {
         Self { saved: Duration::MAX, at: now }
     }
 
-    /// How many tokens there are, at one in every `each` and `most` at the most.
+    /// Refills the bucket and returns the number of tokens.
     pub(super) fn tokens(&mut self, now: MonoTime, Rate { each, most }: Rate) -> u32 {
         let room = each.saturating_mul(most);
         self.saved = self.saved.saturating_add(now.since(self.at)).min(room);
@@ -57,7 +56,7 @@ impl Bucket {
         may
     }
 
-    /// Spends tokens that are there.
+    /// Spends tokens that the caller knows to be available.
     pub(super) fn spend(&mut self, tokens: u32, Rate { each, .. }: Rate) {
         self.saved = self.saved.saturating_sub(each.saturating_mul(tokens));
     }
@@ -66,29 +65,29 @@ impl Bucket {
 /// How fast a bucket fills and how much it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Rate {
-    /// One token in so long.
+    /// Time to refill one token.
     pub(super) each: Duration,
-    /// No more than so many.
+    /// The capacity.
     pub(super) most: u32,
 }
 
 pub(super) const DATAGRAMS: Rate =
     Rate { each: Duration::from_nanos(1_000_000_000 / DATAGRAMS_PER_SECOND as u64), most: DATAGRAMS_BURST };
 
-/// Datagrams kept for places: what it takes to tell twice of each of 200 services, all failing at once.
+/// Datagrams reserved for opening updates: enough for two updates on each of 200 services that fail at once.
 pub(super) const KEPT_FOR_PLACES: u32 = 192;
 
 /// Most datagrams a second and host, in the long run: 360 KB/s, when everything fails at once.
 pub(super) const DATAGRAMS_PER_SECOND: u32 = 300;
 
-/// Most datagrams at once: eight fan-outs, and what is kept for places.
+/// The largest burst: eight fan-outs plus the reserve for opening updates.
 pub(super) const DATAGRAMS_BURST: u32 = 240;
 
-/// Lone failures that only listeners are told of, by one host: a hundred services that fail at once, and in the long run
-/// few enough for a listener to thousands.
+/// One host's rate of lone failures sent to listeners only. The burst covers a hundred services that fail at once; the
+/// sustained rate is low enough for a listener to serve thousands of hosts.
 pub(super) const ASIDE: Rate = Rate { each: Duration::from_millis(500), most: 128 };
 
-/// Lone failures of one host in a cluster of so many: five a second of all of them together.
+/// Returns one host's share of the cluster's five lone failures a second.
 pub(super) fn lone(hosts: usize) -> Rate {
     let hosts = u32::try_from(hosts).unwrap_or(u32::MAX);
     Rate { each: (Duration::from_secs(1) / LONE_PER_SECOND).saturating_mul(hosts), most: 1 }

@@ -1,23 +1,23 @@
-//! The kinds of news: which goes first, how far, and at whose cost.
+//! The kinds of alert, each with its priority, fan-out and share of the budget.
 
 use super::budget::KEPT_FOR_PLACES;
 use super::memory::OfOpening;
 use super::view::LISTENERS;
 use super::wire::To;
 
-/// What sort of news waits, the most urgent first.
+/// The kind of a queued alert, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// An opening or its phase, or that an own breaker has tripped.
+    /// A new opening or phase, or the trip of a host's own breaker.
     Place,
-    /// A failure of our own that only listeners are told of.
+    /// A failure of our own, sent only to the listeners.
     Aside,
-    /// What was met in a ramp.
+    /// The results of calls during a ramp.
     Poll,
-    /// Failures in a row, and whatever others testify.
+    /// Consecutive failures, and relayed testimony.
     Failing,
-    /// A claim or a verdict of a probe. Two hundred services that are probed would silence what opens the next one; a claim
-    /// that nobody hears costs a probe more.
+    /// A probe's claim or result. It ranks low so that probes of two hundred services cannot starve the evidence about
+    /// another one. A lost claim only costs an extra probe.
     Probe,
     /// A lone failure of our own.
     Lone,
@@ -31,7 +31,7 @@ impl Kind {
         }
     }
 
-    /// How many peers hear of it from each host.
+    /// The number of peers that each host sends it to.
     pub(super) fn fan_out(self) -> usize {
         match self {
             Self::Place | Self::Probe => FAN_OUT,
@@ -41,7 +41,6 @@ impl Kind {
         }
     }
 
-    /// Whom it is for.
     pub(super) fn to(self) -> To {
         match self {
             Self::Aside => To::Listeners,
@@ -49,7 +48,7 @@ impl Kind {
         }
     }
 
-    /// How much of the budget it has to leave to what is more urgent.
+    /// Tokens that it must leave for more urgent alerts.
     pub(super) fn leaves(self) -> u32 {
         match self {
             Self::Place => 0,
@@ -59,13 +58,12 @@ impl Kind {
     }
 }
 
-/// How many peers hear of news from each host: the least that reaches 99 of 100 hosts although one datagram in twenty
-/// is lost.
+/// The smallest fan-out that reaches 99 of 100 hosts when one datagram in twenty is lost.
 pub(super) const FAN_OUT: usize = 6;
 
-/// Of testimony that reaches 98 of 100, which is as good to judge by: and in the first quarter of a second of an
-/// outage, when every host testifies, a third less is in the way of the rest.
+/// Reaches 98 of 100 hosts, which is enough to judge by. It saves a third of the traffic in the first quarter second of
+/// an outage, when every host testifies.
 pub(super) const FAN_OUT_TESTIMONY: usize = 4;
 
-/// Of a poll: five hosts five times a second, so each host hears twenty-five a second, however many there are.
+/// A poll goes to five hosts five times a second, so each host receives 25 a second in a cluster of any size.
 const FAN_OUT_POLL: usize = 5;

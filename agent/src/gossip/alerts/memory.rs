@@ -1,8 +1,8 @@
-//! What was heard already: the newest testimony of each host and service, and the places of each service's openings.
+//! Duplicate detection: the newest testimony's version per host and service, and the progress of each opening.
 //!
-//! News is what changes this memory; and since it holds maxima and unions, it ends up the same in whatever order and
-//! however often things come. Both parts are bounded and forget what was renewed the longest ago; whoever speaks of it
-//! again is heard again, which costs a few datagrams and no truth.
+//! An alert is news if it changes this state. The state holds only maxima and unions, so order and repetition do not
+//! matter. Both maps are bounded and evict the least recently updated entry. An evicted entry may count as news again,
+//! which only costs a few datagrams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,34 +17,34 @@ pub(super) struct Memory {
     places: Recent<ServiceName, Places>,
 }
 
-/// What the newest testimony of a host and service was.
+/// Identifies the newest testimony of a host about a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Newest {
     /// Incarnation and sequence.
     life: (u64, u64),
-    /// Whether the host's own breaker stood open.
+    /// Whether the host's own breaker was Open.
     stands: bool,
 }
 
 /// What is new in a testimony.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct News {
-    /// Nothing newer was heard of this host and service.
+    /// It is the newest for its host and service.
     pub(super) is_fresh: bool,
-    /// What it says of an opening that was not heard of before.
+    /// What it adds to our knowledge of an opening.
     pub(super) of_opening: Option<OfOpening>,
 }
 
-/// What may be new of an opening; the greater is the more urgent.
+/// News about an opening; greater is more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OfOpening {
-    /// A claim or a verdict of a probe.
+    /// A probe's claim or result.
     Probe,
-    /// The opening, its phase, or who entered it first; or a host's own breaker has tripped.
+    /// A new opening or phase, one of the first joins, or the trip of a host's own breaker.
     Place,
 }
 
-/// A map that holds no more than `most`, and forgets what was touched the longest ago.
+/// A map of at most `most` entries that evicts the least recently updated one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Recent<K, V> {
     most: usize,
@@ -53,25 +53,25 @@ struct Recent<K, V> {
     touched: u64,
 }
 
-/// The places of one service.
+/// The known openings of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Places {
     openings: BTreeMap<u64, Facts>,
-    /// When a place in which calls are refused was news.
+    /// When news last arrived of an opening that refuses calls.
     refused_at: Option<MonoTime>,
 }
 
-/// What was heard of one opening.
+/// What is known about one opening.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Facts {
-    /// Bit i: the phase of that number was heard of.
+    /// One bit for each phase seen.
     phases: u8,
-    /// The first hosts that entered it: whoever finds its own calls failing joins so many.
+    /// The first [`JOINS_RELAYED`] hosts that entered it.
     hosts: BTreeSet<HostId>,
     claimed: u32,
     failed: u32,
     failures: u32,
-    /// Failed and good probes of each host, as far as they count.
+    /// The highest `(failed, good)` probe counts of each host.
     good: BTreeMap<HostId, (u32, u32)>,
 }
 
@@ -80,7 +80,7 @@ impl Memory {
         Self { newest: Recent::new(NEWEST_MAX), places: Recent::new(SERVICES_MAX) }
     }
 
-    /// Takes in a testimony; what is new in it.
+    /// Records testimony and returns what is new in it.
     pub(super) fn take(&mut self, testimony: &Testimony, now: MonoTime) -> News {
         let Testimony { host, incarnation, digest, .. } = testimony;
         let life = (*incarnation, digest.sequence);
@@ -96,7 +96,7 @@ impl Memory {
         News { is_fresh, of_opening: told.max(has_tripped.then_some(OfOpening::Place)) }
     }
 
-    /// When a place in which calls to the service are refused was news.
+    /// Returns when news last arrived of an opening that refuses calls to the service.
     pub(super) fn refused_at(&self, service: &ServiceName) -> Option<MonoTime> {
         self.places.find(service)?.refused_at
     }
@@ -151,7 +151,7 @@ impl Facts {
     }
 }
 
-/// Raises a maximum; whether that changed it.
+/// Raises a maximum and returns whether it changed.
 fn raise<T: Ord>(known: &mut T, heard: T) -> bool {
     let is_new = heard > *known;
     if is_new {
@@ -169,7 +169,7 @@ impl<K: Ord + Clone, V: Default> Recent<K, V> {
         self.kept.get(key).map(|(_, value)| value)
     }
 
-    /// What is kept of a key, now the last to be forgotten.
+    /// Returns the key's entry, creating it if needed, and marks it as the most recent.
     fn touch(&mut self, key: K) -> &mut V {
         self.touched += 1;
         if !self.kept.contains_key(&key) && self.kept.len() >= self.most {
@@ -191,13 +191,13 @@ pub(super) const NEWEST_MAX: usize = 16_384;
 /// Most services whose openings are remembered: twice as many as an agent publishes.
 pub(super) const SERVICES_MAX: usize = 1_024;
 
-/// Most openings of one service: the one that is, one that overtakes it, and what a partition left behind on both sides.
+/// Most openings of one service: the current one, its successor, and one left on each side of a partition.
 pub(super) const OPENINGS_MAX: usize = 4;
 
-/// So many hosts are told to all to be in one opening: a host whose own calls fail joins two.
+/// Joins relayed per opening: a host whose own calls fail follows two others.
 pub(super) const HOSTS_TOLD: usize = 2;
 
-/// Most hosts whose good probes of one opening are told apart: a few probes a second go, and as many good ones end it.
+/// Most hosts whose good probes are tracked per opening. A few probes run each second, and a few good ones end it.
 pub(super) const PROBERS_MAX: usize = 64;
 
 #[cfg(test)]

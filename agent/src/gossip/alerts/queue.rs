@@ -1,7 +1,7 @@
-//! What waits to be pushed: of each host and service the newest testimony, the most urgent first, a bounded number.
+//! The bounded priority queue of alerts to send. It holds the newest testimony of each host and service.
 //!
-//! Testimony that is overtaken while it waits is replaced, keeping its turn and the more urgent of both kinds.
-//! Where there is no room, the least urgent goes, and of these the oldest.
+//! Newer testimony replaces a queued one and takes the better of their two positions. A full queue drops the oldest
+//! alert of the least urgent kind.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,16 +18,15 @@ pub(super) struct Queue {
     taken: u64,
 }
 
-/// Something that waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Waiting {
     pub(super) testimony: Testimony,
     pub(super) since: MonoTime,
-    /// Who told us; `None` for our own word.
+    /// The peer that sent it; `None` for our own.
     pub(super) from: Option<SocketAddr>,
 }
 
-/// Whose turn it is: the smallest goes first.
+/// A position in the queue; the smallest goes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Turn {
     pub(super) kind: Kind,
@@ -35,7 +34,7 @@ pub(super) struct Turn {
 }
 
 impl Queue {
-    /// Adds something; whether something was dropped for it.
+    /// Adds an alert. Returns `Some` if the queue overflowed.
     pub(super) fn add(&mut self, kind: Kind, waiting: Waiting) -> Option<Dropped> {
         let testimony = &waiting.testimony;
         let key = (testimony.host.clone(), testimony.digest.service.clone());
@@ -50,19 +49,18 @@ impl Queue {
         (self.waiting.len() > QUEUE_MAX).then(|| self.drop_least())
     }
 
-    /// The kinds of what waits.
+    /// The distinct kinds in the queue.
     pub(super) fn kinds(&self) -> impl Iterator<Item = Kind> {
         let first = self.waiting.first_key_value();
         std::iter::successors(first, |(turn, _)| self.waiting.range(Turn { number: u64::MAX, ..**turn }..).next())
             .map(|(turn, _)| turn.kind)
     }
 
-    /// In the order of their turns.
+    /// Iterates in sending order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Turn, &Waiting)> {
         self.waiting.iter().map(|(turn, waiting)| (*turn, waiting))
     }
 
-    /// Ends the waiting of one.
     pub(super) fn remove(&mut self, turn: Turn) {
         if let Some(gone) = self.waiting.remove(&turn) {
             let testimony = gone.testimony;
@@ -83,12 +81,12 @@ impl Queue {
     }
 }
 
-/// Something found no room.
+/// An alert was dropped because the queue was full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Dropped;
 
-/// Most testimonies that wait: what goes in about half a second when everything fails at once, sixteen to a datagram
-/// and fifty fan-outs a second. What waited longer would be of little use.
+/// Most queued alerts: about half a second's worth at sixteen per datagram and fifty fan-outs a second. Older ones
+/// would be of little use.
 pub(super) const QUEUE_MAX: usize = 512;
 
 #[cfg(test)]

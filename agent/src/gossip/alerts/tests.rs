@@ -1,4 +1,4 @@
-//! What is pushed, passed on and left unsaid, one host at a time; then whole clusters of them.
+//! Which alerts are pushed, relayed and suppressed: on one host, then in whole clusters.
 
 mod cluster;
 mod laws;
@@ -24,7 +24,7 @@ struct Host {
 }
 
 impl Host {
-    /// Host 0 in its fifth life, with so many live peers.
+    /// Host 0 in its fifth incarnation, with `peers` live peers.
     fn with_peers(peers: u16) -> Self {
         let counters = Arc::<Counters>::default();
         let mut alerts = Alerts::new(speaker(0), View::new(host(0), 1), Arc::clone(&counters));
@@ -36,7 +36,7 @@ impl Host {
         self.alerts.push(Alert { urgency, digest }, Duration::ZERO, self.now);
     }
 
-    /// Hears testimonies from a peer; which services were news.
+    /// Receives testimony from a peer and returns the services with news.
     fn hear(&mut self, from: u16, told: &[AlertEntry]) -> Vec<String> {
         let mut message = Message::new(ClusterTag::of("test"));
         told.iter().for_each(|told| message.add(&wire::entry(told.to, &told.testimony, Duration::ZERO).unwrap()));
@@ -45,7 +45,7 @@ impl Host {
         news.iter().map(|testimony| format!("{} {}", testimony.host, testimony.digest.service)).collect()
     }
 
-    /// What is sent from now to the end of so many milliseconds.
+    /// Returns what is sent in the next `millis` milliseconds.
     fn sent_within(&mut self, millis: u64) -> Vec<Parcel> {
         let end = self.now + Duration::from_millis(millis);
         let mut sent = Vec::new();
@@ -142,7 +142,7 @@ fn testimony_goes_to_four_peers_and_a_place_that_leaves_with_it_to_six() {
     }
 }
 
-/// Else what fails beside two hundred services that are probed would be told to nobody.
+/// Otherwise probes of two hundred services would crowd out the failures of another.
 #[test]
 fn probes_of_many_services_leave_room_for_what_fails() {
     let mut me = Host::with_peers(20);
@@ -239,7 +239,7 @@ fn each_new_place_is_passed_on_whoever_tells_it() {
 #[test]
 fn what_speaks_of_ourselves_is_dropped_and_a_higher_number_noted() {
     let mut me = Host::with_peers(20);
-    // The last one is a lie: to go above it would leave no number for the next life.
+    // The last one is bogus: outnumbering it would leave no number for the next incarnation.
     for incarnation in [4, 5, INCARNATION_MAX + 1] {
         let mut told = told_of(0, open("pay", 99, 3));
         told.testimony.incarnation = incarnation;
@@ -277,7 +277,7 @@ fn what_listeners_are_told_they_keep_to_themselves() {
     assert_eq!(me.sent_within(60_000), []);
 }
 
-/// Thousands of services fail, and each failure is told to all or at least to those who listen for all.
+/// Thousands of services fail, and each failure reaches at least the listeners.
 #[test]
 fn when_the_budget_is_used_up_listeners_still_hear_of_every_failure() {
     let mut me = Host::with_peers(30);
@@ -331,7 +331,7 @@ fn the_budget_holds_gathering_grows_and_places_go_all_the_same() {
     assert!(waited <= Some(21), "a place waited {waited:?} ms");
 }
 
-// Whoever told a place is left out of those it is passed on to, so places heard of different hosts go to different peers.
+// A relay skips the sender, so opening updates from different hosts go to different peers.
 #[test]
 fn places_of_hundreds_of_services_go_round_within_a_tenth_of_a_second_all_the_time() {
     let mut me = Host::with_peers(9);

@@ -1,17 +1,17 @@
-//! Whom alerts go to: a part of the live peers, chosen once, from which each fan-out is drawn.
+//! The partial view: a stable subset of the live peers, from which each fan-out is drawn.
 //!
-//! A first message to somebody never spoken with takes three travels instead of one, because the two ends have to
-//! learn each other's life first. In a cluster of a thousand nobody ever speaks with everybody. So each host keeps to
-//! [`VIEW_MAX`] peers, and greets them before it has anything to say. Six drawn from 64 that every host chose for itself
-//! spread as well as six drawn from all: what counts is that hosts choose independently. Chosen are those with the
-//! lowest hash of our seed and their name (rendezvous hashing), so that one who comes or goes changes the choice by one.
+//! The first message to a peer takes three trips instead of one, because both ends must learn each other's boot id. In
+//! a cluster of a thousand, most pairs never meet. So each host keeps to [`VIEW_MAX`] peers and greets them in advance.
+//! Drawing six of 64 spreads news as well as drawing six of all, as long as hosts choose independently. The view holds
+//! the peers with the lowest hash of our seed and their name (rendezvous hashing), so a join or leave changes one
+//! entry.
 //!
-//! Of the six, [`RINGS`] are no roll of dice: the next host on a ring of all, ordered by a hash alike everywhere. Where
-//! all six are random each round leaves out one host in 300 that nobody happened to draw, and more as datagrams are
-//! lost; with two rings everybody is in the fan-out of two others at least, and 1 in 20,000 is left out.
+//! [`RINGS`] of the six are fixed: our successors on hash rings that all hosts agree on. With six random targets, each
+//! round misses one host in 300, and more under loss. With two rings, every host is a target of at least two others,
+//! and 1 in 20,000 is missed.
 //!
-//! [`LISTENERS`] are the same for every host: the first on one more ring. Where there is too much to tell everybody, they
-//! at least hear it all.
+//! The [`LISTENERS`] are the first hosts on a further ring, and so the same for every host. They still receive all
+//! alerts when there are too many to broadcast.
 
 use std::net::SocketAddr;
 
@@ -29,20 +29,19 @@ pub(crate) struct Neighbour {
     pub(crate) address: SocketAddr,
 }
 
-/// The live peers spoken with.
+/// The live peers that alerts may go to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct View {
     me: HostId,
     seed: u64,
-    /// The next on each ring first, and last the listeners that were not chosen otherwise.
+    /// Ring successors first; listeners that were not chosen otherwise come last.
     chosen: Vec<Neighbour>,
-    /// How many of these are next on a ring.
+    /// The number of ring successors in `chosen`.
     next: usize,
-    /// How many of these, the first ones, fan-outs are drawn from.
+    /// The length of the prefix of `chosen` that fan-outs are drawn from.
     drawn: usize,
-    /// Who hears what cannot be told to all.
     listeners: Vec<Neighbour>,
-    /// Live peers, spoken with or not.
+    /// The number of live peers, chosen or not.
     live: usize,
 }
 
@@ -51,7 +50,7 @@ impl Neighbour {
         Self { host: member.node.clone(), incarnation: member.incarnation, address: member.address }
     }
 
-    /// Whether it is that member, in the same life.
+    /// Whether this is the same member, incarnation and address.
     pub(crate) fn is(&self, member: &MemberView) -> bool {
         self.host == member.node && (self.incarnation, self.address) == (member.incarnation, member.address)
     }
@@ -62,7 +61,7 @@ impl View {
         Self { me, seed, chosen: Vec::new(), next: 0, drawn: 0, listeners: Vec::new(), live: 0 }
     }
 
-    /// Chooses anew, of everybody live.
+    /// Rebuilds the view from all live peers.
     pub(crate) fn choose(&mut self, live: &[Neighbour]) {
         self.live = live.len();
         self.chosen = (0..RINGS).filter_map(|ring| self.next_on(ring, live)).cloned().collect();
@@ -79,12 +78,11 @@ impl View {
         self.chosen.extend(unmet);
     }
 
-    /// Those spoken with.
     pub(crate) fn chosen(&self) -> &[Neighbour] {
         &self.chosen
     }
 
-    /// Those who hear what cannot be told to all, but for ourselves.
+    /// The listeners, excluding this host.
     pub(super) fn listeners(&self) -> &[Neighbour] {
         &self.listeners
     }
@@ -94,14 +92,14 @@ impl View {
         self.live + 1
     }
 
-    /// So many of them, or all: the next on each ring, then others in random order.
+    /// Returns up to `most` peers: the ring successors, then others in random order.
     pub(super) fn draw<R: Rng>(&self, most: usize, rng: &mut R) -> Vec<&Neighbour> {
         let (next, others) = self.chosen[..self.drawn].split_at(self.next);
         let drawn = index::sample(rng, others.len(), most.saturating_sub(next.len()).min(others.len()));
         next.iter().take(most).chain(drawn.into_iter().map(|at| &others[at])).collect()
     }
 
-    /// Who comes after us on a ring, or first of all.
+    /// Returns our successor on a ring.
     fn next_on<'a>(&self, ring: u64, live: &'a [Neighbour]) -> Option<&'a Neighbour> {
         let at = |host: &HostId| (rank(ring, host), host.clone());
         let here = at(&self.me);
@@ -112,23 +110,22 @@ impl View {
     }
 }
 
-/// A place that nobody chooses.
+/// A host's pseudo-random position on a ring.
 fn rank(salt: u64, host: &HostId) -> u64 {
     Fnv::of(&salt.to_le_bytes()).with(host.as_str().as_bytes()).mixed()
 }
 
-/// Most peers spoken with beside the listeners: ten fan-outs' worth. Fewer would leave some host in a large cluster chosen
-/// by hardly anybody (with 64 the unluckiest of 1,000 is chosen by about 40); more would only cost greetings.
+/// Most peers in the view, besides the listeners: ten fan-outs' worth. With fewer, some host of a large cluster would
+/// be in hardly any view (with 64, the unluckiest of 1,000 is in about 40). More would only cost greetings.
 pub(crate) const VIEW_MAX: usize = 64;
 
-/// How many of a fan-out are next on a ring. The others must be drawn, or what fails between two neighbours fails each
-/// time.
+/// Ring successors in a fan-out. The rest must be random, or a broken link between neighbours would lose every alert.
 const RINGS: u64 = 2;
 
 /// Three: one may be down, and two must judge before others follow.
 pub(crate) const LISTENERS: usize = 3;
 
-/// The ring whose first ones they are.
+/// The ring that selects the listeners.
 const LISTENING: u64 = RINGS;
 
 #[cfg(test)]

@@ -3,11 +3,10 @@
 //! ```text
 //! version, 1 | tag of the cluster, 4 | entries, each: length, 2 | bincode
 //! ```
-//! All integers outside bincode are little endian. The tag keeps clusters apart that share a key and an address. An
-//! entry is testimony: whose, how old in microseconds (a relay holds it for one or two milliseconds), of which service,
-//! and whom it is for. Entries have their length before them, so that one that is not
-//! understood spoils no other. A message without entries is a greeting: it says nothing and makes two ends known to
-//! each other before there is something to say.
+//! All integers outside bincode are little endian. The tag separates clusters that share a key and an address. An entry
+//! is testimony: its audience, host, age in microseconds (a relay holds it for one or two milliseconds) and service.
+//! Entries are length-prefixed, so an unreadable one does not affect the others. A message without entries is a
+//! greeting, which completes the transport's handshake ahead of the first alert.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -26,20 +25,20 @@ pub(crate) struct ClusterTag([u8; 4]);
 /// Whom an entry is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum To {
-    /// Everybody: whoever hears it passes it on.
+    /// All hosts: each receiver relays it.
     All,
-    /// The listeners, who keep it to themselves.
+    /// The listeners, which do not relay it.
     Listeners,
 }
 
-/// One testimony that came.
+/// One decoded entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AlertEntry {
     pub(super) to: To,
     pub(super) testimony: Testimony,
 }
 
-/// A message in the making.
+/// A message being built.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Message(Vec<u8>);
 
@@ -54,12 +53,11 @@ struct WireEntry<'a> {
 }
 
 impl ClusterTag {
-    /// A hash of its name (FNV-1a: no secret, only a difference).
+    /// Hashes the cluster's name with FNV-1a. The tag need only differ, not be secret.
     pub(crate) fn of(cluster: &str) -> Self {
         Self(Fnv::of(cluster.as_bytes()).value().to_le_bytes()[..4].try_into().expect("invariant: four of eight"))
     }
 
-    /// As messages begin with it.
     pub(crate) fn bytes(self) -> [u8; 4] {
         self.0
     }
@@ -105,8 +103,7 @@ pub(super) fn entry(to: To, testimony: &Testimony, held: Duration) -> Option<Vec
     (bytes.len() <= ENTRY_MAX).then_some(bytes)
 }
 
-/// What a message says, entry by entry. What is malformed is told as such and ends nothing but itself, unless it is the
-/// frame.
+/// Decodes a message entry by entry. A malformed entry yields an error; broken framing also ends the iteration.
 pub(super) fn read(tag: ClusterTag, message: &[u8]) -> impl Iterator<Item = Result<AlertEntry, Malformed>> + use<'_> {
     let begins = message.strip_prefix(&[VERSION]).and_then(|rest| rest.strip_prefix(&tag.0));
     let mut rest = begins.filter(|_| message.len() <= MESSAGE_MAX).ok_or(Malformed);

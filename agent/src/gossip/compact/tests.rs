@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 
-/// What a host of a cluster of so many says to another, an hour after the start.
+/// A SYN in a cluster of `hosts` hosts, an hour after the start.
 fn syn(hosts: u32, seed: u64) -> Vec<u8> {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut message = [&MAGIC[..], &[SYN]].concat();

@@ -1,4 +1,4 @@
-//! What is written reads back, and what cannot be is told.
+//! Failure digests survive a round trip, and invalid ones are rejected.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! What is written reads back, the encoding stands still, and what is malformed is told.
+//! Values survive a round trip, the encoding is stable, and malformed values are rejected.
 
 use std::num::NonZeroU32;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What is said in which trouble, and that a cluster that works says nothing.
+//! Which problem gives which notice, and that a working cluster gives none.
 
 use super::*;
 use crate::seal::keyring::KeyId;
@@ -11,7 +11,7 @@ fn seed(host: u8) -> Seed {
     Seed { written: address(host).to_string(), addresses: vec![address(host)] }
 }
 
-/// An agent that has had its time, without seeds, peers or troubles.
+/// An agent past its grace period, without seeds, peers or problems.
 fn alone() -> Around<'static> {
     Around {
         node: "web-1",

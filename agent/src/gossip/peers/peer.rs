@@ -1,4 +1,4 @@
-//! One peer in one life of it: what it said, and whether it is heard.
+//! One incarnation of a peer: its published values and its liveness.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,6 @@ use crate::gossip::publisher::PUBLISHED_MAX;
 use crate::mail::{GossipNews, MemberView, ProxyKind};
 use crate::seal::keyring::KeysWord;
 
-/// See the file's head.
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) incarnation: u64,
@@ -36,15 +35,14 @@ pub(super) struct Peer {
     pub(super) first_seen: MonoTime,
     pub(super) liveness: Liveness,
     pub(super) word: Option<HostStatus>,
-    /// The services that it speaks of. What it says the driver remembers.
+    /// The services that it publishes failure digests for. The driver keeps their contents.
     pub(super) digests: BTreeMap<ServiceName, Newest>,
-    /// Operators' words that it passes on and that the driver has not heard, and when they were read.
+    /// Overrides not yet delivered to the driver, and when they were read.
     pub(super) orders: BTreeMap<Subject, (Order, MonoTime)>,
     /// Its settings that should be the same on all hosts.
     pub(super) settings: Option<Arc<str>>,
-    /// What it tells of its keys.
     pub(super) keys: Option<KeysWord>,
-    /// What its pings say of services in trouble.
+    /// Its ping results for failing services.
     pub(super) pings: BTreeMap<ServiceName, Pings>,
     /// What it pings, list by list.
     checks: BTreeMap<usize, BTreeSet<Mark>>,
@@ -54,15 +52,15 @@ pub(super) struct Peer {
     pub(super) is_present: bool,
 }
 
-/// The newest that it said of a service.
+/// A peer's newest failure digest for one service.
 #[derive(Debug)]
 pub(super) struct Newest {
     sequence: u64,
-    /// Until the driver has heard it.
+    /// The contents, kept only until the driver has them.
     pub(super) untold: Option<Box<Untold>>,
 }
 
-/// What the driver has not heard yet.
+/// A failure digest not yet delivered to the driver.
 #[derive(Debug)]
 pub(super) struct Untold {
     pub(super) digest: FailureDigest,
@@ -71,42 +69,35 @@ pub(super) struct Untold {
     read: MonoTime,
 }
 
-/// How somebody's values are read.
+/// The context for reading a peer's values.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     /// Values up to this version are known.
     pub(super) known: u64,
-    /// Where its heartbeat is by now.
+    /// The peer's current heartbeat.
     pub(super) heartbeat: u64,
     pub(super) interval: Duration,
     pub(super) now: MonoTime,
 }
 
-/// What of somebody's words changed.
+/// Which of a peer's values changed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Change {
-    /// What it says of itself.
     Host,
-    /// What it says of a service.
     Digest(ServiceName),
-    /// An operator's word on a service that it passes on.
+    /// An override that it relays.
     Order(Subject),
-    /// What it tells of its keys.
     Keys,
-    /// What its pings say of a service.
     Pings(ServiceName),
     /// What it pings.
     Checks,
-    /// How its proxies fare.
     Proxies,
     /// Which services wait for which others.
     Waits,
-    /// What it tells of a drill.
     Drill,
 }
 
 impl Untold {
-    /// How old it is.
     pub(super) fn age(&self, now: MonoTime) -> Duration {
         self.age.saturating_add(now.since(self.read))
     }
@@ -135,8 +126,7 @@ impl Peer {
         }
     }
 
-    /// Reads values newer than the known version, and drops the digests of services no longer among them; what that
-    /// changed.
+    /// Reads the values newer than the known version and drops deleted failure digests and pings. Returns the changes.
     pub(super) fn read<'a>(
         &mut self,
         values: impl Iterator<Item = Value<'a>>,
@@ -155,8 +145,8 @@ impl Peer {
             match KeyValue::read(key, value) {
                 Ok(KeyValue::Digest { digest, stamp }) => {
                     let age = stamp.age(reading.heartbeat);
-                    // It may have been on its way for two turns more. Counts must not look fresher than they are; a place
-                    // is best known as near as can be told.
+                    // Transit may have taken two more intervals. Counts are aged by that much so that they never look
+                    // too fresh; the opening keeps the best estimate of its age.
                     let spans = aged(&digest.spans, reading.interval.saturating_mul(2));
                     let digest = FailureDigest { spans, ..digest };
                     changed.extend(self.take(Untold { digest, age, read: reading.now }, counters));
@@ -213,8 +203,8 @@ impl Peer {
         changed
     }
 
-    /// Takes a digest in if it is the newest; what that changed. A later version of a value with the same number is the
-    /// same digest, written anew.
+    /// Stores a failure digest if it is the newest, and returns the change. A value rewritten with the same sequence
+    /// number is no change.
     fn take(&mut self, new: Untold, counters: &Counters) -> Option<Change> {
         let (service, sequence) = (new.digest.service.clone(), new.digest.sequence);
         match self.digests.get(&service).map(|known| known.sequence.cmp(&sequence)) {
@@ -245,7 +235,7 @@ impl Peer {
         }
     }
 
-    /// Whether a view of it is right, but for its age.
+    /// Whether `view` is up to date, ignoring its age.
     pub(super) fn is_as_in(&self, view: &MemberView) -> bool {
         (self.zone(), self.address, self.incarnation) == (view.zone.as_ref(), view.address, view.incarnation)
             && (self.liveness, self.digests.len()) == (view.liveness, view.digests)
@@ -255,13 +245,12 @@ impl Peer {
         self.word.as_ref().and_then(|word| word.zone.as_ref())
     }
 
-    /// What it says of itself.
     pub(super) fn said(&self, node: &HostId) -> Option<GossipNews> {
         let word = self.word.clone()?;
         Some(GossipNews::Said { host: node.clone(), incarnation: self.incarnation, word })
     }
 
-    /// What it says of a service, if that is news.
+    /// Returns the undelivered failure digest for a service, if any.
     pub(super) fn heard(&self, node: &HostId, service: &ServiceName, now: MonoTime) -> Option<GossipNews> {
         let said = self.digests.get(service)?.untold.as_ref()?;
         let (age, digest) = (said.age(now), said.digest.clone());
@@ -274,7 +263,7 @@ impl Peer {
         self.checks.values().flatten().copied().collect()
     }
 
-    /// All that is over when this life of it is: the next one may say nothing of it.
+    /// Returns the values to withdraw when this incarnation ends. The next one may never overwrite them.
     pub(super) fn said_of_services(&self) -> impl Iterator<Item = Change> {
         let digests = self.digests.keys().cloned().map(Change::Digest);
         let checks = (!self.checks.is_empty()).then_some(Change::Checks);
@@ -289,14 +278,14 @@ impl Peer {
             .chain(drill)
     }
 
-    /// The operator's word on a service that it passes on.
+    /// Returns the undelivered override for a subject, if any.
     pub(super) fn ordered(&self, subject: &Subject, now: MonoTime) -> Option<GossipNews> {
         let (order, read) = self.orders.get(subject)?;
         let age = order.age.saturating_add(now.since(*read));
         Some(GossipNews::Ordered(Box::new(Order { age, ..order.clone() })))
     }
 
-    /// Whether it is heard. Who said goodbye does not come back in the same life.
+    /// Updates the liveness. A peer that has left cannot return in the same incarnation.
     pub(super) fn judge(&mut self, now: MonoTime, silent_after: Duration) {
         let is_heard = self.heard.is_some_and(|heard| now.since(heard) < silent_after);
         self.liveness = match self.liveness {
@@ -306,12 +295,12 @@ impl Peer {
         };
     }
 
-    /// How long it has not been heard; at most as long as it is known.
+    /// Time since its heartbeat last advanced, or else since it was first seen.
     pub(super) fn silence(&self, now: MonoTime) -> Duration {
         now.since(self.heard.unwrap_or(self.first_seen))
     }
 
-    /// Whether what it says of services no longer counts.
+    /// Whether its failure digests no longer count.
     pub(super) fn is_mute(&self, now: MonoTime) -> bool {
         self.liveness == Liveness::Left || self.silence(now) >= MUTE_AFTER
     }
@@ -320,5 +309,5 @@ impl Peer {
 /// Most digests kept of one peer: as many as one publishes.
 pub(super) const DIGESTS_MAX: usize = PUBLISHED_MAX;
 
-/// What a peer not heard for so long said of services no longer counts as said.
+/// A peer's failure digests are withdrawn after this much silence.
 pub(super) const MUTE_AFTER: Duration = Duration::from_secs(60);

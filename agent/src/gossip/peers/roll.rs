@@ -1,7 +1,7 @@
-//! Everybody known, in order of id, made to be called over.
+//! A list of hosts sorted by id, optimised for lookups in that order.
 //!
-//! At every turn everybody is met in the same order: hundreds of names, several times a second. So somebody is looked for
-//! after the one before, and known by the letters it shares with us: no name is read. Anybody else is searched for.
+//! Each turn visits hundreds of hosts in the same order, several times a second. So a lookup first tries the entry
+//! after the previous one and compares only the ids' pointers. It falls back to binary search.
 
 use std::sync::Arc;
 
@@ -11,16 +11,16 @@ use crate::core::name::HostId;
 #[derive(Debug)]
 pub(super) struct Roll<T> {
     all: Vec<(HostId, T)>,
-    /// After the one that was met last.
+    /// The index after the last one visited.
     next: usize,
 }
 
-/// Where somebody is, or belongs.
+/// The result of a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// Here.
+    /// The host's index.
     At(usize),
-    /// Not known; here in order.
+    /// The index at which to insert it.
     Missing(usize),
 }
 
@@ -31,7 +31,7 @@ impl<T> Default for Roll<T> {
 }
 
 impl<T> Roll<T> {
-    /// Looks for somebody, where he is expected first.
+    /// Looks a host up, trying the expected index first.
     pub(super) fn find(&self, id: &Arc<str>) -> Found {
         match self.all.get(self.next) {
             Some((host, _)) if host.shares(id) => Found::At(self.next),
@@ -39,18 +39,17 @@ impl<T> Roll<T> {
         }
     }
 
-    /// Whom [`Roll::find`] found there; the one after him is expected next.
+    /// Returns the entry that [`HostList::find`] found, and expects its successor next.
     pub(super) fn meet(&mut self, place: usize) -> &mut (HostId, T) {
         self.next = place + 1;
         &mut self.all[place]
     }
 
-    /// Adds somebody where [`Roll::find`] missed him.
+    /// Inserts a host at the index that [`HostList::find`] returned.
     pub(super) fn insert(&mut self, place: usize, id: HostId, new: T) {
         self.all.insert(place, (id, new));
     }
 
-    /// What is known of somebody.
     pub(super) fn get(&self, id: &HostId) -> Option<&T> {
         match self.search(id.as_str()) {
             Found::At(place) => Some(&self.all[place].1),
@@ -58,7 +57,6 @@ impl<T> Roll<T> {
         }
     }
 
-    /// What is known of somebody, to be changed.
     pub(super) fn get_mut(&mut self, id: &HostId) -> Option<&mut T> {
         match self.search(id.as_str()) {
             Found::At(place) => Some(&mut self.all[place].1),
@@ -70,13 +68,12 @@ impl<T> Roll<T> {
         self.all.iter()
     }
 
-    /// Keeps those who are to stay, and expects the first one again.
+    /// Keeps the hosts for which `stays` is true, and expects the first one next.
     pub(super) fn retain(&mut self, mut stays: impl FnMut(&HostId, &mut T) -> bool) {
         self.all.retain_mut(|(host, known)| stays(host, known));
         self.next = 0;
     }
 
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.all.len()
     }

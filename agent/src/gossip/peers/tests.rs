@@ -25,11 +25,11 @@ struct Cluster {
     peers: Peers,
     counters: Arc<Counters>,
     now: MonoTime,
-    /// Of all digests told.
+    /// The ages of all delivered failure digests.
     ages: Vec<Duration>,
 }
 
-/// Somebody as chitchat would show it.
+/// A node as chitchat would show it.
 #[derive(Clone)]
 struct Somebody {
     node: Arc<str>,
@@ -40,7 +40,7 @@ struct Somebody {
 }
 
 impl Cluster {
-    /// Known to itself as "me", in its fifth life.
+    /// The local node is "me", in its fifth incarnation.
     fn new() -> Self {
         let counters = Arc::<Counters>::default();
         let me = Identity { node: HostId::new("me"), incarnation: 5, address: ADDRESS };
@@ -48,7 +48,7 @@ impl Cluster {
         Self { peers, counters, now: MonoTime::START, ages: Vec::new() }
     }
 
-    /// A turn, half a second after the last; what was told of it.
+    /// Takes a turn half a second after the last and returns the news for the driver.
     fn turn(&mut self, all: &[&Somebody]) -> Vec<String> {
         self.now = self.now + Duration::from_millis(500);
         for somebody in all {
@@ -175,7 +175,7 @@ fn what_a_host_says_of_itself_is_told_when_written_and_in_each_life_anew() {
     assert_eq!(cluster.turn(&[b.beat()]), ["b.2 in Some(\"us\") []"]);
 }
 
-/// A value that waited somewhere is as old as the heartbeats its writer made since, and then as we keep it.
+/// A value's age is its writer's heartbeats since then, plus the time that we hold it.
 #[test]
 fn a_digest_is_told_with_its_age_as_near_as_can_be_told() {
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
@@ -250,7 +250,7 @@ fn of_a_restarted_peer_only_the_new_life_is_left_in_whatever_order_they_are_seen
     }
 }
 
-/// Good pings are not told, so the next life may never speak of a service that the former one found dead.
+/// Good pings are not published, so the next incarnation may never mention a service that this one found dead.
 #[test]
 fn with_a_life_of_a_peer_ends_what_its_pings_and_proxies_said() {
     let (mut cluster, mut old) = (Cluster::new(), Somebody::new("b", 1));
@@ -324,7 +324,7 @@ fn older_and_malformed_values_are_counted_and_ignored() {
     assert_eq!(cluster.counted("gossip_malformed_values"), 1, "each is counted once");
 }
 
-/// Chitchat sends a whole state anew, piece by piece, to whom it cannot send the missing deletions.
+/// Chitchat resends the whole state, in pieces, to a peer that has missed deletions.
 #[test]
 fn a_state_sent_anew_is_read_anew() {
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
@@ -377,7 +377,7 @@ fn a_peer_whose_name_cannot_be_printed_is_not_kept() {
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-// Chitchat's names come in order; a namesake's, and one that was read anew, are other letters of the same spelling.
+// Chitchat lists names in order. A duplicate or reread name has the same text in another allocation.
 #[test]
 fn whoever_comes_and_goes_and_in_whatever_letters_everybody_is_himself() {
     let mut cluster = Cluster::new();

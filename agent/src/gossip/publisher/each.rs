@@ -1,8 +1,8 @@
-//! Words that are written when they are other than before, each under a key of its own.
+//! A map of values, each written under its own key whenever it changes.
 
 use std::collections::BTreeMap;
 
-/// What is to be told, and what has been.
+/// The values to publish, and those already written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Each<K, T> {
     pub(super) wanted: BTreeMap<K, T>,
@@ -16,7 +16,7 @@ impl<K, T> Default for Each<K, T> {
 }
 
 impl<K: Ord + Clone, T: PartialEq + Clone> Each<K, T> {
-    /// The next word to be written, `None` for one that is taken back. It counts as written.
+    /// Returns the next changed entry and marks it as written. Its value is `None` if it was removed.
     pub(super) fn next(&mut self) -> Option<(K, Option<T>)> {
         if let Some((key, word)) = self.wanted.iter().find(|(key, word)| self.written.get(*key) != Some(*word)) {
             self.written.insert(key.clone(), word.clone());
@@ -27,7 +27,7 @@ impl<K: Ord + Clone, T: PartialEq + Clone> Each<K, T> {
         Some((gone, None))
     }
 
-    /// Nothing is written yet.
+    /// Forgets what was written, for a new incarnation.
     pub(super) fn begin_anew(&mut self) {
         self.written.clear();
     }

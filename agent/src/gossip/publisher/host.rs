@@ -1,15 +1,15 @@
-//! When a host writes anew what it says of itself.
+//! Decides when the host's status is rewritten.
 //!
-//! The value is long and reaches everybody, so it is written twice a minute at most; but what others would decide
-//! wrongly by cannot wait: a rate that is no longer true, a host that is sick or deaf. A young host has nothing to say
-//! yet and soon has: it writes after 1, 2, 4, 8 and 16 s.
+//! The value is long and reaches every host, so it is normally written at most twice a minute. Changes that would
+//! mislead peers are urgent: a withdrawn rate, or a sick or deaf host. A new host's status fills up quickly, so it is
+//! also written after 1, 2, 4, 8 and 16 s.
 
 use std::time::Duration;
 
 use crate::core::time::MonoTime;
 use crate::gossip::coarse::Coarse;
 
-/// What a host has to say of itself, and has said.
+/// The status to publish, and the last one written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct HostWriting {
     wanted: Coarse,
@@ -20,9 +20,9 @@ pub(super) struct HostWriting {
 /// Why to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need {
-    /// What is written misleads.
+    /// The published status is misleading.
     Urgent,
-    /// It is time.
+    /// The regular interval has passed.
     Regular,
 }
 
@@ -31,7 +31,7 @@ impl HostWriting {
         self.wanted = wanted;
     }
 
-    /// Begins a new life, in which nothing is written yet.
+    /// Forgets what was written, for a new incarnation.
     pub(super) fn begin_anew(&mut self, now: MonoTime) {
         (self.written, self.began) = (None, now);
     }
@@ -48,20 +48,20 @@ impl HostWriting {
         (now >= self.next_after(*at)).then_some(Need::Regular)
     }
 
-    /// What is to be written; it counts as written.
+    /// Returns the status and marks it as written.
     pub(super) fn write(&mut self, now: MonoTime) -> Coarse {
         self.written = Some((self.wanted.clone(), now));
         self.wanted.clone()
     }
 
-    /// When it may be written again that was written then.
+    /// Returns the time of the next regular write after the one at `written`.
     fn next_after(&self, written: MonoTime) -> MonoTime {
         let early = (0..YOUNG_WRITES).map(|turn| self.began + Duration::from_secs(1 << turn));
         early.into_iter().find(|at| *at > written).unwrap_or(written + REGULAR)
     }
 }
 
-/// Between two writes that nothing hurries.
+/// Time between regular writes.
 const REGULAR: Duration = Duration::from_secs(30);
 
 /// Between any two writes: rates are withdrawn one after the other while a service dies, and one in four of the writes
@@ -86,7 +86,7 @@ mod tests {
         MonoTime::from_millis(millis)
     }
 
-    /// The seconds at which a host writes whose word changes all the time.
+    /// The seconds at which a constantly changing status is written.
     fn seconds(life: impl Fn(u64) -> Coarse) -> Vec<u64> {
         let mut writing = HostWriting::default();
         writing.begin_anew(at(0));

@@ -1,4 +1,4 @@
-//! Which operators' words a host passes on are written and which are not yet. Each is written once: it does not change.
+//! Tracks which overrides have been written. An override never changes, so each is written once.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,11 @@ use crate::core::cluster::orders::{Order, Subject};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 
-/// What is to be passed on, and what is.
+/// The overrides to publish, and those already written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct OrderWriting {
     wanted: BTreeMap<Subject, Order>,
-    /// When `wanted` was so.
+    /// When `wanted` was set.
     at: MonoTime,
     written: BTreeMap<Subject, (u64, HostId)>,
 }
@@ -25,7 +25,7 @@ impl OrderWriting {
         self.written.clear();
     }
 
-    /// The next write, if there is one; it counts as made.
+    /// Returns the next write and marks it as done.
     pub(super) fn next(&mut self, now: MonoTime) -> Option<Write> {
         let is_written = |(subject, order): &(&Subject, &Order)| {
             self.written.get(*subject) == Some(&(order.number, order.host.clone()))

@@ -1,4 +1,4 @@
-//! Four writes in any second, the most telling first, and everything told in the end.
+//! At most four writes a second, the most important first, and everything written eventually.
 
 use proptest::prelude::*;
 
@@ -14,7 +14,7 @@ fn digest(name: &str, state: StateKind, failed: u64) -> FailureDigest {
     FailureDigest { total: 100, failed, ..FailureDigest::of(service(name), state) }
 }
 
-/// A publisher that has said what the host says of itself already.
+/// A publisher that has already written the host's status.
 fn publisher() -> Publisher {
     let mut publisher = Publisher::default();
     publisher.host.write(MonoTime::START);
@@ -81,7 +81,7 @@ fn withdrawals_and_states_go_before_counts_and_counts_in_turn() {
     assert_eq!(writes(&mut publisher, later), ["-b", "d", "c", "a"]);
 }
 
-/// A service that is probed changes its place every second.
+/// Probes change a service's opening every second.
 #[test]
 fn places_that_change_all_the_time_leave_room_for_others() {
     let mut publisher = publisher();

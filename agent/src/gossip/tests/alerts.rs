@@ -194,7 +194,7 @@ async fn a_host_that_was_away_drops_what_came_meanwhile() {
     agents[1].until(|seen| seen.heard("h0", "payments").filter(|heard| heard.digest.sequence == 8)).await;
 }
 
-/// As above, and it had something to tell when it was paused. Here all are paused, so nobody believes it.
+/// As above, with an alert pending during the pause. All hosts are paused here, so the receivers drop it.
 #[tokio::test(start_paused = true)]
 async fn what_a_host_had_to_tell_when_it_was_away_for_three_seconds_is_told_and_after_more_it_is_not() {
     for (away, sent, late) in [(3_000, 1, 0), (3_001, 0, 1)] {

@@ -190,7 +190,7 @@ impl Agent {
         self.counters.iter().find(|(known, _)| *known == name).expect("a known counter").1
     }
 
-    /// Codes of what it says is amiss.
+    /// The codes of its notices.
     pub(super) fn amiss(&self) -> Vec<String> {
         self.notices.list().into_iter().map(|notice| notice.code).collect()
     }

@@ -58,7 +58,7 @@ impl Fabric {
         self.0.lock().unwrap().panic_in_receive.insert(address);
     }
 
-    /// The next so many datagrams come as errors.
+    /// Makes the next `datagrams` receives fail.
     pub(super) fn fail_receives_of(&self, address: SocketAddr, datagrams: u32) {
         self.0.lock().unwrap().errors_in_receive.insert(address, datagrams);
     }

@@ -1,4 +1,4 @@
-//! Somebody who has the key and does not mean well: chitchat's messages by hand.
+//! A hostile peer that has the key and builds chitchat's messages by hand.
 
 use std::net::SocketAddr;
 use std::ops::Range;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::cluster::{Agent, key};
 use super::fabric::Fabric;
 
-/// Bytes a second and host, sent, of a cluster of so many that has been up for a while.
+/// Bytes sent per second and host in an idle cluster that has been up for a while.
 #[allow(clippy::print_stderr, reason = "a figure for whoever runs the test by itself")]
 async fn bytes_at_rest(hosts: u16, seconds: u64) -> u64 {
     let fabric = Fabric::default();

@@ -1,8 +1,7 @@
-//! The log records in a message of OpenTelemetry's protocol (`ExportLogsServiceRequest`), as far as they are read here: the body of
-//! each, if it is text.
+//! Extracts the text bodies of the log records in an OpenTelemetry `ExportLogsServiceRequest`.
 //!
-//! Protocol Buffers are fields with a number and a length, one in the other. Five steps down the path of numbers stand the bodies;
-//! all else is stepped over. That is less than a library for it would take, and nothing in a message makes it allocate.
+//! Protocol Buffers are nested fields with a number and a length. The bodies are five levels down, and everything else
+//! is skipped. This takes less code than using a library, and never allocates.
 
 /// The text of each record.
 pub(super) fn bodies(message: &[u8]) -> impl Iterator<Item = &str> {

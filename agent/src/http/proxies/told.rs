@@ -1,10 +1,10 @@
-//! What Envoy tells of calls.
+//! Reads call outcomes from Envoy's access log.
 //!
-//! It exports its access log by OpenTelemetry's protocol, and so to the very socket that it asks on. Its statistics would tell how
-//! many calls failed, but not which: a call that began before the service was refused, and fails while it is probed, would pass for
-//! a probe. A log in a file or a pipe would grow, or hold Envoy up, where no agent reads it; this one is dropped.
+//! Envoy exports the log by OTLP to the same socket that it queries. Its statistics would show how many calls failed
+//! but not which, so a call that began before the trip and failed during probing would pass for a probe. Without an
+//! agent to read it, a log file would grow and a pipe would block Envoy; this log is just dropped.
 //!
-//! A call with a permit has one line, whatever Envoy has tried, and it comes at once. All others have a line for each attempt.
+//! A call with a permit is logged at once, in one line for all attempts. Other calls get a line per attempt.
 
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
@@ -16,7 +16,7 @@ use super::otlp;
 use crate::mail::{Mail, PermittedCall, ProxyKind};
 use crate::proxy_logs::{Line, ProxyLog};
 
-/// Hands on what Envoy tells.
+/// Forwards Envoy's log records to the driver.
 pub(in super::super) async fn listen(mut records: mpsc::Receiver<Bytes>, mailbox: mpsc::Sender<Mail>) {
     let mut log = ProxyLog::new(ProxyKind::Envoy, mailbox);
     loop {
@@ -54,7 +54,7 @@ fn read(line: &str) -> Option<Line> {
     })
 }
 
-/// How a call went, by what the service answered, or by why it did not.
+/// Derives the outcome from the response status or Envoy's response flags.
 fn call(status: u16, grpc: Option<u16>, flags: &str) -> CallReport {
     let has = |any: &[&str]| flags.split(',').any(|flag| any.contains(&flag));
     if has(&TIMEOUTS) {
@@ -66,7 +66,7 @@ fn call(status: u16, grpc: Option<u16>, flags: &str) -> CallReport {
     match (grpc, StatusCode::from_u16(status)) {
         (Some(code), _) => grpc_answer(code),
         (None, Ok(status)) if !has(&["DC"]) => http_answer(status, &HeaderMap::new()),
-        // Nobody waited for an answer any longer: the caller, or Envoy itself.
+        // The caller or Envoy stopped waiting.
         (None, _) => CallReport::of(Outcome::Abandoned),
     }
 }
@@ -76,10 +76,10 @@ fn known<T: std::str::FromStr>(text: &str) -> Option<Option<T>> {
     if text == "-" { Some(None) } else { text.parse().ok().map(Some) }
 }
 
-/// Envoy's words for a service that took too long: for its whole answer, or for more of it.
+/// Envoy's response flags for a request timeout and a stream idle timeout.
 const TIMEOUTS: [&str; 2] = ["UT", "SI"];
 
-/// Its words for one that gave no answer: no connection, or one that ended before, or nonsense.
+/// Envoy's response flags for a failed or reset connection, or a protocol error.
 const NO_ANSWER: [&str; 5] = ["UF", "UC", "UR", "LR", "UPE"];
 
 /// Most messages that wait to be read. Each has 64 KiB at most, and Envoy fills a quarter of that.

@@ -1,8 +1,8 @@
-//! Takes in HAProxy's agent checks: a name comes, one line goes, and the connection is closed.
+//! Serves HAProxy's agent checks: reads a name, writes one line and closes the connection.
 //!
-//! One port serves all services, because HAProxy sends what `agent-send` says. Whatever else comes there costs little: each
-//! connection has a time limit, few are served at once, and the log says now and then what cannot be answered. Where the agent
-//! cannot answer it closes without a word, and HAProxy stays with what it was told last.
+//! One port serves all services, because HAProxy sends the `agent-send` string. Stray connections cost little: their
+//! duration and number are limited, and so is logging about them. If the agent cannot answer, it closes the connection
+//! and HAProxy keeps the last answer.
 
 use std::str::Utf8Error;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +19,7 @@ use crate::core::name::{NAME_MAX, NameError, ServiceName};
 use crate::mail::{Guidance, ProxyKind};
 use crate::proxies::desk::{Busy, Desk};
 
-/// Answers agent checks, for as long as it is let.
+/// Answers agent checks until it is dropped.
 pub(crate) async fn answer_checks(listener: TcpListener, desk: Desk) {
     let answers = Arc::new(Answers { desk, weights: Mutex::default(), complained: Mutex::default() });
     let mut checks = JoinSet::new();
@@ -44,11 +44,11 @@ pub(crate) async fn answer_checks(listener: TcpListener, desk: Desk) {
     }
 }
 
-/// What answers have in common.
+/// The state shared by all connections.
 struct Answers {
     desk: Desk,
     weights: Mutex<Weights>,
-    /// When the log was last told of something that cannot be answered.
+    /// When an unanswerable check was last logged.
     complained: Mutex<Option<Instant>>,
 }
 
@@ -72,7 +72,7 @@ impl Answers {
             match service(&asked) {
                 Ok(service) => {
                     if let Ok(line) = self.line(&service).await {
-                        // Whoever has hung up does not want it any more.
+                        // A client that has disconnected needs no answer.
                         stream.write_all(line.as_bytes()).await.ok();
                     }
                 }
@@ -89,7 +89,7 @@ impl Answers {
         Ok(line(weight, guidance.as_ref()))
     }
 
-    /// An instance that nobody has called yet goes by its service.
+    /// An instance without calls so far gets its service's guidance.
     async fn guidance(&self, service: &ServiceName) -> Result<Option<Guidance>, Busy> {
         let mut asked = Some(service.clone());
         while let Some(name) = asked {
@@ -110,8 +110,7 @@ impl Answers {
     }
 }
 
-/// What was sent, up to its newline. Without one, what has come is all once nothing follows. `None` if the other end only looked
-/// whether somebody listens.
+/// Reads up to a newline or a pause. Returns `None` if the client only tested that the port is open.
 async fn question(stream: &mut TcpStream) -> Option<Vec<u8>> {
     let mut asked = Vec::with_capacity(QUESTION_MAX);
     while asked.len() < QUESTION_MAX && !asked.contains(&b'\n') {
@@ -156,7 +155,7 @@ const CHECKS_MAX: usize = 64;
 /// Between a failed attempt to accept and the next.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// HAProxy repeats every two seconds what cannot be answered. So often is enough for whoever reads the log.
+/// Limits logging, because HAProxy repeats an unanswerable check every two seconds.
 const COMPLAINT_EVERY: Duration = Duration::from_secs(10 * 60);
 
 #[cfg(test)]

@@ -1,16 +1,16 @@
-//! What HAProxy's counters of one server tell of its calls.
+//! Derives call outcomes from HAProxy's counters for one server.
 //!
 //! HAProxy counts events, and one call can be several: a retry is a session of its own, a connection that the server resets
 //! counts as two errors, and an answer that breaks off is an answer and an error. Here each call counts once, by how it ended:
 //!
-//! | the call | told by |
+//! | the call | counted from |
 //! |---|---|
 //! | was answered | the class of its status (`hrsp_2xx` …), also if the answer broke off |
 //! | found no connection | `econ`, or `wredis` if another server was tried then |
 //! | was not answered, or not in time | `eresp`, but no more often than there were calls without an answer |
 //!
-//! A call that HAProxy tries again counts by its last try. Of TCP nothing is known but whether there was a connection, so there
-//! a session that has ended went well.
+//! A retried call counts by its last attempt. In TCP mode only connection failures are visible, so every completed
+//! session counts as a success.
 
 use breaker_client::wire::{CallReport, Outcome};
 
@@ -51,7 +51,7 @@ pub(super) struct Passed {
 }
 
 impl Counters {
-    /// How the calls ended that came after these were read. HAProxy begins anew when it is restarted or reloaded.
+    /// Returns the outcomes between this reading and `now`. A restart or reload of HAProxy resets the counters.
     pub(super) fn until(self, now: Self) -> Passed {
         let before = if now.is_anew_after(self) { Self::default() } else { self };
         let unconnected = more(before.econ, now.econ) + more(before.wredis, now.wredis);
@@ -74,19 +74,19 @@ impl Counters {
         self.stot < before.stot || answered(self) < answered(before)
     }
 
-    /// Those that were sent to this server, whatever it took.
+    /// Calls sent to this server, not counting retries.
     fn calls(self) -> u64 {
         self.stot.saturating_sub(self.wretr)
     }
 }
 
 impl Passed {
-    /// Those that speak against the service.
+    /// Calls that count against the service.
     pub(super) fn failures(self) -> u64 {
         self.unconnected + self.unanswered + self.server_errors
     }
 
-    /// One of so many, and of a few one.
+    /// Divides each count by `part`, keeping nonzero counts above zero.
     pub(super) fn one_of(self, part: u64) -> Self {
         Self {
             good: self.good.div_ceil(part),
@@ -97,8 +97,8 @@ impl Passed {
         }
     }
 
-    /// The same as the driver takes them in. Nobody knows their order, and a service may open for failures in a row. So the
-    /// good calls are spread evenly among the others.
+    /// Converts the counts into reports for the driver. Their order is unknown and consecutive failures can trip a
+    /// breaker, so the successes are spread evenly among the failures.
     pub(super) fn told_of(self, service: &str) -> Vec<ProxiedCalls> {
         let failures = self.failures();
         let run = failures.div_ceil(self.good + 1).max(1);
@@ -112,7 +112,7 @@ impl Passed {
         };
         let kinds = [("connect", self.unconnected), ("no_answer", self.unanswered), ("http_5xx", self.server_errors)];
         for number in 0..runs {
-            // The failures from one to another, of whatever kinds.
+            // The range of failures in this run, across all kinds.
             let (first, last) = (number * run, ((number + 1) * run).min(failures));
             let mut begins = 0;
             for (kind, count) in kinds {

@@ -1,13 +1,13 @@
 //! The line that answers an agent check.
 //!
-//! HAProxy changes only what the line speaks of. So each line says both whether the server is up and, if it is, its weight: the
-//! line before may have said anything.
+//! HAProxy changes only what the line mentions. So each line gives the state and, if up, the weight, whatever the
+//! previous line said.
 
 use crate::core::breaker::state::StateKind;
 use crate::mail::Guidance;
 
-/// The line for a service of which this part of the calls may go, in percent. One that nobody knows is up too: silence would leave
-/// a server down that was refused before the agent forgot it.
+/// Formats the reply for a weight in percent. An unknown service is up: no reply would leave a server down that was
+/// refused before the agent forgot it.
 pub(super) fn line(weight: u32, guidance: Option<&Guidance>) -> String {
     let Some(guidance) = guidance.filter(|_| weight == 0) else { return format!("up {weight}%\n") };
     let state = match guidance.state {
@@ -17,7 +17,7 @@ pub(super) fn line(weight: u32, guidance: Option<&Guidance>) -> String {
         StateKind::Closed | StateKind::Ramping | StateKind::Disabled | StateKind::MetricsOnly => "refused",
     };
     let Some(refusal) = &guidance.refusal else { return format!("down #{state}\n") };
-    // The line ends where an operator's reason has a new one.
+    // A newline in an operator's reason would end the reply.
     let reason: String =
         refusal.reason.chars().map(|c| if c.is_control() { ' ' } else { c }).take(REASON_MAX).collect();
     match refusal.retry_after {

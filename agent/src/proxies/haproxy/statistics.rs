@@ -4,8 +4,8 @@
 //! as many bytes. A backend is a service, and its servers are the instances. A backend named `payments-unguarded` takes the calls
 //! of `payments` while no agent answers, and they count for `payments`.
 //!
-//! HAProxy may be away, silent, or something else. Then there is one line in the log and a new attempt each second. An answer is
-//! read line by line, with limits for its length and its time.
+//! If HAProxy is down, silent or another program, that is logged once and retried every second. The response is read
+//! line by line, with limits on size and time.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,7 @@ use crate::core::services::SERVICES_MAX;
 use crate::mail::{ProxiedCalls, ProxyKind};
 use crate::proxies::desk::Desk;
 
-/// Learns from HAProxy's statistics how calls went, for as long as it is let.
+/// Polls HAProxy's statistics and reports the outcomes until it is dropped.
 pub(crate) async fn learn(door: ProxyDoor, desk: Desk) {
     let mut before: Option<Reading> = None;
     let mut is_lost = false;
@@ -80,7 +80,7 @@ impl Reading {
         let passed: Vec<(&String, Passed)> = known.filter(|(_, passed)| *passed != Passed::default()).collect();
         let failures: u64 = passed.iter().map(|(_, passed)| passed.failures()).sum();
         let part = failures.div_ceil(FAILURES_MAX).max(1);
-        // Of a few one is told, which is more than its part where many servers have a few.
+        // Small counts are rounded up to one, so many servers together could exceed the limit.
         let mut left = FAILURES_MAX;
         let told =
             passed.into_iter().map(|(server, passed)| (server, passed.one_of(part))).take_while(|(_, passed)| {
@@ -120,7 +120,7 @@ async fn next_line(lines: &mut (impl AsyncBufReadExt + Unpin), line: &mut String
     Ok(!line.is_empty())
 }
 
-/// Where in a line the counters stand. Releases of HAProxy add columns.
+/// The column index of each counter. Releases of HAProxy add columns.
 struct Columns([usize; NAMES.len()]);
 
 impl Columns {
@@ -165,7 +165,7 @@ const NAMES: [&str; 13] = [
 /// All servers, and nothing but servers. HAProxy closes after the answer.
 const QUESTION: &[u8] = b"show stat -1 4 -1\n";
 
-/// How a backend's name ends that has the calls of another while no agent answers.
+/// The suffix of a backend that takes another's calls while no agent answers.
 const UNGUARDED: &str = "-unguarded";
 
 /// A service that dies is found out this much later than by a client's reports, and an answer of a hundred servers has 30 KB.
@@ -174,7 +174,7 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 /// How long an answer may take: HAProxy gives one of ten thousand servers in a fraction of it.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Longest pause between two readings that still tell of calls: the span of the usual window.
+/// The longest gap between two readings whose calls are still reported: the span of the default window.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Longest answer in bytes: one of ten thousand servers has half of that.
@@ -183,8 +183,8 @@ const ANSWER_MAX: u64 = 8 * 1024 * 1024;
 /// Longest line in bytes. A server's has some 300, the first some 1,400.
 const LINE_MAX: u64 = 16 * 1024;
 
-/// Most failures told at a time. Each is taken in on its own while everybody else on the host waits. Of more, a part is told, and
-/// the same part of the good calls.
+/// Most failures reported at once. The driver handles each separately while other clients wait. Beyond this, failures
+/// and successes are scaled down alike.
 const FAILURES_MAX: u64 = BATCH_MAX as u64;
 
 /// Characters shown of an answer that is something else.

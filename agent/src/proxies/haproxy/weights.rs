@@ -1,14 +1,14 @@
-//! Which part of the calls to a service HAProxy is told to let go, in percent.
+//! Computes the weight sent to HAProxy: the percentage of a service's calls to let through.
 //!
-//! HAProxy asks every two seconds and goes by the answer until it asks again. A ramp moves several times a second, and judges by
-//! what its calls meet. So a service that comes back begins with a small weight, which doubles once HAProxy has asked twice, and
-//! is never more than the share that the ramp gives. A ramp may be over before: then the weight goes on in the same steps.
-//! Where probes are awaited, the weight grows too. Otherwise a service with few calls would wait long for its first probe.
+//! HAProxy asks every two seconds and keeps the answer until then, but a ramp adjusts to its calls' results several
+//! times a second. So a recovering service starts with a small weight that doubles every two checks and never exceeds
+//! the ramp's share. If the ramp ends first, the steps continue. The weight also grows while probes are awaited, or a
+//! service with few calls would wait long for its first probe.
 //!
-//! HAProxy compares the weights of a service's instances. Where all of them have a tenth, they would get all calls. So the service
-//! as a whole has no more weight than the best of the instances that HAProxy asks for, and is held down before the first is back.
+//! HAProxy's weights are relative: instances that all have 10 % would still get all calls. So a service's weight is
+//! capped by that of its best checked instance, and it stays down until the first instance is back.
 //!
-//! Refusals that a policy does not enforce are no reason for less: that part of the calls goes in every state.
+//! The share of calls for which the policy is not enforced passes in every state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::core::policy::Rate;
 use crate::core::services::SERVICES_MAX;
 use crate::mail::Guidance;
 
-/// What was told last of each name that HAProxy asks for.
+/// The last answer for each name that HAProxy checks.
 #[derive(Debug, Default)]
 pub(super) struct Weights {
     told: BTreeMap<String, Told>,
@@ -29,7 +29,7 @@ pub(super) struct Weights {
 #[derive(Clone, Copy, Debug)]
 struct Told {
     weight: u32,
-    /// Where it is on its way back, if it is.
+    /// The current step, during recovery.
     step: Option<Step>,
     asked: Instant,
 }
@@ -41,7 +41,7 @@ struct Step {
 }
 
 impl Weights {
-    /// The weight to tell now of a service, or of one that nobody knows; 0 if calls are refused.
+    /// Returns the weight to send now; 0 if calls are refused. `guidance` is `None` for an unknown service.
     pub(super) fn next(&mut self, now: Instant, service: &str, guidance: Option<&Guidance>) -> u32 {
         let last = self.told.get(service).copied().filter(|told| told.is_fresh(now));
         let step = last.and_then(|told| told.step);
@@ -49,7 +49,7 @@ impl Weights {
         self.remember(service, Told { weight, step, asked: now });
         let instances = format!("{service}/");
         if weight == ALL && last.is_some_and(|told| told.weight == 0) {
-            // They were refused because the service was. It is back at once, and so are they when HAProxy asks for them.
+            // The instances were refused only because of their service, so they return at once with it.
             self.told.retain(|name, _| !name.starts_with(&instances));
         }
         let instances = self.told.range(instances.clone()..).take_while(|(name, _)| name.starts_with(&instances));
@@ -74,7 +74,7 @@ impl Told {
     }
 }
 
-/// The weight of a service whatever its instances have, and its step on the way back.
+/// Returns a service's weight and recovery step, ignoring its instances.
 fn by_itself(now: Instant, guidance: &Guidance, last: Option<Step>) -> (u32, Option<Step>) {
     let (share, enforced) = (percent(guidance.share), percent(guidance.enforced));
     let spared = ALL - enforced;
@@ -99,7 +99,7 @@ fn by_itself(now: Instant, guidance: &Guidance, last: Option<Step>) -> (u32, Opt
     (share.min(spared + step.weight * enforced / ALL), Some(step))
 }
 
-/// In whole percent, and no share but none is nought.
+/// Converts to whole percent. A nonzero rate gives at least 1.
 fn percent(rate: Rate) -> u32 {
     (rate.ppm() / Rate::percent(1).ppm()).max(u32::from(rate.ppm() > 0))
 }
@@ -113,7 +113,7 @@ const FIRST: u32 = 10;
 /// How long a weight lasts at least: two checks at HAProxy's default interval, so that it has lasted for a whole one.
 const STEP: Duration = Duration::from_secs(4);
 
-/// What nobody has asked for in so long says nothing of the weight that HAProxy has now.
+/// An older answer says nothing about HAProxy's current weight.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

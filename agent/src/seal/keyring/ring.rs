@@ -1,19 +1,18 @@
-//! The keys of gossip as operators change them while agents run.
+//! The gossip keys, as operators rotate them while agents run.
 //!
-//! Each key, and the choice of the one that seals, bears the number of its last change; what has the higher number holds.
-//! So agents that hear of the same changes, in whatever order, come to the same ring. Keys of a file bear no number (0): they
-//! are known where the file is, and are never passed on.
+//! Each key, and the choice of the sealing key, carries the number of its last change, and the higher number wins. So
+//! agents that receive the same changes in any order converge. Keys from the file have number 0 and are never sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{KEYS_MAX, Key, KeyId, Keyring, parse_secret};
 
-/// The keys an agent has, and which it had.
+/// An agent's current and removed keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ring {
     keys: BTreeMap<KeyId, KnownKey>,
     chosen: Choice,
-    /// The keys of the file, which come back with each start unless it is kept that they were removed.
+    /// The keys from the file. They return on each start unless their removal is remembered.
     filed: BTreeSet<KeyId>,
 }
 
@@ -28,23 +27,23 @@ struct KnownKey {
 /// The key that is to seal, and the number of that choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Choice {
-    /// Of the change; 0 for what a file says.
+    /// The number of the change; 0 for the file's choice.
     pub number: u64,
     pub id: KeyId,
 }
 
-/// What an agent tells its peers of its keys.
+/// What an agent publishes about its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeysWord {
-    /// What it seals with.
+    /// The sealing key.
     pub seals: KeyId,
-    /// The choice, where it passes on changes.
+    /// The choice of sealing key, if the agent relays changes.
     pub chosen: Option<Choice>,
     /// Each key, with the number of its last change.
     pub keys: BTreeMap<KeyId, (u64, SharedKey)>,
 }
 
-/// What is told of one key.
+/// What is published about one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SharedKey {
     /// That the agent has it.
@@ -55,7 +54,7 @@ pub enum SharedKey {
     Removed(Key),
 }
 
-/// Why keys are not changed. Nothing is.
+/// Why a change was rejected. The ring is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RingError {
     /// There is no such key.
@@ -64,7 +63,7 @@ pub enum RingError {
     /// Another key has that id.
     #[error("this agent has another key under the id {0}: make a new one with `breakerd keygen`")]
     SameId(KeyId),
-    /// There are as many as there may be.
+    /// The ring is full.
     #[error("this agent has {KEYS_MAX} keys, and that is the most: remove one first")]
     TooMany,
     /// Gossip is sealed with it.
@@ -92,8 +91,8 @@ impl Ring {
         Keyring { keys }
     }
 
-    /// What it seals with: what was chosen, else the newest key. Should operators have removed all, each on another host, the
-    /// last one goes on.
+    /// Returns the sealing key: the chosen one, or else the newest. If removals on different hosts have left no key,
+    /// one of the removed keys stays in use.
     pub fn seals(&self) -> KeyId {
         let rank = |(id, entry): &(&KeyId, &KnownKey)| (!entry.is_removed, **id == self.chosen.id, entry.number, **id);
         *self.keys.iter().max_by_key(rank).expect("invariant: a ring has a key").0
@@ -104,7 +103,7 @@ impl Ring {
         self.keys.get(&id).is_some_and(|entry| !entry.is_removed) || self.seals() == id
     }
 
-    /// Adds a key, here and wherever this is heard.
+    /// Adds a key. Gossip spreads the change.
     pub fn install(&mut self, key: &Key) -> Result<(), RingError> {
         match self.keys.get(&key.id) {
             Some(known) if known.key != *key => return Err(RingError::SameId(key.id)),
@@ -124,7 +123,7 @@ impl Ring {
     pub fn choose(&mut self, id: KeyId) -> Result<(), RingError> {
         let entry = self.keys.get(&id).filter(|_| self.has(id)).ok_or(RingError::Unknown(id))?;
         if self.chosen.number == 0 || self.seals() != id {
-            // The key goes with the choice, to all who do not have it.
+            // Publish the key with the choice, for peers that lack it.
             let number = self.change(entry.key.clone(), false);
             self.chosen = Choice { number, id };
         }
@@ -141,7 +140,7 @@ impl Ring {
         Ok(())
     }
 
-    /// Takes in what a peer tells. Whether that changed anything.
+    /// Merges a peer's keys and returns whether anything changed.
     pub fn hear(&mut self, word: &KeysWord) -> bool {
         let before = self.clone();
         for (id, (number, told)) in &word.keys {
@@ -161,7 +160,7 @@ impl Ring {
         *self != before
     }
 
-    /// What peers are told: all changes, or only which keys there are.
+    /// Returns what to publish: all changes if `passes_on`, otherwise only the key ids.
     pub fn word(&self, passes_on: bool) -> KeysWord {
         let told = |entry: &KnownKey| match (entry.is_removed, passes_on && entry.number > 0) {
             (false, true) => Some(SharedKey::Given(entry.key.clone())),
@@ -187,7 +186,7 @@ impl Ring {
         if lines.is_empty() { None } else { Some(format!("{HEAD}\n{lines}")) }
     }
 
-    /// The keys of a file, with the changes that were made since. `None` if the text is not as it was written.
+    /// Applies saved changes to the file's keys. Returns `None` if the text is corrupt.
     pub fn restored(file: &Keyring, changes: &str) -> Option<Self> {
         let mut ring = Self::of(file);
         let mut word = KeysWord { seals: ring.seals(), chosen: None, keys: BTreeMap::new() };
@@ -208,7 +207,7 @@ impl Ring {
         Some(ring)
     }
 
-    /// Notes a change that is made here; its number.
+    /// Records a local change and returns its number.
     fn change(&mut self, key: Key, is_removed: bool) -> u64 {
         let number = self.keys.values().map(|entry| entry.number).fold(self.chosen.number, u64::max) + 1;
         self.keys.insert(key.id, KnownKey { number, is_removed, key });
@@ -216,7 +215,7 @@ impl Ring {
         number
     }
 
-    /// Forgets the oldest beyond [`KEYS_MAX`], of those it has and of those that were removed.
+    /// Evicts the oldest keys beyond [`KEYS_MAX`], separately for current and removed ones.
     fn forget(&mut self) {
         for is_removed in [false, true] {
             let alike = self.keys.values().filter(|entry| entry.is_removed == is_removed);
@@ -229,27 +228,27 @@ impl Ring {
         }
     }
 
-    /// Whether it is forgotten last: the key that seals, or that one of the file was removed.
+    /// Whether the entry is evicted last: the sealing key, or the removal of a key from the file.
     fn is_kept(&self, id: KeyId, is_removed: bool) -> bool {
         if is_removed { self.filed.contains(&id) } else { id == self.chosen.id }
     }
 }
 
 impl KnownKey {
-    /// Of two changes with one number, made on two hosts at once, the one that keeps a key holds.
+    /// When concurrent changes have the same number, keeping a key wins over removing it.
     fn rank(&self) -> (u64, bool, &[u8]) {
         (self.number, !self.is_removed, &self.key.secret)
     }
 }
 
 impl KeysWord {
-    /// Whether the one who said it opens what is sealed with that key.
+    /// Whether the publishing agent can open datagrams sealed with this key.
     pub fn has(&self, id: KeyId) -> bool {
         self.keys.get(&id).is_some_and(|(_, told)| !matches!(told, SharedKey::Removed(_)))
     }
 }
 
-/// Whether it is the number of a change. No cluster comes to the highest.
+/// Whether this is a valid change number. No real cluster reaches the maximum.
 fn is_number(number: u64) -> bool {
     (1..=NUMBER_MAX).contains(&number)
 }

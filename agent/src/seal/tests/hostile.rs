@@ -75,8 +75,8 @@ fn a_replay_in_the_same_life_is_refused() {
     }
 }
 
-/// All that two ends ever said to each other, first contact included, is played again: to the receiver's next life, and
-/// from the sender's former one.
+/// Replays all traffic between two ends, including the handshake, after the receiver restarts and after the sender
+/// does.
 #[test]
 fn a_replay_after_either_end_restarted_delivers_nothing() {
     for keyring in [Some(key(1)), None] {
@@ -151,7 +151,7 @@ fn a_hundred_thousand_random_datagrams_do_nothing() {
 }
 
 proptest! {
-    /// Whoever has the key may still be of another version, or mad.
+    /// A key holder may still run another version or be faulty.
     #[test]
     fn no_text_under_the_right_key_makes_it_panic(
         texts in prop::collection::vec((any::<Option<u8>>(), prop::collection::vec(any::<u8>(), 0..64)), 1..40),

@@ -42,7 +42,7 @@ impl End {
         [a, b]
     }
 
-    /// Another life at the same address, with counters of its own.
+    /// The same address after a restart, with fresh counters.
     pub(super) fn restarted(&self) -> Self {
         Self::in_life(self.address.port(), self.keyring.clone(), self.life + 1)
     }

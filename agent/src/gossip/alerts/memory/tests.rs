@@ -9,7 +9,7 @@ use crate::core::digest::FailureDigest;
 type Known = (Vec<((HostId, ServiceName), Newest)>, Vec<(ServiceName, Vec<(u64, Facts)>)>);
 
 impl Memory {
-    /// All that is remembered, but when, and who entered an opening first.
+    /// The whole state except the times and the first hosts to join.
     pub(crate) fn known(&self) -> impl PartialEq + std::fmt::Debug + use<> {
         let newest = self.newest.kept.iter().map(|(key, (_, newest))| (key.clone(), *newest)).collect();
         let known = |(number, facts): (&u64, &Facts)| (*number, Facts { hosts: BTreeSet::new(), ..facts.clone() });

@@ -1,4 +1,4 @@
-//! Turns, urgencies and the end of the queue.
+//! Order, priority and overflow of the queue.
 
 use std::time::Duration;
 

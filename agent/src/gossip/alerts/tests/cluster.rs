@@ -15,7 +15,7 @@ use crate::counters::Counters;
 pub(super) struct Cluster {
     pub(super) hosts: Vec<Alerts>,
     pub(super) now: MonoTime,
-    /// Hosts that heard of a service of somebody, and when.
+    /// When each host learned of another host's testimony about a service.
     pub(super) heard: BTreeMap<(usize, HostId, ServiceName), MonoTime>,
     /// How often a host sent a testimony, as a batch.
     pub(super) told: BTreeMap<(usize, HostId, ServiceName, u64), BTreeSet<MonoTime>>,
@@ -27,7 +27,7 @@ pub(super) struct Cluster {
     numbered: u64,
 }
 
-/// How links are.
+/// The properties of the network links.
 #[derive(Clone, Copy)]
 pub(super) struct Links {
     pub(super) lost_permille: u32,
@@ -66,7 +66,7 @@ impl Cluster {
         self.hosts[host].push(Alert { urgency, digest }, Duration::ZERO, self.now);
     }
 
-    /// Lets time pass until nothing is under way, or for so long; whether all is quiet.
+    /// Runs until nothing is in flight, for at most `most`. Returns whether the network is quiet.
     pub(super) fn run(&mut self, most: Duration) -> bool {
         let end = self.now + most;
         loop {

@@ -1,9 +1,9 @@
-//! What is left unsaid because calls to its service are refused already: our own failures where we are in an opening,
-//! those of others once a place has been known for so long that everybody has judged.
+//! Alerts that are suppressed because the service is already refused: our own failures while we are in the opening, and
+//! peers' failures once the opening has settled.
 
 use super::*;
 
-/// Whether testimony of somebody else, heard so much later, is passed on.
+/// Whether a peer's testimony that arrives after `later` is relayed.
 fn passes_on(mut me: Host, later: Duration) -> bool {
     me.sent_within(later.as_millis().try_into().unwrap());
     assert_eq!(me.hear(4, &[told_of(5, failing("pay", 1))]), ["host-5 pay"], "the driver is always told");
@@ -13,14 +13,14 @@ fn passes_on(mut me: Host, later: Duration) -> bool {
     suppressed == 0
 }
 
-/// Has heard of a place just now.
+/// A host that has just received an opening update.
 fn told_of_a_place() -> Host {
     let mut me = Host::with_peers(20);
     me.hear(3, &[told_of(3, open("pay", 1, 3))]);
     me
 }
 
-/// Has taken a place just now.
+/// A host that has just entered an opening.
 fn in_an_opening() -> Host {
     let mut me = Host::with_peers(20);
     me.push(Urgency::Opening, open("pay", 1, 3));

@@ -54,7 +54,7 @@ fn of_a_thousand_hosts_990_know_within_fifteen_milliseconds() {
     assert!(slowest(1_000, 3, &open("pay", 9, 3), |_| {}) <= Duration::from_millis(15));
 }
 
-/// Every host saw failures of its own just before: the place comes into a busy network, and does not wait for it.
+/// Every host has just seen failures, so the opening update enters a busy network.
 #[test]
 fn it_is_as_fast_while_everybody_testifies() {
     let busy = |cluster: &mut Cluster| {
@@ -66,7 +66,7 @@ fn it_is_as_fast_while_everybody_testifies() {
     assert!(slowest(100, 20, &open("pay", 9, 3), busy) <= Duration::from_millis(10));
 }
 
-/// What four peers are enough for: on average over what hosts happen to draw, for one testimony may fare worse.
+/// Shows that a fan-out of four is enough. It averages over random draws, because a single one may do worse.
 #[test]
 fn of_a_hundred_hosts_98_hear_testimony_within_twenty_milliseconds() {
     let hear = |seed| {

@@ -1,4 +1,4 @@
-//! What waited before it was sent: in the channel from the driver, and here for the budget.
+//! Alerts that were delayed in the channel from the driver, or by the budget.
 
 use super::*;
 

@@ -83,7 +83,7 @@ fn nobody_is_drawn_twice() {
     }
 }
 
-/// Everybody is next of somebody on each ring, and the rings differ.
+/// Every host is some host's successor on each ring, and the rings differ.
 #[test]
 fn the_rings_lead_through_everybody() {
     let all = peers(100);

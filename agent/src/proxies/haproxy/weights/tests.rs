@@ -1,4 +1,4 @@
-//! What must not happen first: a refused service is told no weight, and one that comes back never more than its share.
+//! A refused service gets no weight, and a recovering one never more than its share.
 
 use super::*;
 use crate::mail::ProxyRefusal;

@@ -1,4 +1,4 @@
-//! That agents come to the same ring, and never to none.
+//! Agents converge on the same ring, and it is never empty.
 
 use proptest::prelude::*;
 
