@@ -2,7 +2,7 @@
 //!
 //! Chitchat (Scuttlebutt reconciliation) runs over the sealed transport. It restarts with a higher incarnation when one
 //! of its assertions fails or another agent claims our name; the transport and its socket stay. [`run`] is one task. It
-//! waits, takes one synchronous turn over `Publisher` (what to write, at most four times a second) and `Peers` (the
+//! waits, takes one synchronous turn over `Publisher` (what to write, at most four times a second) and `PeerTable` (the
 //! members and their values), and sends the changes to the driver without waiting for it. Each incarnation also runs
 //! `Dispatch`, the alert plane, for news that cannot wait for chitchat. With static membership, chitchat does not run.
 //!
@@ -11,31 +11,31 @@
 //! **Invariant:** every task here is noticed when it dies; nothing here decides anything about a breaker.
 
 mod alerts;
-mod asking;
-mod coarse;
+mod chitchat_node;
 mod compact;
 mod digest_wire;
+mod discovery;
 mod dispatch;
 mod drill;
 mod driver_news;
 mod entry;
-mod former;
-mod given;
+mod heartbeat;
+mod host_status;
 mod keys;
-mod life;
+mod lost_peers;
 mod notices;
 mod order;
 mod own_pause;
 mod peers;
 mod pings;
 mod publisher;
-mod pulse;
+mod queries;
 mod restarts;
 mod seeds;
-mod seeking;
 mod setup;
 mod socket;
-mod wires;
+mod static_members;
+mod tasks;
 
 pub use digest_wire::WORD_MAX;
 pub use notices::Notices;
@@ -53,16 +53,16 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use self::alerts::ClusterTag;
+use self::chitchat_node::{ChitchatNode, ChitchatSetup, ChitchatStats, DIGEST_BYTES_MAX};
 use self::driver_news::{DriverNews, Waited};
-use self::former::Former;
-use self::life::{Beginning, DIGEST_BYTES_MAX, Life, Observed};
-use self::own_pause::{Belief, OwnPause};
-use self::peers::{Identity, Peers};
+use self::heartbeat::{HeartbeatPace, HeartbeatSample};
+use self::lost_peers::LostPeers;
+use self::own_pause::{InputAge, OwnPause};
+use self::peers::{NodeIdentity, PeerTable};
 use self::publisher::{Publisher, Write};
-use self::pulse::{Mark, Pulse};
 use self::restarts::Restarts;
 use self::seeds::Seeds;
-use self::wires::{Fittings, StatePlane, Wires};
+use self::tasks::{GossipTasks, StatePlane, TaskSetup};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::datagram::Datagrams;
@@ -89,28 +89,28 @@ struct Gossip {
     seeds: Seeds,
     /// Round-robin counter for contacting seeds.
     greeted: usize,
-    former: Former,
+    lost_peers: LostPeers,
     /// When this incarnation last tried a lost peer.
     sought: Option<MonoTime>,
     incarnation: u64,
     published: watch::Receiver<Published>,
     publisher: Publisher,
-    pulse: Pulse,
-    peers: Peers,
+    pace: HeartbeatPace,
+    peers: PeerTable,
     /// The latest member list from `peers`.
     members: Vec<MemberView>,
     restarts: Restarts,
-    told: DriverNews,
+    driver: DriverNews,
     news: mpsc::Sender<Mail>,
     own_pause: Arc<OwnPause>,
     rng: StdRng,
     is_near_size_limit: bool,
     /// When the last unscheduled exchange began.
-    spoke_out: Option<MonoTime>,
+    gossiped_at: Option<MonoTime>,
 }
 
 /// Why an incarnation ended.
-enum End {
+enum StopReason {
     Shutdown,
     Died {
         why: String,
@@ -137,27 +137,28 @@ impl Gossip {
         let counters = Arc::clone(&setup.counters);
         let transport = SealedTransport::new(datagrams, setup.keyring.clone(), seal_seed, Arc::clone(&setup.counters));
         let seeds = Seeds::of(&setup.seeds);
-        let me = Identity { node: HostId::new(&setup.node), incarnation: setup.incarnation, address: setup.advertise };
+        let me =
+            NodeIdentity { node: HostId::new(&setup.node), incarnation: setup.incarnation, address: setup.advertise };
         Self {
             interval,
             transport: Arc::new(transport.with_clock(setup.clock)),
             seeds,
             greeted: 0,
-            former: Former::default(),
+            lost_peers: LostPeers::default(),
             sought: None,
             incarnation: setup.incarnation,
             published,
             publisher: Publisher::default(),
-            pulse: Pulse::begin(MonoTime::START, interval),
+            pace: HeartbeatPace::begin(MonoTime::START, interval),
             own_pause: Arc::new(OwnPause::new(Arc::clone(&counters))),
-            peers: Peers::new(me, interval, counters),
+            peers: PeerTable::new(me, interval, counters),
             members: Vec::new(),
             restarts: Restarts::default(),
-            told: DriverNews::new(news.clone()),
+            driver: DriverNews::new(news.clone()),
             news,
             rng,
             is_near_size_limit: false,
-            spoke_out: None,
+            gossiped_at: None,
             setup,
         }
     }
@@ -166,74 +167,79 @@ impl Gossip {
         loop {
             let began = self.transport.now();
             let end = match self.setup.membership.clone() {
-                Membership::Gossiped => self.gossiped(shutdown).await,
-                Membership::Given(peers) => self.given(&peers, shutdown).await,
+                Membership::Gossiped => self.run_gossiped(shutdown).await,
+                Membership::Given(peers) => self.run_static(&peers, shutdown).await,
             };
             self.own_pause.rest();
             let pause = match end {
-                End::Shutdown => return,
-                End::Outnumbered { by } => {
+                StopReason::Shutdown => return,
+                StopReason::Outnumbered { by } => {
                     self.raise_above(by);
                     Duration::ZERO
                 }
-                End::Away => {
+                StopReason::Away => {
                     self.raise_above(self.incarnation);
                     Duration::ZERO
                 }
-                End::Died { why } => {
+                StopReason::Died { why } => {
                     self.setup.counters.gossip_deaths.one();
                     let pause = self.restarts.after_death(self.transport.now().since(began));
                     tracing::error!(%why, again_in = ?pause, "gossip died; the breakers work on without it");
-                    self.told.health_is(GossipHealth::Degraded, self.incarnation);
+                    self.driver.update_health(GossipHealth::Degraded, self.incarnation);
                     self.raise_above(self.incarnation);
                     pause
                 }
             };
-            if self.told.wait(pause, shutdown).await == Waited::Shutdown {
+            if self.driver.wait(pause, shutdown).await == Waited::Shutdown {
                 return;
             }
         }
     }
 
     /// Runs one incarnation with chitchat.
-    async fn gossiped(&mut self, shutdown: &CancellationToken) -> End {
+    async fn run_gossiped(&mut self, shutdown: &CancellationToken) -> StopReason {
         let (state, inbox) = StatePlane::open();
-        let wires = Wires::lay(self.fittings(), state);
-        match Life::begin(self.beginning(inbox)).await {
-            Ok(life) => self.live(life, wires, shutdown).await,
-            Err(why) => End::Died { why },
+        let tasks = GossipTasks::spawn(self.task_setup(), state);
+        match ChitchatNode::begin(self.chitchat_setup(inbox)).await {
+            Ok(chitchat) => self.event_loop(chitchat, tasks, shutdown).await,
+            Err(why) => StopReason::Died { why },
         }
     }
 
     /// The event loop of one incarnation.
-    async fn live(&mut self, mut life: Life, mut wires: Wires, shutdown: &CancellationToken) -> End {
-        self.peers.begin_anew(self.incarnation);
+    async fn event_loop(
+        &mut self,
+        mut chitchat: ChitchatNode,
+        mut tasks: GossipTasks,
+        shutdown: &CancellationToken,
+    ) -> StopReason {
+        self.peers.restart(self.incarnation);
         let now = self.transport.now();
-        self.publisher.begin_anew(now);
-        self.pulse = Pulse::begin(now, self.interval);
+        self.publisher.restart(now);
+        self.pace = HeartbeatPace::begin(now, self.interval);
         self.sought = None;
         self.published.mark_changed();
-        self.told.health_is(GossipHealth::Running, self.incarnation);
+        self.driver.update_health(GossipHealth::Running, self.incarnation);
         let mut turns = tokio::time::interval((self.interval / 2).clamp(TURN_MIN, TURN_MAX));
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let wakes = life.wakes();
+        let wakes = chitchat.wakes();
         loop {
             // Shutdown and dead tasks come first, then received values, then writes that have become due.
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => {
                     let peers = self.peers.live().take(GOODBYES_MAX).collect();
-                    life.leave(peers).await;
-                    return End::Shutdown;
+                    chitchat.leave(peers).await;
+                    return StopReason::Shutdown;
                 }
-                why = life.death() => return End::Died { why },
-                why = wires.death() => return End::Died { why },
+                why = chitchat.death() => return StopReason::Died { why },
+                why = tasks.death() => return StopReason::Died { why },
                 () = wakes.notified() => {}
                 // Waking marks the value as seen, but the turn must still find it changed.
                 Ok(()) = self.published.changed() => self.published.mark_changed(),
-                _ = turns.tick() => self.greet_seed(&life),
+                _ = turns.tick() => self.greet_seed(&chitchat),
             }
-            if let Some(end) = self.turn(&life, &wires).await {
+            if let Some(end) = self.turn(&chitchat, &tasks).await {
                 return end;
             }
         }
@@ -241,36 +247,36 @@ impl Gossip {
 
     /// Publishes what is due, reads the peers' state and updates the driver. It awaits only chitchat's lock and, after
     /// a pause, a short sleep.
-    async fn turn(&mut self, life: &Life, wires: &Wires) -> Option<End> {
+    async fn turn(&mut self, chitchat: &ChitchatNode, tasks: &GossipTasks) -> Option<StopReason> {
         let now = self.transport.now();
-        if self.own_pause.turn(now) == Belief::Stale {
+        if self.own_pause.turn(now) == InputAge::Stale {
             if self.own_pause.absence() >= self.interval * TURNS_MISSED_MAX {
-                return Some(End::Away);
+                return Some(StopReason::Away);
             }
             // Without the sleep, a pending change to `published` would wake the loop again at once.
             tokio::time::sleep(TURN_MIN).await;
             return None;
         }
-        self.publish(life, now).await;
-        let Observed { digest_bytes, heartbeat } = life.observe(&mut self.peers, now).await;
-        self.pulse.note(Mark { at: now, heartbeat });
+        self.publish(chitchat, now).await;
+        let ChitchatStats { digest_bytes, heartbeat } = chitchat.observe(&mut self.peers, now).await;
+        self.pace.note(HeartbeatSample { at: now, heartbeat });
         self.watch_size(digest_bytes);
         if self.peers.show(&mut self.members, now) {
-            wires.members_are(&self.members);
-            self.told.members_changed();
+            tasks.update_members(&self.members);
+            self.driver.members_changed();
         }
-        self.seek(life, now);
-        if self.peers.hears_what_presses(now) {
-            self.speak_out_of_turn(life, now);
+        self.seek(chitchat, now);
+        if self.peers.has_urgent_change(now) {
+            self.gossip_now(chitchat, now);
         }
-        if self.told.tell(&self.members, &mut self.peers, now).is_err() {
-            return Some(End::Shutdown);
+        if self.driver.tell(&self.members, &mut self.peers, now).is_err() {
+            return Some(StopReason::Shutdown);
         }
-        self.outnumber(self.peers.outnumbered_by().max(wires.outnumbered_by())?, now)
+        self.outnumber(self.peers.outnumbered_by().max(tasks.outnumbered_by())?, now)
     }
 
     /// Ends this incarnation to outnumber another agent with our name, unless that has happened too often recently.
-    fn outnumber(&mut self, by: u64, now: MonoTime) -> Option<End> {
+    fn outnumber(&mut self, by: u64, now: MonoTime) -> Option<StopReason> {
         if !self.restarts.outnumber(now) {
             return None;
         }
@@ -285,10 +291,10 @@ impl Gossip {
                 "another agent goes by this node's id, or this one lost its file of incarnations; going above it"
             );
         }
-        Some(End::Outnumbered { by })
+        Some(StopReason::Outnumbered { by })
     }
 
-    async fn publish(&mut self, life: &Life, now: MonoTime) {
+    async fn publish(&mut self, chitchat: &ChitchatNode, now: MonoTime) {
         if self.published.has_changed().unwrap_or(false) {
             let mut published = self.published.borrow_and_update().clone();
             published.host.zone = published.host.zone.or_else(|| self.setup.zone.as_deref().map(Arc::from));
@@ -301,22 +307,22 @@ impl Gossip {
         let writes: Vec<_> = std::iter::from_fn(|| self.publisher.next(now)).collect();
         if !writes.is_empty() {
             writes.iter().for_each(|_| self.setup.counters.gossip_writes.one());
-            life.write(&writes, &self.pulse, now).await;
+            chitchat.write(&writes, &self.pace, now).await;
         }
-        if writes.iter().any(Write::is_pressing) {
-            self.speak_out_of_turn(life, now);
+        if writes.iter().any(Write::is_urgent) {
+            self.gossip_now(chitchat, now);
         }
     }
 
     /// Gossips with a few peers immediately, at most eight times an interval. Joins are not sent as alerts, so this is
     /// how a host just short of its threshold learns that there is a majority to follow.
-    fn speak_out_of_turn(&mut self, life: &Life, now: MonoTime) {
-        if self.spoke_out.is_some_and(|at| now.since(at) < self.interval / 8) {
+    fn gossip_now(&mut self, chitchat: &ChitchatNode, now: MonoTime) {
+        if self.gossiped_at.is_some_and(|at| now.since(at) < self.interval / 8) {
             return;
         }
-        self.spoke_out = Some(now);
+        self.gossiped_at = Some(now);
         let live: Vec<_> = self.peers.live().collect();
-        live.sample(&mut self.rng, TOLD_AT_ONCE).for_each(|peer| life.gossip_with(*peer));
+        live.sample(&mut self.rng, URGENT_FAN_OUT).for_each(|peer| chitchat.gossip_with(*peer));
     }
 
     /// Warns once when chitchat's list of incarnations nears the size that crashes it.
@@ -335,10 +341,10 @@ impl Gossip {
         (self.setup.on_incarnation)(self.incarnation);
     }
 
-    fn fittings(&mut self) -> Fittings {
+    fn task_setup(&mut self) -> TaskSetup {
         let mut seed = [0; 32];
         self.rng.fill_bytes(&mut seed);
-        Fittings {
+        TaskSetup {
             host: HostId::new(&self.setup.node),
             incarnation: self.incarnation,
             cluster: ClusterTag::of(&self.setup.cluster),
@@ -354,9 +360,9 @@ impl Gossip {
         }
     }
 
-    fn beginning(&self, inbox: mpsc::Receiver<Received>) -> Beginning {
-        Beginning {
-            me: Identity {
+    fn chitchat_setup(&self, inbox: mpsc::Receiver<Received>) -> ChitchatSetup {
+        ChitchatSetup {
+            me: NodeIdentity {
                 node: HostId::new(&self.setup.node),
                 incarnation: self.incarnation,
                 address: self.setup.advertise,
@@ -385,7 +391,7 @@ const TURNS_MISSED_MAX: u32 = 60;
 
 /// Peers contacted immediately when this host or a peer enters an opening. All hosts do so at the same time, so each
 /// learns of most others within two rounds.
-const TOLD_AT_ONCE: usize = 3;
+const URGENT_FAN_OUT: usize = 3;
 
 /// Peers that get our goodbye directly; they relay it.
 const GOODBYES_MAX: usize = 3;

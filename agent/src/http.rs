@@ -6,15 +6,15 @@
 //!
 //! It runs as a separate task: if it fails, the breakers keep working.
 
-mod carried;
 mod connections;
+mod context;
 mod dashboard;
-mod desk;
 mod documents;
 mod events;
 mod metrics;
 mod openapi;
 mod overview;
+mod payload;
 mod problem;
 mod proxies;
 mod rights;
@@ -33,8 +33,8 @@ use crate::socket::listener::UnixSocket;
 pub use rights::Token;
 
 use connections::serve;
-use desk::Desk;
-use rights::{Door, Keeper};
+use context::ApiContext;
+use rights::{Authenticator, ListenerKind};
 
 /// The HTTP listeners.
 #[derive(Debug, Default)]
@@ -61,20 +61,20 @@ pub async fn run(doors: Doors, links: Links, stop: CancellationToken) {
     let Links { mailbox, happened, config, uid } = links;
     let (envoy_log, logged) = mpsc::channel(proxies::LOGS_MAX);
     let learning = stop.run_until_cancelled(proxies::listen(logged, mailbox.clone()));
-    let desk = Desk { mailbox, happened, config, stop: stop.clone(), uid, envoy_log };
-    let app = routes::router(desk);
+    let context = ApiContext { mailbox, happened, config, stop: stop.clone(), uid, envoy_log };
+    let app = routes::router(context);
     let Doors { socket, address, token } = doors;
-    let keeper = |door| Arc::new(Keeper { door, token: token.clone(), uid });
+    let authenticator = |door| Arc::new(Authenticator { door, token: token.clone(), uid });
     let by_socket = async {
         if let Some(listener) = socket {
-            serve(listener, keeper(Door::Socket), app.clone(), &stop).await;
+            serve(listener, authenticator(ListenerKind::Socket), app.clone(), &stop).await;
         }
     };
     let by_address = async {
         if let Some(listener) = address {
             let is_local = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
-            let door = if is_local { Door::Loopback } else { Door::Network };
-            serve(listener, keeper(door), app.clone(), &stop).await;
+            let door = if is_local { ListenerKind::Loopback } else { ListenerKind::Network };
+            serve(listener, authenticator(door), app.clone(), &stop).await;
         }
     };
     tokio::join!(by_socket, by_address, learning);

@@ -5,7 +5,7 @@
 //!
 //! It runs as a separate task: if it fails, the breakers keep working.
 
-mod desk;
+mod driver_handle;
 mod haproxy;
 mod nginx;
 
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::config::ProxyDoor;
 use crate::mail::Mail;
 
-pub(crate) use desk::Desk;
+pub(crate) use driver_handle::DriverHandle;
 
 /// The sockets shared with proxies.
 #[derive(Debug, Default)]
@@ -30,13 +30,13 @@ pub struct Doors {
 
 /// Serves proxies until told to stop.
 pub async fn run(doors: Doors, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
-    let desk = Desk { mailbox };
+    let driver = DriverHandle { mailbox };
     let Doors { agent_check, haproxy, nginx } = doors;
     let all = async {
         tokio::join!(
-            if_some(agent_check, |listener| haproxy::answer_checks(listener, desk.clone())),
-            if_some(haproxy, |door| haproxy::learn(door, desk.clone())),
-            if_some(nginx, |log| nginx::learn(log, desk.clone())),
+            if_some(agent_check, |listener| haproxy::answer_checks(listener, driver.clone())),
+            if_some(haproxy, |door| haproxy::learn(door, driver.clone())),
+            if_some(nginx, |log| nginx::learn(log, driver.clone())),
         )
     };
     stop.run_until_cancelled(all).await;

@@ -25,7 +25,7 @@ pub struct ProxyLog {
 
 /// One parsed log line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Line {
+pub enum ProxyLogLine {
     /// How a call went that had a permit.
     Permitted(PermittedCall),
     /// How calls without one went, each with its service or instance. One request may have made several, or none.
@@ -39,10 +39,12 @@ impl ProxyLog {
     }
 
     /// Handles a line; `line` is `None` if `text` could not be parsed.
-    pub async fn take(&mut self, text: &str, line: Option<Line>) {
+    pub async fn take(&mut self, text: &str, line: Option<ProxyLogLine>) {
         match line {
-            Some(Line::Permitted(call)) => drop(self.mailbox.send(Mail::Permitted(call)).await),
-            Some(Line::Passed(calls)) => calls.into_iter().for_each(|(service, call)| self.gathered.add(service, call)),
+            Some(ProxyLogLine::Permitted(call)) => drop(self.mailbox.send(Mail::Permitted(call)).await),
+            Some(ProxyLogLine::Passed(calls)) => {
+                calls.into_iter().for_each(|(service, call)| self.gathered.add(service, call))
+            }
             None if self.is_strange => {}
             None => {
                 self.is_strange = true;
@@ -77,7 +79,7 @@ struct Gathered {
 impl Gathered {
     /// Adds a call to a service or instance. It is dropped if the batch is full.
     fn add(&mut self, service: String, call: CallReport) {
-        self.due.get_or_insert_with(|| Instant::now() + TOLD_EVERY);
+        self.due.get_or_insert_with(|| Instant::now() + FLUSH_EVERY);
         let call = CallReport { duration_us: call.duration_us.map(rounded), ..call };
         let is_failure = !matches!(call.outcome, Outcome::Success | Outcome::Ignored | Outcome::Cancelled);
         let mut alike = self.calls[self.since_failure..].iter_mut();
@@ -101,7 +103,7 @@ impl Gathered {
 
     /// Removes and returns the pending calls.
     fn take(&mut self) -> Vec<ProxiedCalls> {
-        self.due = (!self.calls.is_empty()).then(|| Instant::now() + TOLD_EVERY);
+        self.due = (!self.calls.is_empty()).then(|| Instant::now() + FLUSH_EVERY);
         self.since_failure = 0;
         std::mem::take(&mut self.calls)
     }
@@ -117,7 +119,7 @@ fn rounded(us: u64) -> u64 {
 const SHOWN_MAX: usize = 200;
 
 /// How long calls wait. Applications report theirs within a tenth of a second.
-const TOLD_EVERY: Duration = Duration::from_millis(250);
+const FLUSH_EVERY: Duration = Duration::from_millis(250);
 
 /// Most different calls that wait: as many failures as a busy proxy makes in that time. About half a megabyte.
 const DIFFERENT_MAX: usize = 4_096;

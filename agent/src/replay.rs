@@ -30,7 +30,7 @@ use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::services::{OpenEnds, SERVICES_MAX, Turn};
 use crate::core::time::MonoTime;
-use step::{Line, Op, Step};
+use step::{Op, Step, TraceLine};
 
 pub use calls::{Calls, CallsError};
 pub use error::ReplayError;
@@ -114,7 +114,7 @@ impl<'a> Replay<'a> {
     /// # Errors
     /// [`ReplayError`]. The state is unchanged, except after [`ReplayError::Disappointed`].
     pub fn line(&mut self, text: &str) -> Result<Outcomes, ReplayError> {
-        let Line { step, expectations } = Line::parse(text)?;
+        let TraceLine { step, expectations } = TraceLine::parse(text)?;
         let outcomes = self.step(&step)?;
         let found = serde_json::to_value(&outcomes)?;
         for (key, expected) in expectations {
@@ -132,18 +132,18 @@ impl<'a> Replay<'a> {
             let before = self.now.as_nanos() / 1_000_000;
             return Err(ReplayError::TimeWentBack { at_ms: step.at_ms, before });
         }
-        let deed = self.deed(step)?;
+        let action = self.action(step)?;
         self.now = now;
         self.with_turn(|registry, turn| registry.advance(turn));
         let mut allowed = None;
         for _ in 0..step.repeat {
-            allowed = self.act(&deed);
+            allowed = self.act(&action);
         }
         Ok(self.outcomes(step, allowed))
     }
 
     /// What a step asks for, checked.
-    fn deed(&self, step: &Step) -> Result<Deed, ReplayError> {
+    fn action(&self, step: &Step) -> Result<StepAction, ReplayError> {
         let kind = step.kind.as_deref().map(Kind::parse).transpose()?;
         let hold = |wait: Option<u64>| Hold {
             uid: 0,
@@ -162,24 +162,24 @@ impl<'a> Replay<'a> {
                 if is_new && self.tokens.len() >= TOKENS_MAX {
                     return Err(ReplayError::TooManyTokens);
                 }
-                return Ok(Deed::Ask(step.token.clone()));
+                return Ok(StepAction::Ask(step.token.clone()));
             }
-            Op::Query => return Ok(Deed::Query),
-            Op::State => return Ok(Deed::Nothing),
-            Op::Open => return Ok(Deed::Open(step.open_ms.map(Duration::from_millis))),
-            Op::HalfOpen => return Ok(Deed::HalfOpen),
-            Op::Close => return Ok(Deed::Operate(Action::ForceClose(None))),
-            Op::Reset => return Ok(Deed::Operate(Action::Reset(None))),
-            Op::ForceOpen => return Ok(Deed::Operate(Action::ForceOpen(hold(step.for_ms)))),
-            Op::Disable => return Ok(Deed::Operate(Action::Disable(hold(step.for_ms)))),
-            Op::MetricsOnly => return Ok(Deed::Operate(Action::MetricsOnly(hold(step.for_ms)))),
+            Op::Query => return Ok(StepAction::Query),
+            Op::State => return Ok(StepAction::Nothing),
+            Op::Open => return Ok(StepAction::Open(step.open_ms.map(Duration::from_millis))),
+            Op::HalfOpen => return Ok(StepAction::HalfOpen),
+            Op::Close => return Ok(StepAction::Operate(Action::ForceClose(None))),
+            Op::Reset => return Ok(StepAction::Operate(Action::Reset(None))),
+            Op::ForceOpen => return Ok(StepAction::Operate(Action::ForceOpen(hold(step.for_ms)))),
+            Op::Disable => return Ok(StepAction::Operate(Action::Disable(hold(step.for_ms)))),
+            Op::MetricsOnly => return Ok(StepAction::Operate(Action::MetricsOnly(hold(step.for_ms)))),
         };
         let duration = step.duration_ms.map(Duration::from_millis).or_else(|| self.usual_duration(step.op));
         let call = Call { kind, duration, ..Call::of(outcome) };
         match &step.token {
-            None => Ok(Deed::AskAndReport(call)),
+            None => Ok(StepAction::AskAndReport(call)),
             Some(token) => match self.tokens.get(token) {
-                Some(permit) => Ok(Deed::Report(*permit, call)),
+                Some(permit) => Ok(StepAction::Report(*permit, call)),
                 None => Err(ReplayError::UnknownToken(token.clone())),
             },
         }
@@ -191,33 +191,33 @@ impl<'a> Replay<'a> {
         (op == Op::Slow).then(|| limit + Duration::from_millis(1))
     }
 
-    fn act(&mut self, deed: &Deed) -> Option<bool> {
+    fn act(&mut self, action: &StepAction) -> Option<bool> {
         let service = self.service.clone();
         let name = service.as_str();
-        match deed {
-            Deed::Nothing => None,
-            Deed::Ask(token) => {
+        match action {
+            StepAction::Nothing => None,
+            StepAction::Ask(token) => {
                 let (allowed, permit) = self.ask();
                 if let Some(token) = token {
                     self.tokens.insert(token.clone(), permit);
                 }
                 Some(allowed)
             }
-            Deed::AskAndReport(call) => {
+            StepAction::AskAndReport(call) => {
                 let (allowed, permit) = self.ask();
                 self.report(permit, call);
                 Some(allowed)
             }
-            Deed::Report(permit, call) => {
+            StepAction::Report(permit, call) => {
                 self.report(*permit, call);
                 None
             }
-            Deed::Query => self.with_turn(|registry, turn| {
+            StepAction::Query => self.with_turn(|registry, turn| {
                 registry.query(turn.now, turn.caller, name, turn.rulings).ok().map(|verdict| verdict.is_ok())
             }),
-            Deed::Open(wait) => self.with_turn(|registry, turn| registry.open(turn, name, *wait).ok().and(None)),
-            Deed::HalfOpen => self.with_turn(|registry, turn| registry.half_open(turn, name).ok().and(None)),
-            Deed::Operate(action) => {
+            StepAction::Open(wait) => self.with_turn(|registry, turn| registry.open(turn, name, *wait).ok().and(None)),
+            StepAction::HalfOpen => self.with_turn(|registry, turn| registry.half_open(turn, name).ok().and(None)),
+            StepAction::Operate(action) => {
                 self.with_turn(|registry, turn| registry.operate(turn, name, action.clone()).ok().and(None))
             }
         }
@@ -293,7 +293,7 @@ impl<'a> Replay<'a> {
 }
 
 /// What a step asks for.
-enum Deed {
+enum StepAction {
     Nothing,
     Ask(Option<String>),
     AskAndReport(Call),

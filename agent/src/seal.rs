@@ -39,11 +39,11 @@ use std::sync::Arc;
 use rand_core::CryptoRng;
 
 use self::contacts::Contacts;
-use self::envelope::Unopened;
-use self::header::{Body, BodyError, BootId, Header, PartNumber, Unread};
+use self::envelope::OpenError;
+use self::header::{Body, BodyError, BootId, Header, PartNumber, UnparsedBody};
 use self::parts::{Partials, Rejoined};
 use self::refusals::Refusals;
-use self::replay::Window;
+use self::replay::ReplayWindow;
 use crate::core::time::MonoTime;
 use crate::counters::{Count, Counters};
 use keyring::Keyring;
@@ -69,9 +69,9 @@ pub struct Seal {
     /// The number of the last message sealed.
     message: u32,
     /// Replay windows of senders that have named our current boot id.
-    senders: BTreeMap<BootId, Window>,
+    senders: BTreeMap<BootId, ReplayWindow>,
     /// Replay windows of senders that have not.
-    strangers: BTreeMap<BootId, Window>,
+    strangers: BTreeMap<BootId, ReplayWindow>,
     contacts: Contacts,
     partials: Partials,
     refusals: Refusals,
@@ -224,7 +224,7 @@ impl Seal {
     fn is_new(&mut self, header: Header, is_meant: bool) -> bool {
         let sender = header.sender;
         if is_meant && !self.senders.contains_key(&sender) {
-            self.senders.insert(sender, self.strangers.remove(&sender).unwrap_or_else(Window::new));
+            self.senders.insert(sender, self.strangers.remove(&sender).unwrap_or_else(ReplayWindow::new));
         }
         if let Some(window) = self.senders.get_mut(&sender) {
             return window.take(header.counter);
@@ -232,7 +232,7 @@ impl Seal {
         if self.strangers.len() >= STRANGERS_MAX && !self.strangers.contains_key(&sender) {
             self.strangers.clear();
         }
-        self.strangers.entry(sender).or_insert_with(Window::new).take(header.counter)
+        self.strangers.entry(sender).or_insert_with(ReplayWindow::new).take(header.counter)
     }
 
     /// Returns the plaintext, or counts the reason why the datagram does not open.
@@ -245,12 +245,12 @@ impl Seal {
         } else {
             match envelope::open(self.keyring.as_ref(), datagram) {
                 Ok(text) => return Some(text),
-                Err(Unopened::Truncated) => (&counters.seal_truncated, None),
-                Err(Unopened::WrongKey(id)) => (&counters.seal_wrong_key, Some(Refusal::UnknownKey(id))),
-                Err(Unopened::Forged) => (&counters.seal_forged, Some(Refusal::OtherSecret)),
-                Err(Unopened::Sealed) => (&counters.seal_forged, Some(Refusal::Sealed)),
-                Err(Unopened::Unsealed) => (&counters.seal_forged, Some(Refusal::Unsealed)),
-                Err(Unopened::Foreign) => (&counters.seal_forged, None),
+                Err(OpenError::Truncated) => (&counters.seal_truncated, None),
+                Err(OpenError::WrongKey(id)) => (&counters.seal_wrong_key, Some(Refusal::UnknownKey(id))),
+                Err(OpenError::Forged) => (&counters.seal_forged, Some(Refusal::OtherSecret)),
+                Err(OpenError::Sealed) => (&counters.seal_forged, Some(Refusal::Sealed)),
+                Err(OpenError::Unsealed) => (&counters.seal_forged, Some(Refusal::Unsealed)),
+                Err(OpenError::Foreign) => (&counters.seal_forged, None),
             }
         };
         counter.one();
@@ -265,7 +265,7 @@ impl Seal {
         &mut self,
         from: SocketAddr,
         header: Header,
-        unread: &Unread<'_>,
+        unread: &UnparsedBody<'_>,
         now: MonoTime,
         rng: &mut impl CryptoRng,
     ) -> Opened {

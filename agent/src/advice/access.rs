@@ -89,14 +89,15 @@ impl Access {
         if known == 0 {
             return Err(AccessError::NoCalls(first));
         }
-        let mut services: Vec<ServiceCalls> = services.into_iter().map(ServiceCalls::of).collect();
+        let mut services: Vec<ServiceCalls> =
+            services.into_iter().map(|(service, calls)| ServiceCalls::of(service, calls)).collect();
         services.sort_by_key(|service| std::cmp::Reverse(service.failed));
         Ok(Self { services, unread })
     }
 }
 
 impl ServiceCalls {
-    fn of((service, mut calls): (String, Vec<Logged>)) -> Self {
+    fn of(service: String, mut calls: Vec<Logged>) -> Self {
         spread(&mut calls);
         calls.sort_by_key(|call| call.began_ms);
         let failed = calls.iter().filter(|call| call.has_failed()).count();

@@ -13,7 +13,7 @@ use super::access::ServiceCalls;
 
 /// How a service was called in a stretch of time.
 #[derive(Clone, Copy, Debug)]
-struct Stretch {
+struct TrafficPeriod {
     lasts_ms: u64,
     /// Calls in a thousand seconds.
     rate: u64,
@@ -33,30 +33,30 @@ impl ServiceCalls {
         let days = week.clone().count().max(1) as u64;
         let week = week.fold(Figures::default(), |sum, day| sum.and(day.figures));
         let failed: u64 = incidents.iter().map(|report| report.cost.failed).sum();
-        let usually = Stretch {
+        let usually = TrafficPeriod {
             lasts_ms: AROUND_MS,
             rate: (week.calls * 1_000_000 / (days * DAY_MS)).clamp(RATE_MIN, RATE_MAX),
             failing: (week.failed.saturating_sub(failed) * MILLION).checked_div(week.calls).unwrap_or(0),
         };
         let took = Duration::from_micros(week.took_us.checked_div(week.timed).unwrap_or(0));
-        let mut calls = Calls { made: Vec::new(), now_ms: 0, took, rng: StdRng::seed_from_u64(1) };
+        let mut calls = SyntheticCalls { made: Vec::new(), now_ms: 0, took, rng: StdRng::seed_from_u64(1) };
         for IncidentReport { incident, cost, .. } in incidents.iter().rev() {
             // At first calls failed, perhaps many in a moment, and then they were refused.
-            let noticed = Stretch::of(incident.noticed_ms.unwrap_or(0), cost.failed, usually.rate);
-            let refused = Stretch::of(incident.lasted_ms.unwrap_or(incident.ago_ms), cost.refused, usually.rate);
+            let noticed = TrafficPeriod::of(incident.noticed_ms.unwrap_or(0), cost.failed, usually.rate);
+            let refused = TrafficPeriod::of(incident.lasted_ms.unwrap_or(incident.ago_ms), cost.refused, usually.rate);
             // The outage was shorter than the opening, by the share of refused calls that would have succeeded.
             let failing = cost.spared_ppm.checked_div(cost.refused).unwrap_or(MILLION).clamp(FAILING_MIN, MILLION);
-            let refused = Stretch { lasts_ms: (refused.lasts_ms * failing / MILLION).max(1), ..refused };
-            let around = Stretch { rate: refused.rate, ..usually };
+            let refused = TrafficPeriod { lasts_ms: (refused.lasts_ms * failing / MILLION).max(1), ..refused };
+            let around = TrafficPeriod { rate: refused.rate, ..usually };
             [around, noticed, refused, around].into_iter().for_each(|stretch| calls.make(stretch));
         }
         for DrillReport { faults, hosts, .. } in drills.iter().rev().filter(|drill| drill.service == service) {
             let wanted = |host: &DrillHost| (host.calls + host.refused, faults.for_ms + host.back_ms.unwrap_or(0));
             for (wanted, ms) in hosts.iter().filter(|host| host.is_drilled).map(wanted) {
-                let rate = Stretch::of(ms, wanted, usually.rate).rate;
-                let around = Stretch { rate, ..usually };
+                let rate = TrafficPeriod::of(ms, wanted, usually.rate).rate;
+                let around = TrafficPeriod { rate, ..usually };
                 let failing = faults.fail_ppm.into();
-                let drill = Stretch { lasts_ms: faults.for_ms, rate, failing };
+                let drill = TrafficPeriod { lasts_ms: faults.for_ms, rate, failing };
                 [around, drill, around].into_iter().for_each(|stretch| calls.make(stretch));
             }
         }
@@ -64,7 +64,7 @@ impl ServiceCalls {
     }
 }
 
-impl Stretch {
+impl TrafficPeriod {
     /// A period in which all calls fail, at no less than the usual rate.
     fn of(lasts_ms: u64, calls: u64, usual_rate: u64) -> Self {
         let lasts_ms = lasts_ms.clamp(1, OUTAGE_MS);
@@ -73,15 +73,15 @@ impl Stretch {
     }
 }
 
-struct Calls {
+struct SyntheticCalls {
     made: Vec<(u64, Duration, bool)>,
     now_ms: u64,
     took: Duration,
     rng: StdRng,
 }
 
-impl Calls {
-    fn make(&mut self, Stretch { lasts_ms, rate, failing }: Stretch) {
+impl SyntheticCalls {
+    fn make(&mut self, TrafficPeriod { lasts_ms, rate, failing }: TrafficPeriod) {
         let calls = lasts_ms * rate / 1_000_000;
         for call in 0..calls {
             let fails = self.rng.random_range(0..MILLION) < failing;

@@ -7,20 +7,20 @@ pub(super) fn of_web_server(text: &str) -> Option<u64> {
     let (day, month, year) = (date.next()?, date.next()?, date.next()?);
     let month = MONTHS.iter().position(|name| name.eq_ignore_ascii_case(month))? as i64 + 1;
     let (clock, zone) = time.split_once(' ').unwrap_or((time, "+0000"));
-    millis((year.parse().ok()?, month, day.parse().ok()?), clock, zone)
+    millis(year.parse().ok()?, month, day.parse().ok()?, clock, zone)
 }
 
 /// `2016-04-15T20:17:00.310Z`, also with a zone such as `+02:00`.
 pub(super) fn rfc3339(text: &str) -> Option<u64> {
     let (date, time) = text.split_once(['T', ' '])?;
     let mut date = date.split('-').map(|part| part.parse::<i64>().ok());
-    let date = (date.next()??, date.next()??, date.next()??);
+    let (year, month, day) = (date.next()??, date.next()??, date.next()??);
     let zone = time.find(['Z', 'z', '+', '-']).unwrap_or(time.len());
     let (clock, zone) = time.split_at(zone);
-    millis(date, clock, zone)
+    millis(year, month, day, clock, zone)
 }
 
-fn millis((year, month, day): (i64, i64, i64), clock: &str, zone: &str) -> Option<u64> {
+fn millis(year: i64, month: i64, day: i64, clock: &str, zone: &str) -> Option<u64> {
     let mut clock = clock.split(':');
     let (hours, minutes) = (clock.next()?.parse::<i64>().ok()?, clock.next()?.parse::<i64>().ok()?);
     let seconds = clock.next()?.parse::<f64>().ok()?;

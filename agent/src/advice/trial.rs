@@ -30,7 +30,7 @@ pub struct Verdict {
 
 /// Refused calls since the breaker was last closed.
 #[derive(Clone, Copy, Debug, Default)]
-struct Refused {
+struct RefusedCalls {
     good: u64,
     bad: u64,
 }
@@ -43,7 +43,7 @@ impl Verdict {
     pub fn of(config: &Config, service: &ServiceName, calls: &ServiceCalls) -> Result<Self, ReplayError> {
         let mut breaker = Replay::new(config, service, 0)?;
         let mut verdict = Self::default();
-        let mut away: Option<Refused> = None;
+        let mut away: Option<RefusedCalls> = None;
         let mut under_way: BinaryHeap<Reverse<(u64, usize, PermitId)>> = BinaryHeap::new();
         let first = calls.calls.first().map_or(0, |call| call.began_ms);
         let at = |ms: u64| MonoTime::from_millis(ms - first);
@@ -82,13 +82,13 @@ impl Verdict {
     }
 
     /// Notes whether the breaker has left Closed, or is back.
-    fn look(&mut self, away: &mut Option<Refused>, state: StateKind) {
+    fn look(&mut self, away: &mut Option<RefusedCalls>, state: StateKind) {
         match (&away, state) {
             (None, StateKind::Open) => {
                 self.trips += 1;
-                *away = Some(Refused::default());
+                *away = Some(RefusedCalls::default());
             }
-            (Some(Refused { good, bad }), StateKind::Closed) => {
+            (Some(RefusedCalls { good, bad }), StateKind::Closed) => {
                 self.false_trips += u64::from(good > bad);
                 *away = None;
             }

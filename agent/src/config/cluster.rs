@@ -13,7 +13,7 @@ use crate::core::cluster::Authority;
 
 use super::error::Findings;
 use super::section::{Found, one_of};
-use super::setting::{Shown, Word, Wrong, one_word_of};
+use super::setting::{ScalarSetting, Shown, Wrong, one_word_of};
 use super::source::Sourced;
 use super::tree::{Scalar, Value};
 use super::unit::{Between, millis};
@@ -77,7 +77,7 @@ impl Sustained {
     }
 }
 
-impl Word for Sustained {
+impl ScalarSetting for Sustained {
     fn expected() -> String {
         let words: Vec<String> = (0..SPANS).map(Self::word).collect();
         one_of(&words.iter().map(String::as_str).collect::<Vec<_>>())

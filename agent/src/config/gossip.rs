@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::error::Findings;
 use super::host::PlainName;
 use super::section::Found;
-use super::setting::{Setting, Shown, Word, Wrong, texts};
+use super::setting::{ScalarSetting, Setting, Shown, Wrong, texts};
 use super::source::{Flag, Overrides, Source, Sourced};
 use super::tree::{Scalar, ScalarKind, Value, quoted};
 use super::unit::{Between, millis};
@@ -112,12 +112,13 @@ impl GossipSettings {
                 let what = format!("{address} is beyond loopback, where gossip.listen ({}) is not", listen.2);
                 source.complain(findings, key, what);
             }
-            self.needs_key(findings, (source, key, address));
+            self.needs_key(findings, source, key, address);
         }
-        self.needs_key(findings, listen);
+        let (source, key, address) = listen;
+        self.needs_key(findings, source, key, address);
     }
 
-    fn needs_key(&self, findings: &mut Findings, (source, key, address): (Source, &str, SocketAddr)) {
+    fn needs_key(&self, findings: &mut Findings, source: Source, key: &str, address: SocketAddr) {
         if self.keyring.value.is_none() && !address.ip().is_loopback() {
             let what = format!("{address} is beyond loopback and needs a gossip.keyring (breakerd keygen makes one)");
             source.complain(findings, key, what);
@@ -151,7 +152,7 @@ impl Seed {
     }
 }
 
-impl Word for Seed {
+impl ScalarSetting for Seed {
     fn expected() -> String {
         "a host and a port such as 10.0.0.5:7373".to_owned()
     }
@@ -173,7 +174,7 @@ impl Word for Seed {
     }
 }
 
-impl Word for SocketAddr {
+impl ScalarSetting for SocketAddr {
     fn expected() -> String {
         "an address and a port such as 127.0.0.1:7373".to_owned()
     }
@@ -209,7 +210,7 @@ impl Setting for Vec<Seed> {
 
 struct KeyringPath(PathBuf);
 
-impl Word for KeyringPath {
+impl ScalarSetting for KeyringPath {
     fn expected() -> String {
         "the path of a file".to_owned()
     }

@@ -14,7 +14,7 @@ use crate::core::name::ServiceName;
 
 use super::error::Findings;
 use super::section::{Found, Section};
-use super::setting::{Count, Setting, Shown, Word, Wrong, texts};
+use super::setting::{Count, ScalarSetting, Setting, Shown, Wrong, texts};
 use super::spelling::duration_text;
 use super::tree::{Scalar, ScalarKind, Value, quoted};
 use super::unit::{Between, millis};
@@ -149,7 +149,7 @@ fn check(found: &Found<'_>, findings: &mut Findings) -> Option<HealthCheck> {
     let faults = findings.count();
     let pings: Vec<Ping> = [
         section.read("http", findings).map(|(Url { address, path }, _)| Ping::Http { address, path }),
-        section.read("tcp", findings).map(|(Address(address), _)| Ping::Tcp { address }),
+        section.read("tcp", findings).map(|(HostPort(address), _)| Ping::Tcp { address }),
         section.read("grpc", findings).map(|(GrpcAddress { address, service }, _)| Ping::Grpc { address, service }),
         command(&section, findings),
     ]
@@ -192,7 +192,7 @@ fn command(section: &Section<'_>, findings: &mut Findings) -> Option<Ping> {
 }
 
 /// Host and port.
-struct Address(String);
+struct HostPort(String);
 
 /// Host, port and perhaps the name of a gRPC service.
 struct GrpcAddress {
@@ -207,7 +207,7 @@ struct Url {
 
 type Time = Between<{ millis(TIME_MIN) }, { millis(TIME_MAX) }>;
 
-impl Word for Address {
+impl ScalarSetting for HostPort {
     fn expected() -> String {
         "a host and a port such as 10.0.0.5:8080, or {instance}".to_owned()
     }
@@ -221,7 +221,7 @@ impl Word for Address {
     }
 }
 
-impl Word for GrpcAddress {
+impl ScalarSetting for GrpcAddress {
     fn expected() -> String {
         "a host and a port such as 10.0.0.5:8080, or {instance}, and perhaps /SERVICE".to_owned()
     }
@@ -239,7 +239,7 @@ impl Word for GrpcAddress {
     }
 }
 
-impl Word for Url {
+impl ScalarSetting for Url {
     fn expected() -> String {
         "an address such as http://10.0.0.5:8080/health".to_owned()
     }

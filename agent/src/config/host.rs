@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use super::error::Findings;
 use super::lookalike::is_key_of;
 use super::section::Found;
-use super::setting::{Shown, Word, Wrong};
+use super::setting::{ScalarSetting, Shown, Wrong};
 use super::source::{Flag, Overrides, Sourced};
 use super::tree::{Scalar, ScalarKind, Value};
 
@@ -136,7 +136,7 @@ impl PlainName {
     }
 }
 
-impl Word for PlainName {
+impl ScalarSetting for PlainName {
     fn expected() -> String {
         format!("1 to {PLAIN_NAME_MAX} of A-Z a-z 0-9 . _ -")
     }
@@ -158,7 +158,7 @@ impl SocketMode {
     }
 }
 
-impl Word for SocketMode {
+impl ScalarSetting for SocketMode {
     fn expected() -> String {
         "an octal mode such as \"0660\"".to_owned()
     }
@@ -178,7 +178,7 @@ impl Word for SocketMode {
     }
 }
 
-impl Word for Owner {
+impl ScalarSetting for Owner {
     fn expected() -> String {
         "user, user:group, :group or numbers such as 1000:1000".to_owned()
     }
@@ -216,7 +216,7 @@ impl Principal {
     }
 }
 
-impl Word for Principal {
+impl ScalarSetting for Principal {
     fn expected() -> String {
         "the name or the number of a group".to_owned()
     }
@@ -233,7 +233,7 @@ impl Word for Principal {
 /// The path of a Unix socket.
 pub(super) struct SocketPath(pub(super) PathBuf);
 
-impl Word for SocketPath {
+impl ScalarSetting for SocketPath {
     fn expected() -> String {
         format!("a path of at most {SOCKET_PATH_MAX} bytes")
     }

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use super::error::Findings;
 use super::host::SocketPath;
 use super::section::Found;
-use super::setting::{Shown, Word, Wrong};
+use super::setting::{ScalarSetting, Shown, Wrong};
 use super::source::{Flag, Overrides, Source, Sourced};
 use super::tree::{Scalar, ScalarKind, Value};
 
@@ -72,13 +72,13 @@ impl Default for HttpSettings {
     }
 }
 
-impl Word for HttpSocket {
+impl ScalarSetting for HttpSocket {
     fn expected() -> String {
         format!("{} or off", SocketPath::expected())
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        let path: Option<SocketPath> = Word::parse(scalar)?;
+        let path: Option<SocketPath> = ScalarSetting::parse(scalar)?;
         Ok(path.map_or(Self::Off, |SocketPath(path)| Self::At(path)))
     }
 
@@ -94,7 +94,7 @@ impl Word for HttpSocket {
 /// An address, or a port of loopback.
 pub(super) struct Address(pub(super) SocketAddr);
 
-impl Word for Address {
+impl ScalarSetting for Address {
     fn expected() -> String {
         "an address and a port such as 127.0.0.1:7374, or a port".to_owned()
     }
@@ -105,13 +105,13 @@ impl Word for Address {
     }
 
     fn shown(&self) -> Shown {
-        Word::shown(&self.0)
+        ScalarSetting::shown(&self.0)
     }
 }
 
 struct TokenFile(PathBuf);
 
-impl Word for TokenFile {
+impl ScalarSetting for TokenFile {
     fn expected() -> String {
         "the path of a file".to_owned()
     }

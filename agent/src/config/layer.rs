@@ -72,7 +72,7 @@ macro_rules! layer {
         pub(super) const PATHS: &[&[&str]] = &[$(&[$($step),+],)+ KINDS];
 
         impl Layer {
-            fn read_all(reading: &mut Reading<'_, '_>) -> Self {
+            fn read_all(reading: &mut LayerReader<'_, '_>) -> Self {
                 $(let $field = reading.setting(&[$($step),+]);)+
                 let kinds = reading.kinds();
                 Self { $($field,)+ kinds, broken: std::mem::take(&mut reading.broken) }
@@ -157,7 +157,7 @@ impl Layer {
                 sections.insert(group, found.section_among(&known, elsewhere, findings));
             }
         }
-        Self::read_all(&mut Reading { top, sections, layer, findings, broken: BTreeSet::new() })
+        Self::read_all(&mut LayerReader { top, sections, layer, findings, broken: BTreeSet::new() })
     }
 
     /// This layer over one that is less specific.
@@ -202,7 +202,7 @@ impl<T: Setting> Written<T> {
 }
 
 /// A map being read into a layer.
-struct Reading<'a, 'f> {
+struct LayerReader<'a, 'f> {
     top: Section<'a>,
     sections: BTreeMap<&'static str, Section<'a>>,
     layer: u32,
@@ -210,7 +210,7 @@ struct Reading<'a, 'f> {
     broken: BTreeSet<&'static [&'static str]>,
 }
 
-impl Reading<'_, '_> {
+impl LayerReader<'_, '_> {
     fn setting<T: Setting>(&mut self, path: &'static [&'static str]) -> Option<Written<T>> {
         let (section, key) = match path {
             [group, key] => (self.sections.get(group)?, key),

@@ -12,7 +12,7 @@ use crate::core::policy::{AfterMaxWait, Jitter};
 
 use super::error::Findings;
 use super::section::{Found, one_of};
-use super::setting::{FewCalls, Setting, Shown, Word, Wrong, one_word_of, texts};
+use super::setting::{FewCalls, ScalarSetting, Setting, Shown, Wrong, one_word_of, texts};
 use super::tree::{Scalar, ScalarKind, quoted};
 
 /// How long or how many calls a window is.
@@ -22,7 +22,7 @@ pub(super) enum WindowSize {
     Span(Duration),
 }
 
-impl Word for WindowSize {
+impl ScalarSetting for WindowSize {
     fn expected() -> String {
         format!("{} or a duration such as 10s", FewCalls::expected())
     }
@@ -39,8 +39,8 @@ impl Word for WindowSize {
 
     fn shown(&self) -> Shown {
         match self {
-            Self::Calls(calls) => Word::shown(calls),
-            Self::Span(span) => Word::shown(span),
+            Self::Calls(calls) => ScalarSetting::shown(calls),
+            Self::Span(span) => ScalarSetting::shown(span),
         }
     }
 }

@@ -10,7 +10,7 @@ use super::error::Findings;
 use super::host::SocketPath;
 use super::http::Address;
 use super::section::Found;
-use super::setting::{Shown, Word, Wrong};
+use super::setting::{ScalarSetting, Shown, Wrong};
 use super::source::Sourced;
 use super::tree::Scalar;
 
@@ -72,7 +72,7 @@ impl Default for ProxySettings {
 /// A socket that nginx finds wherever it was started.
 struct LogSocket(PathBuf);
 
-impl Word for LogSocket {
+impl ScalarSetting for LogSocket {
     fn expected() -> String {
         "the path of a socket from the root on, such as /run/breakerd/nginx.log".to_owned()
     }
@@ -89,7 +89,7 @@ impl Word for LogSocket {
     }
 }
 
-impl Word for ProxyDoor {
+impl ScalarSetting for ProxyDoor {
     fn expected() -> String {
         "the path of a socket, or an address and a port such as 127.0.0.1:9901".to_owned()
     }
@@ -107,7 +107,7 @@ impl Word for ProxyDoor {
     fn shown(&self) -> Shown {
         match self {
             Self::Socket(path) => Shown::Text(path.display().to_string()),
-            Self::Address(address) => Word::shown(address),
+            Self::Address(address) => ScalarSetting::shown(address),
         }
     }
 }

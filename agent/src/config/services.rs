@@ -16,10 +16,10 @@ use crate::core::policy::Policy;
 use super::contradiction::Check;
 use super::effective::Effective;
 use super::error::{Findings, Position};
-use super::forms::find;
 use super::health_check::HealthCheck;
 use super::layer::{IN_A_POLICY, Layer, Origin, Written};
 use super::lookalike::misquoted;
+use super::normalization::find;
 use super::section::Found;
 use super::tree::{Value, quoted};
 
@@ -183,7 +183,7 @@ impl Services {
     }
 
     fn work_out(&mut self, keys: &[String], findings: &mut Findings) {
-        let mut shared = Shared::default();
+        let mut shared = Interner::default();
         let mut share = |services: &Self, layers| {
             let layer = services.merge(layers);
             let effective = shared.one(Effective::of(&layer));
@@ -268,12 +268,12 @@ fn above(path: &str) -> impl Iterator<Item = &str> {
 
 /// Interns equal values by their printed form, because policies have no ordering.
 #[derive(Default)]
-struct Shared {
+struct Interner {
     policies: BTreeMap<String, (usize, Arc<Policy>)>,
     all: BTreeMap<(usize, String), Arc<Effective>>,
 }
 
-impl Shared {
+impl Interner {
     fn one(&mut self, mut effective: Effective) -> Arc<Effective> {
         let number = self.policies.len();
         let policy = self.policies.entry(format!("{:?}", effective.policy));

@@ -23,7 +23,7 @@ pub(super) trait Setting: Sized {
 }
 
 /// A setting that is a single YAML scalar.
-pub(super) trait Word: Sized {
+pub(super) trait ScalarSetting: Sized {
     /// What to write: `a duration such as 30s`.
     fn expected() -> String;
 
@@ -56,7 +56,7 @@ pub(super) enum Shown {
     Json(serde_json::Value),
 }
 
-impl<T: Word> Setting for T {
+impl<T: ScalarSetting> Setting for T {
     fn read(found: &Found<'_>, findings: &mut Findings) -> Option<Self> {
         let Value::Scalar(scalar) = &found.node.value else {
             found.refuse(findings, &T::expected());
@@ -72,7 +72,7 @@ impl<T: Word> Setting for T {
     }
 
     fn shown(&self) -> Shown {
-        Word::shown(self)
+        ScalarSetting::shown(self)
     }
 }
 
@@ -85,7 +85,7 @@ impl Section<'_> {
 }
 
 /// Parses the value of a flag or variable.
-pub(super) fn parse_outside<T: Word>(text: &str) -> Result<T, String> {
+pub(super) fn parse_outside<T: ScalarSetting>(text: &str) -> Result<T, String> {
     let node = Node::word(text);
     let Value::Scalar(scalar) = &node.value else { return Err(T::expected()) };
     T::parse(scalar).map_err(|wrong| wrong.said_of::<T>(text))
@@ -93,7 +93,7 @@ pub(super) fn parse_outside<T: Word>(text: &str) -> Result<T, String> {
 
 impl Wrong {
     /// Formats the expected and the actual value, with the specific reason or any lookalike character.
-    fn said_of<T: Word>(self, text: &str) -> String {
+    fn said_of<T: ScalarSetting>(self, text: &str) -> String {
         let reason = match self {
             Self::Else => found_in(text).map(|odd| format!("it has {odd}")),
             Self::Because(reason) => Some(reason),
@@ -104,7 +104,7 @@ impl Wrong {
 }
 
 /// A condition or limit that can be turned off.
-impl<T: Word> Word for Option<T> {
+impl<T: ScalarSetting> ScalarSetting for Option<T> {
     fn expected() -> String {
         format!("{} or off", T::expected())
     }
@@ -131,7 +131,7 @@ pub(super) type Calls = Count<CALLS_MAX>;
 /// A number of calls with a lower maximum, for settings where each call has a cost.
 pub(super) type FewCalls = Count<{ COUNT_SIZE_MAX as u64 }>;
 
-impl<const MAX: u64> Word for Count<MAX> {
+impl<const MAX: u64> ScalarSetting for Count<MAX> {
     fn expected() -> String {
         format!("a whole number from 1 to {MAX}")
     }
@@ -152,7 +152,7 @@ impl<const MAX: u64> Word for Count<MAX> {
     }
 }
 
-impl Word for bool {
+impl ScalarSetting for bool {
     fn expected() -> String {
         "true or false".to_owned()
     }
@@ -201,7 +201,7 @@ pub(super) fn texts<'a>(
 /// Settings that are one word of several.
 macro_rules! one_word_of {
     ($($type:ty { $($word:literal => $value:expr),+ })+) => { $(
-        impl Word for $type {
+        impl ScalarSetting for $type {
             fn expected() -> String {
                 one_of(&[$($word),+])
             }

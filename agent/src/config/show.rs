@@ -17,7 +17,7 @@ use crate::core::name::ServiceName;
 use super::Config;
 use super::layer::{Layer, Origin, Row};
 use super::services::NamedLayer;
-use super::setting::{Setting, Shown, Word};
+use super::setting::{ScalarSetting, Setting, Shown};
 use super::source::{Source, Sourced};
 
 mod text;
@@ -26,11 +26,11 @@ mod text;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Listing {
     notes: Vec<String>,
-    lines: Vec<Line>,
+    lines: Vec<ListingLine>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Line {
+struct ListingLine {
     path: Vec<String>,
     shown: Shown,
     source: String,
@@ -92,35 +92,35 @@ impl Config {
             path.as_ref().map_or(Shown::Nothing, |path| Shown::Text(path.display().to_string()))
         };
         page.push_setting(&["socket", "path"], &file, &self.socket.path, path);
-        page.push_setting(&["socket", "mode"], &file, &self.socket.mode, Word::shown);
+        page.push_setting(&["socket", "mode"], &file, &self.socket.mode, ScalarSetting::shown);
         page.push_setting(&["socket", "owner"], &file, &self.socket.owner, optional);
         page.push_setting(&["socket", "operators"], &file, &self.socket.operators, optional);
-        page.push_setting(&["http", "socket"], &file, &self.http.socket, Word::shown);
-        page.push_setting(&["http", "listen"], &file, &self.http.listen, Word::shown);
+        page.push_setting(&["http", "socket"], &file, &self.http.socket, ScalarSetting::shown);
+        page.push_setting(&["http", "listen"], &file, &self.http.listen, ScalarSetting::shown);
         page.push_setting(&["http", "token_file"], &file, &self.http.token_file, path);
         let proxies = &self.proxies;
-        page.push_setting(&["proxies", "agent_check", "listen"], &file, &proxies.agent_check, Word::shown);
-        page.push_setting(&["proxies", "haproxy", "stats"], &file, &proxies.haproxy_stats, Word::shown);
+        page.push_setting(&["proxies", "agent_check", "listen"], &file, &proxies.agent_check, ScalarSetting::shown);
+        page.push_setting(&["proxies", "haproxy", "stats"], &file, &proxies.haproxy_stats, ScalarSetting::shown);
         page.push_setting(&["proxies", "nginx", "log"], &file, &proxies.nginx_log, |path| {
             path.as_ref().map_or(Shown::Plain("off".to_owned()), |path| Shown::Text(path.display().to_string()))
         });
         let gossip = &self.gossip;
         if gossip.on.value {
-            page.push_setting(&["gossip", "listen"], &file, &gossip.listen, Word::shown);
+            page.push_setting(&["gossip", "listen"], &file, &gossip.listen, ScalarSetting::shown);
             page.push_setting(&["gossip", "advertise"], &file, &gossip.advertise, optional);
             page.push_setting(&["gossip", "seeds"], &file, &gossip.seeds, Setting::shown);
-            page.push_setting(&["gossip", "cluster"], &file, &gossip.cluster, Word::shown);
-            page.push_setting(&["gossip", "interval"], &file, &gossip.interval, Word::shown);
+            page.push_setting(&["gossip", "cluster"], &file, &gossip.cluster, ScalarSetting::shown);
+            page.push_setting(&["gossip", "interval"], &file, &gossip.interval, ScalarSetting::shown);
             page.push_setting(&["gossip", "keyring"], &file, &gossip.keyring, path);
         } else {
             page.push_setting(&["gossip"], &file, &gossip.on, |_off| Shown::Plain("off".to_owned()));
         }
         let cluster = &self.cluster;
-        page.push_setting(&["cluster", "authority"], &file, &cluster.authority, Word::shown);
-        page.push_setting(&["cluster", "sustained"], &file, &cluster.sustained, Word::shown);
-        page.push_setting(&["cluster", "recovery_timeout"], &file, &cluster.recovery_timeout, Word::shown);
-        page.push_setting(&["drills"], &file, &self.drills, Word::shown);
-        page.push_setting(&["unknown_services"], &file, &self.unknown_services, Word::shown);
+        page.push_setting(&["cluster", "authority"], &file, &cluster.authority, ScalarSetting::shown);
+        page.push_setting(&["cluster", "sustained"], &file, &cluster.sustained, ScalarSetting::shown);
+        page.push_setting(&["cluster", "recovery_timeout"], &file, &cluster.recovery_timeout, ScalarSetting::shown);
+        page.push_setting(&["drills"], &file, &self.drills, ScalarSetting::shown);
+        page.push_setting(&["unknown_services"], &file, &self.unknown_services, ScalarSetting::shown);
     }
 
     fn push_layer(&self, page: &mut Listing, above: &[&str], layer: &Layer) {
@@ -131,7 +131,7 @@ impl Config {
             if let Shown::Json(serde_json::Value::Object(settings)) = shown {
                 for (key, value) in settings {
                     let path = path.iter().cloned().chain([key]).collect();
-                    page.lines.push(Line {
+                    page.lines.push(ListingLine {
                         path,
                         shown: Shown::Json(value),
                         source: source.clone(),
@@ -140,7 +140,7 @@ impl Config {
                     });
                 }
             } else {
-                page.lines.push(Line { path, shown, source, layer, is_comment: false });
+                page.lines.push(ListingLine { path, shown, source, layer, is_comment: false });
             }
         }
     }
@@ -175,13 +175,13 @@ impl Listing {
 
     /// Returns the differences as `key: before -> now`, in file order.
     pub fn changes_since(&self, before: &Self) -> Vec<String> {
-        let key = |line: &Line| line.path.join(".");
-        let shown = |line: Option<&Line>| match line.map(|line| line.shown.json()) {
+        let key = |line: &ListingLine| line.path.join(".");
+        let shown = |line: Option<&ListingLine>| match line.map(|line| line.shown.json()) {
             None | Some(serde_json::Value::Null) => "not set".to_owned(),
             Some(value) => value.to_string(),
         };
-        let old: BTreeMap<String, &Line> = before.lines.iter().map(|line| (key(line), line)).collect();
-        let new: BTreeMap<String, &Line> = self.lines.iter().map(|line| (key(line), line)).collect();
+        let old: BTreeMap<String, &ListingLine> = before.lines.iter().map(|line| (key(line), line)).collect();
+        let new: BTreeMap<String, &ListingLine> = self.lines.iter().map(|line| (key(line), line)).collect();
         let is_other = |key: &&String| shown(old.get(*key).copied()) != shown(new.get(*key).copied());
         let gone = before.lines.iter().map(key).filter(|key| !new.contains_key(key));
         let changed: Vec<String> = self.lines.iter().map(key).chain(gone).collect();
@@ -200,7 +200,7 @@ impl Listing {
 
     fn push(&mut self, path: &[&str], shown: Shown, source: String) {
         let path = path.iter().map(|&step| step.to_owned()).collect();
-        self.lines.push(Line { path, shown, source, layer: None, is_comment: false });
+        self.lines.push(ListingLine { path, shown, source, layer: None, is_comment: false });
     }
 
     fn push_setting<T>(&mut self, path: &[&str], file: &str, setting: &Sourced<T>, shown: impl Fn(&T) -> Shown) {
@@ -232,6 +232,6 @@ const FOLLOWING: &[[&str; 3]] = &[
 /// An explicit lease shorter than `timeout` would be rejected.
 const LEASE: [&str; 3] = ["circuit_breaker", "half_open", "permit_lease"];
 
-fn optional<T: Word>(value: &Option<T>) -> Shown {
-    value.as_ref().map_or(Shown::Nothing, Word::shown)
+fn optional<T: ScalarSetting>(value: &Option<T>) -> Shown {
+    value.as_ref().map_or(Shown::Nothing, ScalarSetting::shown)
 }

@@ -8,7 +8,7 @@ use std::fmt;
 
 use super::error::{Findings, Position};
 use super::section::Section;
-use super::setting::{Setting, Word, parse_outside};
+use super::setting::{ScalarSetting, Setting, parse_outside};
 
 /// A value and where it comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl<T> Sourced<T> {
     }
 
     /// Applies an override, or reports why it is invalid.
-    pub(super) fn replace<S: Word>(
+    pub(super) fn replace<S: ScalarSetting>(
         &mut self,
         flag: Flag,
         given: Option<&Given>,

@@ -8,7 +8,7 @@ use crate::core::policy::Policy;
 
 use super::error::Findings;
 use super::section::Found;
-use super::setting::{Calls, Setting, Shown, Word, Wrong};
+use super::setting::{Calls, ScalarSetting, Setting, Shown, Wrong};
 use super::spelling::duration_text;
 use super::tree::{Scalar, ScalarKind, Value};
 
@@ -67,7 +67,7 @@ impl Setting for Option<Tuning> {
     }
 }
 
-impl<T: Word + Copy + PartialOrd> Word for Range<T> {
+impl<T: ScalarSetting + Copy + PartialOrd> ScalarSetting for Range<T> {
     fn expected() -> String {
         format!("{}, two dots and another", T::expected())
     }

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use crate::core::policy::Rate;
 
-use super::setting::{Shown, Word, Wrong};
+use super::setting::{ScalarSetting, Shown, Wrong};
 use super::spelling::{as_percentage, decimal, duration_text, other_duration};
 use super::tree::{Scalar, ScalarKind};
 
-impl Word for Duration {
+impl ScalarSetting for Duration {
     fn expected() -> String {
         "a duration such as 30s".to_owned()
     }
@@ -44,7 +44,7 @@ impl Word for Duration {
 /// A duration within inclusive bounds, which are given in milliseconds.
 pub(super) struct Between<const MIN_MS: u64, const MAX_MS: u64>(pub(super) Duration);
 
-impl<const MIN_MS: u64, const MAX_MS: u64> Word for Between<MIN_MS, MAX_MS> {
+impl<const MIN_MS: u64, const MAX_MS: u64> ScalarSetting for Between<MIN_MS, MAX_MS> {
     fn expected() -> String {
         let text = |ms| duration_text(Duration::from_millis(ms));
         format!("a duration from {} to {}", text(MIN_MS), text(MAX_MS))
@@ -57,7 +57,7 @@ impl<const MIN_MS: u64, const MAX_MS: u64> Word for Between<MIN_MS, MAX_MS> {
     }
 
     fn shown(&self) -> Shown {
-        Word::shown(&self.0)
+        ScalarSetting::shown(&self.0)
     }
 }
 
@@ -66,7 +66,7 @@ pub(super) const fn millis(duration: Duration) -> u64 {
     duration.as_secs() * 1_000 + duration.subsec_millis() as u64
 }
 
-impl Word for Rate {
+impl ScalarSetting for Rate {
     fn expected() -> String {
         "a percentage from 0% to 100% such as 50%".to_owned()
     }
@@ -98,7 +98,7 @@ impl Word for Rate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Multiplier(pub(super) u32);
 
-impl Word for Multiplier {
+impl ScalarSetting for Multiplier {
     fn expected() -> String {
         "a number from 1 to 100 such as 1.5".to_owned()
     }

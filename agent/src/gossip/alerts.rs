@@ -24,8 +24,8 @@
 //! **Invariant:** without news nothing is sent.
 
 mod budget;
+mod dedup;
 mod kind;
-mod memory;
 mod queue;
 mod view;
 mod wire;
@@ -40,11 +40,13 @@ use rand::{Rng, RngExt};
 pub(super) use self::view::{Neighbour, View};
 pub(super) use self::wire::ClusterTag;
 
-use self::budget::{ASIDE, Bucket, DATAGRAMS, DATAGRAMS_BURST, Gather, KEPT_FOR_PLACES, Left};
-use self::kind::{FAN_OUT, Kind};
-use self::memory::{Memory, News};
-use self::queue::{Queue, Turn, Waiting};
-use self::wire::{AlertEntry, Message, To};
+use self::budget::{
+    BatchDeadlines, DATAGRAMS, DATAGRAMS_BURST, KEPT_FOR_OPENINGS, LISTENERS_ONLY, SentBatch, TokenBucket,
+};
+use self::dedup::{Novelty, SeenAlerts};
+use self::kind::{AlertKind, FAN_OUT};
+use self::queue::{AlertQueue, QueuePosition, QueuedAlert};
+use self::wire::{AlertEntry, AlertMessage, Audience};
 use crate::core::digest::{Alert, FailureDigest, Testimony, Urgency};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
@@ -55,24 +57,24 @@ use crate::storage::incarnation::INCARNATION_MAX;
 /// The alert plane of one incarnation.
 #[derive(Debug)]
 pub(super) struct Alerts {
-    me: Speaker,
+    me: AlertSender,
     view: View,
-    memory: Memory,
-    queue: Queue,
+    memory: SeenAlerts,
+    queue: AlertQueue,
     /// Services that are refused according to our own newest failure digests.
     refused_here: BTreeSet<ServiceName>,
-    datagrams: Bucket,
-    lone: Bucket,
-    aside: Bucket,
+    datagrams: TokenBucket,
+    lone: TokenBucket,
+    listeners_only: TokenBucket,
     /// When the current batches are due.
-    gathering: Gather,
+    deadlines: BatchDeadlines,
     outnumbered_by: Option<u64>,
     counters: Arc<Counters>,
 }
 
 /// The identity under which this host sends alerts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Speaker {
+pub(super) struct AlertSender {
     pub(super) host: HostId,
     pub(super) incarnation: u64,
     pub(super) cluster: ClusterTag,
@@ -80,7 +82,7 @@ pub(super) struct Speaker {
 
 /// A received message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Came<'a> {
+pub(super) struct ReceivedAlerts<'a> {
     pub(super) from: SocketAddr,
     pub(super) message: &'a [u8],
     /// Time spent in the inbox.
@@ -89,30 +91,30 @@ pub(super) struct Came<'a> {
 
 /// A message to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Parcel {
+pub(super) struct OutgoingAlerts {
     pub(super) to: SocketAddr,
     pub(super) message: Vec<u8>,
 }
 
 impl Alerts {
-    pub(super) fn new(me: Speaker, view: View, counters: Arc<Counters>) -> Self {
+    pub(super) fn new(me: AlertSender, view: View, counters: Arc<Counters>) -> Self {
         Self {
             me,
             view,
-            memory: Memory::new(),
-            queue: Queue::default(),
+            memory: SeenAlerts::new(),
+            queue: AlertQueue::default(),
             refused_here: BTreeSet::new(),
-            datagrams: Bucket::full(MonoTime::START),
-            lone: Bucket::full(MonoTime::START),
-            aside: Bucket::full(MonoTime::START),
-            gathering: Gather::default(),
+            datagrams: TokenBucket::full(MonoTime::START),
+            lone: TokenBucket::full(MonoTime::START),
+            listeners_only: TokenBucket::full(MonoTime::START),
+            deadlines: BatchDeadlines::default(),
             outnumbered_by: None,
             counters,
         }
     }
 
     /// Replaces the list of live peers.
-    pub(super) fn neighbours_are(&mut self, live: &[Neighbour]) {
+    pub(super) fn update_neighbours(&mut self, live: &[Neighbour]) {
         self.view.choose(live);
         if live.is_empty() {
             self.queue.clear();
@@ -138,7 +140,7 @@ impl Alerts {
         } else {
             self.refused_here.remove(&service);
         }
-        let Speaker { host, incarnation, .. } = self.me.clone();
+        let AlertSender { host, incarnation, .. } = self.me.clone();
         let testimony = Testimony { host, incarnation, age: waited, digest };
         let news = self.memory.take(&testimony, now);
         let is_told = match urgency {
@@ -149,21 +151,21 @@ impl Alerts {
         if !is_told {
             return self.counters.gossip_alerts_suppressed.one();
         }
-        let is_short = self.datagrams.tokens(now, DATAGRAMS) < KEPT_FOR_PLACES + FAN_OUT as u32;
+        let is_short = self.datagrams.tokens(now, DATAGRAMS) < KEPT_FOR_OPENINGS + FAN_OUT as u32;
         let kind = match urgency {
-            Urgency::Opening => news.of_opening.map_or(Kind::Place, Kind::of),
-            Urgency::Failing if is_short => Kind::Aside,
-            Urgency::Failing => Kind::Failing,
-            Urgency::Lone if self.lone.take(budget::lone(self.view.hosts()), now) => Kind::Lone,
-            Urgency::Lone if self.aside.take(ASIDE, now) => Kind::Aside,
+            Urgency::Opening => news.of_opening.map_or(AlertKind::Opening, AlertKind::of),
+            Urgency::Failing if is_short => AlertKind::ListenersOnly,
+            Urgency::Failing => AlertKind::Failing,
+            Urgency::Lone if self.lone.take(budget::lone(self.view.hosts()), now) => AlertKind::Lone,
+            Urgency::Lone if self.listeners_only.take(LISTENERS_ONLY, now) => AlertKind::ListenersOnly,
             Urgency::Lone => return self.counters.gossip_alerts_dropped.one(),
-            Urgency::Poll => Kind::Poll,
+            Urgency::Poll => AlertKind::Poll,
         };
         self.add(kind, testimony, None, now);
     }
 
     /// Handles a message and returns its new testimony for the driver.
-    pub(super) fn receive(&mut self, came: Came<'_>, now: MonoTime) -> Vec<Testimony> {
+    pub(super) fn receive(&mut self, came: ReceivedAlerts<'_>, now: MonoTime) -> Vec<Testimony> {
         let mut news = Vec::new();
         for told in wire::read(self.me.cluster, came.message) {
             let Ok(AlertEntry { to, testimony }) = told else {
@@ -184,25 +186,25 @@ impl Alerts {
     /// Returns when the next batch is due, if anything is queued.
     pub(super) fn next_at(&self) -> Option<MonoTime> {
         let gathered_until = |kind| match kind {
-            Kind::Place => self.gathering.place,
-            Kind::Aside => self.gathering.aside,
-            Kind::Failing | Kind::Probe | Kind::Lone | Kind::Poll => self.gathering.other,
+            AlertKind::Opening => self.deadlines.opening,
+            AlertKind::ListenersOnly => self.deadlines.listeners_only,
+            AlertKind::Failing | AlertKind::Probe | AlertKind::Lone | AlertKind::Poll => self.deadlines.other,
         };
         self.queue.kinds().map(gathered_until).min()
     }
 
     /// Returns the messages that are due now.
-    pub(super) fn send<R: Rng>(&mut self, now: MonoTime, rng: &mut R) -> Vec<Parcel> {
+    pub(super) fn send<R: Rng>(&mut self, now: MonoTime, rng: &mut R) -> Vec<OutgoingAlerts> {
         if self.next_at().is_none_or(|at| now < at) {
             return Vec::new();
         }
         let tokens = self.datagrams.tokens(now, DATAGRAMS);
         let (sent, parcels) = self.pack(tokens, now, rng);
-        let places_left = sent.iter().any(|turn| turn.kind == Kind::Place);
+        let has_openings = sent.iter().any(|turn| turn.kind == AlertKind::Opening);
         sent.into_iter().for_each(|turn| self.queue.remove(turn));
         let spent = u32::try_from(parcels.len()).unwrap_or(u32::MAX);
         self.datagrams.spend(spent, DATAGRAMS);
-        self.gathering.go_on(Left { tokens: tokens.saturating_sub(spent), places: places_left }, now, rng);
+        self.deadlines.reschedule(SentBatch { tokens: tokens.saturating_sub(spent), has_openings }, now, rng);
         self.counters.gossip_alert_datagrams_sent.add(spent.into());
         parcels
     }
@@ -214,7 +216,7 @@ impl Alerts {
 
     /// Returns an empty message, which completes the transport's handshake ahead of the first alert.
     pub(super) fn greeting(&self) -> Vec<u8> {
-        Message::new(self.me.cluster).into_bytes()
+        AlertMessage::new(self.me.cluster).into_bytes()
     }
 
     /// The higher incarnation of another agent with our name, if any.
@@ -226,15 +228,15 @@ impl Alerts {
     fn hear(&mut self, told: AlertEntry, from: SocketAddr, now: MonoTime) -> Option<Testimony> {
         let testimony = told.testimony.clone();
         let was_settled = self.is_settled(&testimony.digest.service, now);
-        let News { is_fresh, of_opening } = self.memory.take(&testimony, now);
+        let Novelty { is_fresh, of_opening } = self.memory.take(&testimony, now);
         if !is_fresh {
             return None;
         }
-        let kind = of_opening.map_or(Kind::Failing, Kind::of);
+        let kind = of_opening.map_or(AlertKind::Failing, AlertKind::of);
         let is_passed_on = match told.to {
             _ if of_opening.is_some() => true,
-            To::All => !was_settled && !is_refused(&testimony.digest) && testimony.digest.ramp.is_none(),
-            To::Listeners => false,
+            Audience::All => !was_settled && !is_refused(&testimony.digest) && testimony.digest.ramp.is_none(),
+            Audience::Listeners => false,
         };
         if is_passed_on {
             self.add(kind, told.testimony, Some(from), now);
@@ -244,11 +246,11 @@ impl Alerts {
         Some(testimony)
     }
 
-    fn add(&mut self, kind: Kind, testimony: Testimony, from: Option<SocketAddr>, now: MonoTime) {
+    fn add(&mut self, kind: AlertKind, testimony: Testimony, from: Option<SocketAddr>, now: MonoTime) {
         if self.view.chosen().is_empty() {
             return;
         }
-        if self.queue.add(kind, Waiting { testimony, since: now, from }).is_some() {
+        if self.queue.add(kind, QueuedAlert { testimony, since: now, from }).is_some() {
             self.counters.gossip_alerts_dropped.one();
         }
     }
@@ -264,17 +266,18 @@ impl Alerts {
     fn is_settled(&self, service: &ServiceName, now: MonoTime) -> bool {
         self.memory.refused_at(service).is_some_and(|at| {
             let since = now.since(at);
-            since >= PLACE_SETTLES && (since < PLACE_FRESH || self.refused_here.contains(service))
+            since >= OPENING_SETTLES && (since < OPENING_FRESH || self.refused_here.contains(service))
         })
     }
 
     /// Packs queued alerts into at most `tokens` datagrams. Also returns the queue entries to remove.
-    fn pack<R: Rng>(&self, tokens: u32, now: MonoTime, rng: &mut R) -> (Vec<Turn>, Vec<Parcel>) {
+    fn pack<R: Rng>(&self, tokens: u32, now: MonoTime, rng: &mut R) -> (Vec<QueuePosition>, Vec<OutgoingAlerts>) {
         // Draw spare peers, because an alert's sender and author are skipped.
         let drawn = self.view.draw(FAN_OUT + TO_SPARE, rng);
         let is_listener = |peer: &Neighbour| self.view.listeners().contains(peer);
         let beside = self.view.listeners().iter().filter(|peer| !drawn.contains(peer));
-        let mut mail: Vec<_> = drawn.iter().copied().chain(beside).map(|peer| (peer, Vec::<Message>::new())).collect();
+        let mut mail: Vec<_> =
+            drawn.iter().copied().chain(beside).map(|peer| (peer, Vec::<AlertMessage>::new())).collect();
         let (mut sent, mut left) = (Vec::new(), tokens);
         for (turn, waiting) in self.queue.iter() {
             let testimony = &waiting.testimony;
@@ -292,24 +295,24 @@ impl Alerts {
             self.counters.gossip_digest_bytes_max.raise_to(entry.len());
             let needs_it = |peer: &Neighbour| waiting.from != Some(peer.address) && testimony.host != peer.host;
             let mut targets: Vec<_> = match turn.kind.to() {
-                To::All => mail[..drawn.len()].iter_mut().filter(|(peer, _)| needs_it(peer)).collect(),
-                To::Listeners => mail.iter_mut().filter(|(peer, _)| is_listener(peer)).collect(),
+                Audience::All => mail[..drawn.len()].iter_mut().filter(|(peer, _)| needs_it(peer)).collect(),
+                Audience::Listeners => mail.iter_mut().filter(|(peer, _)| is_listener(peer)).collect(),
             };
-            if turn.kind == Kind::Poll {
+            if turn.kind == AlertKind::Poll {
                 // The first targets are the fixed ring successors, and a poll needs random ones.
                 targets.reverse();
             }
             targets.truncate(turn.kind.fan_out());
-            let is_full = |messages: &[Message]| messages.last().is_none_or(|last| !last.has_room_for(&entry));
+            let is_full = |messages: &[AlertMessage]| messages.last().is_none_or(|last| !last.has_room_for(&entry));
             let cost = targets.iter().filter(|(_, messages)| is_full(messages)).count();
             let rest = left.checked_sub(u32::try_from(cost).unwrap_or(u32::MAX));
-            let Some(rest) = rest.filter(|rest| cost == 0 || *rest >= turn.kind.leaves()) else {
+            let Some(rest) = rest.filter(|rest| cost == 0 || *rest >= turn.kind.reserve()) else {
                 break;
             };
             left = rest;
             for (_, messages) in &mut targets {
                 if is_full(messages) {
-                    messages.push(Message::new(self.me.cluster));
+                    messages.push(AlertMessage::new(self.me.cluster));
                 }
                 messages.iter_mut().last().into_iter().for_each(|message| message.add(&entry));
             }
@@ -321,9 +324,9 @@ impl Alerts {
             counter.one();
             sent.push(turn);
         }
-        let parcel = |(peer, messages): (&Neighbour, Vec<Message>)| {
+        let parcel = |(peer, messages): (&Neighbour, Vec<AlertMessage>)| {
             let to = peer.address;
-            messages.into_iter().map(move |message| Parcel { to, message: message.into_bytes() })
+            messages.into_iter().map(move |message| OutgoingAlerts { to, message: message.into_bytes() })
         };
         (sent, mail.into_iter().flat_map(parcel).collect())
     }
@@ -334,22 +337,22 @@ fn is_refused(digest: &FailureDigest) -> bool {
     digest.stay.is_some_and(|stay| stay.is_in())
 }
 
-impl Gather {
+impl BatchDeadlines {
     /// Sets the deadlines after a send: a millisecond or two, and longer as the budget runs low, so that each datagram
     /// carries more. Opening updates wait for a whole fan-out's budget. Sent one datagram at a time, only the oldest of
     /// them would get out.
-    fn go_on<R: Rng>(&mut self, left: Left, now: MonoTime, rng: &mut R) {
-        let half = (DATAGRAMS_BURST - KEPT_FOR_PLACES) / 2;
-        let missing = half.saturating_sub(left.tokens.saturating_sub(KEPT_FOR_PLACES));
+    fn reschedule<R: Rng>(&mut self, left: SentBatch, now: MonoTime, rng: &mut R) {
+        let half = (DATAGRAMS_BURST - KEPT_FOR_OPENINGS) / 2;
+        let missing = half.saturating_sub(left.tokens.saturating_sub(KEPT_FOR_OPENINGS));
         let usual = rng.random_range(GATHER_MIN..=GATHER_USUAL);
         let unpaid = (FAN_OUT as u32 + TO_SPARE as u32).saturating_sub(left.tokens);
-        if left.places {
-            let spent = KEPT_FOR_PLACES.saturating_sub(left.tokens);
-            self.place = now + usual + GATHER_PLACES_MAX * spent / KEPT_FOR_PLACES;
+        if left.has_openings {
+            let spent = KEPT_FOR_OPENINGS.saturating_sub(left.tokens);
+            self.opening = now + usual + GATHER_OPENINGS_MAX * spent / KEPT_FOR_OPENINGS;
         }
-        self.place = self.place.max(now + DATAGRAMS.each * unpaid);
+        self.opening = self.opening.max(now + DATAGRAMS.each * unpaid);
         self.other = now + usual + (GATHER_MAX - GATHER_USUAL) * missing / half;
-        self.aside = now + GATHER_MAX;
+        self.listeners_only = now + GATHER_MAX;
     }
 }
 
@@ -364,17 +367,17 @@ const GATHER_USUAL: Duration = Duration::from_millis(2);
 const GATHER_MAX: Duration = Duration::from_millis(20);
 
 /// With the budget spent, opening updates use half of the refill. Otherwise hundreds of probes would starve the polls.
-const GATHER_PLACES_MAX: Duration = Duration::from_millis(40);
+const GATHER_OPENINGS_MAX: Duration = Duration::from_millis(40);
 
 /// Alerts delayed for longer, by a restart of gossip or a pause of the process, are dropped. Peers no longer count a
 /// host that was silent for this long, and the state plane has the current state.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Time after an opening update by which hosts have judged from testimony. Later hosts follow the majority.
-const PLACE_SETTLES: Duration = Duration::from_millis(500);
+const OPENING_SETTLES: Duration = Duration::from_millis(500);
 
 /// Time after an opening update during which the service counts as refused, even if this host has not joined.
-const PLACE_FRESH: Duration = Duration::from_secs(2);
+const OPENING_FRESH: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests;

@@ -17,15 +17,15 @@
 use super::digest_wire::Malformed;
 use crate::seal::MESSAGE_MAX;
 
-pub(super) fn shrink(message: &[u8]) -> Vec<u8> {
-    shrink_list(message).filter(|small| small.len() <= message.len()).unwrap_or_else(|| [&[WHOLE], message].concat())
+pub(super) fn compress(message: &[u8]) -> Vec<u8> {
+    compress_list(message).filter(|small| small.len() <= message.len()).unwrap_or_else(|| [&[WHOLE], message].concat())
 }
 
-pub(super) fn grow(small: &[u8]) -> Result<Vec<u8>, Malformed> {
+pub(super) fn decompress(small: &[u8]) -> Result<Vec<u8>, Malformed> {
     let (form, rest) = small.split_first().ok_or(Malformed)?;
     let message = match *form {
         WHOLE => rest.to_vec(),
-        COMPACT => grow_list(rest)?,
+        COMPACT => decompress_list(rest)?,
         _ => return Err(Malformed),
     };
     if message.len() <= MESSAGE_MAX { Ok(message) } else { Err(Malformed) }
@@ -36,7 +36,7 @@ pub(super) fn grow(small: &[u8]) -> Result<Vec<u8>, Malformed> {
 struct Incarnation<'a> {
     id: &'a [u8],
     generation: u64,
-    address: Address,
+    address: IpOctets,
     port: u16,
     heartbeat: u64,
     forgotten: u64,
@@ -44,16 +44,16 @@ struct Incarnation<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Address {
+enum IpOctets {
     V4([u8; 4]),
     V6([u8; 16]),
 }
 
 /// Reads bytes off a slice.
-struct Reader<'a>(&'a [u8]);
+struct ByteReader<'a>(&'a [u8]);
 
-fn shrink_list(message: &[u8]) -> Option<Vec<u8>> {
-    let mut reader = Reader(message.strip_prefix(&MAGIC)?);
+fn compress_list(message: &[u8]) -> Option<Vec<u8>> {
+    let mut reader = ByteReader(message.strip_prefix(&MAGIC)?);
     let kind = reader.byte()?;
     let count = if matches!(kind, SYN | SYN_ACK) { reader.u16()? } else { return None };
     let mut small = vec![COMPACT, kind];
@@ -68,8 +68,8 @@ fn shrink_list(message: &[u8]) -> Option<Vec<u8>> {
     Some(small)
 }
 
-fn grow_list(small: &[u8]) -> Result<Vec<u8>, Malformed> {
-    let mut reader = Reader(small);
+fn decompress_list(small: &[u8]) -> Result<Vec<u8>, Malformed> {
+    let mut reader = ByteReader(small);
     let mut message = MAGIC.to_vec();
     message.push(reader.byte().ok_or(Malformed)?);
     let count = reader.number().and_then(|count| u16::try_from(count).ok()).ok_or(Malformed)?;
@@ -95,11 +95,11 @@ impl Incarnation<'_> {
         message.extend_from_slice(self.id);
         message.extend_from_slice(&self.generation.to_le_bytes());
         match self.address {
-            Address::V4(octets) => {
+            IpOctets::V4(octets) => {
                 message.push(4);
                 message.extend_from_slice(&octets);
             }
-            Address::V6(octets) => {
+            IpOctets::V6(octets) => {
                 message.push(6);
                 message.extend_from_slice(&octets);
             }
@@ -119,12 +119,12 @@ impl Incarnation<'_> {
         put(small, zigzag(self.generation.wrapping_sub(before.generation)));
         let port = zigzag(u64::from(self.port).wrapping_sub(before.port.into()));
         match self.address {
-            Address::V4(octets) => {
+            IpOctets::V4(octets) => {
                 put(small, port << 1);
                 let apart = u64::from(u32::from_be_bytes(octets)).wrapping_sub(before.address.as_v4().into());
                 put(small, zigzag(apart));
             }
-            Address::V6(octets) => {
+            IpOctets::V6(octets) => {
                 put(small, port << 1 | 1);
                 small.extend_from_slice(&octets);
             }
@@ -135,7 +135,7 @@ impl Incarnation<'_> {
     }
 }
 
-impl Address {
+impl IpOctets {
     fn as_v4(self) -> u32 {
         match self {
             Self::V4(octets) => u32::from_be_bytes(octets),
@@ -144,20 +144,20 @@ impl Address {
     }
 }
 
-impl Default for Address {
+impl Default for IpOctets {
     fn default() -> Self {
         Self::V4([0; 4])
     }
 }
 
-impl<'a> Reader<'a> {
+impl<'a> ByteReader<'a> {
     fn incarnation(&mut self) -> Option<Incarnation<'a>> {
         let len = self.u16()?;
         let id = self.take(len.into())?;
         let generation = self.u64()?;
         let address = match self.byte()? {
-            4 => Address::V4(self.array()?),
-            6 => Address::V6(self.array()?),
+            4 => IpOctets::V4(self.array()?),
+            6 => IpOctets::V6(self.array()?),
             _ => return None,
         };
         let port = self.u16()?;
@@ -177,9 +177,9 @@ impl<'a> Reader<'a> {
         let port = u16::try_from(unzigzag(port_and_family >> 1).wrapping_add(before.port.into())).ok()?;
         let address = if port_and_family & 1 == 0 {
             let address = u32::try_from(self.number_apart(before.address.as_v4().into())?).ok()?;
-            Address::V4(address.to_be_bytes())
+            IpOctets::V4(address.to_be_bytes())
         } else {
-            Address::V6(self.array()?)
+            IpOctets::V6(self.array()?)
         };
         let heartbeat = self.number_apart(before.heartbeat)?;
         let forgotten = self.number()?;

@@ -125,13 +125,13 @@ impl WireDigest {
             spans: sums(more)?,
             stay: stay.map(WireStay::into_stay),
             demand,
-            ramp: ramp.map(WireRamp::into_word).transpose()?.map(Box::new),
+            ramp: ramp.map(WireRamp::into_status).transpose()?.map(Box::new),
         })
     }
 }
 
 impl WireRamp {
-    fn into_word(self) -> Result<RampStatus, Malformed> {
+    fn into_status(self) -> Result<RampStatus, Malformed> {
         let Self { share_ppm, delayed, failed, usual_us } = self;
         let share = Rate::from_ppm(share_ppm).ok_or(Malformed)?;
         Ok(RampStatus { share, seen: Delays { delayed, failed }, usual: Duration::from_micros(usual_us.into()) })
@@ -215,7 +215,7 @@ pub(super) fn millis(age: Duration) -> u64 {
 }
 
 /// Whether a text is fit to be a node's or a zone's name: it will be printed on terminals.
-pub(super) fn is_word(text: &str) -> bool {
+pub(super) fn is_valid_name(text: &str) -> bool {
     !text.is_empty() && text.len() <= WORD_MAX && !text.chars().any(char::is_control)
 }
 

@@ -17,8 +17,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, sleep_until};
 
 use super::AlertSource;
-use super::alerts::{Alerts, Came, Neighbour};
-use super::own_pause::{Belief, OwnPause};
+use super::alerts::{Alerts, Neighbour, ReceivedAlerts};
+use super::own_pause::{InputAge, OwnPause};
 use super::socket::Inbound;
 use crate::clock::Clock;
 use crate::core::cluster::peers::Channel;
@@ -60,7 +60,7 @@ impl Dispatch {
             tokio::select! {
                 biased;
                 Ok(()) = self.live.changed() => {
-                    self.alerts.neighbours_are(&self.live.borrow_and_update());
+                    self.alerts.update_neighbours(&self.live.borrow_and_update());
                     is_greeting = true;
                 }
                 Ok(()) = self.published.changed() => self.alerts.published(&self.published.borrow_and_update()),
@@ -101,11 +101,11 @@ impl Dispatch {
     }
 
     fn hear(&mut self, inbound: Inbound, now: MonoTime) {
-        if self.own_pause.look(now) == Belief::Stale {
+        if self.own_pause.look(now) == InputAge::Stale {
             return self.counters.gossip_away_dropped.one();
         }
         let Inbound { received, at } = inbound;
-        let came = Came { from: received.from, message: &received.message, waited: now.since(at) };
+        let came = ReceivedAlerts { from: received.from, message: &received.message, waited: now.since(at) };
         for testimony in self.alerts.receive(came, now) {
             if self
                 .news

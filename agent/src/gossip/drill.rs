@@ -67,7 +67,7 @@ impl WireDrill {
         }
     }
 
-    pub(super) fn into_word(self) -> Result<DrillStatus, Malformed> {
+    pub(super) fn into_status(self) -> Result<DrillStatus, Malformed> {
         let Self { number, plan, is_drilled, stage, calls: [calls, failed, refused], opened_ms, back_ms } = self;
         let read = |WirePlan { service, uid, fail_ppm, delay_ms, lasting_ms, hosts }| {
             let (delay, lasting) = (Duration::from_millis(delay_ms), Duration::from_millis(lasting_ms));

@@ -11,7 +11,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::peers::Peers;
+use super::peers::PeerTable;
 use crate::core::time::MonoTime;
 use crate::mail::{GossipNews, Mail, MemberView};
 
@@ -54,7 +54,7 @@ impl DriverNews {
     }
 
     /// Records gossip's health for the next send.
-    pub(super) fn health_is(&mut self, health: GossipHealth, incarnation: u64) {
+    pub(super) fn update_health(&mut self, health: GossipHealth, incarnation: u64) {
         self.health = Some((health, incarnation));
     }
 
@@ -64,7 +64,7 @@ impl DriverNews {
     }
 
     /// Sends as much pending news as the mailbox takes.
-    pub(super) fn tell(&mut self, members: &[MemberView], peers: &mut Peers, now: MonoTime) -> Result<(), Gone> {
+    pub(super) fn tell(&mut self, members: &[MemberView], peers: &mut PeerTable, now: MonoTime) -> Result<(), Gone> {
         // Checked even without news, because gossip must stop when the driver is gone.
         if self.news.is_closed() {
             return Err(Gone);
@@ -109,10 +109,10 @@ impl DriverNews {
         Ok(())
     }
 
-    fn tell_changes(&self, peers: &mut Peers, now: MonoTime) -> Result<(), Stop> {
+    fn tell_changes(&self, peers: &mut PeerTable, now: MonoTime) -> Result<(), Stop> {
         while let Some(change) = peers.next_change(now) {
             self.send(change)?;
-            peers.told();
+            peers.mark_delivered();
         }
         Ok(())
     }

@@ -26,13 +26,13 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use breaker_client::wire::{ProxyKind, ProxyState};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::coarse::{Coarse, WireHost};
 use super::digest_wire::{Malformed, WireDigest, decode, encode};
 use super::drill::WireDrill;
+use super::heartbeat::{Stamp, WireStamp};
+use super::host_status::{RoundedStatus, WireHost};
 use super::keys::WireKeys;
 use super::order::WireOrder;
 use super::pings::{LISTS_MAX, WirePings, marks};
-use super::pulse::{Stamp, WireStamp};
 use crate::core::checks::{Mark, Pings};
 use crate::core::cluster::orders::{Order, Subject};
 use crate::core::digest::{FailureDigest, HostStatus};
@@ -45,21 +45,33 @@ use crate::seal::keyring::KeysWord;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KeyValue {
     /// A failure digest, and when it was written.
-    Digest { digest: FailureDigest, stamp: Stamp },
+    Digest {
+        digest: FailureDigest,
+        stamp: Stamp,
+    },
     /// A cluster-wide override, and when it was written.
-    Order { order: Order, stamp: Stamp },
+    Order {
+        order: Order,
+        stamp: Stamp,
+    },
     Host(HostStatus),
     /// Its settings that should be the same on all hosts.
     Settings(Arc<str>),
     Keys(KeysWord),
     /// Its ping results for a service.
-    Pings { service: ServiceName, pings: Pings },
+    Pings {
+        service: ServiceName,
+        pings: Pings,
+    },
     /// Which services wait for which others.
     Waits(Waits),
     Proxies(BTreeMap<ProxyKind, ProxyState>),
     Drill(Option<Box<DrillStatus>>),
     /// A list of what it pings.
-    Checks { list: usize, marks: BTreeSet<Mark> },
+    Checks {
+        list: usize,
+        marks: BTreeSet<Mark>,
+    },
     /// The agent is leaving.
     Bye,
     /// A key of a later version.
@@ -69,11 +81,11 @@ pub(super) enum KeyValue {
 impl KeyValue {
     pub(super) fn read(key: &str, value: &str) -> Result<Self, Malformed> {
         match key {
-            HOST => Ok(Self::Host(read::<WireHost>(value, HOST_VALUE_MAX)?.into_word()?)),
+            HOST => Ok(Self::Host(read::<WireHost>(value, HOST_VALUE_MAX)?.into_status()?)),
             BYE => Ok(Self::Bye),
             SETTINGS if value.len() <= SETTINGS_MAX => Ok(Self::Settings(value.into())),
             SETTINGS => Err(Malformed),
-            KEYS => Ok(Self::Keys(read::<WireKeys>(value, KEYS_VALUE_MAX)?.into_word()?)),
+            KEYS => Ok(Self::Keys(read::<WireKeys>(value, KEYS_VALUE_MAX)?.into_status()?)),
             PROXIES => Ok(Self::Proxies(read(value, PROXIES_VALUE_MAX)?)),
             WAITS => {
                 let waits: Waits = read(value, WAITS_VALUE_MAX)?;
@@ -82,7 +94,7 @@ impl KeyValue {
                 are_names.then_some(Self::Waits(waits)).ok_or(Malformed)
             }
             DRILL if value.is_empty() => Ok(Self::Drill(None)),
-            DRILL => Ok(Self::Drill(Some(Box::new(read::<WireDrill>(value, DRILL_VALUE_MAX)?.into_word()?)))),
+            DRILL => Ok(Self::Drill(Some(Box::new(read::<WireDrill>(value, DRILL_VALUE_MAX)?.into_status()?)))),
             _ if key.starts_with(PINGS_PREFIX) => {
                 let service = pinged_of(key).ok_or(Malformed)?;
                 Ok(Self::Pings { service, pings: read::<WirePings>(value, PINGS_VALUE_MAX)?.into_pings()? })
@@ -188,7 +200,7 @@ pub(super) fn value_bytes(value: &str) -> usize {
 }
 
 /// The value of the host: as many rates as there is room for.
-pub(super) fn host_value(host: &Coarse) -> String {
+pub(super) fn host_value(host: &RoundedStatus) -> String {
     STANDARD_NO_PAD.encode(host.fit(HOST_VALUE_MAX / 4 * 3))
 }
 

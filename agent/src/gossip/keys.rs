@@ -34,7 +34,7 @@ impl WireKeys {
         }
     }
 
-    pub(super) fn into_word(self) -> Result<KeysWord, Malformed> {
+    pub(super) fn into_status(self) -> Result<KeysWord, Malformed> {
         let Self { seals, chosen, keys } = self;
         if keys.len() > 2 * KEYS_MAX {
             return Err(Malformed);

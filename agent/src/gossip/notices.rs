@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use breaker_client::wire::Reason;
 
-use super::former::Missing;
+use super::lost_peers::Missing;
 use super::seeds::Seed;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
@@ -33,7 +33,7 @@ struct NoticeLog {
 
 /// What an agent sees of its cluster.
 #[derive(Clone, Debug)]
-pub(super) struct Around<'a> {
+pub(super) struct Connectivity<'a> {
     pub(super) node: &'a str,
     /// Where peers reach this agent.
     pub(super) here: SocketAddr,
@@ -53,7 +53,7 @@ pub(super) struct Around<'a> {
     /// Our values of the settings that should match on all hosts.
     pub(super) settings: Arc<str>,
     /// Peers with different settings, and their values.
-    pub(super) set_otherwise: Vec<(HostId, Arc<str>)>,
+    pub(super) differing_settings: Vec<(HostId, Arc<str>)>,
     /// Another agent with the name of this one.
     pub(super) namesake: Option<SocketAddr>,
 }
@@ -84,7 +84,7 @@ impl Notices {
     }
 }
 
-impl Around<'_> {
+impl Connectivity<'_> {
     /// Returns the notices, the most certain cause first.
     pub(super) fn notices(&self) -> Vec<Reason> {
         let refused = self.refused.iter().filter(|(from, _)| self.matters(*from));
@@ -187,8 +187,8 @@ impl Around<'_> {
     }
 
     fn settings_differ(&self) -> Option<Reason> {
-        let (node, theirs) = self.set_otherwise.first()?;
-        let more = match self.set_otherwise.len() - 1 {
+        let (node, theirs) = self.differing_settings.first()?;
+        let more = match self.differing_settings.len() - 1 {
             0 => String::new(),
             more => format!(" (and {more} more agents have others)"),
         };

@@ -6,8 +6,8 @@ use std::time::Duration;
 use breaker_client::wire::Action;
 use serde::{Deserialize, Serialize};
 
-use super::digest_wire::{Malformed, is_word, millis};
-use super::pulse::{Stamp, WireStamp};
+use super::digest_wire::{Malformed, is_valid_name, millis};
+use super::heartbeat::{Stamp, WireStamp};
 use crate::commands;
 use crate::core::cluster::orders::Order;
 use crate::core::name::{HostId, ServiceName};
@@ -41,7 +41,7 @@ impl WireOrder {
     pub(super) fn into_order(self, service: ServiceName) -> Result<(Order, Stamp), Malformed> {
         let Self { number, host, uid, command, reason, lasting_ms, stamp } = self;
         let is_plain = |text: &String| text.len() <= REASON_MAX && !text.chars().any(char::is_control);
-        if !is_word(&host) || !reason.as_ref().is_none_or(is_plain) {
+        if !is_valid_name(&host) || !reason.as_ref().is_none_or(is_plain) {
             return Err(Malformed);
         }
         let order = Order {

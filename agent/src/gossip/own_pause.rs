@@ -13,19 +13,19 @@ use crate::counters::Counters;
 #[derive(Debug)]
 pub(super) struct OwnPause {
     counters: Arc<Counters>,
-    seen: Mutex<Seen>,
+    state: Mutex<PauseState>,
 }
 
 /// Whether the input that arrives now can be trusted to be recent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Belief {
-    Believed,
+pub(super) enum InputAge {
+    Fresh,
     /// This agent was paused, so the input is of unknown age.
     Stale,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Seen {
+struct PauseState {
     /// When the last turn was taken; `None` while none is expected.
     turned: Option<MonoTime>,
     /// Input before this time may have been buffered during the pause.
@@ -36,14 +36,14 @@ struct Seen {
 
 impl OwnPause {
     pub(super) fn new(counters: Arc<Counters>) -> Self {
-        Self { counters, seen: Mutex::default() }
+        Self { counters, state: Mutex::default() }
     }
 
     /// Records a turn of gossip.
-    pub(super) fn turn(&self, now: MonoTime) -> Belief {
-        let belief = self.look(now);
+    pub(super) fn turn(&self, now: MonoTime) -> InputAge {
+        let input_age = self.look(now);
         self.lock().turned = Some(now);
-        belief
+        input_age
     }
 
     /// The length of the last pause, until [`OwnPause::rest`] clears it.
@@ -53,25 +53,25 @@ impl OwnPause {
 
     /// Suspends detection until the next turn.
     pub(super) fn rest(&self) {
-        let mut seen = self.lock();
-        (seen.turned, seen.absence) = (None, Duration::ZERO);
+        let mut state = self.lock();
+        (state.turned, state.absence) = (None, Duration::ZERO);
     }
 
-    pub(super) fn look(&self, now: MonoTime) -> Belief {
-        let mut seen = self.lock();
-        if let Some(late) = seen.notice(now) {
+    pub(super) fn look(&self, now: MonoTime) -> InputAge {
+        let mut state = self.lock();
+        if let Some(late) = state.notice(now) {
             self.counters.gossip_away.one();
             tracing::warn!(?late, "this agent was away; what came meanwhile is dropped");
         }
-        seen.belief(now)
+        state.input_age(now)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> std::sync::MutexGuard<'_, PauseState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Seen {
+impl PauseState {
     /// Records a pause and returns its length if the next turn is overdue.
     fn notice(&mut self, now: MonoTime) -> Option<Duration> {
         let late = now.since(self.turned?).saturating_sub(super::TURN_MAX);
@@ -84,8 +84,8 @@ impl Seen {
         Some(late)
     }
 
-    fn belief(&self, now: MonoTime) -> Belief {
-        if now < self.stale_until { Belief::Stale } else { Belief::Believed }
+    fn input_age(&self, now: MonoTime) -> InputAge {
+        if now < self.stale_until { InputAge::Stale } else { InputAge::Fresh }
     }
 }
 
@@ -108,22 +108,22 @@ mod tests {
     fn a_turn_as_late_as_allowed_is_nothing_and_after_a_later_one_what_comes_is_stale_for_a_moment() {
         let last = u64::try_from((super::super::TURN_MAX + AWAY_MIN).as_millis()).unwrap();
         let own_pause = OwnPause::new(Arc::default());
-        assert_eq!(own_pause.turn(at(0)), Belief::Believed);
-        assert_eq!(own_pause.turn(at(last - 1)), Belief::Believed);
+        assert_eq!(own_pause.turn(at(0)), InputAge::Fresh);
+        assert_eq!(own_pause.turn(at(last - 1)), InputAge::Fresh);
         let late = last - 1 + last;
-        assert_eq!(own_pause.look(at(late)), Belief::Stale);
+        assert_eq!(own_pause.look(at(late)), InputAge::Stale);
         assert_eq!(own_pause.absence(), AWAY_MIN);
-        assert_eq!(own_pause.turn(at(late)), Belief::Stale, "what was queued is of unknown age, whoever asks");
-        assert_eq!(own_pause.look(at(late + 99)), Belief::Stale);
-        assert_eq!(own_pause.look(at(late + 100)), Belief::Believed);
+        assert_eq!(own_pause.turn(at(late)), InputAge::Stale, "what was queued is of unknown age, whoever asks");
+        assert_eq!(own_pause.look(at(late + 99)), InputAge::Stale);
+        assert_eq!(own_pause.look(at(late + 100)), InputAge::Fresh);
     }
 
     #[test]
     fn where_no_turn_is_expected_none_is_late() {
         let own_pause = OwnPause::new(Arc::default());
-        assert_eq!(own_pause.look(at(99_000)), Belief::Believed);
+        assert_eq!(own_pause.look(at(99_000)), InputAge::Fresh);
         own_pause.turn(at(99_000));
         own_pause.rest();
-        assert_eq!(own_pause.turn(at(199_000)), Belief::Believed);
+        assert_eq!(own_pause.turn(at(199_000)), InputAge::Fresh);
     }
 }

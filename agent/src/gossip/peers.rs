@@ -9,8 +9,8 @@
 //!
 //! `now` is an argument. Changes are kept as a set of keys instead of a queue, so a slow reader costs nothing.
 
+mod host_list;
 mod peer;
-mod roll;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -18,9 +18,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::peer::{Change, Peer, Reading};
-use self::roll::{Found, Roll};
-use super::digest_wire::is_word;
+use self::host_list::{HostIndex, HostList};
+use self::peer::{Peer, PeerChange, ReadContext};
+use super::digest_wire::is_valid_name;
 use super::publisher::is_entry;
 use crate::core::digest::Liveness;
 use crate::core::name::HostId;
@@ -31,11 +31,11 @@ use crate::storage::incarnation::INCARNATION_MAX;
 
 /// The cluster without ourselves.
 #[derive(Debug)]
-pub(super) struct Peers {
-    me: Identity,
+pub(super) struct PeerTable {
+    me: NodeIdentity,
     interval: Duration,
-    peers: Roll<Peer>,
-    changed: BTreeSet<(HostId, Change)>,
+    peers: HostList<Peer>,
+    changed: BTreeSet<(HostId, PeerChange)>,
     outnumbered_by: Option<u64>,
     /// The last address of another agent with our name.
     namesake: Option<SocketAddr>,
@@ -44,7 +44,7 @@ pub(super) struct Peers {
 
 /// One incarnation of a node. A newer one compares greater.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Identity {
+pub(super) struct NodeIdentity {
     pub(super) node: HostId,
     pub(super) incarnation: u64,
     pub(super) address: SocketAddr,
@@ -52,7 +52,7 @@ pub(super) struct Identity {
 
 /// A node's identity, borrowed from chitchat.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shown<'a> {
+pub(super) struct NodeRef<'a> {
     pub(super) node: &'a Arc<str>,
     pub(super) incarnation: u64,
     pub(super) address: SocketAddr,
@@ -60,7 +60,7 @@ pub(super) struct Shown<'a> {
 
 /// How much of a node's state is known. All fields rise within an incarnation, unless the state is resent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Progress {
+pub(super) struct NodeVersions {
     pub(super) heartbeat: u64,
     /// Version of the newest value.
     pub(super) newest: u64,
@@ -70,31 +70,31 @@ pub(super) struct Progress {
 
 /// One value published by a node.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Value<'a> {
+pub(super) struct NodeValue<'a> {
     pub(super) key: &'a str,
     pub(super) value: &'a str,
     pub(super) version: u64,
 }
 
-impl Peers {
-    pub(super) fn new(me: Identity, interval: Duration, counters: Arc<Counters>) -> Self {
+impl PeerTable {
+    pub(super) fn new(me: NodeIdentity, interval: Duration, counters: Arc<Counters>) -> Self {
         let (peers, changed) = Default::default();
         Self { me, interval, peers, changed, outnumbered_by: None, namesake: None, counters }
     }
 
     /// Forgets all peers when gossip restarts.
-    pub(super) fn begin_anew(&mut self, incarnation: u64) {
+    pub(super) fn restart(&mut self, incarnation: u64) {
         self.me.incarnation = incarnation;
         self.outnumbered_by = None;
         for (node, peer) in std::mem::take(&mut self.peers).iter() {
-            self.changed.extend(peer.said_of_services().map(|change| (node.clone(), change)));
+            self.changed.extend(peer.withdrawals().map(|change| (node.clone(), change)));
         }
     }
 
     /// Reads one node's current state. Call it for every known node, including ourselves.
-    pub(super) fn observe<'a, V>(&mut self, who: Shown<'_>, progress: Progress, values: V, now: MonoTime)
+    pub(super) fn observe<'a, V>(&mut self, who: NodeRef<'_>, progress: NodeVersions, values: V, now: MonoTime)
     where
-        V: Iterator<Item = Value<'a>>,
+        V: Iterator<Item = NodeValue<'a>>,
     {
         let counters = Arc::clone(&self.counters);
         let interval = self.interval;
@@ -110,7 +110,7 @@ impl Peers {
         } else if (before.newest, before.forgotten) != (progress.newest, progress.forgotten) {
             let resent = progress.forgotten != before.forgotten || progress.newest < before.newest;
             let known = if resent { 0 } else { before.newest };
-            let reading = Reading { known, heartbeat: progress.heartbeat, interval, now };
+            let reading = ReadContext { known, heartbeat: progress.heartbeat, interval, now };
             let changed = peer.read(values, reading, &counters);
             self.changed.extend(changed.into_iter().map(|change| (HostId::from(Arc::clone(who.node)), change)));
         }
@@ -124,7 +124,7 @@ impl Peers {
             peer.judge(now, silent_after);
             if peer.is_mute(now) || !peer.is_present {
                 let gone = std::mem::take(&mut peer.digests).into_keys();
-                changed.extend(gone.map(|service| (node.clone(), Change::Digest(service))));
+                changed.extend(gone.map(|service| (node.clone(), PeerChange::Digest(service))));
             }
             std::mem::take(&mut peer.is_present)
         });
@@ -134,7 +134,7 @@ impl Peers {
     pub(super) fn show(&self, members: &mut Vec<MemberView>, now: MonoTime) -> bool {
         let is_alike = |(member, (node, peer)): (&mut MemberView, &(HostId, Peer))| {
             member.heard = peer.silence(now);
-            member.node == *node && peer.is_as_in(member)
+            member.node == *node && peer.matches_view(member)
         };
         let changed = members.len() != self.peers.len() || !members.iter_mut().zip(self.peers.iter()).all(is_alike);
         if changed {
@@ -147,31 +147,31 @@ impl Peers {
     pub(super) fn next_change(&mut self, now: MonoTime) -> Option<GossipNews> {
         while let Some((node, change)) = self.changed.first() {
             let news = match (change, self.peers.get(node)) {
-                (Change::Host, peer) => peer.and_then(|peer| peer.said(node)),
-                (Change::Keys, peer) => {
+                (PeerChange::Host, peer) => peer.and_then(|peer| peer.status_news(node)),
+                (PeerChange::Keys, peer) => {
                     peer.and_then(|peer| peer.keys.clone()).map(|word| GossipNews::Keys { host: node.clone(), word })
                 }
-                (Change::Order(subject), peer) => peer.and_then(|peer| peer.ordered(subject, now)),
-                (Change::Pings(service), peer) => Some(GossipNews::Pings {
+                (PeerChange::Order(subject), peer) => peer.and_then(|peer| peer.ordered(subject, now)),
+                (PeerChange::Pings(service), peer) => Some(GossipNews::Pings {
                     host: node.clone(),
                     service: service.clone(),
                     pings: peer.and_then(|peer| peer.pings.get(service).copied()),
                 }),
-                (Change::Waits, peer) => Some(GossipNews::Waits {
+                (PeerChange::Waits, peer) => Some(GossipNews::Waits {
                     host: node.clone(),
                     waits: peer.map(|peer| peer.waits.clone()).unwrap_or_default(),
                 }),
-                (Change::Proxies, peer) => Some(GossipNews::Proxies {
+                (PeerChange::Proxies, peer) => Some(GossipNews::Proxies {
                     host: node.clone(),
                     proxies: peer.map(|peer| peer.proxies.clone()).unwrap_or_default(),
                 }),
-                (Change::Drill, peer) => {
+                (PeerChange::Drill, peer) => {
                     Some(GossipNews::Drill { host: node.clone(), word: peer.and_then(|peer| peer.drill.clone()) })
                 }
-                (Change::Checks, peer) => {
+                (PeerChange::Checks, peer) => {
                     Some(GossipNews::Checks { host: node.clone(), marks: peer.map(Peer::checks).unwrap_or_default() })
                 }
-                (Change::Digest(service), peer) => Some(
+                (PeerChange::Digest(service), peer) => Some(
                     peer.and_then(|peer| peer.heard(node, service, now))
                         .unwrap_or_else(|| GossipNews::Withdrawn { host: node.clone(), service: service.clone() }),
                 ),
@@ -185,24 +185,26 @@ impl Peers {
     }
 
     /// Whether a pending change is urgent: a host that just entered an opening, an override, keys or a drill.
-    pub(super) fn hears_what_presses(&self, now: MonoTime) -> bool {
+    pub(super) fn has_urgent_change(&self, now: MonoTime) -> bool {
         self.changed.iter().any(|(node, change)| match (change, self.peers.get(node)) {
-            (Change::Digest(service), Some(peer)) => {
-                let said = peer.digests.get(service).and_then(|newest| newest.untold.as_ref());
+            (PeerChange::Digest(service), Some(peer)) => {
+                let said = peer.digests.get(service).and_then(|newest| newest.pending.as_ref());
                 said.is_some_and(|said| is_entry(&said.digest, said.age(now)))
             }
-            (Change::Order(_) | Change::Keys | Change::Drill, _) => true,
+            (PeerChange::Order(_) | PeerChange::Keys | PeerChange::Drill, _) => true,
             _ => false,
         })
     }
 
-    /// Marks the result of [`Peers::next_change`] as delivered.
-    pub(super) fn told(&mut self) {
+    /// Marks the result of [`PeerTable::next_change`] as delivered.
+    pub(super) fn mark_delivered(&mut self) {
         let Some((node, change)) = self.changed.pop_first() else { return };
         let Some(peer) = self.peers.get_mut(&node) else { return };
         match change {
-            Change::Order(subject) => drop(peer.orders.remove(&subject)),
-            Change::Digest(service) => drop(peer.digests.get_mut(&service).and_then(|newest| newest.untold.take())),
+            PeerChange::Order(subject) => drop(peer.orders.remove(&subject)),
+            PeerChange::Digest(service) => {
+                drop(peer.digests.get_mut(&service).and_then(|newest| newest.pending.take()))
+            }
             _ => {}
         }
     }
@@ -213,7 +215,7 @@ impl Peers {
     }
 
     /// Returns the live peers whose cluster-wide settings differ from `ours`, with their values.
-    pub(super) fn set_otherwise(&self, ours: &str) -> Vec<(HostId, Arc<str>)> {
+    pub(super) fn differing_settings(&self, ours: &str) -> Vec<(HostId, Arc<str>)> {
         let live = self.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::Live);
         let theirs = live.filter_map(|(node, peer)| Some((node.clone(), peer.settings.clone()?)));
         theirs.filter(|(_, theirs)| **theirs != *ours).collect()
@@ -230,29 +232,29 @@ impl Peers {
     }
 
     /// Finds or adds the peer. Returns `None` for our own name, an outdated incarnation, a bad name or a full table.
-    fn present(&mut self, who: Shown<'_>, now: MonoTime) -> Option<&mut Peer> {
-        let place = match self.peers.find(who.node) {
-            Found::At(place) => place,
-            Found::Missing(_) if **who.node == *self.me.node.as_str() => {
+    fn present(&mut self, who: NodeRef<'_>, now: MonoTime) -> Option<&mut Peer> {
+        let index = match self.peers.find(who.node) {
+            HostIndex::At(index) => index,
+            HostIndex::Missing(_) if **who.node == *self.me.node.as_str() => {
                 self.meet_namesake(who);
                 return None;
             }
-            Found::Missing(place) if self.peers.len() < PEERS_MAX && is_word(who.node) => {
-                self.peers.insert(place, HostId::from(Arc::clone(who.node)), Peer::new(who, now));
-                place
+            HostIndex::Missing(index) if self.peers.len() < PEERS_MAX && is_valid_name(who.node) => {
+                self.peers.insert(index, HostId::from(Arc::clone(who.node)), Peer::new(who, now));
+                index
             }
-            Found::Missing(_) => {
+            HostIndex::Missing(_) => {
                 self.counters.gossip_beyond_limits.one();
                 return None;
             }
         };
-        let (node, peer) = self.peers.meet(place);
+        let (node, peer) = self.peers.visit(index);
         match (peer.incarnation, peer.address).cmp(&(who.incarnation, who.address)) {
             Ordering::Greater => return None,
             Ordering::Equal => {}
             Ordering::Less => {
                 let former = std::mem::replace(peer, Peer::new(who, now));
-                self.changed.extend(former.said_of_services().map(|change| (node.clone(), change)));
+                self.changed.extend(former.withdrawals().map(|change| (node.clone(), change)));
             }
         }
         if !node.shares(who.node) {
@@ -263,7 +265,7 @@ impl Peers {
     }
 
     /// Handles a node with our name: ourselves, a previous incarnation, or an agent to outnumber.
-    fn meet_namesake(&mut self, who: Shown<'_>) {
+    fn meet_namesake(&mut self, who: NodeRef<'_>) {
         let is_me = (who.incarnation, who.address) == (self.me.incarnation, self.me.address);
         if !is_me && (self.me.incarnation..=INCARNATION_MAX).contains(&who.incarnation) {
             self.outnumbered_by = self.outnumbered_by.max(Some(who.incarnation));

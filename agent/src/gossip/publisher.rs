@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use breaker_client::wire::ProxyState;
 
-use self::each::Each;
+use self::each::TrackedMap;
 use self::host::{HostWriting, Need};
 use self::orders::OrderWriting;
-use super::coarse::Coarse;
+use super::host_status::RoundedStatus;
 use super::pings::lists;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Spans;
@@ -38,18 +38,18 @@ use crate::seal::keyring::KeysWord;
 /// The values to publish, and those already written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Publisher {
-    wanted: BTreeMap<ServiceName, Wanted>,
-    written: BTreeMap<ServiceName, Written>,
+    wanted: BTreeMap<ServiceName, WantedDigest>,
+    written: BTreeMap<ServiceName, WrittenDigest>,
     host: HostWriting,
     orders: OrderWriting,
-    settings: Once<Arc<str>>,
-    keys: Once<KeysWord>,
-    pings: Each<ServiceName, Pings>,
+    settings: TrackedValue<Arc<str>>,
+    keys: TrackedValue<KeysWord>,
+    pings: TrackedMap<ServiceName, Pings>,
     /// Lists of what this host pings.
-    checks: Each<usize, Vec<u8>>,
-    proxies: Once<BTreeMap<ProxyKind, ProxyState>>,
-    waits: Once<Waits>,
-    drill: Once<Option<DrillStatus>>,
+    checks: TrackedMap<usize, Vec<u8>>,
+    proxies: TrackedValue<BTreeMap<ProxyKind, ProxyState>>,
+    waits: TrackedValue<Waits>,
+    drill: TrackedValue<Option<DrillStatus>>,
     /// When the last writes were made, the newest last.
     recent: VecDeque<MonoTime>,
     /// When counts alone were last written.
@@ -58,7 +58,7 @@ pub(super) struct Publisher {
 
 /// A value that is written whenever it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Once<T> {
+struct TrackedValue<T> {
     wanted: Option<T>,
     written: Option<T>,
 }
@@ -66,12 +66,18 @@ struct Once<T> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Write {
     /// A digest, and how long ago it was made.
-    Digest { digest: FailureDigest, held: Duration },
+    Digest {
+        digest: FailureDigest,
+        held: Duration,
+    },
     /// Withdraws a service's failure digest.
     Delete(ServiceName),
-    Host(Coarse),
+    Host(RoundedStatus),
     /// A cluster-wide override, and its age.
-    Order { order: Order, held: Duration },
+    Order {
+        order: Order,
+        held: Duration,
+    },
     /// Stops relaying an override.
     DropOrder(Subject),
     Keys(KeysWord),
@@ -89,7 +95,7 @@ pub(super) enum Write {
 
 impl Write {
     /// Whether peers should get it before the next turn: entry into an opening, an override, keys or a drill.
-    pub(super) fn is_pressing(&self) -> bool {
+    pub(super) fn is_urgent(&self) -> bool {
         match self {
             Self::Digest { digest, held } => is_entry(digest, *held),
             Self::Order { .. } | Self::Keys(_) | Self::Drill(_) => true,
@@ -100,7 +106,7 @@ impl Write {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Wanted {
+struct WantedDigest {
     digest: FailureDigest,
     /// When it was made.
     made: MonoTime,
@@ -109,9 +115,9 @@ struct Wanted {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Written {
+struct WrittenDigest {
     decisive: Decisive,
-    counts: Counts,
+    counts: DigestCounts,
     entered: MonoTime,
     at: MonoTime,
 }
@@ -126,7 +132,7 @@ struct Decisive {
 
 /// The fields that change with every call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Counts {
+struct DigestCounts {
     total: u64,
     failed: u64,
     spans: Spans,
@@ -136,7 +142,7 @@ struct Counts {
 impl Publisher {
     /// Sets the values to publish. Returns the number of services left out.
     pub(super) fn want(&mut self, published: &Published, now: MonoTime) -> usize {
-        self.host.want(Coarse::of(&published.host));
+        self.host.want(RoundedStatus::of(&published.host));
         self.orders.want(&published.orders, now);
         self.settings.wanted = Some(Arc::clone(&published.settings)).filter(|settings| !settings.is_empty());
         self.pings.wanted.clone_from(&published.pings);
@@ -151,7 +157,7 @@ impl Publisher {
         let chosen = self.choose(published);
         let left_out = published.digests.len() - chosen.len();
         let entered = |digest: &FailureDigest| now.since(MonoTime::START).saturating_sub(digest.age);
-        let wanted = |digest: &FailureDigest| Wanted {
+        let wanted = |digest: &FailureDigest| WantedDigest {
             digest: digest.clone(),
             made: now,
             entered: MonoTime::START + entered(digest),
@@ -174,7 +180,7 @@ impl Publisher {
             .or_else(|| self.host_if(Need::Urgent, now))
             .or_else(|| self.pings.next().map(|(service, pings)| Write::Pings(service, pings)))
             .or_else(|| self.withdrawal())
-            .or_else(|| self.telling(now));
+            .or_else(|| self.next_digest(now));
         let write = write
             .or_else(|| self.host_if(Need::Regular, now))
             .or_else(|| self.checks.next().map(|(list, marks)| Write::Checks(list, marks.unwrap_or_default())))
@@ -189,14 +195,14 @@ impl Publisher {
     }
 
     /// Forgets what was written, for a new incarnation.
-    pub(super) fn begin_anew(&mut self, now: MonoTime) {
+    pub(super) fn restart(&mut self, now: MonoTime) {
         self.written.clear();
-        self.host.begin_anew(now);
-        self.orders.begin_anew();
+        self.host.restart(now);
+        self.orders.restart();
         self.settings.written = None;
         self.keys.written = None;
-        self.pings.begin_anew();
-        self.checks.begin_anew();
+        self.pings.restart();
+        self.checks.restart();
         self.proxies.written = None;
         self.waits.written = None;
         self.drill.written = None;
@@ -212,21 +218,25 @@ impl Publisher {
         Some(Write::Delete(gone))
     }
 
-    fn telling(&mut self, now: MonoTime) -> Option<Write> {
-        let urgency = |(service, wanted): (&ServiceName, &Wanted)| {
+    fn next_digest(&mut self, now: MonoTime) -> Option<Write> {
+        let urgency = |(service, wanted): (&ServiceName, &WantedDigest)| {
             let class = wanted.urgency(self.written.get(service), now)?;
             Some((class, service.clone()))
         };
         let (urgency, service) = self.wanted.iter().filter_map(urgency).min()?;
-        if matches!(urgency, Urgency::Counts { .. }) {
+        if matches!(urgency, WritePriority::DigestCounts { .. }) {
             if self.counted.is_some_and(|last| now.since(last) < COUNTS_PAUSE) {
                 return None;
             }
             self.counted = Some(now);
         }
-        let Wanted { digest, made, entered } = self.wanted.get(&service)?;
-        let written =
-            Written { decisive: Decisive::of(digest), counts: Counts::of(digest), entered: *entered, at: now };
+        let WantedDigest { digest, made, entered } = self.wanted.get(&service)?;
+        let written = WrittenDigest {
+            decisive: Decisive::of(digest),
+            counts: DigestCounts::of(digest),
+            entered: *entered,
+            at: now,
+        };
         self.written.insert(service, written);
         Some(Write::Digest { digest: digest.clone(), held: now.since(*made) })
     }
@@ -243,13 +253,13 @@ impl Publisher {
     }
 }
 
-impl<T> Default for Once<T> {
+impl<T> Default for TrackedValue<T> {
     fn default() -> Self {
         Self { wanted: None, written: None }
     }
 }
 
-impl<T: Clone + PartialEq> Once<T> {
+impl<T: Clone + PartialEq> TrackedValue<T> {
     /// Returns the value if it changed, and marks it as written.
     fn next(&mut self) -> Option<T> {
         let word = self.wanted.clone().filter(|word| self.written.as_ref() != Some(word))?;
@@ -260,24 +270,24 @@ impl<T: Clone + PartialEq> Once<T> {
 
 /// The smallest goes first: state changes, then counts by when they were last written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Urgency {
+enum WritePriority {
     /// New services first, then the stalest, so that states that change every second do not starve the rest.
     State {
         written: Option<MonoTime>,
     },
-    Counts {
+    DigestCounts {
         written: MonoTime,
     },
 }
 
-impl Wanted {
-    fn urgency(&self, written: Option<&Written>, now: MonoTime) -> Option<Urgency> {
-        let Some(written) = written else { return Some(Urgency::State { written: None }) };
+impl WantedDigest {
+    fn urgency(&self, written: Option<&WrittenDigest>, now: MonoTime) -> Option<WritePriority> {
+        let Some(written) = written else { return Some(WritePriority::State { written: None }) };
         if Decisive::of(&self.digest) != written.decisive || self.entered.since(written.entered) >= REENTRY {
-            return Some(Urgency::State { written: Some(written.at) });
+            return Some(WritePriority::State { written: Some(written.at) });
         }
-        let is_due = Counts::of(&self.digest) != written.counts && now.since(written.at) >= COUNTS_EVERY;
-        is_due.then_some(Urgency::Counts { written: written.at })
+        let is_due = DigestCounts::of(&self.digest) != written.counts && now.since(written.at) >= COUNTS_EVERY;
+        is_due.then_some(WritePriority::DigestCounts { written: written.at })
     }
 }
 
@@ -289,7 +299,7 @@ impl Decisive {
     }
 }
 
-impl Counts {
+impl DigestCounts {
     fn of(digest: &FailureDigest) -> Self {
         let FailureDigest { total, failed, spans, flags, .. } = *digest;
         Self { total, failed, spans, is_wanted: flags.wanted }

@@ -17,7 +17,7 @@ pub(super) struct Restarts {
 impl Restarts {
     /// Returns the backoff after an incarnation that ran for `lived`.
     pub(super) fn after_death(&mut self, lived: Duration) -> Duration {
-        if lived >= HEALTHY_LIFE {
+        if lived >= HEALTHY_UPTIME {
             self.deaths_in_a_row = 0;
         }
         let doublings = self.deaths_in_a_row.min(16);
@@ -42,7 +42,7 @@ impl Restarts {
 }
 
 /// An incarnation that runs this long resets the backoff.
-const HEALTHY_LIFE: Duration = Duration::from_secs(60);
+const HEALTHY_UPTIME: Duration = Duration::from_secs(60);
 
 /// The first backoff: long enough for a burst of bad input to pass, and well under the second in which peers miss us.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -74,9 +74,9 @@ mod tests {
     fn a_healthy_life_is_followed_by_a_short_pause() {
         let mut restarts = Restarts::default();
         for _ in 0..5 {
-            restarts.after_death(HEALTHY_LIFE - Duration::from_nanos(1));
+            restarts.after_death(HEALTHY_UPTIME - Duration::from_nanos(1));
         }
-        assert_eq!(restarts.after_death(HEALTHY_LIFE), PAUSE_MIN);
+        assert_eq!(restarts.after_death(HEALTHY_UPTIME), PAUSE_MIN);
     }
 
     #[test]

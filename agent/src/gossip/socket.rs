@@ -12,14 +12,14 @@ use chitchat::{ChitchatMessage, Deserializable, Serializable};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 
-use super::compact::{grow, shrink};
-use super::own_pause::{Belief, OwnPause};
+use super::compact::{compress, decompress};
+use super::own_pause::{InputAge, OwnPause};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
 use crate::seal::{Plane, Received, Refusal, SealedTransport};
 
 /// Hands one socket to chitchat, once.
-pub(super) struct Doorway {
+pub(super) struct ChitchatTransport {
     socket: Mutex<Option<SealedSocket>>,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Inbound {
 }
 
 /// Reads the transport and routes each message to its plane's inbox.
-pub(super) struct Pump {
+pub(super) struct Demultiplexer {
     pub(super) transport: Arc<SealedTransport>,
     /// `None` where there is no state plane.
     pub(super) state: Option<mpsc::Sender<Received>>,
@@ -52,13 +52,13 @@ pub(super) struct Pump {
     pub(super) counters: Arc<Counters>,
 }
 
-impl Pump {
+impl Demultiplexer {
     /// Runs until an inbox closes.
     pub(super) async fn run(self) {
         loop {
             let received = self.transport.receive().await;
             let now = self.transport.now();
-            if self.own_pause.look(now) == Belief::Stale {
+            if self.own_pause.look(now) == InputAge::Stale {
                 self.counters.gossip_away_dropped.one();
             } else if self.hand_on(received, now).is_err() {
                 return;
@@ -66,7 +66,7 @@ impl Pump {
         }
     }
 
-    fn hand_on(&self, received: Received, at: MonoTime) -> Result<(), Unread> {
+    fn hand_on(&self, received: Received, at: MonoTime) -> Result<(), InboxClosed> {
         match (received.plane, &self.state) {
             (Plane::Alert, _) => self.handed(&self.alert.try_send(Inbound { received, at })),
             (Plane::Question, _) => self.handed(&self.question.try_send(Inbound { received, at })),
@@ -78,28 +78,28 @@ impl Pump {
         }
     }
 
-    fn handed<T>(&self, result: &Result<(), TrySendError<T>>) -> Result<(), Unread> {
+    fn handed<T>(&self, result: &Result<(), TrySendError<T>>) -> Result<(), InboxClosed> {
         match result {
             Ok(()) => Ok(()),
             Err(TrySendError::Full(_)) => {
                 self.counters.gossip_inbox_full.one();
                 Ok(())
             }
-            Err(TrySendError::Closed(_)) => Err(Unread),
+            Err(TrySendError::Closed(_)) => Err(InboxClosed),
         }
     }
 }
 
-struct Unread;
+struct InboxClosed;
 
-impl Doorway {
+impl ChitchatTransport {
     pub(super) fn new(socket: SealedSocket) -> Self {
         Self { socket: Mutex::new(Some(socket)) }
     }
 }
 
 #[async_trait]
-impl Transport for Doorway {
+impl Transport for ChitchatTransport {
     /// Ignores the address, because the transport is already bound.
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let socket = self.socket.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -112,12 +112,12 @@ impl Socket for SealedSocket {
     /// Never fails: an unsent message counts as lost, and gossip retries anyway.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         // After a pause chitchat makes up for the turns it missed, all in a moment.
-        if self.own_pause.look(self.transport.now()) == Belief::Stale {
+        if self.own_pause.look(self.transport.now()) == InputAge::Stale {
             self.counters.gossip_away_unsent.one();
             return Ok(());
         }
         let ends_exchange = matches!(message, ChitchatMessage::Ack { .. });
-        let refused = self.transport.send(Plane::State, to, &shrink(&message.serialize_to_vec())).await.is_err();
+        let refused = self.transport.send(Plane::State, to, &compress(&message.serialize_to_vec())).await.is_err();
         if ends_exchange && !refused {
             self.exchanges.send_modify(|ended| *ended += 1);
         }
@@ -153,7 +153,7 @@ fn other_cluster(message: &ChitchatMessage, ours: &str) -> Option<Option<String>
 
 /// Decodes a message, rejecting trailing bytes.
 fn read(small: &[u8]) -> Option<ChitchatMessage> {
-    let message = grow(small).ok()?;
+    let message = decompress(small).ok()?;
     let mut bytes = message.as_slice();
     ChitchatMessage::deserialize(&mut bytes).ok().filter(|_| bytes.is_empty())
 }

@@ -22,7 +22,7 @@ use tokio_io_timeout::TimeoutStream;
 use tokio_util::sync::CancellationToken;
 use tower_service::Service;
 
-use super::rights::Keeper;
+use super::rights::Authenticator;
 use crate::socket::listener::{Listener, Stream};
 
 impl Stream for TcpStream {}
@@ -38,7 +38,12 @@ impl Listener for TcpListener {
 }
 
 /// Serves what the listener hands out, until told to stop.
-pub(super) async fn serve<L: Listener>(mut listener: L, keeper: Arc<Keeper>, app: Router, stop: &CancellationToken) {
+pub(super) async fn serve<L: Listener>(
+    mut listener: L,
+    authenticator: Arc<Authenticator>,
+    app: Router,
+    stop: &CancellationToken,
+) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -52,7 +57,7 @@ pub(super) async fn serve<L: Listener>(mut listener: L, keeper: Arc<Keeper>, app
             accepted = listener.accept() => match accepted {
                 Ok((stream, _uid)) if connections.len() >= CONNECTIONS_MAX => refuse(stream),
                 Ok((stream, uid)) => {
-                    connections.spawn(converse(stream, uid, keeper.clone(), app.clone(), stop.clone()));
+                    connections.spawn(converse(stream, uid, authenticator.clone(), app.clone(), stop.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept HTTP connections; trying again");
@@ -65,12 +70,18 @@ pub(super) async fn serve<L: Listener>(mut listener: L, keeper: Arc<Keeper>, app
     timeout(DRAIN_MAX, async { while connections.join_next().await.is_some() {} }).await.ok();
 }
 
-async fn converse<S: Stream>(stream: S, uid: Option<u32>, keeper: Arc<Keeper>, app: Router, stop: CancellationToken) {
+async fn converse<S: Stream>(
+    stream: S,
+    uid: Option<u32>,
+    authenticator: Arc<Authenticator>,
+    app: Router,
+    stop: CancellationToken,
+) {
     let answer = service_fn(|request: hyper::Request<Incoming>| {
-        let (keeper, mut app) = (keeper.clone(), app.clone());
+        let (authenticator, mut app) = (authenticator.clone(), app.clone());
         async move {
             let mut request = request.map(Body::new);
-            let answer: Response = match keeper.admit(&request, uid) {
+            let answer: Response = match authenticator.admit(&request, uid) {
                 Ok(asker) => {
                     request.extensions_mut().insert(asker);
                     app.call(request).await.unwrap_or_else(|never| match never {})

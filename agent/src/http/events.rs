@@ -19,14 +19,14 @@ use breaker_client::wire::{Event, EventId, PastEvent};
 use futures_util::{Stream, stream};
 use tokio::time::sleep;
 
-use super::carried::{json, query};
-use super::desk::Desk;
+use super::context::ApiContext;
 use super::documents::{Since, wall_clock};
+use super::payload::{json, query};
 use super::problem::Problem;
 use super::rights::Asker;
 
 pub(super) async fn events(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     headers: HeaderMap,
     since: Result<Query<Since>, QueryRejection>,
@@ -45,12 +45,12 @@ pub(super) async fn events(
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(Problem::invalid(format!("limit is {limit}, expected 1 to {LIMIT_MAX}")));
     }
-    let page = desk.events(asker, service.as_deref(), (after, within_ms), limit).await?;
+    let page = context.events(asker, service.as_deref(), after, within_ms, limit).await?;
     if !streams {
         return json(&EventsDocument::new(&page, wall_clock()));
     }
     let missed = if after.is_some() { page.missed } else { 0 };
-    let reader = Reader { desk, asker, service, upto: page.upto, waiting: page.events.into(), missed };
+    let reader = EventStream { context, asker, service, upto: page.upto, waiting: page.events.into(), missed };
     Ok(Sse::new(reader.lines()).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
 }
 
@@ -59,8 +59,8 @@ fn accepts_stream(header: &HeaderValue) -> bool {
 }
 
 /// The state of one event stream.
-struct Reader {
-    desk: Desk,
+struct EventStream {
+    context: ApiContext,
     asker: Asker,
     service: Option<String>,
     /// The last event fetched, including those in `waiting`.
@@ -70,7 +70,7 @@ struct Reader {
     missed: u64,
 }
 
-impl Reader {
+impl EventStream {
     fn lines(self) -> impl Stream<Item = Result<Line, Infallible>> {
         stream::unfold(self, |mut reader| async move {
             let past = reader.next().await?;
@@ -91,13 +91,13 @@ impl Reader {
             if let Some(event) = self.waiting.pop_front() {
                 return Some(event);
             }
-            if self.desk.happened.borrow_and_update().to_owned() <= self.upto.number {
+            if self.context.happened.borrow_and_update().to_owned() <= self.upto.number {
                 tokio::select! {
-                    () = self.desk.stop.cancelled() => return None,
-                    changed = self.desk.happened.changed() => changed.ok()?,
+                    () = self.context.stop.cancelled() => return None,
+                    changed = self.context.happened.changed() => changed.ok()?,
                 }
             }
-            let asked = self.desk.events(self.asker, self.service.as_deref(), (Some(self.upto), None), LIMIT).await;
+            let asked = self.context.events(self.asker, self.service.as_deref(), Some(self.upto), None, LIMIT).await;
             let Ok(page) = asked else {
                 sleep(BUSY_PAUSE).await;
                 continue;

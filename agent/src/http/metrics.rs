@@ -21,18 +21,21 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use tokio::sync::mpsc;
 
-use super::desk::Desk;
+use super::context::ApiContext;
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
 use crate::history::measures::{CAUSES, FALLBACKS, Measures, STATES};
 
-pub(super) async fn metrics(State(desk): State<Desk>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
+pub(super) async fn metrics(
+    State(context): State<ApiContext>,
+    Extension(asker): Extension<Asker>,
+) -> Result<Answer, Problem> {
     let request = Request::Status { service: None, after: None, limit: 1, peers: WithPeers::No };
     let scrape = Scrape {
-        agent: desk.status(asker, request).await?,
-        members: desk.members(asker).await?,
-        services: desk.measures().await?,
+        agent: context.status(asker, request).await?,
+        members: context.members(asker).await?,
+        services: context.measures().await?,
     };
     let (to, from) = mpsc::channel(PIECES);
     tokio::task::spawn_blocking(move || {

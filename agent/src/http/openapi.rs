@@ -7,9 +7,9 @@ use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
 
-use super::carried::json as answer;
 use super::documents::{Acquire, ChangeKeys, Members, Operate, PastOf, Report, ServicesQuery, Settings, Since};
 use super::overview::Overview;
+use super::payload::json as answer;
 use super::problem::Problem;
 
 pub(super) async fn document() -> Result<Answer, Problem> {

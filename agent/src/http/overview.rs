@@ -10,8 +10,8 @@ use breaker_client::wire::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::carried::{apart, json};
-use super::desk::Desk;
+use super::context::ApiContext;
+use super::payload::{json, off_thread};
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::history::measures::Measures;
@@ -71,10 +71,13 @@ struct Service {
     spared: f64,
 }
 
-pub(super) async fn overview(State(desk): State<Desk>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
+pub(super) async fn overview(
+    State(context): State<ApiContext>,
+    Extension(asker): Extension<Asker>,
+) -> Result<Answer, Problem> {
     let request = Request::Status { service: None, after: None, limit: 1, peers: WithPeers::No };
-    let agent = desk.status(asker, request).await?.agent;
-    let members = desk.members(asker).await?;
+    let agent = context.status(asker, request).await?.agent;
+    let members = context.members(asker).await?;
     let overview = Overview {
         agent: Agent {
             node: agent.node,
@@ -85,11 +88,11 @@ pub(super) async fn overview(State(desk): State<Desk>, Extension(asker): Extensi
             sick: agent.sick,
         },
         members: Members::of(&members),
-        notices: desk.notices(asker).await?,
-        proxies: desk.mesh(asker, None).await?.proxies,
-        services: desk.measures().await?.iter().filter(|service| service.is_used()).map(Service::of).collect(),
+        notices: context.notices(asker).await?,
+        proxies: context.mesh(asker, None).await?.proxies,
+        services: context.measures().await?.iter().filter(|service| service.is_used()).map(Service::of).collect(),
     };
-    apart(move || json(&overview)).await
+    off_thread(move || json(&overview)).await
 }
 
 impl Members {

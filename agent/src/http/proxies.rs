@@ -10,8 +10,8 @@
 //!
 //! Envoy also checks each instance's health here, and reports outcomes (`envoy_log`).
 
+mod envoy_log;
 mod otlp;
-mod told;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -25,7 +25,7 @@ use axum::response::{IntoResponse, Response as Answer};
 use breaker_client::wire::{Hold, Permit, Pick, Request, Response, State as ServiceState, WithPeers};
 use serde::Deserialize;
 
-use super::desk::Desk;
+use super::context::ApiContext;
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
@@ -33,7 +33,7 @@ use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
 use crate::mail::{Guidance, ProxyKind};
 
-pub(super) use told::{LOGS_MAX, listen};
+pub(super) use envoy_log::{LOGS_MAX, listen};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -44,45 +44,45 @@ pub(super) enum Proxy {
 
 /// Whether the proxy's log reports the outcomes of permitted calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcomes {
-    Told,
+enum OutcomeReporting {
+    Reported,
     Unknown,
 }
 
 /// Decides on a call whose outcome will be reported.
 pub(super) async fn acquire(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     Path(proxy): Path<Proxy>,
     headers: HeaderMap,
 ) -> Result<Answer, Problem> {
-    admit(&desk, proxy, service(asker, &headers)?, Outcomes::Told).await
+    admit(&context, proxy, service(asker, &headers)?, OutcomeReporting::Reported).await
 }
 
 /// Decides on a call whose outcome will not be reported.
 pub(super) async fn ask(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     Path(proxy): Path<Proxy>,
     headers: HeaderMap,
 ) -> Result<Answer, Problem> {
-    admit(&desk, proxy, service(asker, &headers)?, Outcomes::Unknown).await
+    admit(&context, proxy, service(asker, &headers)?, OutcomeReporting::Unknown).await
 }
 
 /// Answers Envoy's health check of an instance. Only the instance's own state counts, because its parents refuse calls
 /// before Envoy picks one. During probing and the ramp the answer is healthy, not degraded: Envoy sends a degraded
 /// instance nothing while most others are healthy, so it would never be probed.
 pub(super) async fn health(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     headers: HeaderMap,
 ) -> Result<&'static str, Problem> {
     let service = service(asker, &headers)?;
     // Asking for guidance counts as demand. Without it nobody would probe an instance that gets no calls.
-    let is_refused = desk.guide(ProxyKind::Envoy, service).await?.is_some_and(|guidance| guidance.refusal.is_some());
+    let is_refused = context.guide(ProxyKind::Envoy, service).await?.is_some_and(|guidance| guidance.refusal.is_some());
     if is_refused {
         let one = Request::Status { service: Some(service.to_owned()), after: None, limit: 1, peers: WithPeers::No };
-        let page = desk.status(asker, one).await?;
+        let page = context.status(asker, one).await?;
         let state = page.services.first().map(|service| service.state);
         if matches!(state, Some(ServiceState::Open | ServiceState::ForcedOpen)) {
             return Err(unserved("calls to this instance are refused"));
@@ -93,16 +93,21 @@ pub(super) async fn health(
 
 /// Receives Envoy's access log.
 pub(super) async fn log(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     records: Result<Bytes, BytesRejection>,
 ) -> Result<StatusCode, Problem> {
     let records = records.map_err(|wrong| Problem::new(wrong.status(), "invalid_argument", wrong.body_text()))?;
-    desk.envoy_log.try_send(records).map_err(|_full| Problem::busy())?;
+    context.envoy_log.try_send(records).map_err(|_full| Problem::busy())?;
     Ok(StatusCode::OK)
 }
 
-async fn admit(desk: &Desk, proxy: Proxy, service: &str, outcomes: Outcomes) -> Result<Answer, Problem> {
-    let Some(Guidance { state, refusal, .. }) = desk.guide(proxy.kind(), service).await? else {
+async fn admit(
+    context: &ApiContext,
+    proxy: Proxy,
+    service: &str,
+    outcomes: OutcomeReporting,
+) -> Result<Answer, Problem> {
+    let Some(Guidance { state, refusal, .. }) = context.guide(proxy.kind(), service).await? else {
         return Ok(proxy.allows(None));
     };
     match state {
@@ -110,23 +115,23 @@ async fn admit(desk: &Desk, proxy: Proxy, service: &str, outcomes: Outcomes) -> 
             return Ok(proxy.allows(None));
         }
         // It would be a probe; or it goes whatever the state is, because the policy does not enforce that.
-        StateKind::Open | StateKind::HalfOpen if outcomes == Outcomes::Unknown && refusal.is_none() => {
-            let policy = ServiceName::parse(service).map(|name| desk.config.borrow().policy_of(&name));
+        StateKind::Open | StateKind::HalfOpen if outcomes == OutcomeReporting::Unknown && refusal.is_none() => {
+            let policy = ServiceName::parse(service).map(|name| context.config.borrow().policy_of(&name));
             let is_probe = policy.is_ok_and(|policy| policy.enforce == Rate::ALL);
             return Ok(if is_probe { proxy.refuses(None) } else { proxy.allows(None) });
         }
         _ => {}
     }
     // The permit belongs to the agent's user, because the proxy carries calls of all users.
-    let asker = Asker(desk.uid);
+    let asker = Asker(context.uid);
     let (hold, pick) = (Hold::Detached, Pick::Agent);
     let acquire = Request::Acquire { service: service.to_owned(), timeout_us: None, hold, pick };
-    match (desk.ask(asker, acquire).await, outcomes) {
-        (Ok(Response::Granted(Permit { id, .. })), Outcomes::Told) => Ok(proxy.allows(id)),
-        (Ok(Response::Granted(Permit { id, .. })), Outcomes::Unknown) => {
+    match (context.ask(asker, acquire).await, outcomes) {
+        (Ok(Response::Granted(Permit { id, .. })), OutcomeReporting::Reported) => Ok(proxy.allows(id)),
+        (Ok(Response::Granted(Permit { id, .. })), OutcomeReporting::Unknown) => {
             // The call has counted towards the ramp's share, and no outcome will follow.
             if let Some(permit) = id {
-                desk.ask(asker, Request::Cancel { permit }).await.ok();
+                context.ask(asker, Request::Cancel { permit }).await.ok();
             }
             Ok(proxy.allows(None))
         }

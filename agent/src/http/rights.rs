@@ -21,7 +21,7 @@ pub(super) struct Asker(pub(super) Option<u32>);
 
 /// The kind of listener that a request arrived on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Door {
+pub(super) enum ListenerKind {
     /// The Unix socket.
     Socket,
     /// An address that only this host reaches.
@@ -36,20 +36,20 @@ pub struct Token(Arc<str>);
 
 /// Authenticates the requests of one listener.
 #[derive(Debug)]
-pub(super) struct Keeper {
-    pub(super) door: Door,
+pub(super) struct Authenticator {
+    pub(super) door: ListenerKind,
     pub(super) token: Option<Token>,
     /// The user whose rights the token grants.
     pub(super) uid: Option<u32>,
 }
 
-impl Keeper {
+impl Authenticator {
     /// Identifies the requester, or rejects the request.
     pub(super) fn admit<B>(&self, request: &Request<B>, uid: Option<u32>) -> Result<Asker, Problem> {
-        if self.door == Door::Socket {
+        if self.door == ListenerKind::Socket {
             return Ok(Asker(uid));
         }
-        if self.door == Door::Loopback && !names_loopback(request) {
+        if self.door == ListenerKind::Loopback && !names_loopback(request) {
             let detail = "ask by an address or by localhost: another name may be a trick of a page in your browser";
             return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, "foreign_host", detail));
         }
@@ -119,14 +119,20 @@ const TOKEN_MAX: usize = 4_096;
 mod tests {
     use super::*;
 
-    fn admitted(door: Door, token: Option<&str>, method: &str, headers: &[(&str, &str)]) -> Result<Option<u32>, u16> {
+    fn admitted(
+        door: ListenerKind,
+        token: Option<&str>,
+        method: &str,
+        headers: &[(&str, &str)],
+    ) -> Result<Option<u32>, u16> {
         let token = token.map(|token| Token::read(token).unwrap());
         let mut request = Request::builder().method(method);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let keeper = Keeper { door, token, uid: Some(7) };
-        let admitted = keeper.admit(&request.body(()).unwrap(), Some(1_000).filter(|_| door == Door::Socket));
+        let authenticator = Authenticator { door, token, uid: Some(7) };
+        let admitted =
+            authenticator.admit(&request.body(()).unwrap(), Some(1_000).filter(|_| door == ListenerKind::Socket));
         admitted
             .map(|Asker(uid)| uid)
             .map_err(|problem| serde_json::to_value(problem).unwrap()["status"].as_u64().unwrap() as u16)
@@ -137,7 +143,7 @@ mod tests {
         let token = "0123456789abcdef";
         let (good, wrong) =
             ([("authorization", "Bearer 0123456789abcdef")], [("authorization", "Bearer 0123456789abcdeg")]);
-        for door in [Door::Loopback, Door::Network] {
+        for door in [ListenerKind::Loopback, ListenerKind::Network] {
             assert_eq!(admitted(door, None, "GET", &[]), Ok(None));
             assert_eq!(admitted(door, None, "POST", &[]), Err(403));
             assert_eq!(admitted(door, None, "POST", &good), Err(403));
@@ -147,17 +153,17 @@ mod tests {
             assert_eq!(admitted(door, Some(token), "GET", &wrong), Err(401));
             assert_eq!(admitted(door, Some(token), "POST", &wrong), Err(401));
         }
-        assert_eq!(admitted(Door::Socket, None, "POST", &wrong), Ok(Some(1_000)), "the kernel says who it is");
+        assert_eq!(admitted(ListenerKind::Socket, None, "POST", &wrong), Ok(Some(1_000)), "the kernel says who it is");
     }
 
     #[test]
     fn over_loopback_a_name_that_may_be_anybodys_is_refused() {
         for host in ["localhost", "LOCALHOST:7374", "127.0.0.1:7374", "127.0.0.1", "[::1]:7374", "[::1]"] {
-            assert_eq!(admitted(Door::Loopback, None, "GET", &[("host", host)]), Ok(None), "{host}");
+            assert_eq!(admitted(ListenerKind::Loopback, None, "GET", &[("host", host)]), Ok(None), "{host}");
         }
         for host in ["evil.example:7374", "localhost.evil.example", "127.0.0.1.evil.example"] {
-            assert_eq!(admitted(Door::Loopback, None, "GET", &[("host", host)]), Err(421), "{host}");
-            assert_eq!(admitted(Door::Network, None, "GET", &[("host", host)]), Ok(None), "{host}");
+            assert_eq!(admitted(ListenerKind::Loopback, None, "GET", &[("host", host)]), Err(421), "{host}");
+            assert_eq!(admitted(ListenerKind::Network, None, "GET", &[("host", host)]), Ok(None), "{host}");
         }
     }
 

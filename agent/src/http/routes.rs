@@ -17,15 +17,15 @@ use breaker_client::explain::explain;
 use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, Verdict, WithPeers};
 use tokio::time::timeout;
 
-use super::carried::{apart, body, json, query};
-use super::desk::Desk;
+use super::context::ApiContext;
 use super::documents::{Acquire, ChangeKeys, Members, Operate, PastOf, Report, ServicesQuery, Settings, wall_clock};
+use super::payload::{body, json, off_thread, query};
 use super::problem::Problem;
 use super::rights::Asker;
 use super::{dashboard, events, metrics, openapi, overview, proxies};
 use crate::core::name::ServiceName;
 
-pub(super) fn router(desk: Desk) -> Router {
+pub(super) fn router(context: ApiContext) -> Router {
     Router::new()
         .route("/", get(dashboard::page))
         .route("/dashboard.css", get(dashboard::style))
@@ -58,11 +58,11 @@ pub(super) fn router(desk: Desk) -> Router {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "see /v1/openapi.json")
         })
         .layer(DefaultBodyLimit::max(BODY_MAX))
-        .with_state(desk)
+        .with_state(context)
 }
 
 async fn services(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     page: Result<Query<ServicesQuery>, QueryRejection>,
 ) -> Result<Answer, Problem> {
@@ -72,32 +72,32 @@ async fn services(
         return Err(Problem::invalid(format!("limit is {limit}, expected 1 to {SERVICES_MAX}")));
     }
     let peers = if peers { WithPeers::Yes } else { WithPeers::No };
-    let page = desk.services(asker, after.clone(), limit, peers).await?;
-    let details = desk.details(asker, after, &page).await?;
-    let (mesh, latency) = (desk.mesh(asker, None).await?, desk.latency(asker, None).await?);
-    let usual = desk.usual(asker, None).await?;
+    let page = context.services(asker, after.clone(), limit, peers).await?;
+    let details = context.details(asker, after, &page).await?;
+    let (mesh, latency) = (context.mesh(asker, None).await?, context.latency(asker, None).await?);
+    let usual = context.usual(asker, None).await?;
     let document = move || {
         let document = StatusDocument::new(&page, &details, None).beside(&mesh);
         json(&document.with_latency(&latency).with_usual(&usual))
     };
-    apart(document).await
+    off_thread(document).await
 }
 
 async fn service(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     service: Result<Path<String>, PathRejection>,
 ) -> Result<Answer, Problem> {
     let Path(service) = service.map_err(|wrong| Problem::invalid(wrong.body_text()))?;
     let request = Request::Status { service: Some(service.clone()), after: None, limit: 1, peers: WithPeers::Yes };
-    let page = desk.status(asker, request).await?;
-    let details = desk.details_of(asker, &service).await?;
-    let past = desk.events(asker, Some(&service), (None, None), EVENTS).await?;
-    let hosts = desk.hosts(asker, &service).await?;
-    let mesh = desk.mesh(asker, Some(service.clone())).await?;
-    let latency = desk.latency(asker, Some(service.clone())).await?;
-    let usual = desk.usual(asker, Some(service.clone())).await?;
-    let refusal = match desk.verdict(asker, &service).await? {
+    let page = context.status(asker, request).await?;
+    let details = context.details_of(asker, &service).await?;
+    let past = context.events(asker, Some(&service), None, None, EVENTS).await?;
+    let hosts = context.hosts(asker, &service).await?;
+    let mesh = context.mesh(asker, Some(service.clone())).await?;
+    let latency = context.latency(asker, Some(service.clone())).await?;
+    let usual = context.usual(asker, Some(service.clone())).await?;
+    let refusal = match context.verdict(asker, &service).await? {
         Verdict::Refused(refusal) => Some(refusal),
         Verdict::Allowed(_) => None,
     };
@@ -109,17 +109,17 @@ async fn service(
 }
 
 async fn acquire(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     asked: Result<Json<Acquire>, JsonRejection>,
 ) -> Result<Answer, Problem> {
     let Acquire { service, timeout_ms } = body(asked)?;
-    let details = desk.details_of(asker, &service).await?;
+    let details = context.details_of(asker, &service).await?;
     let details = details.services.first();
     let timeout_us = timeout_ms.map(|ms| ms.saturating_mul(1_000));
     // A request has no connection of its own that could hold the permit.
     let (hold, pick) = (Hold::Detached, Pick::Agent);
-    match desk.ask(asker, Request::Acquire { service: service.clone(), timeout_us, hold, pick }).await? {
+    match context.ask(asker, Request::Acquire { service: service.clone(), timeout_us, hold, pick }).await? {
         Response::Granted(permit) => json(&AnswerDocument::granted(&service, &permit, details)),
         Response::Rejected(rejection) => json(&AnswerDocument::refused(&service, &rejection, details)),
         _ => Err(Problem::bug()),
@@ -127,7 +127,7 @@ async fn acquire(
 }
 
 async fn report(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     report: Result<Json<Report>, JsonRejection>,
 ) -> Result<Answer, Problem> {
@@ -148,26 +148,26 @@ async fn report(
             return Err(Problem::invalid("write the permit, or the service if the call had none"));
         }
     };
-    match desk.ask_as(asker, caller, request).await? {
+    match context.ask_as(asker, caller, request).await? {
         Response::Reported(receipt) => json(&receipt),
         _ => Err(Problem::bug()),
     }
 }
 
 async fn operate(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     wanted: Result<Json<Operate>, JsonRejection>,
 ) -> Result<Answer, Problem> {
     let Operate { service, action, cluster, for_ms, reason } = body(wanted)?;
-    let details = desk.details_of(asker, &service).await?;
+    let details = context.details_of(asker, &service).await?;
     let (named, why) = (service.clone(), reason.clone());
     let request = if cluster {
         Request::Order { service: named, action, for_ms, reason: why }
     } else {
         Request::Operate { service: named, action, for_ms, reason: why }
     };
-    match desk.ask(asker, request).await? {
+    match context.ask(asker, request).await? {
         Response::Done => json(&OperatedDocument {
             service: &service,
             action,
@@ -179,64 +179,67 @@ async fn operate(
     }
 }
 
-async fn reload(State(desk): State<Desk>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
-    match desk.ask(asker, Request::Reload).await? {
+async fn reload(State(context): State<ApiContext>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
+    match context.ask(asker, Request::Reload).await? {
         Response::Reloaded(reloaded) => json(&reloaded),
         _ => Err(Problem::bug()),
     }
 }
 
-async fn keys(State(desk): State<Desk>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
-    match desk.ask(asker, Request::Keys).await? {
+async fn keys(State(context): State<ApiContext>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
+    match context.ask(asker, Request::Keys).await? {
         Response::Keys(page) => json(&page),
         _ => Err(Problem::bug()),
     }
 }
 
 async fn change_keys(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     wanted: Result<Json<ChangeKeys>, JsonRejection>,
 ) -> Result<Answer, Problem> {
     let ChangeKeys { change, force } = body(wanted)?;
-    match desk.ask(asker, Request::ChangeKeys { change, force }).await? {
+    match context.ask(asker, Request::ChangeKeys { change, force }).await? {
         Response::Keys(page) => json(&page),
         _ => Err(Problem::bug()),
     }
 }
 
-async fn members(State(desk): State<Desk>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
-    json(&Members { members: desk.members(asker).await? })
+async fn members(State(context): State<ApiContext>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
+    json(&Members { members: context.members(asker).await? })
 }
 
 async fn history(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     of: Result<Query<PastOf>, QueryRejection>,
 ) -> Result<Answer, Problem> {
     let PastOf { service, cluster } = query(of)?;
-    match desk.ask(asker, Request::Past { service, cluster }).await? {
+    match context.ask(asker, Request::Past { service, cluster }).await? {
         Response::Past(page) => json(&page),
         _ => Err(Problem::bug()),
     }
 }
 
 async fn incidents(
-    State(desk): State<Desk>,
+    State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
     of: Result<Query<PastOf>, QueryRejection>,
 ) -> Result<Answer, Problem> {
     let PastOf { service, cluster } = query(of)?;
-    match desk.ask(asker, Request::Incidents { service, cluster }).await? {
+    match context.ask(asker, Request::Incidents { service, cluster }).await? {
         Response::Incidents(page) => json(&page),
         _ => Err(Problem::bug()),
     }
 }
 
-async fn config(State(desk): State<Desk>, wanted: Result<Query<Settings>, QueryRejection>) -> Result<Answer, Problem> {
-    let config = Arc::clone(&desk.config.borrow());
+async fn config(
+    State(context): State<ApiContext>,
+    wanted: Result<Query<Settings>, QueryRejection>,
+) -> Result<Answer, Problem> {
+    let config = Arc::clone(&context.config.borrow());
     match query(wanted)?.service {
-        None => apart(move || json(&config.show().json())).await,
+        None => off_thread(move || json(&config.show().json())).await,
         Some(service) => {
             let service = ServiceName::parse(&service)
                 .map_err(|wrong| Problem::new(StatusCode::BAD_REQUEST, "invalid_name", wrong.to_string()))?;
@@ -246,8 +249,11 @@ async fn config(State(desk): State<Desk>, wanted: Result<Query<Settings>, QueryR
 }
 
 /// The health check: succeeds if the driver answers.
-async fn healthy(State(desk): State<Desk>, Extension(asker): Extension<Asker>) -> Result<&'static str, Problem> {
-    let answer = timeout(HEALTHY_WITHIN, desk.members(asker)).await;
+async fn healthy(
+    State(context): State<ApiContext>,
+    Extension(asker): Extension<Asker>,
+) -> Result<&'static str, Problem> {
+    let answer = timeout(HEALTHY_WITHIN, context.members(asker)).await;
     answer.unwrap_or_else(|_late| Err(Problem::busy())).map(|_members| "ok\n")
 }
 

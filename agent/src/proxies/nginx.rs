@@ -13,13 +13,13 @@ use hyper::{HeaderMap, StatusCode};
 use tokio::net::UnixDatagram;
 use tokio::time::sleep;
 
-use super::desk::Desk;
+use super::driver_handle::DriverHandle;
 use crate::mail::{PermittedCall, ProxyKind};
-use crate::proxy_logs::{Line, ProxyLog};
+use crate::proxy_logs::{ProxyLog, ProxyLogLine};
 
 /// Learns from nginx's log how calls went.
-pub(super) async fn learn(socket: UnixDatagram, desk: Desk) {
-    let mut log = ProxyLog::new(ProxyKind::Nginx, desk.mailbox);
+pub(super) async fn learn(socket: UnixDatagram, driver: DriverHandle) {
+    let mut log = ProxyLog::new(ProxyKind::Nginx, driver.mailbox);
     let mut datagram = vec![0; DATAGRAM_MAX];
     loop {
         tokio::select! {
@@ -40,23 +40,24 @@ pub(super) async fn learn(socket: UnixDatagram, desk: Desk) {
 }
 
 /// Reads `service|permit|instances|statuses|seconds to the answers|seconds in all`, behind what syslog puts before it.
-fn read(datagram: &str) -> Option<Line> {
+fn read(datagram: &str) -> Option<ProxyLogLine> {
     let (_time_and_tag, line) = datagram.split_once(": ")?;
     let fields: Vec<&str> = line.trim_end().split('|').collect();
     let [service, permit, instances, statuses, answered, ended] = *fields.as_slice() else { return None };
     let attempts = each(instances).zip(each(statuses)).zip(each(answered).zip(each(ended)));
-    let attempts =
-        attempts.filter_map(|((instance, status), took)| Some((named(service, instance), call(status, took)?)));
+    let attempts = attempts.filter_map(|((instance, status), (answered, ended))| {
+        Some((named(service, instance), call(status, answered, ended)?))
+    });
     if permit.is_empty() {
         // Where nginx has left out all instances, the caller finds the service as dead as if it had tried one.
         let of = |name: Option<String>| name.unwrap_or_else(|| service.to_owned());
-        return Some(Line::Passed(attempts.map(|(name, call)| (of(name), call)).collect()));
+        return Some(ProxyLogLine::Passed(attempts.map(|(name, call)| (of(name), call)).collect()));
     }
     let permit = permit.parse().ok()?;
     // Without an attempt the call did not happen, so its permit is released.
     let last = attempts.filter_map(|(name, call)| name.map(|_| call)).last();
     let call = last.unwrap_or_else(|| CallReport::of(Outcome::Cancelled));
-    Some(Line::Permitted(PermittedCall { service: service.to_owned(), permit, call }))
+    Some(ProxyLogLine::Permitted(PermittedCall { service: service.to_owned(), permit, call }))
 }
 
 /// The parts of a list: one for each attempt, with a colon where nginx began anew.
@@ -74,7 +75,7 @@ fn named(service: &str, instance: &str) -> Option<String> {
 }
 
 /// How an attempt went.
-fn call(status: &str, (answered, ended): (&str, &str)) -> Option<CallReport> {
+fn call(status: &str, answered: &str, ended: &str) -> Option<CallReport> {
     let (answered, ended) = (seconds(answered), seconds(ended));
     let call = match (status, answered) {
         // The caller has gone.
@@ -107,13 +108,13 @@ mod tests {
 
     const HEAD: &str = "<190>Dec 23 20:13:17 web-07 nginx: ";
 
-    fn read(line: &str) -> Option<Line> {
+    fn read(line: &str) -> Option<ProxyLogLine> {
         super::read(&format!("{HEAD}{line}"))
     }
 
     fn passed(line: &str) -> Vec<(String, CallReport)> {
         match read(line) {
-            Some(Line::Passed(calls)) => calls,
+            Some(ProxyLogLine::Passed(calls)) => calls,
             other => panic!("{line}: {other:?}"),
         }
     }
@@ -146,7 +147,7 @@ mod tests {
     #[test]
     fn a_permit_comes_home_with_what_the_caller_got() {
         let outcome = |line: &str| match read(line) {
-            Some(Line::Permitted(PermittedCall { permit: 4711, call, .. })) => call.outcome,
+            Some(ProxyLogLine::Permitted(PermittedCall { permit: 4711, call, .. })) => call.outcome,
             other => panic!("{line}: {other:?}"),
         };
         assert_eq!(

@@ -82,11 +82,11 @@ impl Calls {
             .flexible(true)
             .from_reader(io::Cursor::new(first).chain(text));
         let columns = Columns::of(lines.headers()?).ok_or_else(|| CallsError::NoColumns(String::new()))?;
-        let (mut ids, mut calls) = (Names::default(), Vec::new());
+        let (mut ids, mut calls) = (NameTable::default(), Vec::new());
         let mut line = StringRecord::new();
         while lines.read_record(&mut line)? {
             let number = line.position().map_or(0, Position::line);
-            let row = Row { line: &line, number, separator };
+            let row = CsvRow { line: &line, number, separator };
             if calls.len() == CALLS_MAX {
                 return Err(CallsError::TooMany { line: number, most: CALLS_MAX, what: "calls" });
             }
@@ -132,12 +132,12 @@ impl From<csv::Error> for CallsError {
 }
 
 #[derive(Default)]
-struct Names {
+struct NameTable {
     ids: BTreeMap<Box<str>, u16>,
     names: Vec<Box<str>>,
 }
 
-impl Names {
+impl NameTable {
     fn id(&mut self, name: &str, line: u64) -> Result<u16, CallsError> {
         if let Some(id) = self.ids.get(name) {
             return Ok(*id);
@@ -177,13 +177,13 @@ impl Columns {
     }
 }
 
-struct Row<'a> {
+struct CsvRow<'a> {
     line: &'a StringRecord,
     number: u64,
     separator: u8,
 }
 
-impl<'a> Row<'a> {
+impl<'a> CsvRow<'a> {
     fn text(&self, column: usize) -> &'a str {
         self.line.get(column).unwrap_or_default()
     }

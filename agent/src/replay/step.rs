@@ -11,7 +11,7 @@ use super::limits::{AT_MS_MAX, EXPECTABLE, LINE_MAX, REPEAT_MAX};
 
 /// A validated line.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Line {
+pub(super) struct TraceLine {
     pub(super) step: Step,
     /// Keys of the outcome with the values they are to have.
     pub(super) expectations: Vec<(String, Value)>,
@@ -86,7 +86,7 @@ operations! {
     MetricsOnly "metrics_only" ["for_ms"]
 }
 
-impl Line {
+impl TraceLine {
     pub(super) fn parse(text: &str) -> Result<Self, ReplayError> {
         if text.len() > LINE_MAX {
             return Err(ReplayError::TooLong(text.len()));
@@ -104,7 +104,7 @@ impl Line {
 
 impl Step {
     fn read(line: &Map<String, Value>) -> Result<Self, ReplayError> {
-        let written = Written(line);
+        let written = LineFields(line);
         let word = written.text("op")?.ok_or(ReplayError::Missing("op"))?;
         let op = Op::named(&word).ok_or(ReplayError::UnknownOperation(word, OPERATIONS))?;
         written.check_keys(op)?;
@@ -132,9 +132,9 @@ impl Step {
 }
 
 /// A line's fields, except its expectations.
-struct Written<'l>(&'l Map<String, Value>);
+struct LineFields<'l>(&'l Map<String, Value>);
 
-impl Written<'_> {
+impl LineFields<'_> {
     fn check_keys(&self, op: Op) -> Result<(), ReplayError> {
         for (key, value) in self.0 {
             let is_known = OF_ALL.contains(&key.as_str()) || OF_SOME.contains(&key.as_str());

@@ -13,21 +13,21 @@ use crate::core::time::MonoTime;
 /// The handshake state of all peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Contacts {
-    known: BTreeMap<SocketAddr, Known>,
-    unanswered: VecDeque<Unanswered>,
+    known: BTreeMap<SocketAddr, KnownBoot>,
+    unanswered: VecDeque<SentMessage>,
     unanswered_bytes: usize,
-    greeted: Greeted,
+    greeted: HelloCount,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Known {
+struct KnownBoot {
     boot: BootId,
     heard: MonoTime,
 }
 
 /// A recently sent message, identified by the counter of its first datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Unanswered {
+struct SentMessage {
     number: u64,
     at: MonoTime,
     contact: Contact,
@@ -44,7 +44,7 @@ pub(super) struct Contact {
 
 /// Hellos sent in the current second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Greeted {
+struct HelloCount {
     since: MonoTime,
     hellos: u32,
 }
@@ -61,14 +61,14 @@ impl Contacts {
             let oldest = self.known.iter().min_by_key(|(_, known)| known.heard).map(|(address, _)| *address);
             oldest.and_then(|address| self.known.remove(&address));
         }
-        self.known.insert(address, Known { boot, heard: now });
+        self.known.insert(address, KnownBoot { boot, heard: now });
     }
 
     /// Records a sent message whose first datagram has the counter `number`.
     pub(super) fn sent(&mut self, to: SocketAddr, number: u64, plane: Plane, message: &[u8], now: MonoTime) {
         let first = self.at(to).is_none().then(|| (plane, message.to_vec()));
         self.unanswered_bytes += first.as_ref().map_or(0, |(_, message)| message.len());
-        self.unanswered.push_back(Unanswered { number, at: now, contact: Contact { to, first } });
+        self.unanswered.push_back(SentMessage { number, at: now, contact: Contact { to, first } });
         while self.has_too_many(now) {
             self.forget_first();
         }
@@ -85,7 +85,7 @@ impl Contacts {
     /// Counts a hello and returns whether the rate limit allows it.
     pub(super) fn may_greet(&mut self, now: MonoTime) -> bool {
         if now.since(self.greeted.since) >= Duration::from_secs(1) {
-            self.greeted = Greeted { since: now, hellos: 0 };
+            self.greeted = HelloCount { since: now, hellos: 0 };
         }
         self.greeted.hellos += 1;
         self.greeted.hellos <= HELLOS_PER_SECOND_MAX

@@ -16,7 +16,7 @@ use super::keyring::{Key, KeyId, Keyring};
 
 /// Why a datagram does not open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unopened {
+pub(super) enum OpenError {
     /// It is shorter than an empty text would make it.
     Truncated,
     /// It names a key that is not in the ring.
@@ -40,14 +40,14 @@ pub(super) fn close(keyring: Option<&Keyring>, text: &[u8], rng: &mut impl Crypt
 }
 
 /// Returns a datagram's plaintext.
-pub(super) fn open(keyring: Option<&Keyring>, datagram: &[u8]) -> Result<Vec<u8>, Unopened> {
+pub(super) fn open(keyring: Option<&Keyring>, datagram: &[u8]) -> Result<Vec<u8>, OpenError> {
     match (keyring, datagram.first()) {
-        (_, None) => Err(Unopened::Truncated),
+        (_, None) => Err(OpenError::Truncated),
         (None, Some(&PLAIN)) => Ok(datagram[1..].to_vec()),
         (Some(ring), Some(&SEALED)) => unseal(ring, datagram),
-        (None, Some(&SEALED)) => Err(Unopened::Sealed),
-        (Some(_), Some(&PLAIN)) => Err(Unopened::Unsealed),
-        (_, Some(_)) => Err(Unopened::Foreign),
+        (None, Some(&SEALED)) => Err(OpenError::Sealed),
+        (Some(_), Some(&PLAIN)) => Err(OpenError::Unsealed),
+        (_, Some(_)) => Err(OpenError::Foreign),
     }
 }
 
@@ -73,20 +73,20 @@ fn seal(key: &Key, text: &[u8], rng: &mut impl CryptoRng) -> Vec<u8> {
     datagram
 }
 
-fn unseal(ring: &Keyring, datagram: &[u8]) -> Result<Vec<u8>, Unopened> {
+fn unseal(ring: &Keyring, datagram: &[u8]) -> Result<Vec<u8>, OpenError> {
     if datagram.len() < OVERHEAD {
-        return Err(Unopened::Truncated);
+        return Err(OpenError::Truncated);
     }
-    let (clear, rest) = datagram.split_first_chunk::<CLEAR_LEN>().ok_or(Unopened::Truncated)?;
-    let (nonce, sealed) = rest.split_first_chunk::<NONCE_LEN>().ok_or(Unopened::Truncated)?;
+    let (clear, rest) = datagram.split_first_chunk::<CLEAR_LEN>().ok_or(OpenError::Truncated)?;
+    let (nonce, sealed) = rest.split_first_chunk::<NONCE_LEN>().ok_or(OpenError::Truncated)?;
     let [_, id @ ..] = *clear;
     let id = KeyId(u32::from_le_bytes(id));
-    let key = ring.find(id).ok_or(Unopened::WrongKey(id))?;
+    let key = ring.find(id).ok_or(OpenError::WrongKey(id))?;
     let mut text = sealed.to_vec();
     match cipher(key).decrypt_in_place(&XNonce::from(*nonce), clear, &mut text) {
         Ok(()) => Ok(text),
         // The cipher's error says nothing on purpose.
-        Err(_) => Err(Unopened::Forged),
+        Err(_) => Err(OpenError::Forged),
     }
 }
 

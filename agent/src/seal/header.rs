@@ -82,22 +82,22 @@ pub(super) fn write(header: Header, body: Body<'_>) -> Vec<u8> {
 }
 
 /// Parses the header. Returns `None` if the text is too short or names no sender.
-pub(super) fn read(text: &[u8]) -> Option<(Header, Unread<'_>)> {
+pub(super) fn read(text: &[u8]) -> Option<(Header, UnparsedBody<'_>)> {
     let (&plane, rest) = text.split_first()?;
     let (sender, rest) = take_u64(rest)?;
     let (counter, rest) = take_u64(rest)?;
     let (receiver, body) = take_u64(rest)?;
     let sender = BootId(NonZeroU64::new(sender)?);
     let receiver = NonZeroU64::new(receiver).map(BootId);
-    Some((Header { sender, counter, receiver }, Unread { plane, body }))
+    Some((Header { sender, counter, receiver }, UnparsedBody { plane, body }))
 }
 
-pub(super) struct Unread<'a> {
+pub(super) struct UnparsedBody<'a> {
     plane: u8,
     body: &'a [u8],
 }
 
-impl<'a> Unread<'a> {
+impl<'a> UnparsedBody<'a> {
     /// Whether this is a message's first part. Only that gets a hello, so there is one per message and none per hello.
     pub(super) fn begins(&self) -> bool {
         matches!(self.read(), Ok(Body::Part { place, .. }) if place.index == 0)

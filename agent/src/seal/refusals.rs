@@ -34,11 +34,11 @@ pub enum Refusal {
 /// Addresses whose datagrams are refused.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Refusals {
-    by: BTreeMap<SocketAddr, Refused>,
+    by: BTreeMap<SocketAddr, RefusedSender>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Refused {
+struct RefusedSender {
     why: Refusal,
     first: MonoTime,
     last: MonoTime,
@@ -55,13 +55,13 @@ impl Refusals {
             self.by.retain(|_, refused| refused.is_recent(now));
         }
         if self.by.len() < REFUSED_MAX {
-            self.by.insert(from, Refused { why, first: now, last: now });
+            self.by.insert(from, RefusedSender { why, first: now, last: now });
         }
     }
 
     /// Those that have been refused for a while and still are.
     pub(super) fn lasting(&self, now: MonoTime) -> Vec<(SocketAddr, Refusal)> {
-        let lasts = |refused: &Refused| refused.is_recent(now) && refused.last.since(refused.first) >= LASTS;
+        let lasts = |refused: &RefusedSender| refused.is_recent(now) && refused.last.since(refused.first) >= LASTS;
         self.by
             .iter()
             .filter(|(_, refused)| lasts(refused))
@@ -70,7 +70,7 @@ impl Refusals {
     }
 }
 
-impl Refused {
+impl RefusedSender {
     fn is_recent(&self, now: MonoTime) -> bool {
         now.since(self.last) < RECENT
     }

@@ -6,12 +6,12 @@
 
 /// The counters of one sender seen lately.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Window {
+pub(super) struct ReplayWindow {
     newest: u64,
     seen: [u64; WORDS],
 }
 
-impl Window {
+impl ReplayWindow {
     pub(super) fn new() -> Self {
         Self { newest: 0, seen: [0; WORDS] }
     }
@@ -66,7 +66,7 @@ mod tests {
             steps in prop::collection::vec(prop_oneof![-2_100_i64..2_100, -3_i64..4], 1..400),
             start in prop_oneof![0_u64..3_000, Just(u64::MAX - 1_500)],
         ) {
-            let (mut window, mut taken, mut newest) = (Window::new(), BTreeSet::new(), 0_u64);
+            let (mut window, mut taken, mut newest) = (ReplayWindow::new(), BTreeSet::new(), 0_u64);
             let mut counter = start;
             for step in steps {
                 counter = counter.saturating_add_signed(step);
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn the_oldest_within_the_window_is_taken_and_the_one_before_it_is_not() {
-        let mut window = Window::new();
+        let mut window = ReplayWindow::new();
         assert!(window.take(WINDOW + 10));
         assert!(window.take(11));
         assert!(!window.take(11));

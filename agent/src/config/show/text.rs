@@ -8,7 +8,7 @@ use std::fmt;
 
 use breaker_client::text::visible;
 
-use super::{Line, Listing};
+use super::{Listing, ListingLine};
 use crate::config::lookalike::is_hidden;
 use crate::config::setting::Shown;
 
@@ -32,7 +32,7 @@ impl fmt::Display for Listing {
     }
 }
 
-impl Line {
+impl ListingLine {
     fn write(&self, f: &mut fmt::Formatter<'_>, indent: &str, key: &str) -> fmt::Result {
         let source = match &self.layer {
             Some(layer) => visible(&format!("{}, {layer}", self.source)).into_owned(),

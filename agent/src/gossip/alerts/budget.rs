@@ -9,38 +9,38 @@ use crate::core::time::MonoTime;
 
 /// When each kind of batch is due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Gather {
+pub(super) struct BatchDeadlines {
     /// Opening updates: after the usual delay, or when the budget covers a whole fan-out.
-    pub(super) place: MonoTime,
+    pub(super) opening: MonoTime,
     /// Other alerts: later as the budget runs low.
     pub(super) other: MonoTime,
     /// Alerts for the listeners only.
-    pub(super) aside: MonoTime,
+    pub(super) listeners_only: MonoTime,
 }
 
 /// The result of sending a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Left {
+pub(super) struct SentBatch {
     /// The remaining budget.
     pub(super) tokens: u32,
     /// Whether the batch had opening updates.
-    pub(super) places: bool,
+    pub(super) has_openings: bool,
 }
 
 /// Tokens saved up, as time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Bucket {
+pub(super) struct TokenBucket {
     saved: Duration,
     at: MonoTime,
 }
 
-impl Bucket {
+impl TokenBucket {
     pub(super) fn full(now: MonoTime) -> Self {
         Self { saved: Duration::MAX, at: now }
     }
 
     /// Refills the bucket and returns the number of tokens.
-    pub(super) fn tokens(&mut self, now: MonoTime, Rate { each, most }: Rate) -> u32 {
+    pub(super) fn tokens(&mut self, now: MonoTime, RefillRate { each, most }: RefillRate) -> u32 {
         let room = each.saturating_mul(most);
         self.saved = self.saved.saturating_add(now.since(self.at)).min(room);
         self.at = self.at.max(now);
@@ -48,7 +48,7 @@ impl Bucket {
     }
 
     /// Takes one token, if there is one.
-    pub(super) fn take(&mut self, rate: Rate, now: MonoTime) -> bool {
+    pub(super) fn take(&mut self, rate: RefillRate, now: MonoTime) -> bool {
         let may = self.tokens(now, rate) > 0;
         if may {
             self.spend(1, rate);
@@ -57,25 +57,25 @@ impl Bucket {
     }
 
     /// Spends tokens that the caller knows to be available.
-    pub(super) fn spend(&mut self, tokens: u32, Rate { each, .. }: Rate) {
+    pub(super) fn spend(&mut self, tokens: u32, RefillRate { each, .. }: RefillRate) {
         self.saved = self.saved.saturating_sub(each.saturating_mul(tokens));
     }
 }
 
 /// How fast a bucket fills and how much it holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Rate {
+pub(super) struct RefillRate {
     /// Time to refill one token.
     pub(super) each: Duration,
     /// The capacity.
     pub(super) most: u32,
 }
 
-pub(super) const DATAGRAMS: Rate =
-    Rate { each: Duration::from_nanos(1_000_000_000 / DATAGRAMS_PER_SECOND as u64), most: DATAGRAMS_BURST };
+pub(super) const DATAGRAMS: RefillRate =
+    RefillRate { each: Duration::from_nanos(1_000_000_000 / DATAGRAMS_PER_SECOND as u64), most: DATAGRAMS_BURST };
 
 /// Datagrams reserved for opening updates: enough for two updates on each of 200 services that fail at once.
-pub(super) const KEPT_FOR_PLACES: u32 = 192;
+pub(super) const KEPT_FOR_OPENINGS: u32 = 192;
 
 /// Most datagrams a second and host, in the long run: 360 KB/s, when everything fails at once.
 pub(super) const DATAGRAMS_PER_SECOND: u32 = 300;
@@ -85,12 +85,12 @@ pub(super) const DATAGRAMS_BURST: u32 = 240;
 
 /// One host's rate of lone failures sent to listeners only. The burst covers a hundred services that fail at once; the
 /// sustained rate is low enough for a listener to serve thousands of hosts.
-pub(super) const ASIDE: Rate = Rate { each: Duration::from_millis(500), most: 128 };
+pub(super) const LISTENERS_ONLY: RefillRate = RefillRate { each: Duration::from_millis(500), most: 128 };
 
 /// Returns one host's share of the cluster's five lone failures a second.
-pub(super) fn lone(hosts: usize) -> Rate {
+pub(super) fn lone(hosts: usize) -> RefillRate {
     let hosts = u32::try_from(hosts).unwrap_or(u32::MAX);
-    Rate { each: (Duration::from_secs(1) / LONE_PER_SECOND).saturating_mul(hosts), most: 1 }
+    RefillRate { each: (Duration::from_secs(1) / LONE_PER_SECOND).saturating_mul(hosts), most: 1 }
 }
 
 /// Lone failures pushed a second by the whole cluster: each reaches every host through some four hundred datagrams, and
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn a_full_bucket_gives_its_burst_and_then_one_at_its_rate() {
-        let mut bucket = Bucket::full(at(0));
+        let mut bucket = TokenBucket::full(at(0));
         assert_eq!(bucket.tokens(at(0), DATAGRAMS), DATAGRAMS_BURST);
         bucket.spend(DATAGRAMS_BURST, DATAGRAMS);
         assert_eq!(bucket.tokens(at(3_333), DATAGRAMS), 0);
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn in_any_stretch_of_time_no_more_goes_than_the_burst_and_the_rate_allow() {
-        let mut bucket = Bucket::full(at(0));
+        let mut bucket = TokenBucket::full(at(0));
         let mut spent = 0;
         for millis in 0..10_000 {
             let tokens = bucket.tokens(at(millis * 1_000), DATAGRAMS);
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn lone_failures_share_five_a_second_among_all_hosts() {
         for (hosts, millis) in [(1, 200), (10, 2_000), (100, 20_000)] {
-            let mut bucket = Bucket::full(at(0));
+            let mut bucket = TokenBucket::full(at(0));
             assert_eq!(bucket.tokens(at(0), lone(hosts)), 1);
             bucket.spend(1, lone(hosts));
             assert_eq!(bucket.tokens(at(millis * 1_000 - 1), lone(hosts)), 0);
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_stands_still_or_is_read_late_fills_nothing_twice() {
-        let mut bucket = Bucket::full(at(0));
+        let mut bucket = TokenBucket::full(at(0));
         bucket.tokens(at(1_000_000), DATAGRAMS);
         bucket.spend(DATAGRAMS_BURST, DATAGRAMS);
         assert_eq!(bucket.tokens(at(0), DATAGRAMS), 0);

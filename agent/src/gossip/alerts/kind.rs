@@ -1,17 +1,17 @@
 //! The kinds of alert, each with its priority, fan-out and share of the budget.
 
-use super::budget::KEPT_FOR_PLACES;
-use super::memory::OfOpening;
+use super::budget::KEPT_FOR_OPENINGS;
+use super::dedup::OpeningNews;
 use super::view::LISTENERS;
-use super::wire::To;
+use super::wire::Audience;
 
 /// The kind of a queued alert, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum AlertKind {
     /// A new opening or phase, or the trip of a host's own breaker.
-    Place,
+    Opening,
     /// A failure of our own, sent only to the listeners.
-    Aside,
+    ListenersOnly,
     /// The results of calls during a ramp.
     Poll,
     /// Consecutive failures, and relayed testimony.
@@ -23,37 +23,37 @@ pub(super) enum Kind {
     Lone,
 }
 
-impl Kind {
-    pub(super) fn of(news: OfOpening) -> Self {
+impl AlertKind {
+    pub(super) fn of(news: OpeningNews) -> Self {
         match news {
-            OfOpening::Place => Self::Place,
-            OfOpening::Probe => Self::Probe,
+            OpeningNews::Opening => Self::Opening,
+            OpeningNews::Probe => Self::Probe,
         }
     }
 
     /// The number of peers that each host sends it to.
     pub(super) fn fan_out(self) -> usize {
         match self {
-            Self::Place | Self::Probe => FAN_OUT,
-            Self::Aside => LISTENERS,
+            Self::Opening | Self::Probe => FAN_OUT,
+            Self::ListenersOnly => LISTENERS,
             Self::Failing | Self::Lone => FAN_OUT_TESTIMONY,
             Self::Poll => FAN_OUT_POLL,
         }
     }
 
-    pub(super) fn to(self) -> To {
+    pub(super) fn to(self) -> Audience {
         match self {
-            Self::Aside => To::Listeners,
-            Self::Place | Self::Failing | Self::Probe | Self::Lone | Self::Poll => To::All,
+            Self::ListenersOnly => Audience::Listeners,
+            Self::Opening | Self::Failing | Self::Probe | Self::Lone | Self::Poll => Audience::All,
         }
     }
 
     /// Tokens that it must leave for more urgent alerts.
-    pub(super) fn leaves(self) -> u32 {
+    pub(super) fn reserve(self) -> u32 {
         match self {
-            Self::Place => 0,
-            Self::Aside | Self::Poll => FAN_OUT as u32,
-            Self::Failing | Self::Probe | Self::Lone => KEPT_FOR_PLACES,
+            Self::Opening => 0,
+            Self::ListenersOnly | Self::Poll => FAN_OUT as u32,
+            Self::Failing | Self::Probe | Self::Lone => KEPT_FOR_OPENINGS,
         }
     }
 }

@@ -6,20 +6,20 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use super::kind::Kind;
+use super::kind::AlertKind;
 use crate::core::digest::Testimony;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Queue {
-    waiting: BTreeMap<Turn, Waiting>,
-    turns: BTreeMap<(HostId, ServiceName), Turn>,
+pub(super) struct AlertQueue {
+    waiting: BTreeMap<QueuePosition, QueuedAlert>,
+    turns: BTreeMap<(HostId, ServiceName), QueuePosition>,
     taken: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Waiting {
+pub(super) struct QueuedAlert {
     pub(super) testimony: Testimony,
     pub(super) since: MonoTime,
     /// The peer that sent it; `None` for our own.
@@ -28,18 +28,18 @@ pub(super) struct Waiting {
 
 /// A position in the queue; the smallest goes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Turn {
-    pub(super) kind: Kind,
+pub(super) struct QueuePosition {
+    pub(super) kind: AlertKind,
     number: u64,
 }
 
-impl Queue {
+impl AlertQueue {
     /// Adds an alert. Returns `Some` if the queue overflowed.
-    pub(super) fn add(&mut self, kind: Kind, waiting: Waiting) -> Option<Dropped> {
+    pub(super) fn add(&mut self, kind: AlertKind, waiting: QueuedAlert) -> Option<Dropped> {
         let testimony = &waiting.testimony;
         let key = (testimony.host.clone(), testimony.digest.service.clone());
         self.taken += 1;
-        let mut turn = Turn { kind, number: self.taken };
+        let mut turn = QueuePosition { kind, number: self.taken };
         if let Some(overtaken) = self.turns.remove(&key) {
             self.waiting.remove(&overtaken);
             turn = turn.min(overtaken);
@@ -50,18 +50,20 @@ impl Queue {
     }
 
     /// The distinct kinds in the queue.
-    pub(super) fn kinds(&self) -> impl Iterator<Item = Kind> {
+    pub(super) fn kinds(&self) -> impl Iterator<Item = AlertKind> {
         let first = self.waiting.first_key_value();
-        std::iter::successors(first, |(turn, _)| self.waiting.range(Turn { number: u64::MAX, ..**turn }..).next())
-            .map(|(turn, _)| turn.kind)
+        std::iter::successors(first, |(turn, _)| {
+            self.waiting.range(QueuePosition { number: u64::MAX, ..**turn }..).next()
+        })
+        .map(|(turn, _)| turn.kind)
     }
 
     /// Iterates in sending order.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (Turn, &Waiting)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (QueuePosition, &QueuedAlert)> {
         self.waiting.iter().map(|(turn, waiting)| (*turn, waiting))
     }
 
-    pub(super) fn remove(&mut self, turn: Turn) {
+    pub(super) fn remove(&mut self, turn: QueuePosition) {
         if let Some(gone) = self.waiting.remove(&turn) {
             let testimony = gone.testimony;
             self.turns.remove(&(testimony.host, testimony.digest.service));
@@ -74,7 +76,7 @@ impl Queue {
 
     fn drop_least(&mut self) -> Dropped {
         let least = self.waiting.last_key_value().map(|(turn, _)| turn.kind);
-        let first = least.map(|kind| Turn { kind, number: 0 });
+        let first = least.map(|kind| QueuePosition { kind, number: 0 });
         let oldest = first.and_then(|first| self.waiting.range(first..).next()).map(|(turn, _)| *turn);
         oldest.into_iter().for_each(|turn| self.remove(turn));
         Dropped

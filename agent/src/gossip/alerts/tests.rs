@@ -28,7 +28,7 @@ impl Host {
     fn with_peers(peers: u16) -> Self {
         let counters = Arc::<Counters>::default();
         let mut alerts = Alerts::new(speaker(0), View::new(host(0), 1), Arc::clone(&counters));
-        alerts.neighbours_are(&(1..=peers).map(neighbour).collect::<Vec<_>>());
+        alerts.update_neighbours(&(1..=peers).map(neighbour).collect::<Vec<_>>());
         Self { alerts, counters, rng: StdRng::seed_from_u64(7), now: MonoTime::from_millis(10_000) }
     }
 
@@ -38,15 +38,15 @@ impl Host {
 
     /// Receives testimony from a peer and returns the services with news.
     fn hear(&mut self, from: u16, told: &[AlertEntry]) -> Vec<String> {
-        let mut message = Message::new(ClusterTag::of("test"));
+        let mut message = AlertMessage::new(ClusterTag::of("test"));
         told.iter().for_each(|told| message.add(&wire::entry(told.to, &told.testimony, Duration::ZERO).unwrap()));
-        let came = Came { from: address(from), message: &message.into_bytes(), waited: Duration::ZERO };
+        let came = ReceivedAlerts { from: address(from), message: &message.into_bytes(), waited: Duration::ZERO };
         let news = self.alerts.receive(came, self.now);
         news.iter().map(|testimony| format!("{} {}", testimony.host, testimony.digest.service)).collect()
     }
 
     /// Returns what is sent in the next `millis` milliseconds.
-    fn sent_within(&mut self, millis: u64) -> Vec<Parcel> {
+    fn sent_within(&mut self, millis: u64) -> Vec<OutgoingAlerts> {
         let end = self.now + Duration::from_millis(millis);
         let mut sent = Vec::new();
         while let Some(at) = self.alerts.next_at().filter(|at| *at <= end) {
@@ -63,8 +63,8 @@ impl Host {
     }
 }
 
-fn speaker(number: u16) -> Speaker {
-    Speaker { host: host(number), incarnation: 5, cluster: ClusterTag::of("test") }
+fn speaker(number: u16) -> AlertSender {
+    AlertSender { host: host(number), incarnation: 5, cluster: ClusterTag::of("test") }
 }
 
 fn host(number: u16) -> HostId {
@@ -89,22 +89,22 @@ fn failing(name: &str, sequence: u64) -> FailureDigest {
 }
 
 /// A host in an opening, and the probes it knows of.
-fn place(name: &str, sequence: u64, number: u64, phase: Phase, probes: Probes) -> FailureDigest {
+fn opening(name: &str, sequence: u64, number: u64, phase: Phase, probes: Probes) -> FailureDigest {
     let stay = Stay { number, phase, age: Duration::ZERO, probes };
     FailureDigest { sequence, stay: Some(stay), ..FailureDigest::of(service(name), StateKind::Open) }
 }
 
 fn open(name: &str, sequence: u64, number: u64) -> FailureDigest {
-    place(name, sequence, number, Phase::Open, Probes::default())
+    opening(name, sequence, number, Phase::Open, Probes::default())
 }
 
 fn told_of(number: u16, digest: FailureDigest) -> AlertEntry {
     let testimony = Testimony { host: host(number), incarnation: 1, age: Duration::from_millis(3), digest };
-    AlertEntry { to: To::All, testimony }
+    AlertEntry { to: Audience::All, testimony }
 }
 
 /// What a message says.
-fn read(parcel: &Parcel) -> Vec<AlertEntry> {
+fn read(parcel: &OutgoingAlerts) -> Vec<AlertEntry> {
     wire::read(ClusterTag::of("test"), &parcel.message).map(Result::unwrap).collect()
 }
 
@@ -119,7 +119,7 @@ fn news_goes_to_six_different_peers_at_once_and_only_once() {
     assert_eq!(
         read(&sent[0]),
         [AlertEntry {
-            to: To::All,
+            to: Audience::All,
             testimony: Testimony { host: host(0), incarnation: 5, age: Duration::ZERO, digest: open("pay", 1, 3) }
         }]
     );
@@ -150,11 +150,12 @@ fn probes_of_many_services_leave_room_for_what_fails() {
     me.sent_within(5_000);
     for claimed in 1..=20 {
         let probes = Probes { claimed, ..Probes::default() };
-        (0..200).for_each(|number| me.push(Urgency::Opening, place(&number.to_string(), 2, 1, Phase::Open, probes)));
+        (0..200).for_each(|number| me.push(Urgency::Opening, opening(&number.to_string(), 2, 1, Phase::Open, probes)));
         me.sent_within(50);
     }
     me.push(Urgency::Failing, failing("pay", 1));
-    let is_told = |parcel: &Parcel| read(parcel).iter().any(|told| told.testimony.digest.service == service("pay"));
+    let is_told =
+        |parcel: &OutgoingAlerts| read(parcel).iter().any(|told| told.testimony.digest.service == service("pay"));
     assert!(me.sent_within(50).iter().any(is_told));
 }
 
@@ -211,7 +212,7 @@ fn that_a_third_host_joined_is_told_to_the_driver_and_nobody_else() {
 fn each_new_place_is_passed_on_whoever_tells_it() {
     let probes =
         |highest, failed, failures, good| Probes { claimed: 0, highest, failed, failures, good, fastest_us: None };
-    let at = |phase, probes| place("pay", 1, 3, phase, probes);
+    let at = |phase, probes| opening("pay", 1, 3, phase, probes);
     let places = [
         open("pay", 1, 3),
         at(Phase::HalfOpen, probes(0, 0, 0, 0)),
@@ -223,14 +224,14 @@ fn each_new_place_is_passed_on_whoever_tells_it() {
         open("pay", 1, 4),
     ];
     let mut me = Host::with_peers(20);
-    for (number, place) in (1..).zip(places) {
-        me.hear(number, &[told_of(number, place.clone())]);
-        assert_eq!(me.sent_within(10).len(), FAN_OUT, "{:?}", place.stay);
-        if place.stay.is_some_and(|stay| stay.phase == Phase::Closed) {
+    for (number, opening) in (1..).zip(places) {
+        me.hear(number, &[told_of(number, opening.clone())]);
+        assert_eq!(me.sent_within(10).len(), FAN_OUT, "{:?}", opening.stay);
+        if opening.stay.is_some_and(|stay| stay.phase == Phase::Closed) {
             continue;
         }
-        let stay = place.stay.map(|stay| Stay { probes: Probes { good: 0, ..stay.probes }, ..stay });
-        me.hear(number + 9, &[told_of(number + 9, FailureDigest { stay, ..place })]);
+        let stay = opening.stay.map(|stay| Stay { probes: Probes { good: 0, ..stay.probes }, ..stay });
+        me.hear(number + 9, &[told_of(number + 9, FailureDigest { stay, ..opening })]);
         let is_second_host = stay.is_some_and(|stay| stay.phase == Phase::Open);
         assert_eq!(me.sent_within(10).len(), if is_second_host { FAN_OUT } else { 0 });
     }
@@ -255,25 +256,25 @@ fn what_speaks_of_ourselves_is_dropped_and_a_higher_number_noted() {
 #[test]
 fn lone_failures_go_to_all_as_the_whole_cluster_may_and_else_to_those_who_listen_for_all() {
     let mut me = Host::with_peers(19);
-    let (mut to_all, mut aside) = (0, BTreeSet::new());
+    let (mut to_all, mut listeners_only) = (0, BTreeSet::new());
     for sequence in 0..100 {
         me.push(Urgency::Lone, failing("pay", sequence));
         let sent = me.sent_within(1_000);
         let [told] = &read(&sent[0])[..] else { panic!("one testimony") };
         match told.to {
-            To::All => to_all += 1,
-            To::Listeners => aside.extend(sent.iter().map(|parcel| parcel.to)),
+            Audience::All => to_all += 1,
+            Audience::Listeners => listeners_only.extend(sent.iter().map(|parcel| parcel.to)),
         }
     }
     let listeners = me.alerts.view.listeners().iter().map(|peer| peer.address).collect();
-    assert_eq!((to_all, aside), (25, listeners));
+    assert_eq!((to_all, listeners_only), (25, listeners));
 }
 
 #[test]
 fn what_listeners_are_told_they_keep_to_themselves() {
     let mut me = Host::with_peers(20);
-    let aside = AlertEntry { to: To::Listeners, ..told_of(3, failing("pay", 8)) };
-    assert_eq!(me.hear(3, &[aside]), ["host-3 pay"]);
+    let listeners_only = AlertEntry { to: Audience::Listeners, ..told_of(3, failing("pay", 8)) };
+    assert_eq!(me.hear(3, &[listeners_only]), ["host-3 pay"]);
     assert_eq!(me.sent_within(60_000), []);
 }
 
@@ -368,7 +369,7 @@ fn alone_nothing_is_sent_nor_kept() {
     assert_eq!(me.alerts.next_at(), None);
     let mut me = Host::with_peers(2);
     me.push(Urgency::Opening, open("pay", 1, 3));
-    me.alerts.neighbours_are(&[]);
+    me.alerts.update_neighbours(&[]);
     assert_eq!((me.alerts.next_at(), me.sent_within(1_000)), (None, vec![]));
 }
 
@@ -378,9 +379,9 @@ fn a_name_of_the_longest_kind_at_both_ends_is_not_sent_and_counted() {
     let long = |len| open(&"s".repeat(len), u64::MAX, u64::MAX);
     me.push(Urgency::Opening, long(crate::core::name::NAME_MAX));
     assert_eq!((me.sent_within(0).len(), me.counted("s_dropped")), (FAN_OUT, 0));
-    let speaker = Speaker { host: HostId::new(&"h".repeat(64)), ..speaker(0) };
+    let speaker = AlertSender { host: HostId::new(&"h".repeat(64)), ..speaker(0) };
     me.alerts = Alerts::new(speaker, View::new(host(0), 1), Arc::clone(&me.counters));
-    me.alerts.neighbours_are(&[neighbour(1)]);
+    me.alerts.update_neighbours(&[neighbour(1)]);
     me.push(Urgency::Opening, long(crate::core::name::NAME_MAX));
     assert_eq!((me.sent_within(10), me.counted("s_dropped")), (vec![], 1));
 }

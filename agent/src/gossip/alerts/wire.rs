@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::core::digest::Testimony;
 use crate::core::fnv::Fnv;
 use crate::core::name::{HostId, ServiceName};
-use crate::gossip::digest_wire::{Malformed, WireDigest, decode, encode, is_word};
+use crate::gossip::digest_wire::{Malformed, WireDigest, decode, encode, is_valid_name};
 
 /// Marks the messages of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) struct ClusterTag([u8; 4]);
 
 /// Whom an entry is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum To {
+pub(super) enum Audience {
     /// All hosts: each receiver relays it.
     All,
     /// The listeners, which do not relay it.
@@ -34,17 +34,17 @@ pub(super) enum To {
 /// One decoded entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AlertEntry {
-    pub(super) to: To,
+    pub(super) to: Audience,
     pub(super) testimony: Testimony,
 }
 
 /// A message being built.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Message(Vec<u8>);
+pub(super) struct AlertMessage(Vec<u8>);
 
 #[derive(Serialize, Deserialize)]
 struct WireEntry<'a> {
-    to: To,
+    to: Audience,
     host: Cow<'a, str>,
     incarnation: u64,
     age_us: u64,
@@ -63,7 +63,7 @@ impl ClusterTag {
     }
 }
 
-impl Message {
+impl AlertMessage {
     pub(super) fn new(tag: ClusterTag) -> Self {
         let mut bytes = Vec::with_capacity(MESSAGE_MAX);
         bytes.push(VERSION);
@@ -89,7 +89,7 @@ impl Message {
 }
 
 /// The bytes of an entry; `None` if they are more than [`ENTRY_MAX`].
-pub(super) fn entry(to: To, testimony: &Testimony, held: Duration) -> Option<Vec<u8>> {
+pub(super) fn entry(to: Audience, testimony: &Testimony, held: Duration) -> Option<Vec<u8>> {
     let Testimony { host, incarnation, age, digest } = testimony;
     let age = age.saturating_add(held);
     let bytes = encode(&WireEntry {
@@ -125,14 +125,14 @@ pub(super) fn read(tag: ClusterTag, message: &[u8]) -> impl Iterator<Item = Resu
             return Some(Err(Malformed));
         };
         rest = Ok(after);
-        Some(decode(entry).and_then(WireEntry::into_told))
+        Some(decode(entry).and_then(WireEntry::into_entry))
     })
 }
 
 impl WireEntry<'static> {
-    fn into_told(self) -> Result<AlertEntry, Malformed> {
+    fn into_entry(self) -> Result<AlertEntry, Malformed> {
         let Self { to, host, incarnation, age_us, service, word } = self;
-        if !is_word(&host) {
+        if !is_valid_name(&host) {
             return Err(Malformed);
         }
         let service = ServiceName::heard(&service).or(Err(Malformed))?;

@@ -38,8 +38,8 @@ fn read_back(digest: &FailureDigest) -> Result<KeyValue, Malformed> {
     KeyValue::read(&digest_key(&digest.service), &digest_value(digest, STAMP))
 }
 
-fn host(zone: Option<&str>) -> Coarse {
-    Coarse::of(&HostStatus { zone: zone.map(Into::into), ..HostStatus::default() })
+fn host(zone: Option<&str>) -> RoundedStatus {
+    RoundedStatus::of(&HostStatus { zone: zone.map(Into::into), ..HostStatus::default() })
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn the_encoding_stands_still() {
     assert_eq!(digest_key(&service()), "d/payments/10.0.0.5:8080");
     let rates = vec![(service(), 10_000), (ServiceName::parse("payments/10.0.0.6:8080").unwrap(), 7)];
     let word = HostStatus { zone: Some("eu-1".into()), rates, sick: false, deaf: true };
-    let bytes = STANDARD_NO_PAD.decode(host_value(&Coarse::of(&word))).unwrap();
+    let bytes = STANDARD_NO_PAD.decode(host_value(&RoundedStatus::of(&word))).unwrap();
     let mut expected = b"\x01\x04eu-1\x02\x02\x00\x16payments/10.0.0.5:8080".to_vec();
     expected.extend([26, 16, 6]);
     expected.extend(b"6:8080\x05");

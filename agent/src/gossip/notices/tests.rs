@@ -12,8 +12,8 @@ fn seed(host: u8) -> Seed {
 }
 
 /// An agent past its grace period, without seeds, peers or problems.
-fn alone() -> Around<'static> {
-    Around {
+fn alone() -> Connectivity<'static> {
+    Connectivity {
         node: "web-1",
         here: address(1),
         cluster: "default",
@@ -24,13 +24,13 @@ fn alone() -> Around<'static> {
         missing: None,
         refused: Vec::new(),
         settings: "sustained 64ms".into(),
-        set_otherwise: Vec::new(),
+        differing_settings: Vec::new(),
         namesake: None,
     }
 }
 
-fn codes(around: &Around<'_>) -> Vec<String> {
-    around.notices().into_iter().map(|notice| notice.code).collect()
+fn codes(connectivity: &Connectivity<'_>) -> Vec<String> {
+    connectivity.notices().into_iter().map(|notice| notice.code).collect()
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn an_agent_without_seeds_and_peers_has_nothing_to_say() {
 #[test]
 fn strangers_cannot_make_a_cluster_that_works_look_broken() {
     let refused: Vec<_> = (9..30).map(|host| (address(host), Refusal::OtherSecret)).collect();
-    let well = Around {
+    let well = Connectivity {
         seeds: vec![seed(2), seed(3)],
         answered: vec![address(2), address(3)],
         live: vec![address(2), address(3)],
@@ -49,9 +49,9 @@ fn strangers_cannot_make_a_cluster_that_works_look_broken() {
         ..alone()
     };
     assert_eq!(well.notices(), []);
-    let from_a_peer = Around { refused: vec![(address(2), Refusal::OtherSecret)], ..well.clone() };
+    let from_a_peer = Connectivity { refused: vec![(address(2), Refusal::OtherSecret)], ..well.clone() };
     assert_eq!(from_a_peer.notices(), [], "who is heard is no trouble, whoever speaks in its name");
-    let without = Around { refused, ..alone() };
+    let without = Connectivity { refused, ..alone() };
     assert_eq!(codes(&without), ["keys_differ"], "one sentence, however many they are");
 }
 
@@ -68,15 +68,15 @@ fn a_seed_that_cannot_be_understood_is_told_with_the_reason_first() {
         (Refusal::OtherCluster(Some("prod".to_owned())), "clusters_differ", "cluster prod and this agent to default"),
         (Refusal::OtherCluster(None), "clusters_differ", "another cluster"),
     ] {
-        let around = Around {
+        let connectivity = Connectivity {
             seeds: vec![seed(2), seed(3)],
             answered: vec![address(3)],
             live: vec![address(3)],
             refused: vec![(address(2), why)],
             ..alone()
         };
-        let notices = around.notices();
-        assert_eq!(codes(&around), [code, "seeds_unreached"]);
+        let notices = connectivity.notices();
+        assert_eq!(codes(&connectivity), [code, "seeds_unreached"]);
         assert!(notices[0].text.contains("10.0.0.2:7373") && notices[0].text.contains(words), "{}", notices[0].text);
     }
 }
@@ -85,27 +85,27 @@ fn a_seed_that_cannot_be_understood_is_told_with_the_reason_first() {
 fn seeds_that_never_answered_are_counted_and_named() {
     let name = |name: &str| Seed { written: name.to_owned(), addresses: Vec::new() };
     let seeds = vec![seed(2), name("agents.local:7373"), seed(3)];
-    let around = Around { seeds, answered: vec![address(3)], ..alone() };
-    let text = around.notices().remove(0).text;
+    let connectivity = Connectivity { seeds, answered: vec![address(3)], ..alone() };
+    let text = connectivity.notices().remove(0).text;
     assert!(
         text.starts_with("1 of 3 seeds ever answered; not 10.0.0.2:7373, agents.local:7373 (no such name): "),
         "{text}"
     );
-    let begins = Around { has_begun: false, ..around };
+    let begins = Connectivity { has_begun: false, ..connectivity };
     assert_eq!(begins.notices(), [], "others may start later");
-    let many = Around { seeds: (2..=6).map(seed).collect(), ..alone() };
+    let many = Connectivity { seeds: (2..=6).map(seed).collect(), ..alone() };
     assert!(many.notices()[0].text.contains("10.0.0.4:7373, 2 more: "), "{}", many.notices()[0].text);
     let here = SocketAddr::from(([127, 0, 0, 1], 7_373));
-    let on_loopback = Around { here, seeds: vec![seed(2)], ..alone() };
+    let on_loopback = Connectivity { here, seeds: vec![seed(2)], ..alone() };
     assert!(on_loopback.notices()[0].text.contains("beyond loopback"));
 }
 
 #[test]
 fn peers_that_are_all_missing_and_a_namesake_are_told() {
     let missing = Missing { peers: 4, since: Duration::from_millis(90_007) };
-    let text = Around { missing: Some(missing), ..alone() }.notices().remove(0).text;
+    let text = Connectivity { missing: Some(missing), ..alone() }.notices().remove(0).text;
     assert!(text.starts_with("none of the 4 peers known before is heard, the last one 1m 30s ago"), "{text}");
-    assert_eq!(codes(&Around { namesake: Some(address(7)), ..alone() }), ["name_taken"]);
+    assert_eq!(codes(&Connectivity { namesake: Some(address(7)), ..alone() }), ["name_taken"]);
 }
 
 #[test]
@@ -126,8 +126,8 @@ fn a_trouble_that_comes_and_goes_is_logged_once_in_ten_minutes() {
 #[test]
 fn settings_that_should_be_the_same_are_named_where_they_are_not() {
     let others = ["b", "c"].map(|node| (HostId::new(node), Arc::from("sustained 256ms")));
-    let around = Around { set_otherwise: others.into(), ..alone() };
-    let [Reason { code, text }] = &around.notices()[..] else { panic!("{:?}", around.notices()) };
+    let connectivity = Connectivity { differing_settings: others.into(), ..alone() };
+    let [Reason { code, text }] = &connectivity.notices()[..] else { panic!("{:?}", connectivity.notices()) };
     assert_eq!(code, "settings_differ");
     assert!(
         text.starts_with("b has sustained 256ms (and 1 more agents have others), and this agent sustained 64ms"),

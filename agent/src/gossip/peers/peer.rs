@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use breaker_client::wire::ProxyState;
 
-use super::{Progress, Shown, Value};
+use super::{NodeRef, NodeValue, NodeVersions};
 use crate::core::calls::spans::aged;
 use crate::core::checks::{CHECKS_MAX, Mark, Pings};
 use crate::core::cluster::orders::{ORDERS_MAX, Order, Subject};
@@ -29,14 +29,14 @@ use crate::seal::keyring::KeysWord;
 pub(super) struct Peer {
     pub(super) incarnation: u64,
     pub(super) address: SocketAddr,
-    pub(super) progress: Progress,
+    pub(super) progress: NodeVersions,
     /// When its heartbeat last moved.
     pub(super) heard: Option<MonoTime>,
     pub(super) first_seen: MonoTime,
     pub(super) liveness: Liveness,
     pub(super) word: Option<HostStatus>,
     /// The services that it publishes failure digests for. The driver keeps their contents.
-    pub(super) digests: BTreeMap<ServiceName, Newest>,
+    pub(super) digests: BTreeMap<ServiceName, LatestDigest>,
     /// Overrides not yet delivered to the driver, and when they were read.
     pub(super) orders: BTreeMap<Subject, (Order, MonoTime)>,
     /// Its settings that should be the same on all hosts.
@@ -54,15 +54,15 @@ pub(super) struct Peer {
 
 /// A peer's newest failure digest for one service.
 #[derive(Debug)]
-pub(super) struct Newest {
+pub(super) struct LatestDigest {
     sequence: u64,
     /// The contents, kept only until the driver has them.
-    pub(super) untold: Option<Box<Untold>>,
+    pub(super) pending: Option<Box<PendingDigest>>,
 }
 
 /// A failure digest not yet delivered to the driver.
 #[derive(Debug)]
-pub(super) struct Untold {
+pub(super) struct PendingDigest {
     pub(super) digest: FailureDigest,
     /// How old it was when it was read.
     age: Duration,
@@ -71,7 +71,7 @@ pub(super) struct Untold {
 
 /// The context for reading a peer's values.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reading {
+pub(super) struct ReadContext {
     /// Values up to this version are known.
     pub(super) known: u64,
     /// The peer's current heartbeat.
@@ -82,7 +82,7 @@ pub(super) struct Reading {
 
 /// Which of a peer's values changed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Change {
+pub(super) enum PeerChange {
     Host,
     Digest(ServiceName),
     /// An override that it relays.
@@ -97,18 +97,18 @@ pub(super) enum Change {
     Drill,
 }
 
-impl Untold {
+impl PendingDigest {
     pub(super) fn age(&self, now: MonoTime) -> Duration {
         self.age.saturating_add(now.since(self.read))
     }
 }
 
 impl Peer {
-    pub(super) fn new(who: Shown<'_>, now: MonoTime) -> Self {
+    pub(super) fn new(who: NodeRef<'_>, now: MonoTime) -> Self {
         Self {
             incarnation: who.incarnation,
             address: who.address,
-            progress: Progress::default(),
+            progress: NodeVersions::default(),
             heard: None,
             first_seen: now,
             liveness: Liveness::Silent,
@@ -129,14 +129,14 @@ impl Peer {
     /// Reads the values newer than the known version and drops deleted failure digests and pings. Returns the changes.
     pub(super) fn read<'a>(
         &mut self,
-        values: impl Iterator<Item = Value<'a>>,
-        reading: Reading,
+        values: impl Iterator<Item = NodeValue<'a>>,
+        reading: ReadContext,
         counters: &Counters,
-    ) -> BTreeSet<Change> {
+    ) -> BTreeSet<PeerChange> {
         let mut changed = BTreeSet::new();
         let mut spoken_of = BTreeSet::new();
         let mut pinged = BTreeSet::new();
-        for Value { key, value, version } in values {
+        for NodeValue { key, value, version } in values {
             spoken_of.extend(service_of(key));
             pinged.extend(pinged_of(key));
             if version <= reading.known {
@@ -149,44 +149,44 @@ impl Peer {
                     // too fresh; the opening keeps the best estimate of its age.
                     let spans = aged(&digest.spans, reading.interval.saturating_mul(2));
                     let digest = FailureDigest { spans, ..digest };
-                    changed.extend(self.take(Untold { digest, age, read: reading.now }, counters));
+                    changed.extend(self.take(PendingDigest { digest, age, read: reading.now }, counters));
                 }
                 Ok(KeyValue::Order { order, stamp }) if self.orders.len() < ORDERS_MAX => {
                     let order = Order { age: stamp.age(reading.heartbeat), ..order };
-                    changed.insert(Change::Order(order.subject()));
+                    changed.insert(PeerChange::Order(order.subject()));
                     self.orders.insert(order.subject(), (order, reading.now));
                 }
                 Ok(KeyValue::Order { .. }) => counters.gossip_beyond_limits.one(),
                 Ok(KeyValue::Host(word)) => {
                     self.word = Some(word);
-                    changed.insert(Change::Host);
+                    changed.insert(PeerChange::Host);
                 }
                 Ok(KeyValue::Keys(word)) => {
                     self.keys = Some(word);
-                    changed.insert(Change::Keys);
+                    changed.insert(PeerChange::Keys);
                 }
                 Ok(KeyValue::Settings(words)) => self.settings = Some(words),
                 Ok(KeyValue::Pings { service, pings })
                     if self.pings.len() < CHECKS_MAX || self.pings.contains_key(&service) =>
                 {
-                    changed.insert(Change::Pings(service.clone()));
+                    changed.insert(PeerChange::Pings(service.clone()));
                     self.pings.insert(service, pings);
                 }
                 Ok(KeyValue::Pings { .. }) => counters.gossip_beyond_limits.one(),
                 Ok(KeyValue::Proxies(proxies)) => {
                     self.proxies = proxies;
-                    changed.insert(Change::Proxies);
+                    changed.insert(PeerChange::Proxies);
                 }
                 Ok(KeyValue::Drill(word)) => {
                     self.drill = word;
-                    changed.insert(Change::Drill);
+                    changed.insert(PeerChange::Drill);
                 }
                 Ok(KeyValue::Waits(waits)) => {
                     self.waits = waits;
-                    changed.insert(Change::Waits);
+                    changed.insert(PeerChange::Waits);
                 }
                 Ok(KeyValue::Checks { list, marks }) => {
-                    changed.insert(Change::Checks);
+                    changed.insert(PeerChange::Checks);
                     self.checks.insert(list, marks);
                 }
                 Ok(KeyValue::Bye) => self.liveness = Liveness::Left,
@@ -196,16 +196,16 @@ impl Peer {
         }
         let gone: Vec<_> = self.digests.keys().filter(|service| !spoken_of.contains(*service)).cloned().collect();
         gone.iter().for_each(|service| drop(self.digests.remove(service)));
-        changed.extend(gone.into_iter().map(Change::Digest));
+        changed.extend(gone.into_iter().map(PeerChange::Digest));
         let gone: Vec<_> = self.pings.keys().filter(|service| !pinged.contains(*service)).cloned().collect();
         self.pings.retain(|service, _| pinged.contains(service));
-        changed.extend(gone.into_iter().map(Change::Pings));
+        changed.extend(gone.into_iter().map(PeerChange::Pings));
         changed
     }
 
     /// Stores a failure digest if it is the newest, and returns the change. A value rewritten with the same sequence
     /// number is no change.
-    fn take(&mut self, new: Untold, counters: &Counters) -> Option<Change> {
+    fn take(&mut self, new: PendingDigest, counters: &Counters) -> Option<PeerChange> {
         let (service, sequence) = (new.digest.service.clone(), new.digest.sequence);
         match self.digests.get(&service).map(|known| known.sequence.cmp(&sequence)) {
             Some(Ordering::Greater) => {
@@ -219,8 +219,8 @@ impl Peer {
             }
             Some(Ordering::Less) | None => {}
         }
-        self.digests.insert(service.clone(), Newest { sequence, untold: Some(Box::new(new)) });
-        Some(Change::Digest(service))
+        self.digests.insert(service.clone(), LatestDigest { sequence, pending: Some(Box::new(new)) });
+        Some(PeerChange::Digest(service))
     }
 
     pub(super) fn view(&self, node: &HostId, now: MonoTime) -> MemberView {
@@ -236,7 +236,7 @@ impl Peer {
     }
 
     /// Whether `view` is up to date, ignoring its age.
-    pub(super) fn is_as_in(&self, view: &MemberView) -> bool {
+    pub(super) fn matches_view(&self, view: &MemberView) -> bool {
         (self.zone(), self.address, self.incarnation) == (view.zone.as_ref(), view.address, view.incarnation)
             && (self.liveness, self.digests.len()) == (view.liveness, view.digests)
     }
@@ -245,15 +245,15 @@ impl Peer {
         self.word.as_ref().and_then(|word| word.zone.as_ref())
     }
 
-    pub(super) fn said(&self, node: &HostId) -> Option<GossipNews> {
+    pub(super) fn status_news(&self, node: &HostId) -> Option<GossipNews> {
         let word = self.word.clone()?;
         Some(GossipNews::Said { host: node.clone(), incarnation: self.incarnation, word })
     }
 
     /// Returns the undelivered failure digest for a service, if any.
     pub(super) fn heard(&self, node: &HostId, service: &ServiceName, now: MonoTime) -> Option<GossipNews> {
-        let said = self.digests.get(service)?.untold.as_ref()?;
-        let (age, digest) = (said.age(now), said.digest.clone());
+        let pending = self.digests.get(service)?.pending.as_ref()?;
+        let (age, digest) = (pending.age(now), pending.digest.clone());
         let testimony = Testimony { host: node.clone(), incarnation: self.incarnation, age, digest };
         Some(GossipNews::Heard { testimony: Box::new(testimony), way: Channel::State })
     }
@@ -264,14 +264,14 @@ impl Peer {
     }
 
     /// Returns the values to withdraw when this incarnation ends. The next one may never overwrite them.
-    pub(super) fn said_of_services(&self) -> impl Iterator<Item = Change> {
-        let digests = self.digests.keys().cloned().map(Change::Digest);
-        let checks = (!self.checks.is_empty()).then_some(Change::Checks);
-        let proxies = (!self.proxies.is_empty()).then_some(Change::Proxies);
-        let waits = (!self.waits.is_empty()).then_some(Change::Waits);
-        let drill = self.drill.is_some().then_some(Change::Drill);
+    pub(super) fn withdrawals(&self) -> impl Iterator<Item = PeerChange> {
+        let digests = self.digests.keys().cloned().map(PeerChange::Digest);
+        let checks = (!self.checks.is_empty()).then_some(PeerChange::Checks);
+        let proxies = (!self.proxies.is_empty()).then_some(PeerChange::Proxies);
+        let waits = (!self.waits.is_empty()).then_some(PeerChange::Waits);
+        let drill = self.drill.is_some().then_some(PeerChange::Drill);
         digests
-            .chain(self.pings.keys().cloned().map(Change::Pings))
+            .chain(self.pings.keys().cloned().map(PeerChange::Pings))
             .chain(checks)
             .chain(proxies)
             .chain(waits)

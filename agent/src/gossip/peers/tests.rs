@@ -12,17 +12,17 @@ use crate::core::calls::spans::Span;
 use crate::core::checks::Pings;
 use crate::core::digest::{FailureDigest, HostStatus, Testimony};
 use crate::core::name::ServiceName;
-use crate::gossip::coarse::Coarse;
 use crate::gossip::digest_wire::WORD_MAX;
 use crate::gossip::entry::{
     BYE, HOST, PROXIES, checks_key, checks_value, digest_key, digest_value, host_value, pings_key, pings_value,
     proxies_value,
 };
-use crate::gossip::pulse::Stamp;
+use crate::gossip::heartbeat::Stamp;
+use crate::gossip::host_status::RoundedStatus;
 use crate::mail::ProxyKind;
 
 struct Cluster {
-    peers: Peers,
+    peers: PeerTable,
     counters: Arc<Counters>,
     now: MonoTime,
     /// The ages of all delivered failure digests.
@@ -35,7 +35,7 @@ struct Somebody {
     node: Arc<str>,
     incarnation: u64,
     address: SocketAddr,
-    progress: Progress,
+    progress: NodeVersions,
     values: Vec<(String, String, u64)>,
 }
 
@@ -43,8 +43,8 @@ impl Cluster {
     /// The local node is "me", in its fifth incarnation.
     fn new() -> Self {
         let counters = Arc::<Counters>::default();
-        let me = Identity { node: HostId::new("me"), incarnation: 5, address: ADDRESS };
-        let peers = Peers::new(me, INTERVAL, Arc::clone(&counters));
+        let me = NodeIdentity { node: HostId::new("me"), incarnation: 5, address: ADDRESS };
+        let peers = PeerTable::new(me, INTERVAL, Arc::clone(&counters));
         Self { peers, counters, now: MonoTime::START, ages: Vec::new() }
     }
 
@@ -52,7 +52,8 @@ impl Cluster {
     fn turn(&mut self, all: &[&Somebody]) -> Vec<String> {
         self.now = self.now + Duration::from_millis(500);
         for somebody in all {
-            let values = somebody.values.iter().map(|(key, value, version)| Value { key, value, version: *version });
+            let values =
+                somebody.values.iter().map(|(key, value, version)| NodeValue { key, value, version: *version });
             self.peers.observe(somebody.shown(), somebody.progress, values, self.now);
         }
         self.peers.settle(self.now);
@@ -80,7 +81,7 @@ impl Cluster {
                 GossipNews::Proxies { host, proxies } => format!("{host} has {proxies:?}"),
                 other => panic!("{other:?} is not a change of a digest"),
             });
-            self.peers.told();
+            self.peers.mark_delivered();
         }
         told
     }
@@ -103,12 +104,12 @@ impl Cluster {
 
 impl Somebody {
     fn new(node: &str, incarnation: u64) -> Self {
-        let progress = Progress { heartbeat: 1, newest: 0, forgotten: 0 };
+        let progress = NodeVersions { heartbeat: 1, newest: 0, forgotten: 0 };
         Self { node: node.into(), incarnation, address: ADDRESS, progress, values: Vec::new() }
     }
 
-    fn shown(&self) -> Shown<'_> {
-        Shown { node: &self.node, incarnation: self.incarnation, address: self.address }
+    fn shown(&self) -> NodeRef<'_> {
+        NodeRef { node: &self.node, incarnation: self.incarnation, address: self.address }
     }
 
     fn beat(&mut self) -> &Self {
@@ -142,7 +143,7 @@ impl Somebody {
     fn says(&mut self, zone: &str, rates: &[(&str, u32)]) -> &mut Self {
         let rates = rates.iter().map(|(name, rate)| (ServiceName::parse(name).unwrap(), *rate)).collect();
         let word = HostStatus { zone: Some(zone.into()), rates, ..HostStatus::default() };
-        self.write(HOST, host_value(&Coarse::of(&word)))
+        self.write(HOST, host_value(&RoundedStatus::of(&word)))
     }
 }
 
@@ -209,8 +210,8 @@ fn the_spans_of_a_digest_are_two_intervals_older_than_they_were_written() {
     assert_eq!((age, digest.spans), (Duration::ZERO, expected));
 }
 
-fn value_of(of: &Somebody) -> impl Iterator<Item = Value<'_>> {
-    of.values.iter().map(|(key, value, version)| Value { key, value, version: *version })
+fn value_of(of: &Somebody) -> impl Iterator<Item = NodeValue<'_>> {
+    of.values.iter().map(|(key, value, version)| NodeValue { key, value, version: *version })
 }
 
 #[test]
@@ -305,7 +306,7 @@ fn what_bears_our_name_is_no_peer_and_outnumbers_us_only_from_our_number_on() {
     assert_eq!(cluster.peers.outnumbered_by(), Some(5));
     cluster.turn(&[&me, &Somebody::new("me", 9), &same_number, &Somebody::new("me", INCARNATION_MAX + 1)]);
     assert_eq!(cluster.peers.outnumbered_by(), Some(9));
-    cluster.peers.begin_anew(10);
+    cluster.peers.restart(10);
     cluster.turn(&[&Somebody::new("me", 9), &Somebody::new("me", 10)]);
     assert_eq!(cluster.peers.outnumbered_by(), None);
     assert!(cluster.members().is_empty());
@@ -332,7 +333,7 @@ fn a_state_sent_anew_is_read_anew() {
     cluster.turn(&[&b]);
     let whole = b.clone();
     b.values.truncate(1);
-    b.progress = Progress { newest: 1, forgotten: 1, ..b.progress };
+    b.progress = NodeVersions { newest: 1, forgotten: 1, ..b.progress };
     assert_eq!(cluster.turn(&[&b]), ["b no mail"]);
     b.values = whole.values;
     b.progress.newest = whole.progress.newest;
@@ -344,7 +345,7 @@ fn a_new_life_of_gossip_begins_with_nobody() {
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
     b.fails("pay", 1, 7);
     cluster.turn(&[&b]);
-    cluster.peers.begin_anew(6);
+    cluster.peers.restart(6);
     assert_eq!(cluster.told(), ["b no pay"]);
     assert_eq!(cluster.turn(&[&b]), ["b.1 pay 7"]);
 }

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 /// The values to publish, and those already written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Each<K, T> {
+pub(super) struct TrackedMap<K, T> {
     pub(super) wanted: BTreeMap<K, T>,
     written: BTreeMap<K, T>,
 }
 
-impl<K, T> Default for Each<K, T> {
+impl<K, T> Default for TrackedMap<K, T> {
     fn default() -> Self {
         Self { wanted: BTreeMap::new(), written: BTreeMap::new() }
     }
 }
 
-impl<K: Ord + Clone, T: PartialEq + Clone> Each<K, T> {
+impl<K: Ord + Clone, T: PartialEq + Clone> TrackedMap<K, T> {
     /// Returns the next changed entry and marks it as written. Its value is `None` if it was removed.
     pub(super) fn next(&mut self) -> Option<(K, Option<T>)> {
         if let Some((key, word)) = self.wanted.iter().find(|(key, word)| self.written.get(*key) != Some(*word)) {
@@ -28,7 +28,7 @@ impl<K: Ord + Clone, T: PartialEq + Clone> Each<K, T> {
     }
 
     /// Forgets what was written, for a new incarnation.
-    pub(super) fn begin_anew(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.written.clear();
     }
 }

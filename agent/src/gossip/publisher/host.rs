@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use crate::core::time::MonoTime;
-use crate::gossip::coarse::Coarse;
+use crate::gossip::host_status::RoundedStatus;
 
 /// The status to publish, and the last one written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct HostWriting {
-    wanted: Coarse,
-    written: Option<(Coarse, MonoTime)>,
+    wanted: RoundedStatus,
+    written: Option<(RoundedStatus, MonoTime)>,
     began: MonoTime,
 }
 
@@ -27,12 +27,12 @@ pub(super) enum Need {
 }
 
 impl HostWriting {
-    pub(super) fn want(&mut self, wanted: Coarse) {
+    pub(super) fn want(&mut self, wanted: RoundedStatus) {
         self.wanted = wanted;
     }
 
     /// Forgets what was written, for a new incarnation.
-    pub(super) fn begin_anew(&mut self, now: MonoTime) {
+    pub(super) fn restart(&mut self, now: MonoTime) {
         (self.written, self.began) = (None, now);
     }
 
@@ -49,7 +49,7 @@ impl HostWriting {
     }
 
     /// Returns the status and marks it as written.
-    pub(super) fn write(&mut self, now: MonoTime) -> Coarse {
+    pub(super) fn write(&mut self, now: MonoTime) -> RoundedStatus {
         self.written = Some((self.wanted.clone(), now));
         self.wanted.clone()
     }
@@ -77,9 +77,9 @@ mod tests {
     use crate::core::digest::HostStatus;
     use crate::core::name::ServiceName;
 
-    fn word(rates: &[(&str, u32)]) -> Coarse {
+    fn word(rates: &[(&str, u32)]) -> RoundedStatus {
         let rates = rates.iter().map(|(name, rate)| (ServiceName::parse(name).unwrap(), *rate)).collect();
-        Coarse::of(&HostStatus { rates, ..HostStatus::default() })
+        RoundedStatus::of(&HostStatus { rates, ..HostStatus::default() })
     }
 
     fn at(millis: u64) -> MonoTime {
@@ -87,9 +87,9 @@ mod tests {
     }
 
     /// The seconds at which a constantly changing status is written.
-    fn seconds(life: impl Fn(u64) -> Coarse) -> Vec<u64> {
+    fn seconds(life: impl Fn(u64) -> RoundedStatus) -> Vec<u64> {
         let mut writing = HostWriting::default();
-        writing.begin_anew(at(0));
+        writing.restart(at(0));
         let mut written = Vec::new();
         for second in 0..=120 {
             writing.want(life(second));
@@ -118,7 +118,7 @@ mod tests {
     fn a_rate_taken_back_does_not_wait_nor_does_a_host_that_becomes_sick_or_deaf() {
         let taken_back = |second: u64| if second < 50 { word(&[("a", 7), ("b", 9)]) } else { word(&[("a", 7)]) };
         assert_eq!(seconds(taken_back), [0, 50]);
-        for fall in [Coarse { sick: true, ..word(&[]) }, Coarse { deaf: true, ..word(&[]) }] {
+        for fall in [RoundedStatus { sick: true, ..word(&[]) }, RoundedStatus { deaf: true, ..word(&[]) }] {
             assert_eq!(seconds(|second| if second < 50 { word(&[]) } else { fall.clone() }), [0, 50]);
         }
         let added = |second: u64| if second < 50 { word(&[("a", 7)]) } else { word(&[("a", 7), ("b", 9)]) };
@@ -128,10 +128,10 @@ mod tests {
     #[test]
     fn what_hurries_all_the_time_is_written_once_a_second() {
         let mut writing = HostWriting::default();
-        writing.begin_anew(at(0));
+        writing.restart(at(0));
         let mut written = 0;
         for turn in 0..100 {
-            writing.want(Coarse { sick: turn % 2 == 0, ..Coarse::default() });
+            writing.want(RoundedStatus { sick: turn % 2 == 0, ..RoundedStatus::default() });
             if writing.need(at(turn * 100)).is_some() {
                 writing.write(at(turn * 100));
                 written += 1;

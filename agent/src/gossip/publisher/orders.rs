@@ -21,7 +21,7 @@ impl OrderWriting {
         (self.wanted, self.at) = (orders.clone(), now);
     }
 
-    pub(super) fn begin_anew(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.written.clear();
     }
 

@@ -145,7 +145,7 @@ fn the_host_goes_first_when_it_takes_something_back_and_last_when_not() {
         let host = crate::core::digest::HostStatus { rates, ..Default::default() };
         Published { host, ..published([digest("a", StateKind::Open, failed)]) }
     };
-    publisher.begin_anew(at(0));
+    publisher.restart(at(0));
     publisher.want(&says(&[("a", 9)], 1), at(0));
     assert_eq!(writes(&mut publisher, at(0)), ["host", "a"]);
     publisher.want(&says(&[("a", 9), ("b", 9)], 2), at(60_000));
@@ -191,7 +191,7 @@ fn a_new_life_is_told_everything_again() {
     let mut publisher = publisher();
     publisher.want(&published([digest("a", StateKind::Open, 1)]), at(0));
     assert_eq!(writes(&mut publisher, at(0)), ["a"]);
-    publisher.begin_anew(at(1));
+    publisher.restart(at(1));
     assert_eq!(writes(&mut publisher, at(1)), ["host", "a"]);
 }
 

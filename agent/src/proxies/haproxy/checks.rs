@@ -17,11 +17,11 @@ use super::line::line;
 use super::weights::Weights;
 use crate::core::name::{NAME_MAX, NameError, ServiceName};
 use crate::mail::{Guidance, ProxyKind};
-use crate::proxies::desk::{Busy, Desk};
+use crate::proxies::driver_handle::{Busy, DriverHandle};
 
 /// Answers agent checks until it is dropped.
-pub(crate) async fn answer_checks(listener: TcpListener, desk: Desk) {
-    let answers = Arc::new(Answers { desk, weights: Mutex::default(), complained: Mutex::default() });
+pub(crate) async fn answer_checks(listener: TcpListener, driver: DriverHandle) {
+    let responder = Arc::new(Responder { driver, weights: Mutex::default(), complained: Mutex::default() });
     let mut checks = JoinSet::new();
     loop {
         tokio::select! {
@@ -33,10 +33,10 @@ pub(crate) async fn answer_checks(listener: TcpListener, desk: Desk) {
             }
             accepted = listener.accept(), if checks.len() < CHECKS_MAX => match accepted {
                 Ok((stream, _from)) => {
-                    checks.spawn(Arc::clone(&answers).converse(stream));
+                    checks.spawn(Arc::clone(&responder).converse(stream));
                 }
                 Err(error) => {
-                    answers.complain(&format!("agent checks cannot be accepted: {error}"));
+                    responder.complain(&format!("agent checks cannot be accepted: {error}"));
                     sleep(ACCEPT_PAUSE).await;
                 }
             },
@@ -45,8 +45,8 @@ pub(crate) async fn answer_checks(listener: TcpListener, desk: Desk) {
 }
 
 /// The state shared by all connections.
-struct Answers {
-    desk: Desk,
+struct Responder {
+    driver: DriverHandle,
     weights: Mutex<Weights>,
     /// When an unanswerable check was last logged.
     complained: Mutex<Option<Instant>>,
@@ -54,7 +54,7 @@ struct Answers {
 
 /// Why a question has no answer.
 #[derive(Debug, thiserror::Error)]
-enum Unanswered {
+enum CheckError {
     #[error("it names no service; agent-send is missing")]
     Silent,
     #[error("its name is longer than {NAME_MAX} bytes")]
@@ -65,7 +65,7 @@ enum Unanswered {
     NoName(#[from] NameError),
 }
 
-impl Answers {
+impl Responder {
     async fn converse(self: Arc<Self>, mut stream: TcpStream) {
         let answered = timeout(CHECK_MAX, async {
             let Some(asked) = question(&mut stream).await else { return };
@@ -93,7 +93,7 @@ impl Answers {
     async fn guidance(&self, service: &ServiceName) -> Result<Option<Guidance>, Busy> {
         let mut asked = Some(service.clone());
         while let Some(name) = asked {
-            if let Some(guidance) = self.desk.guide(ProxyKind::HaProxy, name.as_str()).await? {
+            if let Some(guidance) = self.driver.guide(ProxyKind::HaProxy, name.as_str()).await? {
                 return Ok(Some(guidance));
             }
             asked = name.parent();
@@ -125,14 +125,14 @@ async fn question(stream: &mut TcpStream) -> Option<Vec<u8>> {
 }
 
 /// The service that was asked for.
-fn service(asked: &[u8]) -> Result<ServiceName, Unanswered> {
+fn service(asked: &[u8]) -> Result<ServiceName, CheckError> {
     let line = asked.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     if asked.is_empty() {
-        return Err(Unanswered::Silent);
+        return Err(CheckError::Silent);
     }
     if line.len() > NAME_MAX {
-        return Err(Unanswered::TooLong);
+        return Err(CheckError::TooLong);
     }
     Ok(ServiceName::parse(std::str::from_utf8(line)?)?)
 }

@@ -18,7 +18,7 @@ use crate::mail::ProxiedCalls;
 
 /// The counters of a server since HAProxy began, by the names of their columns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counters {
+pub(super) struct ServerCounters {
     pub(super) scur: u64,
     pub(super) stot: u64,
     pub(super) econ: u64,
@@ -27,12 +27,12 @@ pub(super) struct Counters {
     pub(super) wredis: u64,
     pub(super) srv_abrt: u64,
     /// `None` for a server that speaks only TCP.
-    pub(super) answers: Option<Answers>,
+    pub(super) answers: Option<ResponseCounts>,
 }
 
 /// Answers by the class of their status. Those of 1xx are followed by another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Answers {
+pub(super) struct ResponseCounts {
     pub(super) hrsp_2xx: u64,
     pub(super) hrsp_3xx: u64,
     pub(super) hrsp_4xx: u64,
@@ -50,7 +50,7 @@ pub(super) struct Passed {
     pub(super) server_errors: u64,
 }
 
-impl Counters {
+impl ServerCounters {
     /// Returns the outcomes between this reading and `now`. A restart or reload of HAProxy resets the counters.
     pub(super) fn until(self, now: Self) -> Passed {
         let before = if now.is_anew_after(self) { Self::default() } else { self };
@@ -99,7 +99,7 @@ impl Passed {
 
     /// Converts the counts into reports for the driver. Their order is unknown and consecutive failures can trip a
     /// breaker, so the successes are spread evenly among the failures.
-    pub(super) fn told_of(self, service: &str) -> Vec<ProxiedCalls> {
+    pub(super) fn reports_for(self, service: &str) -> Vec<ProxiedCalls> {
         let failures = self.failures();
         let run = failures.div_ceil(self.good + 1).max(1);
         let runs = failures.div_ceil(run).max(1);

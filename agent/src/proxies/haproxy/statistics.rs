@@ -16,21 +16,21 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::counters::{Answers, Counters, Passed};
+use super::counters::{Passed, ResponseCounts, ServerCounters};
 use crate::config::ProxyDoor;
 use crate::core::services::SERVICES_MAX;
 use crate::mail::{ProxiedCalls, ProxyKind};
-use crate::proxies::desk::Desk;
+use crate::proxies::driver_handle::DriverHandle;
 
 /// Polls HAProxy's statistics and reports the outcomes until it is dropped.
-pub(crate) async fn learn(door: ProxyDoor, desk: Desk) {
-    let mut before: Option<Reading> = None;
+pub(crate) async fn learn(door: ProxyDoor, driver: DriverHandle) {
+    let mut before: Option<StatsSnapshot> = None;
     let mut is_lost = false;
     let mut ticks = interval(READ_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let read = timeout(ANSWER_TIME_MAX, read(&door)).await.unwrap_or(Err(Unread::Silent));
+        let read = timeout(ANSWER_TIME_MAX, read(&door)).await.unwrap_or(Err(StatsError::Silent));
         let calls = match read {
             Ok(now) => {
                 if std::mem::take(&mut is_lost) {
@@ -47,19 +47,19 @@ pub(crate) async fn learn(door: ProxyDoor, desk: Desk) {
                 Vec::new()
             }
         };
-        desk.tell(ProxyKind::HaProxy, calls).await;
+        driver.tell(ProxyKind::HaProxy, calls).await;
     }
 }
 
 /// The counters of all servers, by backend and server.
-struct Reading {
+struct StatsSnapshot {
     at: Instant,
-    servers: BTreeMap<String, Counters>,
+    servers: BTreeMap<String, ServerCounters>,
 }
 
 /// Why there are no statistics.
 #[derive(Debug, thiserror::Error)]
-enum Unread {
+enum StatsError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("no answer within {ANSWER_TIME_MAX:?}")]
@@ -68,7 +68,7 @@ enum Unread {
     Strange(String),
 }
 
-impl Reading {
+impl StatsSnapshot {
     /// The calls between two readings. After a long pause there are none: they would count as if they had been made now.
     fn until(&self, now: &Self) -> Vec<ProxiedCalls> {
         if now.at - self.at > PAUSE_MAX {
@@ -87,43 +87,44 @@ impl Reading {
                 left = left.saturating_sub(passed.failures());
                 left > 0
             });
-        told.flat_map(|(server, passed)| passed.told_of(&service(server))).collect()
+        told.flat_map(|(server, passed)| passed.reports_for(&service(server))).collect()
     }
 }
 
-async fn read(door: &ProxyDoor) -> Result<Reading, Unread> {
+async fn read(door: &ProxyDoor) -> Result<StatsSnapshot, StatsError> {
     match door {
         ProxyDoor::Socket(path) => ask(UnixStream::connect(path).await?).await,
         ProxyDoor::Address(address) => ask(TcpStream::connect(address).await?).await,
     }
 }
 
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Reading, Unread> {
+async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<StatsSnapshot, StatsError> {
     stream.write_all(QUESTION).await?;
     let mut lines = BufReader::new(stream.take(ANSWER_MAX));
     let mut line = String::new();
     next_line(&mut lines, &mut line).await?;
-    let columns = Columns::find(&line).ok_or_else(|| Unread::Strange(line.chars().take(SHOWN_MAX).collect()))?;
+    let columns =
+        StatsColumns::find(&line).ok_or_else(|| StatsError::Strange(line.chars().take(SHOWN_MAX).collect()))?;
     let mut servers = BTreeMap::new();
     while servers.len() < SERVICES_MAX && next_line(&mut lines, &mut line).await? {
         if let Some((server, counters)) = columns.read(&line) {
             servers.insert(server, counters);
         }
     }
-    Ok(Reading { at: Instant::now(), servers })
+    Ok(StatsSnapshot { at: Instant::now(), servers })
 }
 
 /// Whether there was another line.
-async fn next_line(lines: &mut (impl AsyncBufReadExt + Unpin), line: &mut String) -> Result<bool, Unread> {
+async fn next_line(lines: &mut (impl AsyncBufReadExt + Unpin), line: &mut String) -> Result<bool, StatsError> {
     line.clear();
     lines.take(LINE_MAX).read_line(line).await?;
     Ok(!line.is_empty())
 }
 
 /// The column index of each counter. Releases of HAProxy add columns.
-struct Columns([usize; NAMES.len()]);
+struct StatsColumns([usize; NAMES.len()]);
 
-impl Columns {
+impl StatsColumns {
     /// Finds them in the first line of an answer.
     fn find(head: &str) -> Option<Self> {
         let head: Vec<&str> = head.strip_prefix("# ")?.trim_end().split(',').collect();
@@ -135,7 +136,7 @@ impl Columns {
     }
 
     /// The server of a line, and its counters. All of them stand before the first text that may have a comma.
-    fn read(&self, line: &str) -> Option<(String, Counters)> {
+    fn read(&self, line: &str) -> Option<(String, ServerCounters)> {
         let cells: Vec<&str> = line.split(',').collect();
         let [backend, server, counts @ ..] = self.0.map(|place| cells.get(place).copied().unwrap_or_default());
         if server.is_empty() {
@@ -145,8 +146,8 @@ impl Columns {
         let speaks_http = counts.last().is_some_and(|count| !count.is_empty());
         let counts = counts.map(|count| count.parse().unwrap_or_default());
         let [scur, stot, econ, eresp, wretr, wredis, srv_abrt, hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx] = counts;
-        let answers = speaks_http.then_some(Answers { hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx });
-        let counters = Counters { scur, stot, econ, eresp, wretr, wredis, srv_abrt, answers };
+        let answers = speaks_http.then_some(ResponseCounts { hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx });
+        let counters = ServerCounters { scur, stot, econ, eresp, wretr, wredis, srv_abrt, answers };
         Some((format!("{backend}/{server}"), counters))
     }
 }

@@ -23,19 +23,19 @@ use crate::mail::Guidance;
 /// The last answer for each name that HAProxy checks.
 #[derive(Debug, Default)]
 pub(super) struct Weights {
-    told: BTreeMap<String, Told>,
+    told: BTreeMap<String, SentWeight>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct SentWeight {
     weight: u32,
     /// The current step, during recovery.
-    step: Option<Step>,
+    step: Option<WeightStep>,
     asked: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct WeightStep {
     weight: u32,
     since: Instant,
 }
@@ -46,7 +46,7 @@ impl Weights {
         let last = self.told.get(service).copied().filter(|told| told.is_fresh(now));
         let step = last.and_then(|told| told.step);
         let (weight, step) = guidance.map_or((ALL, None), |guidance| by_itself(now, guidance, step));
-        self.remember(service, Told { weight, step, asked: now });
+        self.remember(service, SentWeight { weight, step, asked: now });
         let instances = format!("{service}/");
         if weight == ALL && last.is_some_and(|told| told.weight == 0) {
             // The instances were refused only because of their service, so they return at once with it.
@@ -57,7 +57,7 @@ impl Weights {
         weight.min(weights.max().map_or(ALL, |best| best.max(FIRST)))
     }
 
-    fn remember(&mut self, service: &str, told: Told) {
+    fn remember(&mut self, service: &str, told: SentWeight) {
         if self.told.len() >= SERVICES_MAX {
             self.told.retain(|_, other| other.is_fresh(told.asked));
         }
@@ -67,7 +67,7 @@ impl Weights {
     }
 }
 
-impl Told {
+impl SentWeight {
     /// Whether HAProxy still asks. Otherwise it may have been restarted, and have another weight.
     fn is_fresh(&self, now: Instant) -> bool {
         now - self.asked < FORGOTTEN_AFTER
@@ -75,7 +75,7 @@ impl Told {
 }
 
 /// Returns a service's weight and recovery step, ignoring its instances.
-fn by_itself(now: Instant, guidance: &Guidance, last: Option<Step>) -> (u32, Option<Step>) {
+fn by_itself(now: Instant, guidance: &Guidance, last: Option<WeightStep>) -> (u32, Option<WeightStep>) {
     let (share, enforced) = (percent(guidance.share), percent(guidance.enforced));
     let spared = ALL - enforced;
     let is_coming = match (guidance.state, &guidance.refusal) {
@@ -89,11 +89,11 @@ fn by_itself(now: Instant, guidance: &Guidance, last: Option<Step>) -> (u32, Opt
         return (share, None);
     }
     let step = match last {
-        None => Step { weight: FIRST.min(share), since: now },
+        None => WeightStep { weight: FIRST.min(share), since: now },
         Some(step) => {
             let grown = if now - step.since >= STEP { step.weight * 2 } else { step.weight };
             let weight = grown.min(share);
-            Step { weight, since: if weight == step.weight { step.since } else { now } }
+            WeightStep { weight, since: if weight == step.weight { step.since } else { now } }
         }
     };
     (share.min(spared + step.weight * enforced / ALL), Some(step))

@@ -6,15 +6,15 @@ use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::digest::{FailureDigest, Testimony};
 
-fn waiting(name: &str, sequence: u64) -> Waiting {
+fn waiting(name: &str, sequence: u64) -> QueuedAlert {
     let service = ServiceName::parse(name).unwrap();
     let digest = FailureDigest { sequence, ..FailureDigest::of(service, StateKind::Open) };
     let testimony = Testimony { host: HostId::new("h"), incarnation: 1, age: Duration::ZERO, digest };
-    Waiting { testimony, since: MonoTime::START, from: None }
+    QueuedAlert { testimony, since: MonoTime::START, from: None }
 }
 
-fn order(queue: &Queue) -> Vec<(String, u64)> {
-    let digest = |waiting: &Waiting| waiting.testimony.digest.clone();
+fn order(queue: &AlertQueue) -> Vec<(String, u64)> {
+    let digest = |waiting: &QueuedAlert| waiting.testimony.digest.clone();
     queue.iter().map(|(_, waiting)| (digest(waiting).service.to_string(), digest(waiting).sequence)).collect()
 }
 
@@ -24,22 +24,22 @@ fn named(name: &str, sequence: u64) -> (String, u64) {
 
 #[test]
 fn places_go_first_and_what_is_alike_in_turn() {
-    let mut queue = Queue::default();
-    queue.add(Kind::Lone, waiting("lone", 1));
-    queue.add(Kind::Failing, waiting("failing", 2));
-    queue.add(Kind::Failing, waiting("too", 3));
-    queue.add(Kind::Place, waiting("place", 4));
+    let mut queue = AlertQueue::default();
+    queue.add(AlertKind::Lone, waiting("lone", 1));
+    queue.add(AlertKind::Failing, waiting("failing", 2));
+    queue.add(AlertKind::Failing, waiting("too", 3));
+    queue.add(AlertKind::Opening, waiting("place", 4));
     assert_eq!(order(&queue), [named("place", 4), named("failing", 2), named("too", 3), named("lone", 1)]);
 }
 
 #[test]
 fn what_is_overtaken_keeps_its_turn_and_the_more_urgent_urgency() {
-    let mut queue = Queue::default();
-    queue.add(Kind::Place, waiting("a", 1));
-    queue.add(Kind::Place, waiting("b", 2));
-    queue.add(Kind::Lone, waiting("a", 3));
-    queue.add(Kind::Lone, waiting("c", 4));
-    queue.add(Kind::Failing, waiting("c", 5));
+    let mut queue = AlertQueue::default();
+    queue.add(AlertKind::Opening, waiting("a", 1));
+    queue.add(AlertKind::Opening, waiting("b", 2));
+    queue.add(AlertKind::Lone, waiting("a", 3));
+    queue.add(AlertKind::Lone, waiting("c", 4));
+    queue.add(AlertKind::Failing, waiting("c", 5));
     assert_eq!(order(&queue), [named("a", 3), named("b", 2), named("c", 5)]);
     let turns: Vec<_> = queue.iter().map(|(turn, _)| turn).collect();
     turns.into_iter().for_each(|turn| queue.remove(turn));
@@ -48,15 +48,15 @@ fn what_is_overtaken_keeps_its_turn_and_the_more_urgent_urgency() {
 
 #[test]
 fn a_full_queue_drops_the_oldest_of_the_least_urgent() {
-    let mut queue = Queue::default();
-    queue.add(Kind::Lone, waiting("lone", 0));
-    queue.add(Kind::Lone, waiting("lone-too", 0));
+    let mut queue = AlertQueue::default();
+    queue.add(AlertKind::Lone, waiting("lone", 0));
+    queue.add(AlertKind::Lone, waiting("lone-too", 0));
     for number in 2..QUEUE_MAX as u64 {
-        assert_eq!(queue.add(Kind::Failing, waiting(&number.to_string(), number)), None);
+        assert_eq!(queue.add(AlertKind::Failing, waiting(&number.to_string(), number)), None);
     }
     for dropped in ["lone", "lone-too", "2", "3"] {
         assert!(order(&queue).iter().any(|(name, _)| name == dropped));
-        assert_eq!(queue.add(Kind::Place, waiting(&format!("for-{dropped}"), 1)), Some(Dropped));
+        assert_eq!(queue.add(AlertKind::Opening, waiting(&format!("for-{dropped}"), 1)), Some(Dropped));
         assert!(order(&queue).iter().all(|(name, _)| name != dropped));
         assert_eq!(order(&queue).len(), QUEUE_MAX);
     }

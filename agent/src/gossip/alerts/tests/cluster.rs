@@ -45,7 +45,7 @@ impl Cluster {
                 Arc::clone(&counters),
             );
             let others: Vec<_> = all.iter().filter(|peer| peer.address != address(number)).cloned().collect();
-            alerts.neighbours_are(&others);
+            alerts.update_neighbours(&others);
             alerts
         };
         Self {
@@ -87,7 +87,7 @@ impl Cluster {
     }
 
     fn send(&mut self, from: usize) {
-        for Parcel { to, message } in self.hosts[from].send(self.now, &mut self.rng) {
+        for OutgoingAlerts { to, message } in self.hosts[from].send(self.now, &mut self.rng) {
             self.datagrams[from] += 1;
             self.bytes += (message.len() + crate::seal::OVERHEAD) as u64;
             for told in wire::read(ClusterTag::of("test"), &message) {
@@ -109,7 +109,7 @@ impl Cluster {
 
     fn arrive(&mut self) {
         let Some((_, (to, from, message))) = self.under_way.pop_first() else { return };
-        let came = Came { from, message: &message, waited: Duration::ZERO };
+        let came = ReceivedAlerts { from, message: &message, waited: Duration::ZERO };
         for Testimony { host, digest, .. } in self.hosts[to].receive(came, self.now) {
             self.heard.entry((to, host, digest.service)).or_insert(self.now);
         }

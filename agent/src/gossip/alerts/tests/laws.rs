@@ -10,7 +10,7 @@ use rand::seq::SliceRandom;
 
 use super::super::*;
 use super::cluster::{Cluster, Links};
-use super::{Host, failing, place, told_of};
+use super::{Host, failing, opening, told_of};
 use crate::core::digest::Phase;
 
 /// Anything a host may say of one of three services.
@@ -23,7 +23,7 @@ fn digests() -> impl Strategy<Value = FailureDigest> {
     prop_oneof![
         (name.clone(), 0_u64..6).prop_map(|(name, sequence)| failing(name, sequence)),
         (name, 0_u64..6, 0_u64..7, phases, probes)
-            .prop_map(|(name, sequence, number, phase, probes)| place(name, sequence, number, phase, probes)),
+            .prop_map(|(name, sequence, number, phase, probes)| opening(name, sequence, number, phase, probes)),
     ]
 }
 
@@ -88,7 +88,7 @@ proptest! {
         let mut me = Host::with_peers(9);
         let mut message = if ours { me.alerts.greeting() } else { Vec::new() };
         message.extend(bytes);
-        let came = Came { from: super::address(3), message: &message, waited: Duration::ZERO };
+        let came = ReceivedAlerts { from: super::address(3), message: &message, waited: Duration::ZERO };
         let news = me.alerts.receive(came, me.now);
         prop_assert!(news.is_empty() || ours);
     }

@@ -78,7 +78,7 @@ fn in_the_opening_ourselves_we_pass_on_none_after_it_settled_however_long_it_las
     }
     let mut me = in_an_opening();
     me.alerts.published(&Published::default());
-    assert!(passes_on(me, PLACE_FRESH), "we are in it no more");
+    assert!(passes_on(me, OPENING_FRESH), "we are in it no more");
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn each_later_place_settles_anew_and_a_closed_one_settles_nothing() {
     let then = |phase| {
         let mut me = told_of_a_place();
         me.sent_within(1_000);
-        me.hear(3, &[told_of(3, place("pay", 2, 3, phase, Probes::default()))]);
+        me.hear(3, &[told_of(3, opening("pay", 2, 3, phase, Probes::default()))]);
         assert_eq!(me.sent_within(0).len(), FAN_OUT);
         me
     };

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn ages(sent: &[Parcel]) -> BTreeSet<(HostId, Duration)> {
+fn ages(sent: &[OutgoingAlerts]) -> BTreeSet<(HostId, Duration)> {
     sent.iter().flat_map(read).map(|told| (told.testimony.host, told.testimony.age)).collect()
 }
 

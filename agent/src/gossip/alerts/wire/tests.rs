@@ -13,7 +13,7 @@ fn tag() -> ClusterTag {
     ClusterTag::of("test")
 }
 
-fn told(to: To, digest: FailureDigest) -> AlertEntry {
+fn told(to: Audience, digest: FailureDigest) -> AlertEntry {
     let (host, age) = (HostId::new("web-042"), Duration::from_micros(1_234));
     AlertEntry { to, testimony: Testimony { host, incarnation: 1_760_000_000, age, digest } }
 }
@@ -23,7 +23,7 @@ fn written(told: &AlertEntry, held: Duration) -> Option<Vec<u8>> {
 }
 
 fn message(entries: &[Vec<u8>]) -> Vec<u8> {
-    let mut message = Message::new(tag());
+    let mut message = AlertMessage::new(tag());
     entries.iter().for_each(|entry| message.add(entry));
     message.into_bytes()
 }
@@ -47,9 +47,9 @@ fn usual() -> FailureDigest {
 #[allow(clippy::print_stderr, reason = "a figure for whoever runs the test by itself")]
 #[test]
 fn a_usual_entry_takes_some_seventy_bytes() {
-    let bytes = written(&told(To::All, usual()), Duration::ZERO).unwrap().len();
+    let bytes = written(&told(Audience::All, usual()), Duration::ZERO).unwrap().len();
     let testimony = FailureDigest { stay: None, ..usual() };
-    let without = written(&told(To::All, testimony), Duration::ZERO).unwrap().len();
+    let without = written(&told(Audience::All, testimony), Duration::ZERO).unwrap().len();
     eprintln!("an entry takes {bytes} bytes, {without} without a place");
     assert!(bytes <= 75 && without <= 66, "{bytes} {without}");
 }
@@ -58,7 +58,7 @@ fn a_usual_entry_takes_some_seventy_bytes() {
 fn an_entry_as_long_as_allowed_is_written_and_one_byte_more_is_not() {
     let named = |host: usize| {
         let service = ServiceName::parse(&"s".repeat(200)).unwrap();
-        let mut told = told(To::All, FailureDigest { service, ..usual() });
+        let mut told = told(Audience::All, FailureDigest { service, ..usual() });
         told.testimony.host = HostId::new(&"h".repeat(host));
         written(&told, Duration::ZERO).map(|bytes| bytes.len())
     };
@@ -69,7 +69,7 @@ fn an_entry_as_long_as_allowed_is_written_and_one_byte_more_is_not() {
 
 #[test]
 fn the_cluster_and_the_version_must_be_ours() {
-    let good = message(&[written(&told(To::All, usual()), Duration::ZERO).unwrap()]);
+    let good = message(&[written(&told(Audience::All, usual()), Duration::ZERO).unwrap()]);
     assert!(read(tag(), &good).all(|told| told.is_ok()));
     assert_eq!(read(ClusterTag::of("other"), &good).collect::<Vec<_>>(), [Err(Malformed)]);
     let later = [&[VERSION + 1], &good[1..]].concat();
@@ -84,7 +84,7 @@ fn a_greeting_says_nothing() {
 
 #[test]
 fn a_malformed_entry_spoils_no_other_and_a_broken_frame_ends_the_message() {
-    let good = written(&told(To::All, usual()), Duration::ZERO).unwrap();
+    let good = written(&told(Audience::All, usual()), Duration::ZERO).unwrap();
     let long = [&good[..], &[0]].concat();
     let results = |entries: &[Vec<u8>]| read(tag(), &message(entries)).map(|told| told.is_ok()).collect::<Vec<_>>();
     assert_eq!(results(&[good.clone(), long, good.clone(), vec![]]), [true, false, true, false]);
@@ -95,7 +95,7 @@ fn a_malformed_entry_spoils_no_other_and_a_broken_frame_ends_the_message() {
     half_a_length.push(1);
     assert_eq!(read(tag(), &half_a_length).map(|told| told.is_ok()).collect::<Vec<_>>(), [true, false]);
     for host in [String::new(), "\u{1b}[2J".to_owned(), "h".repeat(65)] {
-        let mut told = told(To::All, usual());
+        let mut told = told(Audience::All, usual());
         told.testimony.host = HostId::new(&host);
         assert_eq!(results(&[written(&told, Duration::ZERO).unwrap()]), [false], "{host:?}");
     }
@@ -103,8 +103,8 @@ fn a_malformed_entry_spoils_no_other_and_a_broken_frame_ends_the_message() {
 
 #[test]
 fn a_message_as_long_as_allowed_is_read_and_one_byte_more_is_not() {
-    let good = written(&told(To::All, usual()), Duration::ZERO).unwrap();
-    let mut full = Message::new(tag());
+    let good = written(&told(Audience::All, usual()), Duration::ZERO).unwrap();
+    let mut full = AlertMessage::new(tag());
     while full.has_room_for(&good) {
         full.add(&good);
     }
@@ -122,7 +122,7 @@ fn a_message_as_long_as_allowed_is_read_and_one_byte_more_is_not() {
 proptest! {
     #[test]
     fn a_testimony_reads_back_older_by_the_time_it_was_held(digest in digests(), held_us in 0_u64..90_000_000) {
-        for to in [To::All, To::Listeners] {
+        for to in [Audience::All, Audience::Listeners] {
             let told = told(to, digest.clone());
             let held = Duration::from_micros(held_us);
             let bytes = message(&[written(&told, held).unwrap()]);

@@ -24,13 +24,13 @@ async fn port() -> std::net::SocketAddr {
             answer.send(guidance).unwrap();
         }
     });
-    serve(Desk { mailbox }).await
+    serve(DriverHandle { mailbox }).await
 }
 
-async fn serve(desk: Desk) -> std::net::SocketAddr {
+async fn serve(driver: DriverHandle) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(answer_checks(listener, desk));
+    tokio::spawn(answer_checks(listener, driver));
     address
 }
 
@@ -80,7 +80,7 @@ async fn one_port_answers_for_all_services_and_instances() {
 async fn an_agent_that_cannot_say_leaves_haproxy_as_it_is() {
     let (mailbox, _full) = mpsc::channel(1);
     mailbox.try_send(Mail::Reading).unwrap();
-    let port = serve(Desk { mailbox }).await;
+    let port = serve(DriverHandle { mailbox }).await;
     assert_eq!(ask(port, b"payments\n").await, "");
 }
 

@@ -8,7 +8,7 @@ use super::*;
 const HEAD: &str = "# pxname,svname,qcur,qmax,scur,smax,slim,stot,bin,bout,dreq,dresp,ereq,econ,eresp,wretr,wredis,status,\
     hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,srv_abrt,last_agt,\n";
 
-async fn answered(answer: &str) -> Result<Reading, Unread> {
+async fn answered(answer: &str) -> Result<StatsSnapshot, StatsError> {
     let (ours, mut theirs) = duplex(64 * 1024);
     let answer = answer.to_owned();
     let (reading, ()) = tokio::join!(ask(ours), async move {
@@ -29,13 +29,13 @@ fn told(calls: &[ProxiedCalls]) -> Vec<(&str, bool, u32)> {
 #[tokio::test]
 async fn what_is_no_statistics_is_said_and_dropped() {
     for answer in ["", "\n", "Permission denied\n", "# pxname,svname,scur\n", "HTTP/1.1 400 Bad Request\r\n\r\n"] {
-        assert!(matches!(answered(answer).await, Err(Unread::Strange(_))), "{answer:?}");
+        assert!(matches!(answered(answer).await, Err(StatsError::Strange(_))), "{answer:?}");
     }
     let endless = "x".repeat(1 << 20);
-    assert!(matches!(answered(&endless).await, Err(Unread::Strange(shown)) if shown.len() == SHOWN_MAX));
+    assert!(matches!(answered(&endless).await, Err(StatsError::Strange(shown)) if shown.len() == SHOWN_MAX));
     let odd = format!("{HEAD}payments\n,,,\n{endless}\npayments,web1,a,b,c\n\n");
     let reading = answered(&odd).await.unwrap();
-    assert_eq!(reading.servers.get("payments/web1"), Some(&Counters::default()));
+    assert_eq!(reading.servers.get("payments/web1"), Some(&ServerCounters::default()));
 }
 
 #[tokio::test]
@@ -50,7 +50,7 @@ async fn calls_between_two_readings_are_told_of_their_instances() {
     assert_eq!(told(&first.until(&first)), []);
     let instance = "payments/10.0.0.5:8080";
     assert_eq!(told(&first.until(&second)), [(instance, true, 2), (instance, false, 1), (instance, true, 2)]);
-    let late = Reading { at: first.at + PAUSE_MAX * 2, ..second };
+    let late = StatsSnapshot { at: first.at + PAUSE_MAX * 2, ..second };
     assert_eq!(told(&first.until(&late)), [], "what happened long ago is no news");
 }
 

@@ -17,7 +17,7 @@ fn ids(ring: &Ring) -> Vec<u32> {
 }
 
 /// Changes a ring as an operator would; what is refused changes nothing.
-fn change(ring: &mut Ring, (what, id): (u8, u32)) {
+fn change(ring: &mut Ring, what: u8, id: u32) {
     match what {
         0 => ring.install(&key(id)),
         1 => ring.choose(KeyId(id)),
@@ -37,7 +37,7 @@ proptest! {
         let mut rings = [ring(&[1]), ring(&[1]), ring(&[1])];
         let mut heard = heard.into_iter();
         for (at, what, id) in changes {
-            change(&mut rings[at], (what, id));
+            change(&mut rings[at], what, id);
             if let Some((from, to)) = heard.next() {
                 let word = rings[from].word(true);
                 rings[to].hear(&word);
@@ -58,7 +58,7 @@ proptest! {
     #[test]
     fn changes_read_as_they_were_written(changes in prop::collection::vec((0..3_u8, 1..12_u32), 0..30)) {
         let mut changed = ring(&[1, 2]);
-        changes.into_iter().for_each(|what| change(&mut changed, what));
+        changes.into_iter().for_each(|(what, id)| change(&mut changed, what, id));
         let text = changed.changes();
         let read = text.map_or_else(|| ring(&[1, 2]), |text| {
             Ring::restored(&Keyring { keys: vec![key(1), key(2)] }, &text).unwrap()

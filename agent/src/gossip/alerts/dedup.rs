@@ -12,41 +12,41 @@ use crate::core::recovery::probes::Probes;
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Memory {
-    newest: Recent<(HostId, ServiceName), Newest>,
-    places: Recent<ServiceName, Places>,
+pub(super) struct SeenAlerts {
+    newest: LruMap<(HostId, ServiceName), SeenVersion>,
+    services: LruMap<ServiceName, SeenOpenings>,
 }
 
 /// Identifies the newest testimony of a host about a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Newest {
+struct SeenVersion {
     /// Incarnation and sequence.
-    life: (u64, u64),
+    version: (u64, u64),
     /// Whether the host's own breaker was Open.
     stands: bool,
 }
 
 /// What is new in a testimony.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct News {
+pub(super) struct Novelty {
     /// It is the newest for its host and service.
     pub(super) is_fresh: bool,
     /// What it adds to our knowledge of an opening.
-    pub(super) of_opening: Option<OfOpening>,
+    pub(super) of_opening: Option<OpeningNews>,
 }
 
 /// News about an opening; greater is more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum OfOpening {
+pub(super) enum OpeningNews {
     /// A probe's claim or result.
     Probe,
     /// A new opening or phase, one of the first joins, or the trip of a host's own breaker.
-    Place,
+    Opening,
 }
 
 /// A map of at most `most` entries that evicts the least recently updated one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Recent<K, V> {
+struct LruMap<K, V> {
     most: usize,
     kept: BTreeMap<K, (u64, V)>,
     order: BTreeMap<u64, K>,
@@ -55,15 +55,15 @@ struct Recent<K, V> {
 
 /// The known openings of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Places {
-    openings: BTreeMap<u64, Facts>,
+struct SeenOpenings {
+    openings: BTreeMap<u64, SeenOpening>,
     /// When news last arrived of an opening that refuses calls.
     refused_at: Option<MonoTime>,
 }
 
 /// What is known about one opening.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Facts {
+struct SeenOpening {
     /// One bit for each phase seen.
     phases: u8,
     /// The first [`JOINS_RELAYED`] hosts that entered it.
@@ -75,35 +75,35 @@ struct Facts {
     good: BTreeMap<HostId, (u32, u32)>,
 }
 
-impl Memory {
+impl SeenAlerts {
     pub(super) fn new() -> Self {
-        Self { newest: Recent::new(NEWEST_MAX), places: Recent::new(SERVICES_MAX) }
+        Self { newest: LruMap::new(NEWEST_MAX), services: LruMap::new(SERVICES_MAX) }
     }
 
     /// Records testimony and returns what is new in it.
-    pub(super) fn take(&mut self, testimony: &Testimony, now: MonoTime) -> News {
+    pub(super) fn take(&mut self, testimony: &Testimony, now: MonoTime) -> Novelty {
         let Testimony { host, incarnation, digest, .. } = testimony;
-        let life = (*incarnation, digest.sequence);
+        let version = (*incarnation, digest.sequence);
         let key = (host.clone(), digest.service.clone());
         let known = self.newest.find(&key).copied();
-        let is_fresh = known.is_none_or(|known| known.life < life);
+        let is_fresh = known.is_none_or(|known| known.version < version);
         let stands = digest.flags.standing;
         if is_fresh {
-            *self.newest.touch(key) = Newest { life, stands };
+            *self.newest.touch(key) = SeenVersion { version, stands };
         }
         let has_tripped = is_fresh && stands && !known.is_some_and(|known| known.stands);
-        let told = digest.stay.and_then(|stay| self.places.touch(digest.service.clone()).take(host, &stay, now));
-        News { is_fresh, of_opening: told.max(has_tripped.then_some(OfOpening::Place)) }
+        let told = digest.stay.and_then(|stay| self.services.touch(digest.service.clone()).take(host, &stay, now));
+        Novelty { is_fresh, of_opening: told.max(has_tripped.then_some(OpeningNews::Opening)) }
     }
 
     /// Returns when news last arrived of an opening that refuses calls to the service.
     pub(super) fn refused_at(&self, service: &ServiceName) -> Option<MonoTime> {
-        self.places.find(service)?.refused_at
+        self.services.find(service)?.refused_at
     }
 }
 
-impl Places {
-    fn take(&mut self, host: &HostId, stay: &Stay, now: MonoTime) -> Option<OfOpening> {
+impl SeenOpenings {
+    fn take(&mut self, host: &HostId, stay: &Stay, now: MonoTime) -> Option<OpeningNews> {
         let is_highest = self.openings.last_key_value().is_none_or(|(highest, _)| *highest <= stay.number);
         let is_old = self.openings.first_key_value().is_some_and(|(lowest, _)| stay.number < *lowest);
         if is_old && self.openings.len() >= OPENINGS_MAX {
@@ -111,7 +111,7 @@ impl Places {
         }
         let facts = self.openings.entry(stay.number).or_default();
         let is_new_host = stay.phase == Phase::Open && facts.take_host(host);
-        let news = facts.take(host, stay).max(is_new_host.then_some(OfOpening::Place));
+        let news = facts.take(host, stay).max(is_new_host.then_some(OpeningNews::Opening));
         if self.openings.len() > OPENINGS_MAX {
             self.openings.pop_first();
         }
@@ -122,8 +122,8 @@ impl Places {
     }
 }
 
-impl Facts {
-    fn take(&mut self, host: &HostId, stay: &Stay) -> Option<OfOpening> {
+impl SeenOpening {
+    fn take(&mut self, host: &HostId, stay: &Stay) -> Option<OpeningNews> {
         let Probes { claimed, highest, failed, failures, good, fastest_us: _ } = stay.probes;
         let phase = match stay.phase {
             Phase::Open => 1,
@@ -135,19 +135,19 @@ impl Facts {
         let is_new_probe = raise(&mut self.claimed, claimed.max(highest))
             | raise(&mut self.failed, failed)
             | raise(&mut self.failures, failures)
-            | (good > 0 && self.take_good(host, (failed, good)));
-        is_new_phase.then_some(OfOpening::Place).max(is_new_probe.then_some(OfOpening::Probe))
+            | (good > 0 && self.take_good(host, failed, good));
+        is_new_phase.then_some(OpeningNews::Opening).max(is_new_probe.then_some(OpeningNews::Probe))
     }
 
     fn take_host(&mut self, host: &HostId) -> bool {
-        self.hosts.len() < HOSTS_TOLD && self.hosts.insert(host.clone())
+        self.hosts.len() < JOINS_RELAYED && self.hosts.insert(host.clone())
     }
 
-    fn take_good(&mut self, host: &HostId, good: (u32, u32)) -> bool {
+    fn take_good(&mut self, host: &HostId, failed: u32, good: u32) -> bool {
         if self.good.len() >= PROBERS_MAX && !self.good.contains_key(host) {
             return false;
         }
-        raise(self.good.entry(host.clone()).or_default(), good)
+        raise(self.good.entry(host.clone()).or_default(), (failed, good))
     }
 }
 
@@ -160,7 +160,7 @@ fn raise<T: Ord>(known: &mut T, heard: T) -> bool {
     is_new
 }
 
-impl<K: Ord + Clone, V: Default> Recent<K, V> {
+impl<K: Ord + Clone, V: Default> LruMap<K, V> {
     fn new(most: usize) -> Self {
         Self { most, kept: BTreeMap::new(), order: BTreeMap::new(), touched: 0 }
     }
@@ -195,7 +195,7 @@ pub(super) const SERVICES_MAX: usize = 1_024;
 pub(super) const OPENINGS_MAX: usize = 4;
 
 /// Joins relayed per opening: a host whose own calls fail follows two others.
-pub(super) const HOSTS_TOLD: usize = 2;
+pub(super) const JOINS_RELAYED: usize = 2;
 
 /// Most hosts whose good probes are tracked per opening. A few probes run each second, and a few good ones end it.
 pub(super) const PROBERS_MAX: usize = 64;

@@ -14,7 +14,7 @@ fn word(rates: Vec<(ServiceName, u32)>) -> HostStatus {
 }
 
 fn read(bytes: &[u8]) -> Result<HostStatus, Malformed> {
-    decode::<WireHost>(bytes).and_then(WireHost::into_word)
+    decode::<WireHost>(bytes).and_then(WireHost::into_status)
 }
 
 proptest! {
@@ -29,9 +29,9 @@ proptest! {
     #[test]
     fn a_word_reads_back_with_its_names(rates in prop::collection::btree_map("[a-zé]{1,9}(/[0-9]{1,3})?", 1_u32..9_000_000, 0..40)) {
         let rates: Vec<_> = rates.iter().map(|(name, rate)| (service(name), *rate)).collect();
-        let coarse = Coarse::of(&word(rates));
+        let coarse = RoundedStatus::of(&word(rates));
         let back = read(&coarse.fit(1_500)).unwrap();
-        prop_assert_eq!(Coarse::of(&back), coarse);
+        prop_assert_eq!(RoundedStatus::of(&back), coarse);
         prop_assert!(back.sick && !back.deaf && back.zone.as_deref() == Some("eu"));
     }
 
@@ -44,10 +44,10 @@ proptest! {
 #[test]
 fn what_does_not_fit_is_left_out_the_busiest_last() {
     let rates: Vec<_> = (0..RATES_MAX).map(|at| (service(&format!("{:x<40}", at * 7_919)), 1 << (at % 30))).collect();
-    let coarse = Coarse::of(&word(rates));
+    let coarse = RoundedStatus::of(&word(rates));
     let (bytes, all) = (coarse.fit(1_500), coarse.fit(usize::MAX));
     assert!(bytes.len() <= 1_500 && bytes.len() > 1_400 && all.len() > 1_500, "{} {}", bytes.len(), all.len());
-    let kept = Coarse::of(&read(&bytes).unwrap()).rates;
+    let kept = RoundedStatus::of(&read(&bytes).unwrap()).rates;
     let slowest_kept = kept.values().min().unwrap();
     let left_out = coarse.rates.iter().filter(|(service, _)| !kept.contains_key(*service));
     assert!(left_out.map(|(_, rate)| rate).max().unwrap() <= slowest_kept);
@@ -56,7 +56,7 @@ fn what_does_not_fit_is_left_out_the_busiest_last() {
 #[test]
 fn two_hundred_instances_of_a_service_fit() {
     let rates = (0..RATES_MAX).map(|at| (service(&format!("payments/10.0.{}.{}:8080", at / 100, at % 100)), 900));
-    let coarse = Coarse::of(&word(rates.collect()));
+    let coarse = RoundedStatus::of(&word(rates.collect()));
     assert_eq!(read(&coarse.fit(2_500)).unwrap().rates.len(), RATES_MAX);
     assert!(read(&coarse.fit(1_500)).unwrap().rates.len() >= 130);
 }
@@ -79,5 +79,5 @@ fn as_many_rates_as_allowed_are_taken_and_not_one_more() {
 
 #[test]
 fn a_rate_of_nothing_is_none() {
-    assert!(Coarse::of(&word(vec![(service("a"), 0)])).rates.is_empty());
+    assert!(RoundedStatus::of(&word(vec![(service("a"), 0)])).rates.is_empty());
 }

@@ -18,7 +18,7 @@ pub(super) fn json(document: &impl Serialize) -> Result<Answer, Problem> {
 }
 
 /// Builds a response on another thread. Thousands of services take milliseconds, which would delay calls.
-pub(super) async fn apart(
+pub(super) async fn off_thread(
     answer: impl FnOnce() -> Result<Answer, Problem> + Send + 'static,
 ) -> Result<Answer, Problem> {
     tokio::task::spawn_blocking(answer).await.map_err(|_died| Problem::bug())?

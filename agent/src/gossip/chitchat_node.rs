@@ -20,18 +20,18 @@ use super::entry::{
     BYE, DRILL, HOST, KEYS, PROXIES, SETTINGS, WAITS, checks_key, checks_value, digest_key, digest_value, drill_value,
     host_value, keys_value, order_key, order_value, pings_key, pings_value, proxies_value, value_bytes, waits_value,
 };
+use super::heartbeat::{HeartbeatPace, HeartbeatSample};
 use super::own_pause::OwnPause;
-use super::peers::{Identity, Peers, Progress, Shown, Value};
+use super::peers::{NodeIdentity, NodeRef, NodeValue, NodeVersions, PeerTable};
 use super::publisher::Write;
-use super::pulse::{Mark, Pulse};
 use super::seeds::{Seed, Seeds, resolve};
-use super::socket::{Doorway, SealedSocket};
+use super::socket::{ChitchatTransport, SealedSocket};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
 use crate::seal::{Received, SealedTransport};
 
-pub(super) struct Beginning {
-    pub(super) me: Identity,
+pub(super) struct ChitchatSetup {
+    pub(super) me: NodeIdentity,
     pub(super) cluster: String,
     pub(super) seeds: Seeds,
     pub(super) interval: Duration,
@@ -41,7 +41,7 @@ pub(super) struct Beginning {
     pub(super) counters: Arc<Counters>,
 }
 
-pub(super) struct Observed {
+pub(super) struct ChitchatStats {
     /// The size of chitchat's list of incarnations.
     pub(super) digest_bytes: usize,
     /// Our own heartbeat.
@@ -49,7 +49,7 @@ pub(super) struct Observed {
 }
 
 /// A running chitchat. Dropping it stops it without a goodbye.
-pub(super) struct Life {
+pub(super) struct ChitchatNode {
     handle: ChitchatHandle,
     tasks: JoinSet<()>,
     exchanges: watch::Receiver<u64>,
@@ -58,10 +58,10 @@ pub(super) struct Life {
     counters: Arc<Counters>,
 }
 
-impl Life {
+impl ChitchatNode {
     /// Starts chitchat, or returns an error message.
-    pub(super) async fn begin(beginning: Beginning) -> Result<Self, String> {
-        let Beginning { me, cluster, seeds, interval, transport, inbox, own_pause, counters } = beginning;
+    pub(super) async fn begin(setup: ChitchatSetup) -> Result<Self, String> {
+        let ChitchatSetup { me, cluster, seeds, interval, transport, inbox, own_pause, counters } = setup;
         let (exchanges, exchanges_ended) = watch::channel(0);
         let socket = SealedSocket {
             cluster: cluster.clone(),
@@ -83,8 +83,9 @@ impl Life {
             // Otherwise chitchat copies every node's state on each change, for watchers that we do not use.
             extra_liveness_predicate: Some(Box::new(|_| false)),
         };
-        let handle =
-            spawn_chitchat(config, Vec::new(), &Doorway::new(socket)).await.map_err(|error| error.to_string())?;
+        let handle = spawn_chitchat(config, Vec::new(), &ChitchatTransport::new(socket))
+            .await
+            .map_err(|error| error.to_string())?;
         let wakes = Arc::new(Notify::new());
         let waker = Arc::clone(&wakes);
         handle.with_chitchat(|chitchat| wake_on_values(chitchat, &waker)).await;
@@ -114,15 +115,15 @@ impl Life {
     }
 
     /// Writes values for peers to read.
-    pub(super) async fn write(&self, writes: &[Write], pulse: &Pulse, now: MonoTime) {
+    pub(super) async fn write(&self, writes: &[Write], pace: &HeartbeatPace, now: MonoTime) {
         self.handle
             .with_chitchat(|chitchat| {
                 let state = chitchat.self_node_state();
-                let mark = Mark { at: now, heartbeat: state.heartbeat().into() };
+                let sample = HeartbeatSample { at: now, heartbeat: state.heartbeat().into() };
                 for write in writes {
                     match write {
                         Write::Digest { digest, held } => {
-                            let value = digest_value(digest, pulse.stamp(mark, *held));
+                            let value = digest_value(digest, pace.stamp(sample, *held));
                             self.counters
                                 .gossip_digest_bytes_max
                                 .raise_to(digest.service.as_str().len() + value_bytes(&value));
@@ -131,7 +132,7 @@ impl Life {
                         Write::Host(word) => state.set(HOST, host_value(word)),
                         Write::Delete(service) => state.delete(&digest_key(service)),
                         Write::Order { order, held } => {
-                            state.set(order_key(&order.subject()), order_value(order, pulse.stamp(mark, *held)));
+                            state.set(order_key(&order.subject()), order_value(order, pace.stamp(sample, *held)));
                         }
                         Write::Keys(word) => state.set(KEYS, keys_value(word)),
                         Write::Settings(words) => state.set(SETTINGS, words),
@@ -149,18 +150,18 @@ impl Life {
     }
 
     /// Passes the state of every known node to `peers`.
-    pub(super) async fn observe(&self, peers: &mut Peers, now: MonoTime) -> Observed {
+    pub(super) async fn observe(&self, peers: &mut PeerTable, now: MonoTime) -> ChitchatStats {
         self.handle
             .with_chitchat(|chitchat| {
                 let mut digest_bytes = 0;
                 for (id, state) in chitchat.node_states() {
                     digest_bytes += digest_len(id);
                     let (incarnation, address) = (id.generation_id, id.gossip_advertise_addr);
-                    let who = Shown { node: &id.node_id, incarnation, address };
+                    let who = NodeRef { node: &id.node_id, incarnation, address };
                     peers.observe(who, progress(state), values(state), now);
                 }
                 peers.settle(now);
-                Observed { digest_bytes, heartbeat: chitchat.self_node_state().heartbeat().into() }
+                ChitchatStats { digest_bytes, heartbeat: chitchat.self_node_state().heartbeat().into() }
             })
             .await
     }
@@ -189,7 +190,7 @@ impl Life {
     }
 }
 
-impl Drop for Life {
+impl Drop for ChitchatNode {
     /// Chitchat would stop on its next turn, but an ended incarnation must not send again.
     fn drop(&mut self) {
         self.handle.abort();
@@ -201,13 +202,17 @@ fn wake_on_values(chitchat: &chitchat::Chitchat, waker: &Arc<Notify>) {
     chitchat.subscribe_event("", move |_| waker.notify_one()).forever();
 }
 
-fn progress(state: &NodeState) -> Progress {
-    Progress { heartbeat: state.heartbeat().into(), newest: state.max_version(), forgotten: state.last_gc_version() }
+fn progress(state: &NodeState) -> NodeVersions {
+    NodeVersions {
+        heartbeat: state.heartbeat().into(),
+        newest: state.max_version(),
+        forgotten: state.last_gc_version(),
+    }
 }
 
-fn values(state: &NodeState) -> impl Iterator<Item = Value<'_>> {
+fn values(state: &NodeState) -> impl Iterator<Item = NodeValue<'_>> {
     let visible = state.key_values_including_deleted().filter(|(_, value)| !value.is_deleted());
-    visible.map(|(key, versioned)| Value { key, value: &versioned.value, version: versioned.version })
+    visible.map(|(key, versioned)| NodeValue { key, value: &versioned.value, version: versioned.version })
 }
 
 /// Bytes chitchat needs for one incarnation in every exchange: two for the id's length, the id, generation, address,
@@ -217,7 +222,7 @@ fn digest_len(id: &ChitchatId) -> usize {
     2 + id.node_id.len() + 8 + address + 3 * 8
 }
 
-/// Tuned to tolerate pauses rather than for speed: it only selects chitchat's partners, and `Peers` decides liveness. A
+/// Tuned to tolerate pauses, not for speed: it only selects chitchat's partners, and `PeerTable` decides liveness. A
 /// peer counts as dead after eight times its usual gap between heartbeats.
 fn failure_detector(interval: Duration) -> FailureDetectorConfig {
     FailureDetectorConfig {

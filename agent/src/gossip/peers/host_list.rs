@@ -9,7 +9,7 @@ use crate::core::name::HostId;
 
 /// A list of hosts in order of id.
 #[derive(Debug)]
-pub(super) struct Roll<T> {
+pub(super) struct HostList<T> {
     all: Vec<(HostId, T)>,
     /// The index after the last one visited.
     next: usize,
@@ -17,50 +17,50 @@ pub(super) struct Roll<T> {
 
 /// The result of a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum HostIndex {
     /// The host's index.
     At(usize),
     /// The index at which to insert it.
     Missing(usize),
 }
 
-impl<T> Default for Roll<T> {
+impl<T> Default for HostList<T> {
     fn default() -> Self {
         Self { all: Vec::new(), next: 0 }
     }
 }
 
-impl<T> Roll<T> {
+impl<T> HostList<T> {
     /// Looks a host up, trying the expected index first.
-    pub(super) fn find(&self, id: &Arc<str>) -> Found {
+    pub(super) fn find(&self, id: &Arc<str>) -> HostIndex {
         match self.all.get(self.next) {
-            Some((host, _)) if host.shares(id) => Found::At(self.next),
+            Some((host, _)) if host.shares(id) => HostIndex::At(self.next),
             _ => self.search(id),
         }
     }
 
     /// Returns the entry that [`HostList::find`] found, and expects its successor next.
-    pub(super) fn meet(&mut self, place: usize) -> &mut (HostId, T) {
-        self.next = place + 1;
-        &mut self.all[place]
+    pub(super) fn visit(&mut self, index: usize) -> &mut (HostId, T) {
+        self.next = index + 1;
+        &mut self.all[index]
     }
 
     /// Inserts a host at the index that [`HostList::find`] returned.
-    pub(super) fn insert(&mut self, place: usize, id: HostId, new: T) {
-        self.all.insert(place, (id, new));
+    pub(super) fn insert(&mut self, index: usize, id: HostId, new: T) {
+        self.all.insert(index, (id, new));
     }
 
     pub(super) fn get(&self, id: &HostId) -> Option<&T> {
         match self.search(id.as_str()) {
-            Found::At(place) => Some(&self.all[place].1),
-            Found::Missing(_) => None,
+            HostIndex::At(index) => Some(&self.all[index].1),
+            HostIndex::Missing(_) => None,
         }
     }
 
     pub(super) fn get_mut(&mut self, id: &HostId) -> Option<&mut T> {
         match self.search(id.as_str()) {
-            Found::At(place) => Some(&mut self.all[place].1),
-            Found::Missing(_) => None,
+            HostIndex::At(index) => Some(&mut self.all[index].1),
+            HostIndex::Missing(_) => None,
         }
     }
 
@@ -78,8 +78,8 @@ impl<T> Roll<T> {
         self.all.len()
     }
 
-    fn search(&self, id: &str) -> Found {
-        let place = self.all.binary_search_by(|(host, _)| host.as_str().cmp(id));
-        place.map_or_else(Found::Missing, Found::At)
+    fn search(&self, id: &str) -> HostIndex {
+        let index = self.all.binary_search_by(|(host, _)| host.as_str().cmp(id));
+        index.map_or_else(HostIndex::Missing, HostIndex::At)
     }
 }

@@ -9,11 +9,11 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::alerts::{Alerts, ClusterTag, Neighbour, Speaker, View};
-use super::asking::Asking;
+use super::alerts::{AlertSender, Alerts, ClusterTag, Neighbour, View};
 use super::dispatch::Dispatch;
 use super::own_pause::OwnPause;
-use super::socket::{ALERT_INBOX_MAX, INBOX_MAX, Pump, QUESTION_INBOX_MAX};
+use super::queries::QueryTask;
+use super::socket::{ALERT_INBOX_MAX, Demultiplexer, INBOX_MAX, QUESTION_INBOX_MAX};
 use super::{AlertSource, QuestionSource};
 use crate::clock::Clock;
 use crate::core::digest::Liveness;
@@ -22,7 +22,7 @@ use crate::counters::Counters;
 use crate::mail::{Mail, MemberView, Published};
 use crate::seal::{Received, SealedTransport};
 
-pub(super) struct Fittings {
+pub(super) struct TaskSetup {
     pub(super) host: HostId,
     pub(super) incarnation: u64,
     pub(super) cluster: ClusterTag,
@@ -45,7 +45,7 @@ pub(super) enum StatePlane {
     Absent,
 }
 
-pub(super) struct Wires {
+pub(super) struct GossipTasks {
     tasks: JoinSet<()>,
     live: watch::Sender<Vec<Neighbour>>,
     outnumbered: watch::Receiver<Option<u64>>,
@@ -59,9 +59,9 @@ impl StatePlane {
     }
 }
 
-impl Wires {
-    pub(super) fn lay(fittings: Fittings, state: StatePlane) -> Self {
-        let Fittings {
+impl GossipTasks {
+    pub(super) fn spawn(setup: TaskSetup, state: StatePlane) -> Self {
+        let TaskSetup {
             host,
             incarnation,
             cluster,
@@ -74,15 +74,15 @@ impl Wires {
             own_pause,
             counters,
             seed,
-        } = fittings;
+        } = setup;
         let (filler, inbox) = mpsc::channel(ALERT_INBOX_MAX);
         let (asked, asked_here) = mpsc::channel(QUESTION_INBOX_MAX);
         let (live, live_now) = watch::channel(Vec::new());
         let (outnumbered, outnumbered_by) = watch::channel(None);
         let view = View::new(host.clone(), StdRng::from_seed(seed).next_u64());
-        let alerts = Alerts::new(Speaker { host, incarnation, cluster }, view, Arc::clone(&counters));
+        let alerts = Alerts::new(AlertSender { host, incarnation, cluster }, view, Arc::clone(&counters));
         published.mark_changed();
-        let pump = Pump {
+        let demultiplexer = Demultiplexer {
             transport: Arc::clone(&transport),
             state: match state {
                 StatePlane::Read(filler) => Some(filler),
@@ -93,7 +93,7 @@ impl Wires {
             own_pause: Arc::clone(&own_pause),
             counters: Arc::clone(&counters),
         };
-        let asking = Asking {
+        let queries = QueryTask {
             cluster,
             transport: Arc::clone(&transport),
             questions,
@@ -116,14 +116,14 @@ impl Wires {
             seed,
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(pump.run());
+        tasks.spawn(demultiplexer.run());
         tasks.spawn(dispatch.run());
-        tasks.spawn(asking.run());
+        tasks.spawn(queries.run());
         Self { tasks, live, outnumbered: outnumbered_by }
     }
 
     /// Passes the live members to the tasks.
-    pub(super) fn members_are(&self, members: &[MemberView]) {
+    pub(super) fn update_members(&self, members: &[MemberView]) {
         let live: Vec<_> = members.iter().filter(|member| member.liveness == Liveness::Live).collect();
         self.live.send_if_modified(|known| {
             let is_same = known.len() == live.len() && known.iter().zip(&live).all(|(known, live)| known.is(live));

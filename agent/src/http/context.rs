@@ -20,7 +20,7 @@ use crate::proxies;
 
 /// The state available to every handler.
 #[derive(Clone)]
-pub(super) struct Desk {
+pub(super) struct ApiContext {
     pub(super) mailbox: mpsc::Sender<Mail>,
     pub(super) happened: watch::Receiver<u64>,
     pub(super) config: watch::Receiver<Arc<Config>>,
@@ -31,7 +31,7 @@ pub(super) struct Desk {
     pub(super) envoy_log: mpsc::Sender<Bytes>,
 }
 
-impl Desk {
+impl ApiContext {
     /// Sends a request to the driver and awaits the response.
     pub(super) async fn ask(&self, asker: Asker, request: Request) -> Result<Response, Problem> {
         self.ask_as(asker, None, request).await
@@ -57,8 +57,8 @@ impl Desk {
 
     /// Returns what a proxy should do with calls to a service, or `None` if the service is unknown.
     pub(super) async fn guide(&self, proxy: ProxyKind, service: &str) -> Result<Option<Guidance>, Problem> {
-        let desk = proxies::Desk { mailbox: self.mailbox.clone() };
-        desk.guide(proxy, service).await.map_err(|_busy| Problem::busy())
+        let driver = proxies::DriverHandle { mailbox: self.mailbox.clone() };
+        driver.guide(proxy, service).await.map_err(|_busy| Problem::busy())
     }
 
     /// Services in order of name, as many as wanted; the agent gives them in smaller pages.
@@ -214,7 +214,8 @@ impl Desk {
         &self,
         asker: Asker,
         service: Option<&str>,
-        (after, within_ms): (Option<EventId>, Option<u64>),
+        after: Option<EventId>,
+        within_ms: Option<u64>,
         limit: u32,
     ) -> Result<EventsPage, Problem> {
         let request = Request::Events { service: service.map(str::to_owned), after, within_ms, limit };

@@ -24,15 +24,15 @@ pub(super) struct Stamp {
 
 /// The pace of our own heartbeat in this incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Pulse {
+pub(super) struct HeartbeatPace {
     interval: Duration,
-    older: Mark,
-    newer: Mark,
+    older: HeartbeatSample,
+    newer: HeartbeatSample,
 }
 
 /// A heartbeat known at some time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct HeartbeatSample {
     pub(super) at: MonoTime,
     pub(super) heartbeat: u64,
 }
@@ -53,25 +53,25 @@ impl Stamp {
     }
 }
 
-impl Pulse {
+impl HeartbeatPace {
     pub(super) fn begin(now: MonoTime, interval: Duration) -> Self {
-        let mark = Mark { at: now, heartbeat: 0 };
-        Self { interval, older: mark, newer: mark }
+        let sample = HeartbeatSample { at: now, heartbeat: 0 };
+        Self { interval, older: sample, newer: sample }
     }
 
     /// Records our current heartbeat.
-    pub(super) fn note(&mut self, mark: Mark) {
-        if mark.at.since(self.newer.at) >= LATELY {
-            (self.older, self.newer) = (self.newer, mark);
+    pub(super) fn note(&mut self, sample: HeartbeatSample) {
+        if sample.at.since(self.newer.at) >= LATELY {
+            (self.older, self.newer) = (self.newer, sample);
         }
     }
 
     /// The stamp of what is written now.
-    pub(super) fn stamp(&self, mark: Mark, held: Duration) -> Stamp {
-        let beats = mark.heartbeat.saturating_sub(self.older.heartbeat);
+    pub(super) fn stamp(&self, sample: HeartbeatSample, held: Duration) -> Stamp {
+        let beats = sample.heartbeat.saturating_sub(self.older.heartbeat);
         let beats = u32::try_from(beats).unwrap_or(u32::MAX).max(1);
-        let beat = (mark.at.since(self.older.at) / beats).clamp(BEAT_MIN, self.interval);
-        Stamp { heartbeat: mark.heartbeat, beat, held }
+        let beat = (sample.at.since(self.older.at) / beats).clamp(BEAT_MIN, self.interval);
+        Stamp { heartbeat: sample.heartbeat, beat, held }
     }
 }
 
@@ -101,13 +101,13 @@ mod tests {
 
     const INTERVAL: Duration = Duration::from_millis(500);
 
-    fn mark(millis: u64, heartbeat: u64) -> Mark {
-        Mark { at: MonoTime::from_millis(millis), heartbeat }
+    fn sample(millis: u64, heartbeat: u64) -> HeartbeatSample {
+        HeartbeatSample { at: MonoTime::from_millis(millis), heartbeat }
     }
 
     #[test]
     fn a_value_just_written_is_as_old_as_it_was_held() {
-        let stamp = Pulse::begin(MonoTime::START, INTERVAL).stamp(mark(100, 1), Duration::from_secs(7));
+        let stamp = HeartbeatPace::begin(MonoTime::START, INTERVAL).stamp(sample(100, 1), Duration::from_secs(7));
         for known in [0, 1] {
             assert_eq!(stamp.age(known), Duration::from_secs(7));
         }
@@ -115,21 +115,21 @@ mod tests {
 
     #[test]
     fn heartbeats_since_count_as_long_as_those_before_took_lately() {
-        let mut pulse = Pulse::begin(MonoTime::START, INTERVAL);
+        let mut pace = HeartbeatPace::begin(MonoTime::START, INTERVAL);
         for second in 0..60 {
             // Ten a second, and in the last half minute twenty.
-            pulse.note(mark(second * 1_000, 10 * second + 10 * second.saturating_sub(30)));
+            pace.note(sample(second * 1_000, 10 * second + 10 * second.saturating_sub(30)));
         }
-        let stamp = pulse.stamp(mark(60_000, 900), Duration::ZERO);
+        let stamp = pace.stamp(sample(60_000, 900), Duration::ZERO);
         assert_eq!(stamp.beat, Duration::from_millis(50));
         assert_eq!(stamp.age(900 + 200), Duration::from_secs(10));
     }
 
     #[test]
     fn no_pace_is_slower_than_an_interval_nor_absurdly_fast() {
-        let pulse = Pulse::begin(MonoTime::START, INTERVAL);
-        assert_eq!(pulse.stamp(mark(9_000, 0), Duration::ZERO).beat, INTERVAL);
-        assert_eq!(pulse.stamp(mark(1, 99), Duration::ZERO).beat, BEAT_MIN);
+        let pace = HeartbeatPace::begin(MonoTime::START, INTERVAL);
+        assert_eq!(pace.stamp(sample(9_000, 0), Duration::ZERO).beat, INTERVAL);
+        assert_eq!(pace.stamp(sample(1, 99), Duration::ZERO).beat, BEAT_MIN);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::otlp;
 use crate::mail::{Mail, PermittedCall, ProxyKind};
-use crate::proxy_logs::{Line, ProxyLog};
+use crate::proxy_logs::{ProxyLog, ProxyLogLine};
 
 /// Forwards Envoy's log records to the driver.
 pub(in super::super) async fn listen(mut records: mpsc::Receiver<Bytes>, mailbox: mpsc::Sender<Mail>) {
@@ -34,7 +34,7 @@ pub(in super::super) async fn listen(mut records: mpsc::Receiver<Bytes>, mailbox
 }
 
 /// Reads `service|permit|instance|status|gRPC status|flags|ms to the answer|ms in all`, with `-` for what there was not.
-fn read(line: &str) -> Option<Line> {
+fn read(line: &str) -> Option<ProxyLogLine> {
     let fields: Vec<&str> = line.split('|').collect();
     let [service, permit, instance, status, grpc, flags, answered, ended] = *fields.as_slice() else { return None };
     let status = known(status)?.unwrap_or_default();
@@ -47,10 +47,10 @@ fn read(line: &str) -> Option<Line> {
         // Envoy has found no instance to call. That says nothing of the service, and gives the permit back.
         Some(permit) => {
             let call = if is_made { call } else { CallReport::of(Outcome::Cancelled) };
-            Line::Permitted(PermittedCall { service: service.to_owned(), permit, call })
+            ProxyLogLine::Permitted(PermittedCall { service: service.to_owned(), permit, call })
         }
-        None if is_made => Line::Passed(vec![(format!("{service}/{instance}"), call)]),
-        None => Line::Passed(Vec::new()),
+        None if is_made => ProxyLogLine::Passed(vec![(format!("{service}/{instance}"), call)]),
+        None => ProxyLogLine::Passed(Vec::new()),
     })
 }
 
@@ -91,7 +91,7 @@ mod tests {
 
     fn passed(line: &str) -> CallReport {
         match read(line) {
-            Some(Line::Passed(calls)) if calls.len() == 1 => {
+            Some(ProxyLogLine::Passed(calls)) if calls.len() == 1 => {
                 assert_eq!(calls[0].0, "payments/10.0.0.5:8080");
                 calls[0].1.clone()
             }
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_permit_comes_home_also_where_no_instance_was_called() {
         let permitted = |line: &str| match read(line) {
-            Some(Line::Permitted(PermittedCall { permit: 4711, call, .. })) => (call.outcome, call.kind),
+            Some(ProxyLogLine::Permitted(PermittedCall { permit: 4711, call, .. })) => (call.outcome, call.kind),
             other => panic!("{line}: {other:?}"),
         };
         assert_eq!(permitted("payments|4711|10.0.0.5:8080|200|-|-|12|14").0, Outcome::Success);
@@ -132,6 +132,6 @@ mod tests {
         for line in odd {
             assert_eq!(read(line), None, "{line}");
         }
-        assert_eq!(read("payments|-|-|429|-|UAEX|-|0"), Some(Line::Passed(Vec::new())));
+        assert_eq!(read("payments|-|-|429|-|UAEX|-|0"), Some(ProxyLogLine::Passed(Vec::new())));
     }
 }

@@ -10,40 +10,40 @@ use breaker_client::wire::GossipHealth;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::own_pause::Belief;
+use super::own_pause::InputAge;
 use super::peers::PEERS_MAX;
-use super::wires::{StatePlane, Wires};
-use super::{End, GivenPeer, Gossip, TURN_MAX};
+use super::tasks::{GossipTasks, StatePlane};
+use super::{GivenPeer, Gossip, StopReason, TURN_MAX};
 use crate::core::digest::{ANY_LIFE, Liveness};
 use crate::core::name::HostId;
 use crate::mail::MemberView;
 
 impl Gossip {
     /// Runs one incarnation without chitchat.
-    pub(super) async fn given(&mut self, peers: &[GivenPeer], shutdown: &CancellationToken) -> End {
+    pub(super) async fn run_static(&mut self, peers: &[GivenPeer], shutdown: &CancellationToken) -> StopReason {
         self.members = peers.iter().take(PEERS_MAX).map(member).collect();
         peers.iter().skip(PEERS_MAX).for_each(|_| self.setup.counters.gossip_beyond_limits.one());
-        let mut wires = Wires::lay(self.fittings(), StatePlane::Absent);
-        wires.members_are(&self.members);
-        self.told.members_changed();
-        self.told.health_is(GossipHealth::Running, self.incarnation);
+        let mut tasks = GossipTasks::spawn(self.task_setup(), StatePlane::Absent);
+        tasks.update_members(&self.members);
+        self.driver.members_changed();
+        self.driver.update_health(GossipHealth::Running, self.incarnation);
         let mut turns = tokio::time::interval(TURN_MAX);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
-                () = shutdown.cancelled() => return End::Shutdown,
-                why = wires.death() => return End::Died { why },
+                () = shutdown.cancelled() => return StopReason::Shutdown,
+                why = tasks.death() => return StopReason::Died { why },
                 _ = turns.tick() => {}
             }
             let now = self.transport.now();
-            if self.own_pause.turn(now) == Belief::Stale {
+            if self.own_pause.turn(now) == InputAge::Stale {
                 continue;
             }
-            if self.told.tell(&self.members, &mut self.peers, now).is_err() {
-                return End::Shutdown;
+            if self.driver.tell(&self.members, &mut self.peers, now).is_err() {
+                return StopReason::Shutdown;
             }
-            if let Some(end) = wires.outnumbered_by().and_then(|by| self.outnumber(by, now)) {
+            if let Some(end) = tasks.outnumbered_by().and_then(|by| self.outnumber(by, now)) {
                 return end;
             }
         }

@@ -6,7 +6,7 @@ use crate::mail::{Guidance, Mail, ProxiedCalls, ProxyKind};
 
 /// The driver's mailbox, as proxies need it.
 #[derive(Clone, Debug)]
-pub(crate) struct Desk {
+pub(crate) struct DriverHandle {
     pub(crate) mailbox: mpsc::Sender<Mail>,
 }
 
@@ -14,7 +14,7 @@ pub(crate) struct Desk {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Busy;
 
-impl Desk {
+impl DriverHandle {
     /// Returns what a proxy should do with calls to a service, or `None` if the service is unknown.
     ///
     /// # Errors

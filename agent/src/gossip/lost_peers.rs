@@ -19,8 +19,8 @@ use crate::mail::MemberView;
 
 /// The last known address of each peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Former {
-    peers: BTreeMap<HostId, Last>,
+pub(super) struct LostPeers {
+    peers: BTreeMap<HostId, LastContact>,
     /// The peer tried last.
     tried: Option<HostId>,
     /// Since when no peer has been live.
@@ -28,7 +28,7 @@ pub(super) struct Former {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Last {
+struct LastContact {
     address: SocketAddr,
     heard: MonoTime,
 }
@@ -41,7 +41,7 @@ pub(super) struct Missing {
     pub(super) since: Duration,
 }
 
-impl Former {
+impl LostPeers {
     /// Updates the addresses from the current member list.
     pub(super) fn note(&mut self, members: &[MemberView], now: MonoTime) {
         let is_alone = members.iter().all(|member| member.liveness != Liveness::Live);
@@ -49,7 +49,7 @@ impl Former {
         for member in members {
             match member.liveness {
                 Liveness::Live => {
-                    self.peers.insert(member.node.clone(), Last { address: member.address, heard: now });
+                    self.peers.insert(member.node.clone(), LastContact { address: member.address, heard: now });
                 }
                 Liveness::Left => {
                     self.peers.remove(&member.node);
@@ -58,7 +58,7 @@ impl Former {
             }
         }
         self.peers.retain(|_, last| now.since(last.heard) < KEPT_FOR);
-        while self.peers.len() > FORMER_MAX {
+        while self.peers.len() > LOST_PEERS_MAX {
             let oldest = self.peers.iter().min_by_key(|(_, last)| last.heard).map(|(node, _)| node.clone());
             oldest.and_then(|node| self.peers.remove(&node));
         }
@@ -78,7 +78,7 @@ impl Former {
 
     /// Returns all addresses, the most recently heard first.
     pub(super) fn latest(&self) -> impl Iterator<Item = SocketAddr> + use<> {
-        let mut peers: Vec<&Last> = self.peers.values().collect();
+        let mut peers: Vec<&LastContact> = self.peers.values().collect();
         peers.sort_by_key(|last| std::cmp::Reverse(last.heard));
         peers.into_iter().map(|last| last.address).collect::<Vec<_>>().into_iter()
     }
@@ -92,7 +92,7 @@ impl Former {
 }
 
 /// Most peers kept: a whole pool.
-pub(super) const FORMER_MAX: usize = 512;
+pub(super) const LOST_PEERS_MAX: usize = 512;
 
 /// How long a running agent must be alone before it reports so. Restarting hosts are back by then.
 const MISSED_AFTER: Duration = Duration::from_secs(15);
@@ -130,56 +130,56 @@ mod tests {
 
     #[test]
     fn the_missing_are_tried_in_turn() {
-        let mut former = Former::default();
-        former.note(&live(1..=4), at(0));
-        assert_eq!(former.next(&live(1..=4)), None, "nobody is missing");
+        let mut lost = LostPeers::default();
+        lost.note(&live(1..=4), at(0));
+        assert_eq!(lost.next(&live(1..=4)), None, "nobody is missing");
         let known = live([2]);
-        let tried: Vec<_> = (0..5).map(|_| former.next(&known)).collect();
+        let tried: Vec<_> = (0..5).map(|_| lost.next(&known)).collect();
         assert_eq!(tried, [1, 3, 4, 1, 3].map(|number| Some(address(number))));
     }
 
     #[test]
     fn who_said_goodbye_is_not_tried_nor_who_is_silent_for_a_week() {
-        let mut former = Former::default();
-        former.note(&live(1..=3), at(0));
-        former.note(&[member(1, Liveness::Left), member(2, Liveness::Silent), member(3, Liveness::Live)], at(9));
-        assert_eq!(former.latest().collect::<Vec<_>>(), [address(3), address(2)]);
-        former.note(&[], MonoTime::START + KEPT_FOR);
-        assert_eq!(former.latest().collect::<Vec<_>>(), [address(3)]);
-        former.note(&[], at(9) + KEPT_FOR);
-        assert_eq!(former.next(&[]), None);
+        let mut lost = LostPeers::default();
+        lost.note(&live(1..=3), at(0));
+        lost.note(&[member(1, Liveness::Left), member(2, Liveness::Silent), member(3, Liveness::Live)], at(9));
+        assert_eq!(lost.latest().collect::<Vec<_>>(), [address(3), address(2)]);
+        lost.note(&[], MonoTime::START + KEPT_FOR);
+        assert_eq!(lost.latest().collect::<Vec<_>>(), [address(3)]);
+        lost.note(&[], at(9) + KEPT_FOR);
+        assert_eq!(lost.next(&[]), None);
     }
 
     #[test]
     fn all_are_missing_once_an_agent_that_runs_has_heard_nobody_for_a_while() {
-        let mut former = Former::default();
-        former.note(&[], at(0));
-        assert_eq!(former.all_missing(at(99)), None, "nobody was ever there");
-        former.note(&live(1..=2), at(100));
+        let mut lost = LostPeers::default();
+        lost.note(&[], at(0));
+        assert_eq!(lost.all_missing(at(99)), None, "nobody was ever there");
+        lost.note(&live(1..=2), at(100));
         // It was stopped meanwhile.
-        former.note(&[], at(500));
-        assert_eq!(former.all_missing(at(514)), None);
-        assert_eq!(former.all_missing(at(515)), Some(Missing { peers: 2, since: Duration::from_secs(415) }));
-        former.note(&live([1]), at(516));
-        assert_eq!(former.all_missing(at(999)), None);
+        lost.note(&[], at(500));
+        assert_eq!(lost.all_missing(at(514)), None);
+        assert_eq!(lost.all_missing(at(515)), Some(Missing { peers: 2, since: Duration::from_secs(415) }));
+        lost.note(&live([1]), at(516));
+        assert_eq!(lost.all_missing(at(999)), None);
     }
 
     #[test]
     fn a_peer_that_comes_back_elsewhere_is_sought_where_it_was_last() {
-        let mut former = Former::default();
-        former.note(&live([1]), at(0));
-        former.note(&[MemberView { address: address(9), ..member(1, Liveness::Live) }], at(1));
-        assert_eq!(former.latest().collect::<Vec<_>>(), [address(9)]);
+        let mut lost = LostPeers::default();
+        lost.note(&live([1]), at(0));
+        lost.note(&[MemberView { address: address(9), ..member(1, Liveness::Live) }], at(1));
+        assert_eq!(lost.latest().collect::<Vec<_>>(), [address(9)]);
     }
 
     #[test]
     fn as_many_are_kept_as_stated_and_the_longest_unheard_makes_room() {
-        let mut former = Former::default();
-        former.note(&live([0]), at(0));
-        former.note(&live(1..FORMER_MAX), at(1));
-        assert_eq!(former.peers.len(), FORMER_MAX);
-        former.note(&live([FORMER_MAX]), at(2));
-        assert_eq!(former.peers.len(), FORMER_MAX);
-        assert!(former.latest().all(|peer| peer != address(0)));
+        let mut lost = LostPeers::default();
+        lost.note(&live([0]), at(0));
+        lost.note(&live(1..LOST_PEERS_MAX), at(1));
+        assert_eq!(lost.peers.len(), LOST_PEERS_MAX);
+        lost.note(&live([LOST_PEERS_MAX]), at(2));
+        assert_eq!(lost.peers.len(), LOST_PEERS_MAX);
+        assert!(lost.latest().all(|peer| peer != address(0)));
     }
 }

@@ -6,16 +6,18 @@ use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::digest::FailureDigest;
 
-type Known = (Vec<((HostId, ServiceName), Newest)>, Vec<(ServiceName, Vec<(u64, Facts)>)>);
+type Known = (Vec<((HostId, ServiceName), SeenVersion)>, Vec<(ServiceName, Vec<(u64, SeenOpening)>)>);
 
-impl Memory {
+impl SeenAlerts {
     /// The whole state except the times and the first hosts to join.
     pub(crate) fn known(&self) -> impl PartialEq + std::fmt::Debug + use<> {
         let newest = self.newest.kept.iter().map(|(key, (_, newest))| (key.clone(), *newest)).collect();
-        let known = |(number, facts): (&u64, &Facts)| (*number, Facts { hosts: BTreeSet::new(), ..facts.clone() });
-        let facts = |places: &Places| places.openings.iter().map(known).collect();
-        let places = self.places.kept.iter().map(|(service, (_, places))| (service.clone(), facts(places))).collect();
-        let known: Known = (newest, places);
+        let known =
+            |(number, facts): (&u64, &SeenOpening)| (*number, SeenOpening { hosts: BTreeSet::new(), ..facts.clone() });
+        let facts = |services: &SeenOpenings| services.openings.iter().map(known).collect();
+        let services =
+            self.services.kept.iter().map(|(service, (_, services))| (service.clone(), facts(services))).collect();
+        let known: Known = (newest, services);
         known
     }
 }
@@ -30,11 +32,11 @@ fn stay(number: u64, probes: Probes) -> Option<Stay> {
     Some(Stay { number, phase: Phase::Open, age: Duration::ZERO, probes })
 }
 
-fn is_fresh(memory: &mut Memory, host: &str, service: &str) -> bool {
+fn is_fresh(memory: &mut SeenAlerts, host: &str, service: &str) -> bool {
     memory.take(&testimony(host, service, 1, None), MonoTime::START).is_fresh
 }
 
-fn is_news(memory: &mut Memory, host: &str, stay: Option<Stay>) -> bool {
+fn is_news(memory: &mut SeenAlerts, host: &str, stay: Option<Stay>) -> bool {
     memory.take(&testimony(host, "pay", 1, stay), MonoTime::START).of_opening.is_some()
 }
 
@@ -47,17 +49,17 @@ fn standing(sequence: u64, stands: bool) -> Testimony {
 
 #[test]
 fn a_hosts_own_trip_is_news_like_a_place_once_each_time_it_trips_and_not_when_told_late() {
-    let mut memory = Memory::new();
+    let mut memory = SeenAlerts::new();
     let mut news = |sequence, stands| memory.take(&standing(sequence, stands), MonoTime::START).of_opening;
     let told = [(1, false), (2, true), (3, true), (2, true), (4, false), (3, true), (5, true)];
     let news = told.map(|(sequence, stands)| news(sequence, stands));
-    let trip = Some(OfOpening::Place);
+    let trip = Some(OpeningNews::Opening);
     assert_eq!(news, [None, trip, None, None, None, None, trip]);
 }
 
 #[test]
 fn as_many_hosts_and_services_are_remembered_as_allowed_and_the_longest_untouched_is_forgotten() {
-    let mut memory = Memory::new();
+    let mut memory = SeenAlerts::new();
     for number in 0..NEWEST_MAX {
         assert!(is_fresh(&mut memory, &number.to_string(), "pay"));
     }
@@ -70,20 +72,20 @@ fn as_many_hosts_and_services_are_remembered_as_allowed_and_the_longest_untouche
 
 #[test]
 fn as_many_services_openings_and_probers_are_remembered_as_allowed() {
-    let mut memory = Memory::new();
+    let mut memory = SeenAlerts::new();
     for number in 0..=SERVICES_MAX {
         memory.take(&testimony("h", &number.to_string(), 1, stay(1, Probes::default())), MonoTime::START);
     }
-    assert_eq!(memory.places.kept.len(), SERVICES_MAX);
+    assert_eq!(memory.services.kept.len(), SERVICES_MAX);
 
-    let mut memory = Memory::new();
+    let mut memory = SeenAlerts::new();
     for number in 0..=OPENINGS_MAX as u64 {
         assert!(is_news(&mut memory, "h", stay(number, Probes::default())));
     }
     assert!(!is_news(&mut memory, "h", stay(0, Probes::default())), "long past");
     assert!(!is_news(&mut memory, "h", stay(1, Probes::default())), "known");
 
-    let mut memory = Memory::new();
+    let mut memory = SeenAlerts::new();
     let good = stay(1, Probes { good: 1, ..Probes::default() });
     for number in 0..PROBERS_MAX {
         assert!(is_news(&mut memory, &number.to_string(), good));
@@ -93,7 +95,7 @@ fn as_many_services_openings_and_probers_are_remembered_as_allowed() {
 
 #[test]
 fn a_newer_life_is_newer_whatever_its_numbers() {
-    let mut memory = Memory::new();
+    let mut memory = SeenAlerts::new();
     assert!(memory.take(&testimony("h", "pay", 99, None), MonoTime::START).is_fresh);
     let reborn = Testimony { incarnation: 2, ..testimony("h", "pay", 1, None) };
     assert!(memory.take(&reborn, MonoTime::START).is_fresh);
@@ -102,13 +104,13 @@ fn a_newer_life_is_newer_whatever_its_numbers() {
 
 #[test]
 fn an_opening_and_its_phase_are_more_urgent_news_than_its_probes() {
-    let mut memory = Memory::new();
+    let mut memory = SeenAlerts::new();
     let mut news = |phase, highest| {
         let probes = Probes { highest, ..Probes::default() };
         let stay = Some(Stay { number: 1, phase, age: Duration::ZERO, probes });
         memory.take(&testimony("h", "pay", 1, stay), MonoTime::START).of_opening
     };
     let told = [(Phase::Open, 0), (Phase::Open, 1), (Phase::HalfOpen, 2), (Phase::HalfOpen, 3), (Phase::Open, 3)];
-    let (place, probe) = (Some(OfOpening::Place), Some(OfOpening::Probe));
-    assert_eq!(told.map(|(phase, highest)| news(phase, highest)), [place, probe, place, probe, None]);
+    let (opening, probe) = (Some(OpeningNews::Opening), Some(OpeningNews::Probe));
+    assert_eq!(told.map(|(phase, highest)| news(phase, highest)), [opening, probe, opening, probe, None]);
 }

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::digest_wire::{Malformed, encode, is_word};
+use super::digest_wire::{Malformed, encode, is_valid_name};
 use crate::core::digest::{HostStatus, RATES_MAX};
 use crate::core::name::ServiceName;
 
 /// A host's status with rounded rates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Coarse {
+pub(super) struct RoundedStatus {
     pub(super) zone: Option<Arc<str>>,
     pub(super) sick: bool,
     pub(super) deaf: bool,
@@ -42,7 +42,7 @@ struct WireRate {
     rate: Octaves,
 }
 
-impl Coarse {
+impl RoundedStatus {
     /// Rounds a status, omitting rates of zero.
     pub(super) fn of(word: &HostStatus) -> Self {
         let rates = word.rates.iter().filter_map(|(service, rate)| Some((service.clone(), Octaves::of(*rate)?)));
@@ -92,9 +92,9 @@ impl Coarse {
 
 impl WireHost {
     /// Validates and decodes the status.
-    pub(super) fn into_word(self) -> Result<HostStatus, Malformed> {
+    pub(super) fn into_status(self) -> Result<HostStatus, Malformed> {
         let Self { zone, flags, rates } = self;
-        if rates.len() > RATES_MAX || !zone.as_deref().is_none_or(is_word) {
+        if rates.len() > RATES_MAX || !zone.as_deref().is_none_or(is_valid_name) {
             return Err(Malformed);
         }
         let mut word = HostStatus { zone: zone.map(Into::into), rates: Vec::new(), ..HostStatus::default() };

@@ -26,7 +26,7 @@ use crate::mail::{Mail, PastAnswer, PastKind, PeerQuestion};
 use crate::seal::{Plane, SealedTransport};
 
 /// The task that sends and answers queries.
-pub(super) struct Asking {
+pub(super) struct QueryTask {
     pub(super) cluster: ClusterTag,
     pub(super) transport: Arc<SealedTransport>,
     pub(super) questions: QuestionSource,
@@ -37,7 +37,7 @@ pub(super) struct Asking {
 
 /// Append-only: variants are encoded by position.
 #[derive(Serialize, Deserialize)]
-enum Message {
+enum QueryMessage {
     Past { number: u64, service: Option<String> },
     PastAnswer { number: u64, page: PastPage },
     Incidents { number: u64, service: Option<String> },
@@ -45,7 +45,7 @@ enum Message {
 }
 
 /// A query that awaits answers.
-struct Open {
+struct PendingQuery {
     what: PastKind,
     asked: usize,
     /// One answer per peer.
@@ -53,26 +53,29 @@ struct Open {
     until: Instant,
 }
 
-impl Asking {
+impl QueryTask {
     /// Sends and answers queries until its input channels close.
     pub(super) async fn run(mut self) {
         let questions = Arc::clone(&self.questions);
         let mut questions = questions.lock().await;
-        let mut open: BTreeMap<u64, Open> = BTreeMap::new();
+        let mut pending: BTreeMap<u64, PendingQuery> = BTreeMap::new();
         loop {
-            let until = open.values().map(|open| open.until).min();
+            let until = pending.values().map(|pending| pending.until).min();
             tokio::select! {
                 biased;
-                Some(inbound) = self.inbox.recv() => self.hear(&inbound, &mut open).await,
+                Some(inbound) = self.inbox.recv() => self.hear(&inbound, &mut pending).await,
                 () = sleep_until(until.unwrap_or_else(Instant::now)), if until.is_some() => {}
                 Some(question) = questions.recv() => {
                     let (number, asked) = self.ask(question).await;
-                    open.insert(number, asked);
+                    pending.insert(number, asked);
                 }
                 else => return,
             }
-            let is_over = |open: &Open| open.answers.len() >= open.asked || Instant::now() >= open.until;
-            for (number, Open { what, asked, answers, .. }) in open.extract_if(.., |_, open| is_over(open)) {
+            let is_over =
+                |pending: &PendingQuery| pending.answers.len() >= pending.asked || Instant::now() >= pending.until;
+            for (number, PendingQuery { what, asked, answers, .. }) in
+                pending.extract_if(.., |_, pending| is_over(pending))
+            {
                 let missing = PastAnswer::nothing(what, asked.saturating_sub(answers.len()) as u64);
                 let pages = answers.into_values().chain([missing]).collect();
                 // If the mailbox is full, the driver answers on its own shortly afterwards.
@@ -81,67 +84,78 @@ impl Asking {
         }
     }
 
-    async fn ask(&self, question: PeerQuestion) -> (u64, Open) {
+    async fn ask(&self, question: PeerQuestion) -> (u64, PendingQuery) {
         let PeerQuestion { number, what, service } = question;
         let peers: Vec<_> = self.live.borrow().iter().map(|peer| peer.address).collect();
         let service = service.map(|service| service.to_string());
-        let message = self.written(&match what {
-            PastKind::Figures => Message::Past { number, service },
-            PastKind::Incidents => Message::Incidents { number, service },
+        let message = self.encoded(&match what {
+            PastKind::Figures => QueryMessage::Past { number, service },
+            PastKind::Incidents => QueryMessage::Incidents { number, service },
         });
         for peer in &peers {
             // Fails only if the seal forbids the message, which it counts.
             let _ = self.transport.send(Plane::Question, *peer, &message).await;
         }
-        (number, Open { what, asked: peers.len(), answers: BTreeMap::new(), until: Instant::now() + ANSWERED_WITHIN })
+        (
+            number,
+            PendingQuery {
+                what,
+                asked: peers.len(),
+                answers: BTreeMap::new(),
+                until: Instant::now() + ANSWERED_WITHIN,
+            },
+        )
     }
 
     /// Answers a query or records an answer. Anything else is ignored.
-    async fn hear(&self, inbound: &Inbound, open: &mut BTreeMap<u64, Open>) {
+    async fn hear(&self, inbound: &Inbound, pending: &mut BTreeMap<u64, PendingQuery>) {
         let received = &inbound.received;
         let Some(message) = received.message.strip_prefix(&self.cluster.bytes()) else { return };
         match decode(message) {
-            Ok(Message::Past { number, service }) => self.tell(received.from, number, PastKind::Figures, service).await,
-            Ok(Message::Incidents { number, service }) => {
-                self.tell(received.from, number, PastKind::Incidents, service).await;
+            Ok(QueryMessage::Past { number, service }) => {
+                self.answer(received.from, number, PastKind::Figures, service).await
             }
-            Ok(Message::PastAnswer { number, page }) => {
+            Ok(QueryMessage::Incidents { number, service }) => {
+                self.answer(received.from, number, PastKind::Incidents, service).await;
+            }
+            Ok(QueryMessage::PastAnswer { number, page }) => {
                 let page = PastPage { hosts: 1, answered: 1, ..page };
-                take(open, number, received.from, PastAnswer::Figures(page));
+                take(pending, number, received.from, PastAnswer::Figures(page));
             }
-            Ok(Message::IncidentsAnswer { number, page }) => {
+            Ok(QueryMessage::IncidentsAnswer { number, page }) => {
                 let page = IncidentsPage { hosts: 1, answered: 1, ..page };
-                take(open, number, received.from, PastAnswer::Incidents(page));
+                take(pending, number, received.from, PastAnswer::Incidents(page));
             }
             Err(_malformed) => {}
         }
     }
 
     /// Answers a question.
-    async fn tell(&self, to: SocketAddr, number: u64, what: PastKind, service: Option<String>) {
+    async fn answer(&self, to: SocketAddr, number: u64, what: PastKind, service: Option<String>) {
         let Ok(service) = service.as_deref().map(ServiceName::heard).transpose() else { return };
         let (answer, answered) = oneshot::channel();
         if self.news.try_send(Mail::PastWanted { what, service, answer }).is_err() {
             return;
         }
         let message = match answered.await {
-            Ok(PastAnswer::Figures(page)) => Message::PastAnswer { number, page },
-            Ok(PastAnswer::Incidents(page)) => Message::IncidentsAnswer { number, page },
+            Ok(PastAnswer::Figures(page)) => QueryMessage::PastAnswer { number, page },
+            Ok(PastAnswer::Incidents(page)) => QueryMessage::IncidentsAnswer { number, page },
             Err(_gone) => return,
         };
-        let _ = self.transport.send(Plane::Question, to, &self.written(&message)).await;
+        let _ = self.transport.send(Plane::Question, to, &self.encoded(&message)).await;
     }
 
-    fn written(&self, message: &Message) -> Vec<u8> {
+    fn encoded(&self, message: &QueryMessage) -> Vec<u8> {
         [&self.cluster.bytes()[..], &encode(message)].concat()
     }
 }
 
 /// Records an answer if it matches a pending query.
-fn take(open: &mut BTreeMap<u64, Open>, number: u64, from: SocketAddr, told: PastAnswer) {
-    let open = open.get_mut(&number).filter(|open| open.what == told.what() && open.answers.len() < open.asked);
-    if let Some(open) = open {
-        open.answers.insert(from, told);
+fn take(pending: &mut BTreeMap<u64, PendingQuery>, number: u64, from: SocketAddr, told: PastAnswer) {
+    let pending =
+        pending.get_mut(&number).filter(|pending| pending.what == told.what() && pending.answers.len() < pending.asked);
+    if let Some(pending) = pending {
+        pending.answers.insert(from, told);
     }
 }
 
