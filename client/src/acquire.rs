@@ -184,14 +184,12 @@ async fn exchange<'s>(
         client.tell(Order { request, bound: Some(answer.connection), reply: Reply::Entry(Arc::clone(entry)) });
     }
     match answer.response {
-        Response::Granted(permit) => {
-            Ok(Ok(Permit::granted(client, entry, answer.connection, (&permit, Duration::ZERO))))
-        }
+        Response::Granted(permit) => Ok(Ok(Permit::granted(client, entry, answer.connection, &permit, Duration::ZERO))),
         Response::Rejected(rejection) => Ok(Err(Rejected::by_agent(rejection))),
         Response::Delayed(Delayed { wait_us, answer: told }) => {
             let wait = Duration::from_micros(wait_us);
             // Who stops waiting meanwhile gives the permit back, or has waited too long, as with any call.
-            let told = told.map(|permit| Permit::granted(client, entry, answer.connection, (&permit, wait)));
+            let told = told.map(|permit| Permit::granted(client, entry, answer.connection, &permit, wait));
             sleep(wait).await;
             Ok(told.map_err(Rejected::by_agent))
         }

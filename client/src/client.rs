@@ -90,7 +90,7 @@ impl Client {
         let tally = Arc::new(Tally::default());
         let page = Page::empty().expect("there are addresses for a page");
         let alarm = Arc::new(Alarm::default());
-        let link = Link::new(connector.clone(), orders, options, &page, (&tally, &alarm));
+        let link = Link::new(connector.clone(), orders, options, &page, &tally, &alarm);
         let shared = Shared {
             queue,
             tally,

@@ -39,7 +39,8 @@ impl Link {
         queue: mpsc::Receiver<Order>,
         options: &Options,
         page: &Page,
-        (tally, alarm): (&Arc<Tally>, &Arc<Alarm>),
+        tally: &Arc<Tally>,
+        alarm: &Arc<Alarm>,
     ) -> Self {
         Self {
             connector,
@@ -101,7 +102,7 @@ impl Link {
         if self.page.show(page.as_ref().filter(|_| self.uses_page)).is_err() {
             self.tally.pages_unread.one();
         }
-        let mut session = Session::new((line, version), number, self.patience, &self.page, &self.tally);
+        let mut session = Session::new(line, version, number, self.patience, &self.page, &self.tally);
         if let Some(service) = self.connector.service() {
             session.introduce(service);
         }

@@ -99,7 +99,8 @@ impl<'s> Permit<'s> {
         client: &Client,
         entry: &Arc<Entry>,
         connection: ConnectionNumber,
-        (permit, waited): (&wire::Permit, Duration),
+        permit: &wire::Permit,
+        waited: Duration,
     ) -> Self {
         let asked = Asked {
             ticket: permit.id.map(|id| Ticket { id, connection }),

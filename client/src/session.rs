@@ -55,7 +55,8 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn new(
-        (line, version): (Line, u16),
+        line: Line,
+        version: u16,
         number: ConnectionNumber,
         patience: Duration,
         page: &Page,

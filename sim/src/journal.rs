@@ -77,14 +77,14 @@ impl Journal {
         let mut journal = Self { file: None, texts: texts(planned)?, done: BTreeMap::new() };
         let whole = text.rfind('\n').map_or(0, |end| end + 1);
         for (index, line) in text[..whole].lines().enumerate() {
-            journal.read(line, (path, index + 1))?;
+            journal.read(line, path, index + 1)?;
         }
         file.set_len(whole as u64).map_err(io)?;
         journal.file = Some((path.to_owned(), file));
         Ok(journal)
     }
 
-    fn read(&mut self, line: &str, (path, number): (&Path, usize)) -> Result<(), JournalError> {
+    fn read(&mut self, line: &str, path: &Path, number: usize) -> Result<(), JournalError> {
         let torn = |_not_a_line| JournalError::Torn(path.to_owned(), number);
         let line: Line = serde_json::from_str(line).map_err(torn)?;
         match self.texts.get(&line.of) {

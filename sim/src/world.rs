@@ -121,7 +121,7 @@ impl World {
         let mut state = self.lock();
         state.facts.places.seen(host, incarnation);
         match seen {
-            Observed::Service(name, notice) => state.noticed(at, (host, name.as_str()), notice),
+            Observed::Service(name, notice) => state.noticed(at, host, name.as_str(), notice),
             Observed::Host(notice) => {
                 state.facts.places.host_notice(at, host, *notice);
                 telling::host(&state.recorder, at, host, *notice);
@@ -135,7 +135,7 @@ impl World {
     /// ground truth is told.
     pub fn fault(&self, at: Duration, index: usize, turn: Turn) {
         let mut state = self.lock();
-        telling::fault(&state.recorder, at, (index, turn));
+        telling::fault(&state.recorder, at, index, turn);
         let struck = state.struck(index);
         match turn {
             Turn::Begins => drop(state.struck_before.insert(index, struck)),
@@ -149,7 +149,7 @@ impl World {
     /// Something happens to a host.
     pub fn host_lives(&self, host: usize, at: Duration, lives: Lives) {
         let mut state = self.lock();
-        telling::lives(&state.recorder, at, (host, lives));
+        telling::lives(&state.recorder, at, host, lives);
         state.facts.truth.host_lives(at, host, lives);
         if lives == Lives::Started {
             state.facts.places.begin(host);

@@ -2,6 +2,7 @@
 //! datagrams between them take their time.
 
 use std::future::pending;
+use std::ops::RangeInclusive;
 use std::sync::Mutex;
 
 use breaker_agent::datagram::Datagrams;
@@ -11,19 +12,19 @@ use super::*;
 
 const KINDS: [FabricKind; 2] = [FabricKind::Turmoil, FabricKind::Memory];
 
-fn fabric(kind: FabricKind, link_ms: (u64, u64)) -> Fabric {
+fn fabric(kind: FabricKind, link_ms: RangeInclusive<u64>) -> Fabric {
     with_clocks(Clocks::Shared, kind, link_ms)
 }
 
 /// One whose hosts can be paused, with links of a millisecond.
 fn pausable() -> Fabric {
-    with_clocks(Clocks::Own, FabricKind::Memory, (1, 1))
+    with_clocks(Clocks::Own, FabricKind::Memory, 1..=1)
 }
 
-fn with_clocks(clocks: Clocks, kind: FabricKind, link_ms: (u64, u64)) -> Fabric {
+fn with_clocks(clocks: Clocks, kind: FabricKind, link_ms: RangeInclusive<u64>) -> Fabric {
     let link = Link {
-        latency_min: Duration::from_millis(link_ms.0),
-        latency_max: Duration::from_millis(link_ms.1),
+        latency_min: Duration::from_millis(*link_ms.start()),
+        latency_max: Duration::from_millis(*link_ms.end()),
         loss: 0.0,
     };
     let (services, longest) = (vec!["db", "web"], Duration::from_secs(100));
@@ -98,7 +99,7 @@ fn run_speaker(fabric: &mut Fabric, host: usize, to: usize, every: Duration) {
 fn software_that_fails_ends_or_panics_fails_the_step() {
     for kind in KINDS {
         let said = |software: fn() -> Ended| {
-            let mut fabric = fabric(kind, (1, 3));
+            let mut fabric = fabric(kind, 1..=3);
             fabric.run_on(Machine::Host(0), move || async move { software() });
             (0..2).find_map(|_| fabric.step().err()).unwrap().to_string()
         };
@@ -111,7 +112,7 @@ fn software_that_fails_ends_or_panics_fails_the_step() {
 #[test]
 fn places_have_addresses_of_their_own_that_are_the_same_on_both_fabrics() {
     let addresses = KINDS.map(|kind| {
-        let fabric = fabric(kind, (1, 3));
+        let fabric = fabric(kind, 1..=3);
         let of_hosts = (0..3).map(|host| fabric.port(&Endpoint::Host(host)).gossip_address().to_string());
         let of_services =
             ["db", "web"].map(|name| fabric.port(&Endpoint::Service(name.to_owned())).calls_address().to_string());
@@ -126,7 +127,7 @@ fn places_have_addresses_of_their_own_that_are_the_same_on_both_fabrics() {
 #[test]
 fn timers_ring_on_time_and_the_clock_shows_it() {
     for kind in KINDS {
-        let mut fabric = fabric(kind, (1, 3));
+        let mut fabric = fabric(kind, 1..=3);
         let (notes, clock) = (Notes::default(), fabric.clock().clone());
         let rung = notes.clone();
         fabric.run_on(Machine::Host(0), move || {
@@ -150,7 +151,7 @@ fn timers_ring_on_time_and_the_clock_shows_it() {
 #[test]
 fn datagrams_take_as_long_as_the_link_and_none_is_lost() {
     for kind in KINDS {
-        let mut fabric = fabric(kind, (1, 3));
+        let mut fabric = fabric(kind, 1..=3);
         run_speaker(&mut fabric, 0, 1, millis(5));
         let notes = run_listener(&mut fabric, 1);
         steps(&mut fabric, 1_000);
@@ -164,7 +165,7 @@ fn datagrams_take_as_long_as_the_link_and_none_is_lost() {
 
 #[test]
 fn in_memory_datagrams_of_one_step_arrive_in_the_order_in_which_they_were_sent() {
-    let mut fabric = fabric(FabricKind::Memory, (2, 2));
+    let mut fabric = fabric(FabricKind::Memory, 2..=2);
     run_speaker(&mut fabric, 0, 2, millis(3));
     run_speaker(&mut fabric, 1, 2, millis(3));
     let notes = run_listener(&mut fabric, 2);
@@ -177,7 +178,7 @@ fn in_memory_datagrams_of_one_step_arrive_in_the_order_in_which_they_were_sent()
 #[test]
 fn calls_and_their_answers_cross_the_network() {
     for kind in KINDS {
-        let mut fabric = fabric(kind, (2, 2));
+        let mut fabric = fabric(kind, 2..=2);
         let (notes, clock) = (Notes::default(), fabric.clock().clone());
         let (port, service) = (
             Arc::clone(fabric.port(&Endpoint::Host(0))),
@@ -212,7 +213,7 @@ fn calls_and_their_answers_cross_the_network() {
 #[test]
 fn a_crashed_host_is_silent_and_deaf_until_it_starts_anew() {
     for kind in KINDS {
-        let mut fabric = fabric(kind, (1, 1));
+        let mut fabric = fabric(kind, 1..=1);
         run_speaker(&mut fabric, 0, 1, millis(10));
         let notes = run_listener(&mut fabric, 1);
         steps(&mut fabric, 100);
@@ -274,7 +275,7 @@ fn a_paused_host_goes_on_with_late_timers_and_what_waited_at_its_socket() {
 #[test]
 fn where_all_hosts_have_one_clock_nobody_can_be_paused() {
     for kind in KINDS {
-        let mut fabric = fabric(kind, (1, 3));
+        let mut fabric = fabric(kind, 1..=3);
         run_listener(&mut fabric, 0);
         assert_eq!(fabric.pause(0), Err(Unpausable), "{kind:?}");
         assert!(!fabric.resume(0), "{kind:?}");
@@ -285,7 +286,7 @@ fn where_all_hosts_have_one_clock_nobody_can_be_paused() {
 #[test]
 fn tasks_of_a_crashed_host_do_nothing_more() {
     for clocks in [Clocks::Shared, Clocks::Own] {
-        let mut fabric = with_clocks(clocks, FabricKind::Memory, (1, 1));
+        let mut fabric = with_clocks(clocks, FabricKind::Memory, 1..=1);
         let (notes, clock) = (Notes::default(), fabric.clock().clone());
         let noted = notes.clone();
         fabric.run_on(Machine::Host(0), move || {
@@ -332,7 +333,7 @@ fn a_crash_ends_a_pause() {
 #[test]
 fn faults_of_the_network_strike_on_both_fabrics_and_are_counted() {
     for kind in KINDS {
-        let mut fabric = fabric(kind, (1, 1));
+        let mut fabric = fabric(kind, 1..=1);
         run_speaker(&mut fabric, 0, 1, millis(10));
         let notes = run_listener(&mut fabric, 1);
         let groups = vec![vec![Endpoint::Host(0)], vec![Endpoint::Host(1)]];

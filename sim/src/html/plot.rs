@@ -91,7 +91,7 @@ impl Frame {
             );
             let ends = places.iter().skip(1).map(|(since, _)| *since).chain([self.end]);
             for ((since, letter), end) in places.iter().zip(ends) {
-                self.state(&mut svg, y, (*since, end), *letter);
+                self.state(&mut svg, y, *since, end, *letter);
             }
         }
         self.axis(&mut svg, bottom);
@@ -99,7 +99,7 @@ impl Frame {
         svg
     }
 
-    fn state(self, svg: &mut String, y: f64, (since, end): (Duration, Duration), letter: char) {
+    fn state(self, svg: &mut String, y: f64, since: Duration, end: Duration, letter: char) {
         let (x, width) = (self.x_of(since), self.x_of(end) - self.x_of(since));
         if width <= 0.0 {
             return;

@@ -155,8 +155,7 @@ impl Applications {
         };
         let may_retry = permit.as_ref().is_none_or(Permit::may_retry);
         let attempt = self.world.grant(&asked, permit.as_ref().map(Permit::standing));
-        let came =
-            if self.world.falls_sick((self.host, service), rng) { Came::Made } else { self.call(callers).await? };
+        let came = if self.world.falls_sick(self.host, rng) { Came::Made } else { self.call(callers).await? };
         self.report(attempt, permit, came);
         Ok((came, may_retry))
     }

@@ -132,7 +132,7 @@ impl World {
     }
 
     /// Whether a call of this host fails before it leaves.
-    pub(crate) fn falls_sick(&self, (host, _): (usize, PathId), rng: &mut StdRng) -> bool {
+    pub(crate) fn falls_sick(&self, host: usize, rng: &mut StdRng) -> bool {
         let at = self.now();
         let mut state = self.lock();
         let share = sickness(&state.facts.truth, host, at);
@@ -165,7 +165,7 @@ impl World {
         let (host, service, from) = (attempt.host, attempt.service, attempt.from);
         let mut state = self.lock();
         let ledger = &mut state.facts.ledger;
-        ledger.reported(at, (host, service), reported);
+        ledger.reported(at, host, service, reported);
         match fate {
             Fate::Good => ledger.bin(service, at).good += 1,
             Fate::Made | Fate::Failed => {

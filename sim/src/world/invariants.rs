@@ -122,7 +122,7 @@ fn said(at: Duration, how: &str) -> String {
 }
 
 /// A host and a path in words: `h3 (payments)`.
-fn whose(facts: &Facts, (host, path): (usize, crate::world::roster::PathId)) -> String {
+fn whose(facts: &Facts, host: usize, path: crate::world::roster::PathId) -> String {
     format!("{} ({})", host_name(host), facts.roster.name(path))
 }
 

@@ -144,7 +144,7 @@ impl Ledger {
     }
 
     /// A host reports a call.
-    pub(crate) fn reported(&mut self, at: Duration, (host, service): (usize, PathId), how: Reported) {
+    pub(crate) fn reported(&mut self, at: Duration, host: usize, service: PathId, how: Reported) {
         let last = self.last.entry((host, service)).or_default();
         match how {
             Reported::Good => {

@@ -18,8 +18,8 @@ impl World {
         let facts = &state.facts;
         let path = facts.roster.find(service.as_str()).ok_or("there is no such service")?;
         let window = Window::moment(at);
-        let is_cut = facts.truth.is_cut(&facts.roster, (host, path), window);
-        let is_made_to_fail = facts.truth.is_made_to_fail(&facts.roster, (host, path), window);
+        let is_cut = facts.truth.is_cut(&facts.roster, host, path, window);
+        let is_made_to_fail = facts.truth.is_made_to_fail(&facts.roster, host, path, window);
         let is_unwell = facts.truth.is_unwell(&facts.roster, path, Seen { by: By::Pooled, window });
         state.happened(at, &Happening::Pinged { host, path });
         if is_cut || is_made_to_fail || is_unwell { Err("it does not answer".to_owned()) } else { Ok(()) }

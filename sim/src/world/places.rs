@@ -180,7 +180,7 @@ impl Places {
         self.hosts.entry(host).or_default().incarnation = incarnation;
     }
 
-    pub(crate) fn notice(&mut self, at: Duration, (host, path): (usize, PathId), notice: &Notice) {
+    pub(crate) fn notice(&mut self, at: Duration, host: usize, path: PathId, notice: &Notice) {
         let place = self.hosts.entry(host).or_default().paths.entry(path).or_default();
         match notice {
             Notice::Changed(transition) => place.changed(at, transition),

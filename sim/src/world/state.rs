@@ -87,11 +87,11 @@ impl State {
         self.openings.see(at, what);
     }
 
-    pub(super) fn noticed(&mut self, at: Duration, (host, name): (usize, &str), notice: &Notice) {
-        telling::notice(&self.recorder, at, (&host_name(host), name), notice);
+    pub(super) fn noticed(&mut self, at: Duration, host: usize, name: &str, notice: &Notice) {
+        telling::notice(&self.recorder, at, &host_name(host), name, notice);
         let Some(path) = self.facts.roster.find(name) else { return };
         let before = self.facts.places.of(host, path);
-        self.facts.places.notice(at, (host, path), notice);
+        self.facts.places.notice(at, host, path, notice);
         self.happened(at, &Happening::Notice { host, path, notice, before: &before });
     }
 

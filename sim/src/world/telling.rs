@@ -10,7 +10,7 @@ use crate::trace::{Event, Recorder};
 
 use super::{Lives, Turn};
 
-pub(super) fn notice(recorder: &Recorder, at: Duration, (host, service): (&str, &str), notice: &Notice) {
+pub(super) fn notice(recorder: &Recorder, at: Duration, host: &str, service: &str, notice: &Notice) {
     match notice {
         Notice::Changed(changed) => {
             let (from, to, reason) = (changed.from.as_str(), changed.to.as_str(), changed.reason.code());
@@ -71,7 +71,7 @@ pub(super) fn host(recorder: &Recorder, at: Duration, host: usize, notice: HostN
     recorder.record(at, &host_name(host), Event::Host { condition });
 }
 
-pub(super) fn lives(recorder: &Recorder, at: Duration, (host, lives): (usize, Lives)) {
+pub(super) fn lives(recorder: &Recorder, at: Duration, host: usize, lives: Lives) {
     let turn = match lives {
         Lives::Started => "started",
         Lives::Crashed => "crashed",
@@ -81,7 +81,7 @@ pub(super) fn lives(recorder: &Recorder, at: Duration, (host, lives): (usize, Li
     recorder.record(at, &host_name(host), Event::Lives { turn });
 }
 
-pub(super) fn fault(recorder: &Recorder, at: Duration, (index, turn): (usize, Turn)) {
+pub(super) fn fault(recorder: &Recorder, at: Duration, index: usize, turn: Turn) {
     let turn = match turn {
         Turn::Begins => "begins",
         Turn::Ends => "ends",

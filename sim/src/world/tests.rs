@@ -147,7 +147,7 @@ impl Stand {
     }
 
     /// A host takes in that another is in an opening.
-    pub(crate) fn hears(&self, host: usize, of: usize, (service, number): (&str, u64)) -> &Self {
+    pub(crate) fn hears(&self, host: usize, of: usize, service: &str, number: u64) -> &Self {
         let stay = Stay { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
         let mut digest = FailureDigest::of(ServiceName::parse(service).unwrap(), StateKind::Open);
         digest.stay = Some(stay);

@@ -152,7 +152,7 @@ impl Truth {
     }
 
     /// Whether the network kept a host from a path, or might have, at some time of the window.
-    pub(crate) fn is_cut(&self, roster: &Roster, (host, path): (usize, PathId), window: Window) -> bool {
+    pub(crate) fn is_cut(&self, roster: &Roster, host: usize, path: PathId, window: Window) -> bool {
         let services = roster.covers(path).iter().map(|service| Endpoint::Service(roster.name(*service).to_owned()));
         let services: Vec<Endpoint> = services.collect();
         let here = Endpoint::Host(host);
@@ -161,7 +161,7 @@ impl Truth {
 
     /// Whether a host's calls to a path were made to fail, or to look so, at some time of the window: it was sick, its
     /// clients lied, or it was stopped while calls were on their way.
-    pub(crate) fn is_made_to_fail(&self, roster: &Roster, (host, path): (usize, PathId), window: Window) -> bool {
+    pub(crate) fn is_made_to_fail(&self, roster: &Roster, host: usize, path: PathId, window: Window) -> bool {
         let lies = |service: &str| roster.find(service).is_some_and(|service| roster.covers(path).contains(&service));
         let stopped = self.host(host).last_pause.is_some_and(|pause| window.has(pause));
         let harmed = self.in_force(window).any(|what| match what {
@@ -196,7 +196,7 @@ impl Truth {
     }
 
     /// Since when nothing is wrong with a path as a host sees it, and gossip works; `None` if something is.
-    pub(crate) fn calm_since(&self, roster: &Roster, (host, path): (usize, PathId)) -> Option<Duration> {
+    pub(crate) fn calm_since(&self, roster: &Roster, host: usize, path: PathId) -> Option<Duration> {
         let mut calm = Duration::ZERO;
         for told in &self.faults {
             let Some(begun) = told.begun else { continue };
@@ -218,7 +218,7 @@ impl Truth {
     /// The callers of a path that run at the end of the window and whose word can be trusted, and those whose cannot.
     pub(crate) fn callers(&self, roster: &Roster, path: PathId, window: Window) -> (BTreeSet<usize>, BTreeSet<usize>) {
         let live = roster.callers(path).keys().copied().filter(|host| self.is_live(*host));
-        live.partition(|host| !self.is_made_to_fail(roster, (*host, path), window))
+        live.partition(|host| !self.is_made_to_fail(roster, *host, path, window))
     }
 }
 

@@ -89,7 +89,7 @@ impl Hosts {
         let ring = keyring(&folder, "ring");
         let nodes = NODES.iter().zip(configs).enumerate();
         let plan = |(number, (node, config)): (usize, (&&str, &&str))| {
-            between.plan((number, configs.len()), node, &ring, config)
+            between.plan(number, configs.len(), node, &ring, config)
         };
         let agents = nodes.map(|one| plan(one).start());
         let hosts = Self { agents: agents.collect(), between, _folder: folder };
@@ -235,7 +235,7 @@ impl Between {
         }
     }
 
-    fn plan(&self, (host, of): (usize, usize), node: &str, ring: &Path, config: &str) -> Plan {
+    fn plan(&self, host: usize, of: usize, node: &str, ring: &Path, config: &str) -> Plan {
         let (advertise, interval, ring) = (self.address(host), INTERVAL.as_millis(), ring.display());
         let seeds: Vec<String> =
             (0..of).filter(|other| *other != host).map(|other| format!("\"{}\"", self.address(other))).collect();

@@ -86,9 +86,9 @@ async fn next_piece(body: &mut (impl Body + Unpin)) -> bool {
     poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await.is_some_and(|piece| piece.is_ok())
 }
 
-fn told(ledger: &Ledger, expected: (Outcome, Option<&str>), what: &str) -> CallReport {
+fn assert_reported(ledger: &Ledger, outcome: Outcome, kind: Option<&str>, what: &str) -> CallReport {
     let (_, call) = ledger.next_call();
-    assert_eq!((call.outcome, call.kind.as_deref()), expected, "{what}");
+    assert_eq!((call.outcome, call.kind.as_deref()), (outcome, kind), "{what}");
     assert_eq!(call.origin, Origin::Service, "{what}");
     call
 }
@@ -109,7 +109,7 @@ async fn a_call_behind_the_layer_ends_with_its_body() {
             }
         }
         drop(body);
-        let call = told(&ledger, (outcome, kind), &format!("{path}, read {reads:?}"));
+        let call = assert_reported(&ledger, outcome, kind, &format!("{path}, read {reads:?}"));
         assert!(outcome != Outcome::Abandoned || call.duration_us.is_some_and(|us| us >= 40_000), "{call:?}");
     }
 }
@@ -133,7 +133,7 @@ async fn a_call_behind_the_middleware_ends_with_its_body() {
                 timeout(MOMENT, answer.text()).await.expect_err("there is no end");
             }
         }
-        told(&ledger, (outcome, kind), &format!("{path}, read {reads:?}"));
+        assert_reported(&ledger, outcome, kind, &format!("{path}, read {reads:?}"));
     }
 }
 

@@ -104,7 +104,7 @@ fn only_root_and_the_agents_own_user_are_operators() {
         return;
     }
     let visitor = Visitor::to(&agent);
-    let stranger = |words: &[&str]| visitor.ctl((STRANGER, STRANGER), words);
+    let stranger = |words: &[&str]| visitor.ctl(STRANGER, STRANGER, words);
     for verb in ["force-open", "force-close", "disable", "metrics-only", "reset"] {
         let ended = stranger(&[verb, "demo"]);
         assert_eq!(ended.code, 13, "{verb}: {ended:?}");

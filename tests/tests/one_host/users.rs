@@ -37,7 +37,7 @@ impl Visitor {
     }
 
     /// Runs `breakerctl` as this user, in this group and no other.
-    pub(super) fn ctl(&self, (user, group): (u32, u32), words: &[&str]) -> Ended {
+    pub(super) fn ctl(&self, user: u32, group: u32, words: &[&str]) -> Ended {
         let mut command = Command::new(&self.program);
         command.env_clear().arg("--socket").arg(&self.socket).args(["--deadline", "10s"]).args(words);
         Ended::of(command.uid(user).gid(group))
@@ -58,7 +58,7 @@ fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
         let agent = Agent::alone(config);
         let visitor = Visitor::to(&agent);
         for (group, gets_in) in [(STRANGER, strangers), (APPS, members)] {
-            let ended = visitor.ctl((STRANGER, group), &["check", "demo"]);
+            let ended = visitor.ctl(STRANGER, group, &["check", "demo"]);
             assert_eq!(ended.code == 0, gets_in, "{config:?}, group {group}: {ended:?}");
         }
         assert!(agent.log().contains(said), "{config:?}:\n{}", agent.log());
@@ -77,9 +77,9 @@ async fn false_reports_of_one_user_refuse_a_service_to_him_alone() {
     let payments = client.service("payments");
     payments.acquire().await.expect("nothing has failed").success();
     for _ in 0..10 {
-        assert_eq!(visitor.ctl((STRANGER, STRANGER), &["report", "payments", "failure"]).code, 0);
+        assert_eq!(visitor.ctl(STRANGER, STRANGER, &["report", "payments", "failure"]).code, 0);
     }
-    let refused = visitor.ctl((STRANGER, STRANGER), &["check", "payments"]);
+    let refused = visitor.ctl(STRANGER, STRANGER, &["check", "payments"]);
     assert_eq!(refused.code, 10, "{refused:?}");
     for call in 0..1_000 {
         payments.acquire().await.unwrap_or_else(|refusal| panic!("call {call}: {refusal}")).success();

@@ -53,8 +53,10 @@ struct Figures {
 
 impl Proxy {
     fn start(
-        (hosts, folder): (&Hosts, &Folder),
-        (name, host): (&'static str, usize),
+        hosts: &Hosts,
+        folder: &Folder,
+        name: &'static str,
+        host: usize,
         port: u16,
         poll: Duration,
         command: &Command,
@@ -115,11 +117,11 @@ fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_bac
         log: folder.join("nginx.log"),
         folder: folder.join("."),
     };
-    let start = |name, port, poll, command| Proxy::start((&hosts, &folder), name, port, poll, &command);
+    let start = |name, host, port, poll, command| Proxy::start(&hosts, &folder, name, host, port, poll, &command);
     let guarded = [
-        start(("HAProxy", 2), 8_081, Duration::from_secs(2), haproxy(&places(8_081), &at("stats.sock"))),
-        start(("Envoy", 3), 10_000, Duration::from_millis(500), envoy::envoy(&places(10_000))),
-        start(("nginx", 3), 8_082, Duration::ZERO, nginx::nginx(&places(8_082))),
+        start("HAProxy", 2, 8_081, Duration::from_secs(2), haproxy(&places(8_081), &at("stats.sock"))),
+        start("Envoy", 3, 10_000, Duration::from_millis(500), envoy::envoy(&places(10_000))),
+        start("nginx", 3, 8_082, Duration::ZERO, nginx::nginx(&places(8_082))),
     ];
     let stop = AtomicBool::new(false);
     let with_agents = std::thread::scope(|scope| {
@@ -154,9 +156,9 @@ fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_bac
     });
     drop(guarded);
     let unguarded = [
-        start(("HAProxy", 2), 8_081, Duration::ZERO, alone(&folder, "haproxy", &addresses)),
-        start(("Envoy", 3), 10_000, Duration::ZERO, alone(&folder, "envoy", &addresses)),
-        start(("nginx", 3), 8_082, Duration::ZERO, alone(&folder, "nginx", &addresses)),
+        start("HAProxy", 2, 8_081, Duration::ZERO, alone(&folder, "haproxy", &addresses)),
+        start("Envoy", 3, 10_000, Duration::ZERO, alone(&folder, "envoy", &addresses)),
+        start("nginx", 3, 8_082, Duration::ZERO, alone(&folder, "nginx", &addresses)),
     ];
     let by_themselves = dies_and_comes_back(&hosts, &unguarded, &instances);
     writeln!(stderr(), "HAProxy, Envoy, nginx with agents: {with_agents:?}\nby themselves: {by_themselves:?}")

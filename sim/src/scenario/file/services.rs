@@ -152,7 +152,7 @@ pub(super) fn service_named(found: &Found<'_>, places: &Places, findings: &mut F
     let names = expanded(text(found, findings, "the name of a service")?);
     let known = places.service_names();
     if let Some(missing) = names.iter().find(|name| !known.contains(&name.as_str())) {
-        unknown(found, findings, ("service", missing), &known);
+        unknown(found, findings, "service", missing, &known);
         return None;
     }
     Some(names)

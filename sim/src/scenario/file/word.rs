@@ -111,7 +111,7 @@ pub(super) fn text<'a>(found: &Found<'a>, findings: &mut Findings, expected: &st
 }
 
 /// Says that a word is none of those there are.
-pub(super) fn unknown(found: &Found<'_>, findings: &mut Findings, (kind, word): (&str, &str), known: &[&str]) {
+pub(super) fn unknown(found: &Found<'_>, findings: &mut Findings, kind: &str, word: &str, known: &[&str]) {
     let shown: Vec<_> = known.iter().take(KNOWN_SHOWN_MAX).copied().collect();
     let more = if known.len() > shown.len() { ", …" } else { "" };
     let these = if known.is_empty() { "there is none".to_owned() } else { format!("expected {}", shown.join(", ")) };

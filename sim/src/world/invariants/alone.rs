@@ -32,7 +32,7 @@ impl Invariant for OwnBreakerOnly {
             Mode::Gossip | Mode::Steps => false,
         };
         (is_off || callers <= 1).then(|| {
-            let whose = whose(facts, (*host, *path));
+            let whose = whose(facts, *host, *path);
             let why = if is_off { "gossip is off".to_owned() } else { format!("{callers} hosts call it") };
             format!("{whose} had an opening although {why}: {notice:?}")
         })

@@ -87,10 +87,10 @@ impl Invariant for Closing {
         self.ends.see(facts, at, what);
         let Happening::Sweep = what else { return None };
         let late = self.ends.0.keys().find(|(host, path)| {
-            self.judges(facts, *host) && self.ends.bound(facts, (*host, *path)).is_some_and(|bound| at > bound)
+            self.judges(facts, *host) && self.ends.bound(facts, *host, *path).is_some_and(|bound| at > bound)
         });
         late.map(|(host, path)| {
-            let (place, whose) = (facts.places.of(*host, *path), whose(facts, (*host, *path)));
+            let (place, whose) = (facts.places.of(*host, *path), whose(facts, *host, *path));
             let since = place.since.as_secs_f64();
             format!(
                 "{whose} is {} since {since:.3} s, although all has been well for long enough",
@@ -106,8 +106,8 @@ impl Ends {
             Happening::Notice { host, path, notice: Notice::Changed(changed), .. } => {
                 let who = (*host, *path);
                 match changed.to {
-                    StateKind::Open => self.opens(facts, at, (who, facts.places.of(*host, *path).open_until)),
-                    StateKind::HalfOpen => self.opens(facts, at, (who, at)),
+                    StateKind::Open => self.opens(facts, at, *host, *path, facts.places.of(*host, *path).open_until),
+                    StateKind::HalfOpen => self.opens(facts, at, *host, *path, at),
                     StateKind::Closed | StateKind::Ramping => {
                         if let Some(end) = self.0.get_mut(&who) {
                             end.closed = Some(at);
@@ -121,7 +121,7 @@ impl Ends {
                 if before.refuses() =>
             {
                 let until = facts.places.of(*host, *path).open_until;
-                self.opens(facts, at, ((*host, *path), until));
+                self.opens(facts, at, *host, *path, until);
             }
             Happening::Lives { host, lives: Lives::Started } => self.0.retain(|(of, _), _| of != host),
             _ => {}
@@ -129,17 +129,19 @@ impl Ends {
     }
 
     /// A breaker refuses until then. A reopening without a reason is as if it had never closed.
-    fn opens(&mut self, facts: &Facts, at: Duration, (who, until): ((usize, PathId), Duration)) {
+    fn opens(&mut self, facts: &Facts, at: Duration, host: usize, path: PathId, until: Duration) {
+        let who = (host, path);
         let again = self.0.get(&who).filter(|end| end.closed.is_none_or(|closed| closed + APART > at)).copied();
-        let warranted = facts.truth.calm_since(&facts.roster, who).is_none() || has_failed(facts, at, who);
+        let warranted =
+            facts.truth.calm_since(&facts.roster, host, path).is_none() || has_failed(facts, at, host, path);
         let until = again.filter(|_| !warranted).map_or(until, |end| end.until);
         self.0.insert(who, End { until, closed: None });
     }
 
     /// When a breaker must have closed; `None` while something may keep it.
-    fn bound(&self, facts: &Facts, (host, path): (usize, PathId)) -> Option<Duration> {
+    fn bound(&self, facts: &Facts, host: usize, path: PathId) -> Option<Duration> {
         let end = self.0.get(&(host, path)).filter(|end| end.closed.is_none())?;
-        let calm = facts.truth.calm_since(&facts.roster, (host, path))?;
+        let calm = facts.truth.calm_since(&facts.roster, host, path)?;
         let life = facts.truth.host(host);
         if life.is != Life::Up {
             return None;
@@ -156,12 +158,12 @@ impl Ends {
 
 /// Whether calls failed lately that a breaker may rest on: those of its host, or in an opening those of all whose calls
 /// nobody makes fail.
-fn has_failed(facts: &Facts, at: Duration, (host, path): (usize, PathId)) -> bool {
+fn has_failed(facts: &Facts, at: Duration, host: usize, path: PathId) -> bool {
     let window = Window::before(at, HEARING);
     let failed = |of: usize, service: PathId| facts.ledger.last(of, service).failed.is_some_and(|at| window.has(at));
     let is_pooled = facts.places.number(host, path).is_some();
     let rests_on =
-        |of: &usize| *of == host || (is_pooled && !facts.truth.is_made_to_fail(&facts.roster, (*of, path), window));
+        |of: &usize| *of == host || (is_pooled && !facts.truth.is_made_to_fail(&facts.roster, *of, path, window));
     let hosts = (0..facts.roster.hosts()).filter(rests_on);
     hosts.into_iter().any(|of| facts.roster.covers(path).iter().any(|service| failed(of, *service)))
 }
@@ -197,7 +199,7 @@ impl Invariant for OneNumber {
         self.divided.iter().find_map(|(path, since)| {
             let numbers = numbers(facts, *path);
             let bounds = facts.truth.live().filter(|host| facts.places.number(*host, *path).is_some());
-            let bounds: Option<Vec<_>> = bounds.map(|host| self.ends.bound(facts, (host, *path))).collect();
+            let bounds: Option<Vec<_>> = bounds.map(|host| self.ends.bound(facts, host, *path)).collect();
             let bound = bounds?.into_iter().max()?.max(*since + AGREED);
             (numbers.len() > 1 && at > bound).then(|| {
                 let (name, since) = (facts.roster.name(*path), since.as_secs_f64());

@@ -40,10 +40,10 @@ impl Invariant for NotAgainstOwnCalls {
         if is_sick || known_since + remembered > at || facts.roster.covers(*path) != [*path] {
             return None;
         }
-        let good = good_calls(facts, (*host, *path), Window::before(at, judged.span.mul_f64(COUNTED_WHOLE)));
+        let good = good_calls(facts, *host, *path, Window::before(at, judged.span.mul_f64(COUNTED_WHOLE)));
         let failed = facts.ledger.last(*host, *path).failed.is_some_and(|failed| failed + remembered >= at);
         (good >= GOOD_MIN && !failed).then(|| {
-            let whose = whose(facts, (*host, *path));
+            let whose = whose(facts, *host, *path);
             let span = judged.span.as_millis();
             format!("{whose} entered opening {number}, but its own {good} calls of the last {span} ms all went well")
         })
@@ -51,7 +51,7 @@ impl Invariant for NotAgainstOwnCalls {
 }
 
 /// Good calls in a window that the agent knows of by its end.
-fn good_calls(facts: &Facts, (host, path): (usize, PathId), window: Window) -> usize {
+fn good_calls(facts: &Facts, host: usize, path: PathId, window: Window) -> usize {
     let told = Window { to: window.to.saturating_sub(TOLD), ..window };
     facts.ledger.good(host, path).filter(|at| told.has(*at)).count()
 }

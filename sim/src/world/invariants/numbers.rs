@@ -49,7 +49,7 @@ impl Invariant for Rising {
                 let known = self.known.entry((*host, *path)).or_default();
                 let before = *known;
                 known.entered = known.entered.max(*number);
-                let whose = whose(facts, (*host, *path));
+                let whose = whose(facts, *host, *path);
                 if *number <= before.entered {
                     return Some(format!("{whose} entered opening {number} after {}", before.entered));
                 }
@@ -100,7 +100,7 @@ impl Invariant for NoEcho {
         let last = facts.roster.covers(*path).iter().filter_map(asked).max().unwrap_or_default();
         let quiet = at.saturating_sub(last);
         (rises && quiet > REMEMBERED).then(|| {
-            let (whose, quiet) = (whose(facts, (*host, *path)), quiet.as_secs_f64());
+            let (whose, quiet) = (whose(facts, *host, *path), quiet.as_secs_f64());
             format!("{whose} entered opening {number} when nobody had called for {quiet:.1} s")
         })
     }

@@ -44,13 +44,13 @@ impl Invariant for OnlyClaimedProbes {
         let halfway = place.stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
         match place.state {
             StateKind::Open | StateKind::ForcedOpen => {
-                Some(format!("{} let a call through while {}", whose(facts, (host, path)), place.state.as_str()))
+                Some(format!("{} let a call through while {}", whose(facts, host, path), place.state.as_str()))
             }
             StateKind::HalfOpen if halfway => {
                 let granted = self.granted.entry((host, path)).or_default();
                 *granted += 1;
                 let (granted, claimed) = (*granted, place.claimed);
-                let whose = whose(facts, (host, path));
+                let whose = whose(facts, host, path);
                 (granted > claimed).then(|| format!("{whose} let {granted} calls through and claimed {claimed} probes"))
             }
             StateKind::HalfOpen | StateKind::Ramping | StateKind::Closed => None,

@@ -55,7 +55,7 @@ impl Invariant for Budget {
                 let deaf = facts.places.host(*host).is_some_and(|place| place.deaf_since.is_some());
                 let alone = vec![Some(*host)];
                 let group = if deaf { alone } else { facts.truth.group(*host, Window::moment(at)) };
-                return self.probe(facts, at, (*path, group));
+                return self.probe(facts, at, *path, group);
             }
             _ => {}
         }
@@ -64,7 +64,7 @@ impl Invariant for Budget {
 }
 
 impl Budget {
-    fn probe(&mut self, facts: &Facts, at: Duration, (path, group): (PathId, Group)) -> Option<String> {
+    fn probe(&mut self, facts: &Facts, at: Duration, path: PathId, group: Group) -> Option<String> {
         let window = Window::before(at, MINUTE);
         let probes = self.probes.entry(path).or_default();
         probes.push_back((at, group.clone()));
@@ -111,13 +111,13 @@ impl Invariant for InTime {
                 self.moved.values_mut().for_each(|moved| *moved = at);
                 None
             }
-            Happening::Sweep => self.moved.iter_mut().find_map(|(path, moved)| look(facts, at, (*path, moved))),
+            Happening::Sweep => self.moved.iter_mut().find_map(|(path, moved)| look(facts, at, *path, moved)),
             _ => None,
         }
     }
 }
 
-fn look(facts: &Facts, at: Duration, (path, moved): (PathId, &mut Duration)) -> Option<String> {
+fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Option<String> {
     let fit =
         |host: &usize| facts.places.host(*host).is_some_and(|it| it.deaf_since.is_none() && it.sick_since.is_none());
     let halfway = |host: &usize| facts.places.of(*host, path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);

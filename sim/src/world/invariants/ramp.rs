@@ -67,7 +67,7 @@ impl Invariant for WithinShare {
                 account.settle(asks(*host, *path));
                 account.left -= CALL;
                 let share = Rate::from_ppm(u32::try_from(account.share).unwrap_or(0)).unwrap_or_default();
-                let whose = whose(facts, (*host, *path));
+                let whose = whose(facts, *host, *path);
                 return (account.left < -CALL).then(|| format!("{whose} lets more than its share of {share} go"));
             }
             Happening::Lives { host, lives: Lives::Started } => self.0.retain(|(of, _), _| of != host),
@@ -95,7 +95,7 @@ impl Invariant for StepByStep {
         if *share <= old {
             return None;
         }
-        let (whose, lasted) = (whose(facts, (*host, *path)), at.saturating_sub(since));
+        let (whose, lasted) = (whose(facts, *host, *path), at.saturating_sub(since));
         // Whoever was stopped does late what was due meanwhile, and the next thing in time.
         let is_on_time = at.saturating_sub(facts.truth.host(*host).since) > DWELL * 2;
         let is_wrong = *share > above(facts.roster.steps(*path), old) || is_on_time && lasted < DWELL * 9 / 10;
@@ -125,7 +125,7 @@ impl Invariant for GoesOn {
             stages.find(|(_, since)| life.is == Life::Up && is_late(*since)).map(|(path, since)| (host, path, since))
         };
         let (host, path, since) = facts.truth.live().find_map(late)?;
-        Some(format!("{} has one share since {:.3} s", whose(facts, (host, path)), since.as_secs_f64()))
+        Some(format!("{} has one share since {:.3} s", whose(facts, host, path), since.as_secs_f64()))
     }
 }
 

@@ -50,7 +50,7 @@ impl Returning {
         Self { from: From::Stop, ..Self::restarted() }
     }
 
-    fn host_lives(&mut self, facts: &Facts, at: Duration, (host, lives): (usize, Lives)) {
+    fn host_lives(&mut self, facts: &Facts, at: Duration, host: usize, lives: Lives) {
         let stop = self.stopped.remove(&host).map(|since| at.saturating_sub(since));
         self.awaited.retain(|(of, _), _| *of != host);
         let returns = match (lives, self.from) {
@@ -86,17 +86,17 @@ impl Invariant for Returning {
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
         match what {
-            Happening::Lives { host, lives } => self.host_lives(facts, at, (*host, *lives)),
-            Happening::Notice { host, path, notice: Notice::Cluster(_), .. } if is_placed(facts, (*host, *path)) => {
+            Happening::Lives { host, lives } => self.host_lives(facts, at, *host, *lives),
+            Happening::Notice { host, path, notice: Notice::Cluster(_), .. } if is_placed(facts, *host, *path) => {
                 self.awaited.remove(&(*host, *path));
             }
             Happening::Sweep => {
                 let bound = HEARING + facts.roster.interval * 2 + SLACK;
                 let from = self.from;
-                self.awaited.retain(|who, awaited| is_awaited(facts, at, (from, *who, awaited)));
+                self.awaited.retain(|(host, path), awaited| is_awaited(facts, at, from, *host, *path, awaited));
                 let late = self.awaited.iter().find(|(_, awaited)| at.saturating_sub(awaited.since) > bound)?;
                 let ((host, path), awaited) = late;
-                let (whose, since) = (whose(facts, (*host, *path)), at.saturating_sub(awaited.since).as_secs_f64());
+                let (whose, since) = (whose(facts, *host, *path), at.saturating_sub(awaited.since).as_secs_f64());
                 let number = awaited.number?;
                 return Some(format!(
                     "{whose} is not in opening {number}, where most are, {since:.1} s after it came back"
@@ -109,11 +109,7 @@ impl Invariant for Returning {
 }
 
 /// Whether a host is still to take a place; brings up to date which.
-fn is_awaited(
-    facts: &Facts,
-    at: Duration,
-    (from, (host, path), awaited): (From, (usize, PathId), &mut Awaited),
-) -> bool {
+fn is_awaited(facts: &Facts, at: Duration, from: From, host: usize, path: PathId, awaited: &mut Awaited) -> bool {
     let window = Window::before(at, SETTLING);
     let place = facts.places.of(host, path);
     let last = facts.roster.covers(path).iter().map(|service| facts.ledger.last(host, *service));
@@ -137,7 +133,7 @@ fn is_awaited(
 }
 
 /// Whether a host is in the opening that most are in.
-fn is_placed(facts: &Facts, (host, path): (usize, PathId)) -> bool {
+fn is_placed(facts: &Facts, host: usize, path: PathId) -> bool {
     facts.places.number(host, path).is_some_and(|number| Some(number) == most(facts, path))
 }
 

@@ -36,17 +36,17 @@ impl Invariant for Warranted {
             return None;
         };
         let window = Window::before(at, judged.span + judged.span.mul_f64(HEARD_LATE) + ON_ITS_WAY);
-        let failing = (0..facts.roster.hosts()).filter(|caller| may_fail(facts, (*caller, *path), window)).count();
+        let failing = (0..facts.roster.hosts()).filter(|caller| may_fail(facts, *caller, *path, window)).count();
         let needed = usize::try_from(judged.hosts_needed).unwrap_or(usize::MAX).max(FAILING_MIN);
         (failing < needed).then(|| {
-            let whose = whose(facts, (*host, *path));
+            let whose = whose(facts, *host, *path);
             format!("{whose} entered opening {number}, but calls had failed on {failing} hosts of the {needed} needed")
         })
     }
 }
 
 /// Whether a host can have looked failing in the window. One that began its life in it may have stood Open before.
-fn may_fail(facts: &Facts, (host, path): (usize, PathId), window: Window) -> bool {
+fn may_fail(facts: &Facts, host: usize, path: PathId, window: Window) -> bool {
     let failed = |service: &PathId| facts.ledger.last(host, *service).failed.is_some_and(|at| window.has(at));
     facts.roster.covers(path).iter().any(failed)
         || facts.places.at(host, path).is_some_and(|place| place.stood_since(window.from))
@@ -74,7 +74,7 @@ impl Invariant for OthersStayClosed {
         if !leaves
             || truth.is_unwell(roster, *path, Seen { by, window })
             || truth.is_network_troubled(window)
-            || truth.is_made_to_fail(roster, (*host, *path), window)
+            || truth.is_made_to_fail(roster, *host, *path, window)
         {
             return None;
         }
@@ -86,7 +86,7 @@ impl Invariant for OthersStayClosed {
         if in_zone || is_quorum(bad.len(), callers.len()) {
             return None;
         }
-        let (whose, bad, callers) = (whose(facts, (*host, *path)), bad.len(), callers.len());
+        let (whose, bad, callers) = (whose(facts, *host, *path), bad.len(), callers.len());
         let reason = changed.reason.code();
         Some(format!("{whose} left Closed ({reason}) while {bad} of {callers} callers were sick, lying or stopped"))
     }

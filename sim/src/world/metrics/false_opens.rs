@@ -29,7 +29,7 @@ impl FalseOpens {
                     self.end(at, (*host, *path));
                 } else if !before.refuses()
                     && changed.to != StateKind::ForcedOpen
-                    && is_innocent(facts, at, (*host, *path, &place))
+                    && is_innocent(facts, at, *host, *path, &place)
                 {
                     self.pending.insert((*host, *path), at);
                 }
@@ -64,13 +64,13 @@ fn is_long(now: Duration, since: Duration) -> bool {
     now.saturating_sub(since) > REFUSED_MIN
 }
 
-fn is_innocent(facts: &Facts, at: Duration, (host, path, place): (usize, PathId, &BreakerState)) -> bool {
+fn is_innocent(facts: &Facts, at: Duration, host: usize, path: PathId, place: &BreakerState) -> bool {
     let window = Window::before(at, BEFORE);
     let by = if place.stay.is_some() { By::Pooled } else { By::Itself };
     let truth = &facts.truth;
     !truth.is_unwell(&facts.roster, path, Seen { by, window })
-        && !truth.is_cut(&facts.roster, (host, path), window)
-        && !truth.is_made_to_fail(&facts.roster, (host, path), window)
+        && !truth.is_cut(&facts.roster, host, path, window)
+        && !truth.is_made_to_fail(&facts.roster, host, path, window)
 }
 
 /// For so long all must have been well.

@@ -89,13 +89,13 @@ fn hosts_that_do_not_run_need_not_refuse() {
 fn news_have_spread_when_99_percent_of_the_others_took_in_the_trip_itself() {
     let stand = outage();
     stand.enters(0, "a", started(3)).until(10_005);
-    stand.hears(1, 2, ("a", 3)).hears(1, 0, ("a", 2));
+    stand.hears(1, 2, "a", 3).hears(1, 0, "a", 2);
     (2..10).for_each(|host| {
-        stand.hears(host, 0, ("a", 3));
+        stand.hears(host, 0, "a", 3);
     });
     assert_eq!(stand.metric("alert_p99_ms"), None, "host 1 heard of it from another, and of another number");
-    stand.until(10_009).hears(1, 0, ("a", 3));
-    stand.until(11_000).hears(1, 0, ("a", 3));
+    stand.until(10_009).hears(1, 0, "a", 3);
+    stand.until(11_000).hears(1, 0, "a", 3);
     assert_eq!(stand.metric("alert_p99_ms"), Some(9.0));
 }
 

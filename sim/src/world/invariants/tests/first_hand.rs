@@ -6,11 +6,11 @@ use super::*;
 fn good_calls(count: usize) -> Stand {
     let stand = stand(10, vec![]);
     stand.until(10_000).call(1, "a", Fate::Failed).call(2, "a", Fate::Failed);
-    calls_well(&stand, 0, ("a", count));
+    calls_well(&stand, 0, "a", count);
     stand
 }
 
-fn calls_well(stand: &Stand, host: usize, (service, count): (&str, usize)) {
+fn calls_well(stand: &Stand, host: usize, service: &str, count: usize) {
     for _ in 0..count {
         stand.call(host, service, Fate::Good);
     }
@@ -41,7 +41,7 @@ fn s1_a_failed_call_of_its_own_is_a_reason_until_it_is_forgotten() {
     for (at, expected) in [(10_330, false), (10_331, true)] {
         let stand = good_calls(0);
         stand.call(0, "a", Fate::Failed).until(10_250);
-        calls_well(&stand, 0, ("a", 3));
+        calls_well(&stand, 0, "a", 3);
         stand.until(at).enters(0, "a", started(1));
         assert_eq!(breaks(&stand, "S1"), expected, "at {at} ms");
     }
@@ -55,7 +55,7 @@ fn s1_what_a_host_saw_before_it_closed_or_started_is_forgotten() {
             stand.until(9_000).enters(0, "a", adopted(1)).lives(1, Lives::Crashed).until(since);
             stand.closes(0, "a").lives(1, Lives::Started).until(10_000);
             let host = usize::from(!closes);
-            calls_well(&stand, host, ("a", 3));
+            calls_well(&stand, host, "a", 3);
             stand.until(10_100).enters(host, "a", adopted(2));
             assert_eq!(breaks(&stand, "S1"), expected, "host {host} since {since} ms");
         }
@@ -68,7 +68,7 @@ fn s1_of_more_good_calls_than_are_remembered_the_oldest_are_forgotten() {
         let stand = good_calls(3);
         stand.until(10_100);
         // The agent has not been told of these.
-        calls_well(&stand, 0, ("a", count));
+        calls_well(&stand, 0, "a", count);
         stand.enters(0, "a", started(1));
         assert_eq!(breaks(&stand, "S1"), expected, "{count} more");
     }
@@ -78,7 +78,7 @@ fn s1_of_more_good_calls_than_are_remembered_the_oldest_are_forgotten() {
 fn s1_a_member_moves_whatever_its_probes_say() {
     let stand = stand(10, vec![]);
     stand.until(5_000).enters(0, "a", adopted(1)).until(10_000);
-    calls_well(&stand, 0, ("a", 3));
+    calls_well(&stand, 0, "a", 3);
     stand.until(10_100).enters(0, "a", adopted(2));
     assert!(!breaks(&stand, "S1"));
 }
@@ -87,7 +87,7 @@ fn s1_a_member_moves_whatever_its_probes_say() {
 fn s1_of_what_has_children_nothing_is_promised() {
     let stand = Stand::of(&run(3, &["a/x"], vec![]));
     stand.until(10_000);
-    calls_well(&stand, 0, ("a/x", 3));
+    calls_well(&stand, 0, "a/x", 3);
     stand.until(10_100).enters(0, "a", adopted(1));
     assert!(!breaks(&stand, "S1"));
     stand.enters(0, "a/x", adopted(1));

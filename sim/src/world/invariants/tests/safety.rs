@@ -168,7 +168,7 @@ fn s8_a_number_is_entered_once_and_started_above_all_heard() {
     assert_eq!(stand.broken(), ["S8"]);
 
     let stand = opened(3, vec![]);
-    stand.hears(0, 1, ("a", 7)).closes(0, "a").enters(0, "a", adopted(5));
+    stand.hears(0, 1, "a", 7).closes(0, "a").enters(0, "a", adopted(5));
     assert_eq!(stand.broken(), [""; 0], "the others may be in a lower one than was heard of");
     stand.closes(0, "a").enters(0, "a", started(7));
     assert_eq!(stand.broken(), ["S8"]);
