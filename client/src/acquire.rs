@@ -14,12 +14,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
 use crate::deadline;
-use crate::entry::{Decided, Entry};
+use crate::entry::{PageDecision, ServiceEntry};
 use crate::error::{AskError, Rejected};
 use crate::loss::is_loss;
 use crate::options::AcquireOptions;
 use crate::permit::Permit;
-use crate::queue::{Order, Reply};
+use crate::queue::{QueuedRequest, ReplyTo};
 use crate::wire::micros;
 use crate::wire::{Delayed, Hold, Pick, Request, Response};
 
@@ -31,19 +31,19 @@ use crate::wire::{Delayed, Hold, Pick, Request, Response};
 #[must_use = "nothing is asked before it is awaited"]
 pub struct Acquire<'s> {
     client: &'s Client,
-    entry: &'s Arc<Entry>,
+    entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     /// Who picks the calls, where the page has said already that the agent is to be asked.
     decided: Option<Pick>,
-    asking: Option<Asking<'s>>,
+    asking: Option<AgentExchange<'s>>,
 }
 
-type Answer<'s> = Result<Permit<'s>, Rejected>;
-type Asking<'s> = Pin<Box<dyn Future<Output = Answer<'s>> + Send + 's>>;
+type AcquireResult<'s> = Result<Permit<'s>, Rejected>;
+type AgentExchange<'s> = Pin<Box<dyn Future<Output = AcquireResult<'s>> + Send + 's>>;
 
 impl<'s> Acquire<'s> {
     #[inline(always)]
-    pub(crate) fn new(client: &'s Client, entry: &'s Arc<Entry>, options: AcquireOptions) -> Self {
+    pub(crate) fn new(client: &'s Client, entry: &'s Arc<ServiceEntry>, options: AcquireOptions) -> Self {
         Self { client, entry, options, decided: None, asking: None }
     }
 
@@ -63,34 +63,34 @@ impl<'s> Acquire<'s> {
     /// # Errors
     /// Itself.
     #[inline(always)]
-    pub(crate) fn at_once(self) -> Result<Answer<'s>, Self> {
+    pub(crate) fn at_once(self) -> Result<AcquireResult<'s>, Self> {
         match self.entry.decide(self.options.measured_by) {
-            Decided::Go(pass) => Ok(Ok(Permit::passed(self.entry, pass))),
-            Decided::Refuse { word, until } => Ok(Err(Rejected::by_page(word, until))),
-            Decided::Ask(pick) => Err(self.decided(pick)),
+            PageDecision::Go(pass) => Ok(Ok(Permit::passed(self.entry, pass))),
+            PageDecision::Refuse { word, until } => Ok(Err(Rejected::by_page(word, until))),
+            PageDecision::Ask(pick) => Err(self.decided(pick)),
         }
     }
 
     #[cold]
-    fn ask(&mut self, pick: Pick, context: &mut Context<'_>) -> Poll<Box<Answer<'s>>> {
-        let mut asking: Asking<'s> = Box::pin(ask(self.client, self.entry, self.options, pick));
+    fn ask(&mut self, pick: Pick, context: &mut Context<'_>) -> Poll<Box<AcquireResult<'s>>> {
+        let mut asking: AgentExchange<'s> = Box::pin(ask(self.client, self.entry, self.options, pick));
         let first = asking.as_mut().poll(context);
         self.asking = Some(asking);
         first.map(Box::new)
     }
 
     #[cold]
-    fn poll_asking(&mut self, context: &mut Context<'_>) -> Poll<Box<Answer<'s>>> {
+    fn poll_asking(&mut self, context: &mut Context<'_>) -> Poll<Box<AcquireResult<'s>>> {
         let asking = self.asking.as_mut().expect("invariant: called only while the agent is asked");
         asking.as_mut().poll(context).map(Box::new)
     }
 }
 
 impl<'s> Future for Acquire<'s> {
-    type Output = Answer<'s>;
+    type Output = AcquireResult<'s>;
 
     #[inline(always)]
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Answer<'s>> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<AcquireResult<'s>> {
         if self.asking.is_some() {
             return self.poll_asking(context).map(|answer| *answer);
         }
@@ -98,32 +98,37 @@ impl<'s> Future for Acquire<'s> {
             return self.ask(pick, context).map(|answer| *answer);
         }
         match self.entry.decide(self.options.measured_by) {
-            Decided::Go(pass) => Poll::Ready(Ok(Permit::passed(self.entry, pass))),
-            Decided::Refuse { word, until } => Poll::Ready(Err(Rejected::by_page(word, until))),
-            Decided::Ask(pick) => self.ask(pick, context).map(|answer| *answer),
+            PageDecision::Go(pass) => Poll::Ready(Ok(Permit::passed(self.entry, pass))),
+            PageDecision::Refuse { word, until } => Poll::Ready(Err(Rejected::by_page(word, until))),
+            PageDecision::Ask(pick) => self.ask(pick, context).map(|answer| *answer),
         }
     }
 }
 
-async fn ask<'s>(client: &'s Client, entry: &'s Arc<Entry>, options: AcquireOptions, pick: Pick) -> Answer<'s> {
+async fn ask<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+    pick: Pick,
+) -> AcquireResult<'s> {
     let tally = client.tally();
     match exchange_until_free(client, entry, options, pick).await {
         Ok(Ok(permit)) => {
             tally.granted.one();
-            entry.last_word().granted();
+            entry.last_rejection().granted();
             Ok(permit)
         }
         Ok(Err(rejected)) => {
             tally.rejected.one();
-            entry.last_word().refused(Instant::now(), rejected.clone());
+            entry.last_rejection().refused(Instant::now(), rejected.clone());
             Err(rejected)
         }
-        Err(why) => without_a_word(client, entry, why),
+        Err(why) => without_answer(client, entry, why),
     }
 }
 
 /// What becomes of a call about which the agent has said nothing.
-fn without_a_word<'s>(client: &'s Client, entry: &'s Arc<Entry>, why: AskError) -> Answer<'s> {
+fn without_answer<'s>(client: &'s Client, entry: &'s Arc<ServiceEntry>, why: AskError) -> AcquireResult<'s> {
     let (tally, now) = (client.tally(), Instant::now());
     if let AskError::Late(_) = why {
         tally.late.one();
@@ -131,7 +136,7 @@ fn without_a_word<'s>(client: &'s Client, entry: &'s Arc<Entry>, why: AskError) 
     if is_loss(&why) {
         client.alarm().ring(now, &why);
     }
-    match client.on_agent_loss().refuses(now, &why, entry.last_word()) {
+    match client.on_agent_loss().refuses(now, &why, entry.last_rejection()) {
         Some(rejected) => {
             tally.rejected.one();
             Err(rejected)
@@ -147,10 +152,10 @@ fn without_a_word<'s>(client: &'s Client, entry: &'s Arc<Entry>, why: AskError) 
 /// often, and not in step with others.
 async fn exchange_until_free<'s>(
     client: &'s Client,
-    entry: &'s Arc<Entry>,
+    entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Pick,
-) -> Result<Answer<'s>, AskError> {
+) -> Result<AcquireResult<'s>, AskError> {
     let began = Instant::now();
     let mut pause = PAUSE_MIN;
     loop {
@@ -161,17 +166,17 @@ async fn exchange_until_free<'s>(
             Err(refused) if refused.is_saturated() && !left.is_zero() => {}
             _ => return Ok(answer),
         }
-        sleep(pause.mul_f64(0.5 + 0.5 * f64::from(client.chance()) / f64::from(u32::MAX)).min(left)).await;
+        sleep(pause.mul_f64(0.5 + 0.5 * f64::from(client.random()) / f64::from(u32::MAX)).min(left)).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
 }
 
 async fn exchange<'s>(
     client: &'s Client,
-    entry: &'s Arc<Entry>,
+    entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
     pick: Pick,
-) -> Result<Answer<'s>, AskError> {
+) -> Result<AcquireResult<'s>, AskError> {
     let request = Request::Acquire {
         service: entry.path().to_owned(),
         timeout_us: options.timeout.map(micros),
@@ -179,9 +184,13 @@ async fn exchange<'s>(
         pick,
     };
     let answer = client.exchange(request, None, options.deadline.unwrap_or(client.deadline())).await?;
-    if pick == Pick::Agent && entry.wants_place(answer.connection.0) {
+    if pick == Pick::Agent && entry.wants_slot(answer.connection.0) {
         let request = Request::Locate { service: entry.path().to_owned() };
-        client.tell(Order { request, bound: Some(answer.connection), reply: Reply::Entry(Arc::clone(entry)) });
+        client.tell(QueuedRequest {
+            request,
+            bound: Some(answer.connection),
+            reply: ReplyTo::Locating(Arc::clone(entry)),
+        });
     }
     match answer.response {
         Response::Granted(permit) => Ok(Ok(Permit::granted(client, entry, answer.connection, &permit, Duration::ZERO))),

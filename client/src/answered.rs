@@ -12,41 +12,41 @@ use tokio::time::Instant;
 
 /// The last answer of a service that was timed.
 #[derive(Debug, Default)]
-pub(crate) struct Answered(Mutex<Option<Answer>>);
+pub(crate) struct HedgeDetector(Mutex<Option<TimedResponse>>);
 
 #[derive(Clone, Copy, Debug)]
-struct Answer {
+struct TimedResponse {
     began: Instant,
     came: Instant,
 }
 
-impl Answered {
+impl HedgeDetector {
     /// A call was answered that took so long.
     pub(crate) fn note(&self, now: Instant, took: Duration) {
-        let answer = now.checked_sub(took).map(|began| Answer { began, came: now });
+        let answer = now.checked_sub(took).map(|began| TimedResponse { began, came: now });
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = answer;
     }
 
     /// Whether a call that is dropped after so long was given up. Otherwise it says nothing about the service.
     pub(crate) fn was_abandoned(&self, now: Instant, took: Duration) -> bool {
-        if took < AT_ONCE {
+        if took < ABANDONED_MIN {
             return false;
         }
         let began = now.checked_sub(took);
-        let stands_for_it = |answer: &mut Answer| {
+        let stands_for_it = |answer: &mut TimedResponse| {
             let is_later = began.is_some_and(|began| answer.began > began);
-            is_later && now.saturating_duration_since(answer.came) < MOMENTS
+            is_later && now.saturating_duration_since(answer.came) < HEDGE_WINDOW
         };
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take_if(stands_for_it).is_none()
     }
 }
 
 /// A call that is dropped so soon did not happen: nobody gives a service less time.
-const AT_ONCE: Duration = Duration::from_millis(5);
+const ABANDONED_MIN: Duration = Duration::from_millis(5);
 
 /// From an answer to the end of the call it stands for: many times what dropping a future or aborting a task takes, and
 /// little beside the pause between calls.
-const MOMENTS: Duration = Duration::from_millis(1);
+const HEDGE_WINDOW: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
 mod tests {
@@ -56,17 +56,17 @@ mod tests {
 
     #[test]
     fn who_leaves_at_once_has_not_called() {
-        let (answered, now) = (Answered::default(), Instant::now());
+        let (answered, now) = (HedgeDetector::default(), Instant::now());
         assert!(!answered.was_abandoned(now, Duration::ZERO));
-        assert!(!answered.was_abandoned(now, AT_ONCE - Duration::from_nanos(1)));
-        assert!(answered.was_abandoned(now, AT_ONCE));
+        assert!(!answered.was_abandoned(now, ABANDONED_MIN - Duration::from_nanos(1)));
+        assert!(answered.was_abandoned(now, ABANDONED_MIN));
     }
 
     #[test]
     fn an_answer_stands_for_one_earlier_call_that_is_dropped_at_once() {
         let start = Instant::now() + 1_000 * MS;
         let dropped_after = |later: Duration, began: Duration| {
-            let answered = Answered::default();
+            let answered = HedgeDetector::default();
             // It began at 100 ms and came at 150 ms.
             answered.note(start + 150 * MS, 50 * MS);
             let now = start + 150 * MS + later;
@@ -74,7 +74,7 @@ mod tests {
             [answered.was_abandoned(now, took), answered.was_abandoned(now, took)]
         };
         assert_eq!(dropped_after(Duration::ZERO, Duration::ZERO), [false, true], "hedged, and one more");
-        assert_eq!(dropped_after(MOMENTS, Duration::ZERO), [true, true], "too late to have been dropped for it");
+        assert_eq!(dropped_after(HEDGE_WINDOW, Duration::ZERO), [true, true], "too late to have been dropped for it");
         assert_eq!(dropped_after(Duration::ZERO, 101 * MS), [true, true], "it began after the one that was answered");
     }
 }

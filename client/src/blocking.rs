@@ -13,7 +13,7 @@ use std::time::Instant;
 use tokio::runtime::{Builder, Handle};
 
 use crate::acquire::Acquire;
-use crate::client::FAREWELL;
+use crate::client::FLUSH_TIMEOUT;
 use crate::error::{AskError, CallError, Rejected};
 use crate::options::{AcquireOptions, Options};
 use crate::permit::Permit;
@@ -57,7 +57,7 @@ impl Drop for Thread {
             && let Ok(ended) = self.ended.get_mut()
         {
             // It disconnects; or an owned permit is still about, or the agent does not listen.
-            let _ = ended.recv_timeout(FAREWELL);
+            let _ = ended.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 }

@@ -16,7 +16,7 @@ use pin_project_lite::pin_project;
 use tokio::time::Instant;
 
 use crate::classify::{grpc_answer, grpc_status, is_grpc};
-use crate::permit::Held;
+use crate::permit::HeldPermit;
 use crate::wire::{CallReport, Outcome};
 
 pin_project! {
@@ -26,16 +26,16 @@ pin_project! {
         #[pin]
         body: B,
         // Nothing if the call was over with the headers.
-        call: Option<Call>,
+        call: Option<StreamingCall>,
     }
 }
 
 /// A call that goes well so far.
 #[derive(Debug)]
-struct Call {
+struct StreamingCall {
     /// Nothing once it has ended.
-    held: Option<Held>,
-    content: Content,
+    held: Option<HeldPermit>,
+    content: BodyKind,
     /// Whether something of the body has come.
     has_begun: bool,
     /// Since when the reader has been waiting for more.
@@ -43,7 +43,7 @@ struct Call {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Content {
+enum BodyKind {
     /// Its end is not far.
     Plain,
     /// One message or a stream of them, and then how the call went.
@@ -53,16 +53,16 @@ enum Content {
 }
 
 /// Hands on an answer of which the headers say this, and reports its call at the end.
-pub(crate) fn guard<B>(answer: Response<B>, said: CallReport, held: Held) -> Response<GuardedBody<B>> {
+pub(crate) fn guard<B>(answer: Response<B>, said: CallReport, held: HeldPermit) -> Response<GuardedBody<B>> {
     let headers = answer.headers();
     // What is bad already gets no better, and a gRPC status in the headers is the last word.
     let is_over = said.outcome != Outcome::Success || grpc_status(headers).is_some();
-    let content = Content::of(headers);
+    let content = BodyKind::of(headers);
     let call = if is_over {
         held.report(said);
         None
     } else {
-        Some(Call { held: Some(held), content, has_begun: false, waiting: None })
+        Some(StreamingCall { held: Some(held), content, has_begun: false, waiting: None })
     };
     answer.map(|body| GuardedBody { body, call })
 }
@@ -113,7 +113,7 @@ impl<B: Body> Body for GuardedBody<B> {
             Poll::Ready(Some(Err(_))) => Some(CallReport::failure(BROKEN_OFF)),
             Poll::Ready(Some(Ok(frame))) if frame.is_trailers() => Some(call.at_end(frame.trailers_ref())),
             // Who knows that nothing more comes need not ask for it.
-            Poll::Ready(Some(Ok(_))) if call.content != Content::Grpc && this.body.is_end_stream() => {
+            Poll::Ready(Some(Ok(_))) if call.content != BodyKind::Grpc && this.body.is_end_stream() => {
                 Some(call.at_end(None))
             }
             Poll::Ready(Some(Ok(_))) => None,
@@ -134,7 +134,7 @@ impl<B: Body> Body for GuardedBody<B> {
     }
 }
 
-impl Content {
+impl BodyKind {
     fn of(headers: &HeaderMap) -> Self {
         let is_events = |kind: &http::HeaderValue| kind.as_bytes().starts_with(b"text/event-stream");
         match headers.get(CONTENT_TYPE) {
@@ -145,12 +145,12 @@ impl Content {
     }
 }
 
-impl Call {
+impl StreamingCall {
     /// What a body says that was read to its end.
     fn at_end(&self, trailers: Option<&HeaderMap>) -> CallReport {
         match trailers.and_then(grpc_status) {
             Some(code) => grpc_answer(code),
-            None if self.content == Content::Grpc => grpc_answer(UNKNOWN),
+            None if self.content == BodyKind::Grpc => grpc_answer(UNKNOWN),
             None => CallReport::success(),
         }
     }
@@ -164,15 +164,15 @@ impl Call {
     /// For how long the reader has waited in vain, where something should have come.
     fn hung_for(&self) -> Option<Duration> {
         let is_expected = match self.content {
-            Content::Plain => true,
-            Content::Grpc => !self.has_begun,
-            Content::Events => false,
+            BodyKind::Plain => true,
+            BodyKind::Grpc => !self.has_begun,
+            BodyKind::Events => false,
         };
         self.waiting.filter(|_| is_expected).map(|since| since.elapsed())
     }
 }
 
-impl Drop for Call {
+impl Drop for StreamingCall {
     fn drop(&mut self) {
         let hung_for = self.hung_for();
         if let Some(held) = self.held.take() {

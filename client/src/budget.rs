@@ -4,15 +4,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// What a service may be asked again, in thousandths of an attempt.
 #[derive(Debug)]
-pub(crate) struct Budget(AtomicU64);
+pub(crate) struct RetryBudget(AtomicU64);
 
-impl Default for Budget {
+impl Default for RetryBudget {
     fn default() -> Self {
         Self(AtomicU64::new(BUDGET_MAX))
     }
 }
 
-impl Budget {
+impl RetryBudget {
     /// A call is made: a tenth of an attempt is saved for another.
     pub(crate) fn earn(&self) {
         let more = |left: u64| (left < BUDGET_MAX).then(|| (left + EARNED).min(BUDGET_MAX));
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn a_tenth_of_the_calls_may_be_tried_again_and_ten_more() {
-        let budget = Budget::default();
+        let budget = RetryBudget::default();
         let spent = (0..1_000).filter(|_| {
             budget.earn();
             budget.spend()

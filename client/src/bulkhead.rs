@@ -21,7 +21,7 @@ use crate::wire::CallReport;
 #[derive(Clone, Debug)]
 pub struct Bulkhead {
     service: Service,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     most: u32,
     wait: Duration,
 }
@@ -32,19 +32,19 @@ pub struct Placed<'s> {
     /// To report with.
     pub permit: Permit<'s>,
     /// To be kept until the call has ended.
-    pub place: Place,
+    pub place: BulkheadSlot,
 }
 
 /// A place; dropped, it is free again.
 #[derive(Debug)]
-pub struct Place(#[expect(dead_code, reason = "held, not read")] OwnedSemaphorePermit);
+pub struct BulkheadSlot(#[expect(dead_code, reason = "held, not read")] OwnedSemaphorePermit);
 
 impl Service {
     /// The same service with at most `most` calls at a time; who finds no place waits for at most `wait`.
     #[must_use]
     pub fn at_most(&self, most: u32, wait: Duration) -> Bulkhead {
-        let places = Arc::new(Semaphore::new(usize::try_from(most).unwrap_or(Semaphore::MAX_PERMITS)));
-        Bulkhead { service: self.clone(), places, most, wait }
+        let slots = Arc::new(Semaphore::new(usize::try_from(most).unwrap_or(Semaphore::MAX_PERMITS)));
+        Bulkhead { service: self.clone(), slots, most, wait }
     }
 }
 
@@ -60,15 +60,15 @@ impl Bulkhead {
     /// # Errors
     /// [`Rejected`] if there was no place in time, or the breaker refuses.
     pub async fn acquire(&self) -> Result<Placed<'_>, Rejected> {
-        let place = match Arc::clone(&self.places).try_acquire_owned() {
+        let place = match Arc::clone(&self.slots).try_acquire_owned() {
             Ok(place) => place,
             Err(_) => {
                 let wait = deadline::remaining().map_or(self.wait, |time| time.min(self.wait));
-                let freed = timeout(wait, Arc::clone(&self.places).acquire_owned()).await;
+                let freed = timeout(wait, Arc::clone(&self.slots).acquire_owned()).await;
                 freed.ok().and_then(Result::ok).ok_or(Rejected::saturated(self.most))?
             }
         };
-        Ok(Placed { permit: self.service.acquire().await?, place: Place(place) })
+        Ok(Placed { permit: self.service.acquire().await?, place: BulkheadSlot(place) })
     }
 
     /// As [`Service::call`].

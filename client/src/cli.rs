@@ -52,7 +52,7 @@ pub(crate) fn main(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime {
         Ok(runtime) => runtime.block_on(carry_out(&cli, &output)),
-        Err(error) => output.failure(&exit::Trouble::starting(&error)),
+        Err(error) => output.failure(&exit::CliError::starting(&error)),
     }
     .into()
 }

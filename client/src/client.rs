@@ -18,38 +18,38 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::entry::Entry;
+use crate::entry::ServiceEntry;
 use crate::error::AskError;
-use crate::link::Link;
-use crate::loss::{Alarm, OnAgentLoss};
-use crate::names::Names;
+use crate::link::ConnectionTask;
+use crate::loss::{LossAlarm, OnAgentLoss};
+use crate::names::ServiceTable;
 use crate::options::{DEADLINE_MAX, Options};
-use crate::owner::Owner;
-use crate::page::Page;
-use crate::queue::{Answer, ConnectionNumber, Order, Reply, Waiting};
+use crate::owner::WeakClient;
+use crate::page::MappedPage;
+use crate::queue::{AgentReply, ConnectionNumber, PendingReply, QueuedRequest, ReplyTo};
 use crate::socket_path::Environment;
-use crate::tally::{Counters, Tally};
+use crate::tally::{Counters, LiveCounters};
 use crate::transport::{Connector, Stream};
 use crate::wire::{BatchEntry, CallReport, Request, Response};
 
 /// A handle to the agent of this host. Clones share one connection.
 #[derive(Clone, Debug)]
 pub struct Client {
-    shared: Arc<Shared>,
+    shared: Arc<ClientInner>,
 }
 
 #[derive(Debug)]
-struct Shared {
-    queue: mpsc::Sender<Order>,
-    tally: Arc<Tally>,
+struct ClientInner {
+    queue: mpsc::Sender<QueuedRequest>,
+    tally: Arc<LiveCounters>,
     connector: Connector,
     deadline: Duration,
-    page: Page,
-    names: Names,
+    page: MappedPage,
+    names: ServiceTable,
     on_agent_loss: OnAgentLoss,
-    alarm: Arc<Alarm>,
+    alarm: Arc<LossAlarm>,
     /// What chance is drawn from, and how often it was.
-    chance: (u64, AtomicU64),
+    random: (u64, AtomicU64),
 }
 
 impl Client {
@@ -86,21 +86,21 @@ impl Client {
 
     /// The same, but the background task is the caller's to run. It ends when the last client and permit are gone.
     pub fn unspawned(connector: Connector, options: &Options) -> (Self, impl Future<Output = ()> + Send + use<>) {
-        let (queue, orders) = mpsc::channel(options.queue_len());
-        let tally = Arc::new(Tally::default());
-        let page = Page::empty().expect("there are addresses for a page");
-        let alarm = Arc::new(Alarm::default());
-        let link = Link::new(connector.clone(), orders, options, &page, &tally, &alarm);
-        let shared = Shared {
+        let (queue, requests) = mpsc::channel(options.queue_len());
+        let tally = Arc::new(LiveCounters::default());
+        let page = MappedPage::empty().expect("there are addresses for a page");
+        let alarm = Arc::new(LossAlarm::default());
+        let link = ConnectionTask::new(connector.clone(), requests, options, &page, &tally, &alarm);
+        let shared = ClientInner {
             queue,
             tally,
             connector,
             deadline: options.deadline,
             page,
-            names: Names::new(),
+            names: ServiceTable::new(),
             on_agent_loss: options.on_agent_loss,
             alarm,
-            chance: (options.seed, AtomicU64::new(0)),
+            random: (options.seed, AtomicU64::new(0)),
         };
         (Self { shared: Arc::new(shared) }, link.run())
     }
@@ -115,7 +115,7 @@ impl Client {
     pub fn report_batch(&self, entries: Vec<BatchEntry>) {
         for entries in crate::batch::messages(entries) {
             let calls = entries.iter().map(|entry| u64::from(entry.repeat)).sum();
-            self.tell(Order::telling(Request::ReportBatch { entries }, None, calls));
+            self.tell(QueuedRequest::one_way(Request::ReportBatch { entries }, None, calls));
         }
     }
 
@@ -125,7 +125,7 @@ impl Client {
     /// # Errors
     /// Why the agent may not have heard of all.
     pub async fn flush(&self) -> Result<(), AskError> {
-        self.exchange(Order::flushing(), None, FAREWELL).await.map(drop)
+        self.exchange(QueuedRequest::flushing(), None, FLUSH_TIMEOUT).await.map(drop)
     }
 
     /// What this client has counted.
@@ -140,35 +140,35 @@ impl Client {
         })
     }
 
-    pub(crate) fn of(owner: &Owner) -> Option<Self> {
+    pub(crate) fn of(owner: &WeakClient) -> Option<Self> {
         owner.get().map(|shared| Self { shared })
     }
 
     #[inline(always)]
-    pub(crate) fn entry(&self, path: &str) -> Option<&Arc<Entry>> {
+    pub(crate) fn entry(&self, path: &str) -> Option<&Arc<ServiceEntry>> {
         self.shared.names.find_or_add(path, || self.new_entry(path))
     }
 
     /// What a handle keeps of a service that the client has no room to know.
-    pub(crate) fn passing_entry(&self, path: &str) -> Entry {
-        Entry::passing(path, self.shared.page.clone(), Owner::new(&self.shared))
+    pub(crate) fn unlisted_entry(&self, path: &str) -> ServiceEntry {
+        ServiceEntry::unlisted(path, self.shared.page.clone(), WeakClient::new(&self.shared))
     }
 
-    fn new_entry(&self, path: &str) -> Entry {
-        Entry::new(path, self.shared.page.clone(), Owner::new(&self.shared))
+    fn new_entry(&self, path: &str) -> ServiceEntry {
+        ServiceEntry::new(path, self.shared.page.clone(), WeakClient::new(&self.shared))
     }
 
     pub(crate) fn on_agent_loss(&self) -> OnAgentLoss {
         self.shared.on_agent_loss
     }
 
-    pub(crate) fn alarm(&self) -> &Alarm {
+    pub(crate) fn alarm(&self) -> &LossAlarm {
         &self.shared.alarm
     }
 
     /// A number that nobody can foretell who does not know the seed.
-    pub(crate) fn chance(&self) -> u32 {
-        let (seed, drawn) = &self.shared.chance;
+    pub(crate) fn random(&self) -> u32 {
+        let (seed, drawn) = &self.shared.random;
         StdRng::seed_from_u64(seed.wrapping_add(drawn.fetch_add(1, Ordering::Relaxed))).next_u32()
     }
 
@@ -181,7 +181,7 @@ impl Client {
         &self.shared.connector
     }
 
-    pub(crate) fn tally(&self) -> &Tally {
+    pub(crate) fn tally(&self) -> &LiveCounters {
         &self.shared.tally
     }
 
@@ -195,12 +195,12 @@ impl Client {
         request: Request,
         bound: Option<ConnectionNumber>,
         deadline: Duration,
-    ) -> Result<Answer, AskError> {
-        let (asker, receiver) = oneshot::channel();
+    ) -> Result<AgentReply, AskError> {
+        let (caller, receiver) = oneshot::channel();
         let shared = &self.shared;
-        let order = Order { request, bound, reply: Reply::Asker(asker) };
-        shared.queue.try_send(order).map_err(|unsent| unsendable(&unsent))?;
-        let mut waiting = Waiting { receiver, queue: shared.queue.clone(), tally: Arc::clone(&shared.tally) };
+        let queued = QueuedRequest { request, bound, reply: ReplyTo::Caller(caller) };
+        shared.queue.try_send(queued).map_err(|unsent| unsendable(&unsent))?;
+        let mut waiting = PendingReply { receiver, queue: shared.queue.clone(), tally: Arc::clone(&shared.tally) };
         let answer = match timeout(deadline.min(DEADLINE_MAX), &mut waiting.receiver).await {
             Ok(answered) => answered.unwrap_or_else(|_| Err(task_gone()))?,
             Err(_) => return Err(AskError::Late(deadline)),
@@ -211,14 +211,14 @@ impl Client {
         }
     }
 
-    pub(crate) fn tell(&self, order: Order) {
-        if let Err(unsent) = self.shared.queue.try_send(order) {
+    pub(crate) fn tell(&self, queued: QueuedRequest) {
+        if let Err(unsent) = self.shared.queue.try_send(queued) {
             unsent.into_inner().fail(AskError::QueueFull, &self.shared.tally);
         }
     }
 }
 
-impl Entry {
+impl ServiceEntry {
     /// The client, if it still lives.
     pub(crate) fn client(&self) -> Option<Client> {
         Client::of(self.owner())
@@ -228,15 +228,19 @@ impl Entry {
     pub(crate) fn tell(&self, call: CallReport) {
         // Whoever is the last to hold anything of a client has nobody left to tell.
         if let Some(client) = self.client() {
-            client.tell(Order { request: self.report(call), bound: None, reply: Reply::Gathered { calls: 1 } });
+            client.tell(QueuedRequest {
+                request: self.report(call),
+                bound: None,
+                reply: ReplyTo::Gathered { calls: 1 },
+            });
         }
     }
 }
 
 /// How long the end of a program waits for reports to be told: as much as nobody notices.
-pub(crate) const FAREWELL: Duration = Duration::from_millis(100);
+pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
-fn unsendable(unsent: &mpsc::error::TrySendError<Order>) -> AskError {
+fn unsendable(unsent: &mpsc::error::TrySendError<QueuedRequest>) -> AskError {
     match unsent {
         mpsc::error::TrySendError::Full(_) => AskError::QueueFull,
         mpsc::error::TrySendError::Closed(_) => task_gone(),

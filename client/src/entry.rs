@@ -17,13 +17,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::answered::Answered;
-use crate::budget::Budget;
+use crate::answered::HedgeDetector;
+use crate::budget::RetryBudget;
 use crate::error::Rejected;
-use crate::loss::LastWord;
+use crate::loss::LastRejection;
 use crate::options::MeasuredBy;
-use crate::owner::Owner;
-use crate::page::Page;
+use crate::owner::WeakClient;
+use crate::page::MappedPage;
 use crate::pass::{Began, Pass};
 use crate::stripes::{Stripes, Sums};
 use crate::ticks;
@@ -31,15 +31,15 @@ use crate::wire::{BatchEntry, CALL_US_MAX, CallReport, Located, PLACES_MAX, Pick
 
 /// One service.
 #[derive(Debug)]
-pub(crate) struct Entry {
-    page: Page,
+pub(crate) struct ServiceEntry {
+    page: MappedPage,
     /// The number of the service, and in the bits below it its place.
     ticket: AtomicU64,
     /// After how many nanoseconds a call is slow; 0 where nobody wants to know now how long it takes, and [`NEVER_SLOW`] where
     /// no policy does.
     slow_nanos: AtomicU64,
     /// How many calls are still looked at closely before the counts are read again.
-    left_to_time: AtomicU32,
+    samples_left: AtomicU32,
     /// By how many nanoseconds this process's clock is ahead of the agent's.
     ahead: AtomicI64,
     /// How many microseconds the policy gives a call; 0 for any.
@@ -50,22 +50,22 @@ pub(crate) struct Entry {
     drawn: AtomicU64,
     stripes: Stripes,
     /// What the agent knows of them.
-    told: Mutex<Sums>,
-    budget: Budget,
-    answered: Answered,
+    reported: Mutex<Sums>,
+    budget: RetryBudget,
+    answered: HedgeDetector,
     /// How many nanoseconds one of the last good calls took; 0 if none was timed.
     sample: AtomicU64,
-    last_word: LastWord,
+    last_rejection: LastRejection,
     path: Box<str>,
     /// Whether the client knows it by name. One beyond the limit always asks.
     is_known: bool,
     /// Whose it is. Not counted among those that keep the client alive.
-    owner: Owner,
+    owner: WeakClient,
 }
 
 /// What the page says of a call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Decided {
+pub(crate) enum PageDecision {
     /// It goes.
     Go(Pass),
     /// It does not.
@@ -79,23 +79,23 @@ pub(crate) enum Decided {
     Ask(Pick),
 }
 
-impl Entry {
-    pub(crate) fn new(path: &str, page: Page, owner: Owner) -> Self {
+impl ServiceEntry {
+    pub(crate) fn new(path: &str, page: MappedPage, owner: WeakClient) -> Self {
         Self {
             page,
             ticket: AtomicU64::new(NO_TICKET),
             slow_nanos: AtomicU64::new(0),
-            left_to_time: AtomicU32::new(0),
+            samples_left: AtomicU32::new(0),
             ahead: AtomicI64::new(0),
             timeout_us: AtomicU64::new(0),
             asked_on: AtomicU64::new(0),
             drawn: AtomicU64::new(0),
             stripes: Stripes::default(),
-            told: Mutex::default(),
-            budget: Budget::default(),
-            answered: Answered::default(),
+            reported: Mutex::default(),
+            budget: RetryBudget::default(),
+            answered: HedgeDetector::default(),
             sample: AtomicU64::new(0),
-            last_word: LastWord::default(),
+            last_rejection: LastRejection::default(),
             path: path.into(),
             is_known: true,
             owner,
@@ -103,7 +103,7 @@ impl Entry {
     }
 
     /// One that nobody will find again by its name.
-    pub(crate) fn passing(path: &str, page: Page, owner: Owner) -> Self {
+    pub(crate) fn unlisted(path: &str, page: MappedPage, owner: WeakClient) -> Self {
         Self { is_known: false, ..Self::new(path, page, owner) }
     }
 
@@ -112,29 +112,29 @@ impl Entry {
     }
 
     /// What it may be asked again.
-    pub(crate) fn budget(&self) -> &Budget {
+    pub(crate) fn budget(&self) -> &RetryBudget {
         &self.budget
     }
 
     /// What its calls were last told.
-    pub(crate) fn last_word(&self) -> &LastWord {
-        &self.last_word
+    pub(crate) fn last_rejection(&self) -> &LastRejection {
+        &self.last_rejection
     }
 
     /// Whose it is.
-    pub(crate) fn owner(&self) -> &Owner {
+    pub(crate) fn owner(&self) -> &WeakClient {
         &self.owner
     }
 
     /// What is done with a call that wants to go now. Counts it, unless the agent has to be asked.
     #[inline(always)]
-    pub(crate) fn decide(&self, measured_by: MeasuredBy) -> Decided {
+    pub(crate) fn decide(&self, measured_by: MeasuredBy) -> PageDecision {
         let ticket = self.ticket.load(Ordering::Acquire);
-        let word = self.page.word(place(ticket));
+        let word = self.page.word(slot(ticket));
         if !word.is_of(tenant(ticket)) {
-            Decided::Ask(Pick::Agent)
+            PageDecision::Ask(Pick::Agent)
         } else if word.lets_all_go() {
-            Decided::Go(self.go(word, measured_by))
+            PageDecision::Go(self.go(word, measured_by))
         } else if word.lets_none_go() {
             self.refuse(word, ticket)
         } else {
@@ -144,11 +144,11 @@ impl Entry {
 
     /// The same, where some go, or the agent has to know of them.
     #[cold]
-    fn weigh(&self, word: Word, ticket: u64, measured_by: MeasuredBy) -> Decided {
+    fn weigh(&self, word: Word, ticket: u64, measured_by: MeasuredBy) -> PageDecision {
         if !self.draw(word.share_ppm()) {
             return self.refuse(word, ticket);
         }
-        if word.needs_permit() { Decided::Ask(Pick::Client) } else { Decided::Go(self.go(word, measured_by)) }
+        if word.needs_permit() { PageDecision::Ask(Pick::Client) } else { PageDecision::Go(self.go(word, measured_by)) }
     }
 
     #[inline(always)]
@@ -167,7 +167,7 @@ impl Entry {
     /// One of the calls that are timed though no policy judges by that.
     #[cold]
     fn begin_timed(&self) -> Began {
-        if !self.spend_time() {
+        if !self.spend_sample() {
             // It may be another limit by now: then the agent has just said so.
             self.slow_nanos.compare_exchange(NEVER_SLOW, 0, Ordering::Relaxed, Ordering::Relaxed).ok();
         }
@@ -175,32 +175,32 @@ impl Entry {
     }
 
     /// Whether some calls more may be looked at closely.
-    fn spend_time(&self) -> bool {
+    fn spend_sample(&self) -> bool {
         let spend = |left: u32| left.checked_sub(1);
-        self.left_to_time.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok_and(|left| left > 1)
+        self.samples_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok_and(|left| left > 1)
     }
 
     /// From now on some more calls are looked at closely.
-    pub(crate) fn time_some(&self) {
-        if self.left_to_time.load(Ordering::Relaxed) == TIMED_AT_ONCE {
+    pub(crate) fn refill_samples(&self) {
+        if self.samples_left.load(Ordering::Relaxed) == SAMPLES_PER_READ {
             return;
         }
-        self.left_to_time.store(TIMED_AT_ONCE, Ordering::Relaxed);
+        self.samples_left.store(SAMPLES_PER_READ, Ordering::Relaxed);
         self.slow_nanos.compare_exchange(0, NEVER_SLOW, Ordering::Relaxed, Ordering::Relaxed).ok();
     }
 
     #[inline(always)]
-    fn refuse(&self, word: Word, ticket: u64) -> Decided {
+    fn refuse(&self, word: Word, ticket: u64) -> PageDecision {
         let here = self.stripes.here();
         here.add(&here.stripe.rejected, 1);
         // Read after the decision it belongs to, so it is its time or that of a later one.
-        Decided::Refuse { word, until: self.until(ticket).1 }
+        PageDecision::Refuse { word, until: self.until(ticket).1 }
     }
 
     /// What is decided, and until when by this process's clock; 0 if nobody can tell.
     #[inline(always)]
     fn until(&self, ticket: u64) -> (Word, u64) {
-        let (word, until) = self.page.refusal(place(ticket));
+        let (word, until) = self.page.refusal(slot(ticket));
         let ahead = self.ahead.load(Ordering::Relaxed);
         (word, if until == 0 { 0 } else { until.wrapping_add_signed(ahead) })
     }
@@ -223,7 +223,7 @@ impl Entry {
             return here.add(&here.stripe.untimed, 1);
         }
         let took = took.unwrap_or_else(|| pass.began.nanos()).min(CALL_US_MAX * 1_000);
-        if self.left_to_time.load(Ordering::Relaxed) > 0 {
+        if self.samples_left.load(Ordering::Relaxed) > 0 {
             self.note_answer(took);
         }
         let slow = self.slow_nanos.load(Ordering::Relaxed);
@@ -240,7 +240,7 @@ impl Entry {
     fn note_answer(&self, nanos: u64) {
         if self.is_judged_by_time() {
             // Here the beginning of a call costs no such look.
-            self.spend_time();
+            self.spend_sample();
         }
         self.sample.store(nanos, Ordering::Relaxed);
         self.answered(Duration::from_nanos(nanos));
@@ -278,7 +278,7 @@ impl Entry {
     /// Whether the state is still the one that let the call go; what was begun in another says nothing of this one.
     #[inline(always)]
     pub(crate) fn still_counts(&self, pass: Pass) -> bool {
-        self.page.word(place(self.ticket.load(Ordering::Acquire))).is_as(pass.word)
+        self.page.word(slot(self.ticket.load(Ordering::Acquire))).is_as(pass.word)
     }
 
     /// How long the policy lets a call take, where it says so.
@@ -305,31 +305,31 @@ impl Entry {
     /// What has been counted since this was last asked, and in all. Only the background task asks.
     pub(crate) fn news(&self) -> (Sums, Sums) {
         let sums = self.stripes.sums();
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        (sums.since(std::mem::replace(&mut *told, sums)), sums)
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        (sums.since(std::mem::replace(&mut *reported, sums)), sums)
     }
 
     /// What is decided now, if the place is still this service's.
     pub(crate) fn word(&self) -> Option<Word> {
         let ticket = self.ticket.load(Ordering::Acquire);
-        Some(self.page.word(place(ticket))).filter(|word| word.is_of(tenant(ticket)))
+        Some(self.page.word(slot(ticket))).filter(|word| word.is_of(tenant(ticket)))
     }
 
     /// Whether the place is still this service's.
-    pub(crate) fn is_placed(&self) -> bool {
+    pub(crate) fn has_slot(&self) -> bool {
         self.word().is_some()
     }
 
     /// Whether the agent should be asked for the place, on a connection that has shown its page: once for each.
-    pub(crate) fn wants_place(&self, connection: u64) -> bool {
-        self.is_known && self.page.is_shown() && self.asked_on.swap(connection, Ordering::Relaxed) != connection
+    pub(crate) fn wants_slot(&self, connection: u64) -> bool {
+        self.is_known && self.page.is_attached() && self.asked_on.swap(connection, Ordering::Relaxed) != connection
     }
 
     /// The agent has said where the decisions stand. Whether calls go by the page from now on.
-    pub(crate) fn place_at(&self, at: &Located) -> bool {
-        let Located { place, tenant, timeout_us, slow_us } = *at;
+    pub(crate) fn assign_slot(&self, at: &Located) -> bool {
+        let Located { place: slot, tenant, timeout_us, slow_us } = *at;
         let is_timed = slow_us.is_some_and(|limit| limit > 0);
-        let known = (place as usize) < PLACES_MAX && (1..=TENANT_MAX).contains(&tenant);
+        let known = (slot as usize) < PLACES_MAX && (1..=TENANT_MAX).contains(&tenant);
         if !known || is_timed && ticks::ready().is_none() {
             self.asked_on.store(0, Ordering::Relaxed);
             return false;
@@ -337,11 +337,11 @@ impl Entry {
         let slow =
             slow_us.filter(|limit| *limit > 0).map_or(0, |limit| limit.saturating_mul(1_000).min(NEVER_SLOW - 1));
         self.slow_nanos.store(slow, Ordering::Relaxed);
-        self.left_to_time.store(0, Ordering::Relaxed);
-        self.time_some();
+        self.samples_left.store(0, Ordering::Relaxed);
+        self.refill_samples();
         self.ahead.store(self.page.ahead(), Ordering::Relaxed);
         self.timeout_us.store(timeout_us.unwrap_or_default(), Ordering::Relaxed);
-        self.ticket.store(u64::from(tenant) << TENANT_AT | u64::from(place), Ordering::Release);
+        self.ticket.store(u64::from(tenant) << TENANT_AT | u64::from(slot), Ordering::Release);
         true
     }
 
@@ -349,13 +349,13 @@ impl Entry {
     pub(crate) fn leave_page(&self) {
         let ticket = self.ticket.load(Ordering::Acquire);
         // The place stays: calls that are under way still ask there whether they count.
-        self.ticket.store(NO_TICKET | place(ticket) as u64, Ordering::Release);
+        self.ticket.store(NO_TICKET | slot(ticket) as u64, Ordering::Release);
         let (word, until) = self.until(ticket);
         if word.is_of(tenant(ticket)) {
             if word.lets_none_go() {
-                self.last_word.refused(Instant::now(), Rejected::by_page(word, until));
+                self.last_rejection.refused(Instant::now(), Rejected::by_page(word, until));
             } else {
-                self.last_word.granted();
+                self.last_rejection.granted();
             }
         }
         self.asked_on.store(0, Ordering::Relaxed);
@@ -363,7 +363,7 @@ impl Entry {
 }
 
 #[inline]
-fn place(ticket: u64) -> usize {
+fn slot(ticket: u64) -> usize {
     (ticket & u64::from(u32::MAX)) as usize
 }
 
@@ -384,7 +384,7 @@ const NEVER_SLOW: u64 = u64::MAX;
 
 /// Calls timed between two readings of the counts, which are 5 ms apart where there are many: 10,000 a second, which take a
 /// thousandth of one core.
-const TIMED_AT_ONCE: u32 = 50;
+const SAMPLES_PER_READ: u32 = 50;
 
 #[cfg(test)]
 mod tests {
@@ -395,7 +395,7 @@ mod tests {
     #[test]
     fn of_all_calls_exactly_the_share_goes_whoever_makes_them() {
         for share_ppm in [1, 350_000, 500_000, 999_999] {
-            let entry = Entry::new("a", Page::empty().unwrap(), Owner::default());
+            let entry = ServiceEntry::new("a", MappedPage::empty().unwrap(), WeakClient::default());
             let picked = |calls| (0..calls).filter(|_| entry.draw(share_ppm)).count() as u64;
             let together: u64 = thread::scope(|threads| {
                 let callers = [100_000, 250_001, 649_999].map(|calls| threads.spawn(move || picked(calls)));
@@ -407,12 +407,15 @@ mod tests {
 
     #[test]
     fn without_a_place_the_agent_is_asked() {
-        let entry = Entry::new("a", Page::empty().unwrap(), Owner::default());
-        assert!(matches!(entry.decide(MeasuredBy::Library), Decided::Ask(Pick::Agent)));
-        assert!(!entry.place_at(&Located { place: u32::MAX, tenant: 1, timeout_us: None, slow_us: None }));
-        assert!(!entry.place_at(&Located { place: 1, tenant: 0, timeout_us: None, slow_us: None }));
-        assert!(entry.place_at(&Located { place: 1, tenant: 1, timeout_us: None, slow_us: None }));
-        assert!(matches!(entry.decide(MeasuredBy::Library), Decided::Ask(Pick::Agent)), "nobody has written there");
-        assert!(!entry.is_placed() && !entry.wants_place(1), "no agent has handed over a page");
+        let entry = ServiceEntry::new("a", MappedPage::empty().unwrap(), WeakClient::default());
+        assert!(matches!(entry.decide(MeasuredBy::Library), PageDecision::Ask(Pick::Agent)));
+        assert!(!entry.assign_slot(&Located { place: u32::MAX, tenant: 1, timeout_us: None, slow_us: None }));
+        assert!(!entry.assign_slot(&Located { place: 1, tenant: 0, timeout_us: None, slow_us: None }));
+        assert!(entry.assign_slot(&Located { place: 1, tenant: 1, timeout_us: None, slow_us: None }));
+        assert!(
+            matches!(entry.decide(MeasuredBy::Library), PageDecision::Ask(Pick::Agent)),
+            "nobody has written there"
+        );
+        assert!(!entry.has_slot() && !entry.wants_slot(1), "no agent has handed over a page");
     }
 }

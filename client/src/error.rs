@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rare::Rare;
+use crate::rare::ColdBox;
 use crate::reasons;
 use crate::wire::{DRILL, Evidence, Failure, Rejection, State, Word, page_nanos};
 
@@ -45,16 +45,16 @@ pub struct Rejected {
     /// In nanoseconds of the host's monotonic clock; 0 if nobody can tell.
     until: u64,
     /// Who refuses, if it is not the page.
-    by: Rare<By>,
+    by: ColdBox<RejectedBy>,
 }
 
 /// Who refuses beside the agent's page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum By {
+enum RejectedBy {
     /// The agent itself.
     Agent(Rejection),
     /// This client, because no agent answers and it was told to.
-    WantOfAgent(AskError),
+    NoAgent(AskError),
     /// This client: it has so many calls under way, and may have no more.
     Saturated(u32),
 }
@@ -96,23 +96,23 @@ impl AskError {
 impl Rejected {
     #[inline(always)]
     pub(crate) fn by_page(word: Word, until: u64) -> Self {
-        Self { word, until, by: Rare::NOTHING }
+        Self { word, until, by: ColdBox::NOTHING }
     }
 
     pub(crate) fn by_agent(rejection: Rejection) -> Self {
-        Self::by(By::Agent(rejection))
+        Self::by(RejectedBy::Agent(rejection))
     }
 
-    pub(crate) fn for_want_of_an_agent(why: AskError) -> Self {
-        Self::by(By::WantOfAgent(why))
+    pub(crate) fn without_agent(why: AskError) -> Self {
+        Self::by(RejectedBy::NoAgent(why))
     }
 
     pub(crate) fn saturated(most: u32) -> Self {
-        Self::by(By::Saturated(most))
+        Self::by(RejectedBy::Saturated(most))
     }
 
-    fn by(by: By) -> Self {
-        Self { word: Word::NOBODY, until: 0, by: Rare::new(by) }
+    fn by(by: RejectedBy) -> Self {
+        Self { word: Word::NOBODY, until: 0, by: ColdBox::new(by) }
     }
 
     /// Whether it is for the number of calls that are under way already, here or on the host. That says nothing about the
@@ -120,24 +120,24 @@ impl Rejected {
     #[must_use]
     pub fn is_saturated(&self) -> bool {
         match self.by.get() {
-            Some(By::Saturated(_)) => true,
-            Some(By::Agent(rejection)) => rejection.reason.code == "max_concurrent",
-            Some(By::WantOfAgent(_)) | None => false,
+            Some(RejectedBy::Saturated(_)) => true,
+            Some(RejectedBy::Agent(rejection)) => rejection.reason.code == "max_concurrent",
+            Some(RejectedBy::NoAgent(_)) | None => false,
         }
     }
 
     /// Whether the call was refused, or failed, by a drill: somebody wants to see what this program does then.
     #[must_use]
     pub fn is_drill(&self) -> bool {
-        matches!(self.by.get(), Some(By::Agent(rejection)) if rejection.reason.code == DRILL)
+        matches!(self.by.get(), Some(RejectedBy::Agent(rejection)) if rejection.reason.code == DRILL)
     }
 
     /// When to ask again; `None` if nobody can tell.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         match self.by.get() {
-            Some(By::Agent(rejection)) => rejection.retry_after_ms.map(Duration::from_millis),
-            Some(By::WantOfAgent(_) | By::Saturated(_)) => None,
+            Some(RejectedBy::Agent(rejection)) => rejection.retry_after_ms.map(Duration::from_millis),
+            Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) => None,
             None if self.until == 0 => None,
             None => Some(Duration::from_nanos(self.until.saturating_sub(page_nanos()))),
         }
@@ -147,8 +147,8 @@ impl Rejected {
     #[must_use]
     pub fn state(&self) -> State {
         match self.by.get() {
-            Some(By::Agent(rejection)) => rejection.state,
-            Some(By::WantOfAgent(_) | By::Saturated(_)) => State::Closed,
+            Some(RejectedBy::Agent(rejection)) => rejection.state,
+            Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) => State::Closed,
             None => self.word.decision().map_or(State::Open, |decision| decision.state),
         }
     }
@@ -157,8 +157,8 @@ impl Rejected {
     #[must_use]
     pub fn evidence(&self) -> Evidence {
         match self.by.get() {
-            Some(By::Agent(rejection)) => rejection.evidence,
-            Some(By::WantOfAgent(_) | By::Saturated(_)) => Evidence::Own,
+            Some(RejectedBy::Agent(rejection)) => rejection.evidence,
+            Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) => Evidence::Own,
             None => self.word.decision().map_or(Evidence::Own, |decision| decision.evidence),
         }
     }
@@ -168,8 +168,8 @@ impl Rejected {
     #[must_use]
     pub fn rejection(&self) -> Option<&Rejection> {
         match self.by.get() {
-            Some(By::Agent(rejection)) => Some(rejection),
-            Some(By::WantOfAgent(_) | By::Saturated(_)) | None => None,
+            Some(RejectedBy::Agent(rejection)) => Some(rejection),
+            Some(RejectedBy::NoAgent(_) | RejectedBy::Saturated(_)) | None => None,
         }
     }
 }
@@ -177,9 +177,9 @@ impl Rejected {
 impl std::fmt::Display for Rejected {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.by.get() {
-            Some(By::Agent(rejection)) => return write!(f, "{rejection}"),
-            Some(By::WantOfAgent(why)) => return write!(f, "the call is refused for want of an agent: {why}"),
-            Some(By::Saturated(most)) => {
+            Some(RejectedBy::Agent(rejection)) => return write!(f, "{rejection}"),
+            Some(RejectedBy::NoAgent(why)) => return write!(f, "the call is refused for want of an agent: {why}"),
+            Some(RejectedBy::Saturated(most)) => {
                 return write!(f, "the call is refused: {most} are under way, no more may be");
             }
             None => {

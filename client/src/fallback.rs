@@ -20,8 +20,8 @@ use quick_cache::sync::Cache;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use self::choice::Choice;
-use self::counts::Counts;
+use self::choice::Ranking;
+use self::counts::FallbackCounters;
 use crate::error::{AskError, CallError};
 use crate::service::Service;
 pub use crate::wire::FallbackKind;
@@ -31,9 +31,9 @@ use crate::wire::{CallReport, FallbackRule, Outcome, Request, Response};
 #[derive(Clone)]
 pub struct WithFallback<T> {
     service: Service,
-    instead: Vec<Instead<T>>,
-    kept: Option<Arc<Kept<T>>>,
-    counts: Arc<Counts>,
+    instead: Vec<Strategy<T>>,
+    cache: Option<Arc<ResponseCache<T>>>,
+    counts: Arc<FallbackCounters>,
 }
 
 /// An answer, and where it comes from.
@@ -63,24 +63,24 @@ pub struct FallbackCount {
 }
 
 #[derive(Clone)]
-enum Instead<T> {
+enum Strategy<T> {
     Cached,
     Default(T),
     Degraded(Arc<dyn Fn() -> BoxFuture<'static, Option<T>> + Send + Sync>),
     Alternatives(Vec<Service>),
-    Best(Vec<Service>, Arc<Choice>),
+    Best(Vec<Service>, Arc<Ranking>),
     Off,
 }
 
 /// Good answers by the question they were given to.
-struct Kept<T> {
-    answers: Cache<String, (Instant, T), Weigh<T>>,
+struct ResponseCache<T> {
+    answers: Cache<String, (Instant, T), ResponseWeighter<T>>,
     max_age: Duration,
 }
 
 /// What an answer weighs: its bytes, and at least its part of all, so that there are never more than so many.
 #[derive(Clone)]
-struct Weigh<T> {
+struct ResponseWeighter<T> {
     bytes: fn(&T) -> usize,
     least: u64,
 }
@@ -92,8 +92,8 @@ impl Service {
         WithFallback {
             service: self.clone(),
             instead: Vec::new(),
-            kept: None,
-            counts: Arc::new(Counts::of(self.clone())),
+            cache: None,
+            counts: Arc::new(FallbackCounters::of(self.clone())),
         }
     }
 
@@ -141,16 +141,16 @@ impl<T: Clone> WithFallback<T> {
         let (entries, bytes) = (entries.max(1), bytes.max(1));
         // The cache takes nothing that would fill it.
         let least = (bytes / entries).min(bytes - bytes / 8).max(1);
-        let weigh = Weigh { bytes: measure, least };
+        let weigh = ResponseWeighter { bytes: measure, least };
         let estimated = usize::try_from(entries).unwrap_or(usize::MAX).min(ESTIMATED_MAX);
-        self.kept = Some(Arc::new(Kept { answers: Cache::with_weighter(estimated, bytes, weigh), max_age }));
-        self.then(Instead::Cached)
+        self.cache = Some(Arc::new(ResponseCache { answers: Cache::with_weighter(estimated, bytes, weigh), max_age }));
+        self.then(Strategy::Cached)
     }
 
     /// Then this answer.
     #[must_use]
     pub fn or_default(self, value: T) -> Self {
-        self.then(Instead::Default(value))
+        self.then(Strategy::Default(value))
     }
 
     /// Then what this function makes, if it makes something.
@@ -159,14 +159,14 @@ impl<T: Clone> WithFallback<T> {
         self,
         make: impl Fn() -> F + Send + Sync + 'static,
     ) -> Self {
-        self.then(Instead::Degraded(Arc::new(move || Box::pin(make()))))
+        self.then(Strategy::Degraded(Arc::new(move || Box::pin(make()))))
     }
 
     /// Then the same call to other services, in this order, each behind its own breaker.
     #[must_use]
     pub fn or_services<S: AsRef<str>>(self, paths: &[S]) -> Self {
         let services = paths.iter().map(|path| self.service.client().service(path)).collect();
-        self.then(Instead::Alternatives(services))
+        self.then(Strategy::Alternatives(services))
     }
 
     /// Then the same call to other services, each behind its own breaker: first to the one that is likely to have an answer soonest,
@@ -175,14 +175,14 @@ impl<T: Clone> WithFallback<T> {
     pub fn or_best_of<S: AsRef<str>>(self, paths: &[S]) -> Self {
         let client = self.service.client();
         let services: Vec<Service> = paths.iter().map(|path| client.service(path)).collect();
-        let choice = Choice::among(services.len(), client.chance().into());
-        self.then(Instead::Best(services, Arc::new(choice)))
+        let choice = Ranking::among(services.len(), client.random().into());
+        self.then(Strategy::Best(services, Arc::new(choice)))
     }
 
     /// Then the word that the feature is to be left out.
     #[must_use]
     pub fn or_off(self) -> Self {
-        self.then(Instead::Off)
+        self.then(Strategy::Off)
     }
 
     /// Calls, and does what was added if that is refused, takes too long or fails by the word of `classify`. `make`
@@ -200,24 +200,24 @@ impl<T: Clone> WithFallback<T> {
     ) -> Result<Answer<T>, CallError<E>> {
         let (ended, is_good) = judged(&self.service, &make, &classify).await;
         if is_good {
-            if let (Ok(answer), Some(kept)) = (&ended, &self.kept) {
-                kept.answers.insert(question.to_owned(), (Instant::now(), answer.clone()));
+            if let (Ok(answer), Some(cache)) = (&ended, &self.cache) {
+                cache.answers.insert(question.to_owned(), (Instant::now(), answer.clone()));
             }
             return ended.map(Answer::Fresh);
         }
         for instead in &self.instead {
             let answer = match instead {
-                Instead::Cached => self.kept.as_ref().and_then(|kept| kept.find(question)),
-                Instead::Default(value) => Some(Answer::Default(value.clone())),
-                Instead::Degraded(make) => make().await.map(Answer::Degraded),
-                Instead::Alternatives(services) => ask_others(services.iter(), &make, &classify, |_, _, _| {}).await,
-                Instead::Best(services, choice) => {
+                Strategy::Cached => self.cache.as_ref().and_then(|cache| cache.find(question)),
+                Strategy::Default(value) => Some(Answer::Default(value.clone())),
+                Strategy::Degraded(make) => make().await.map(Answer::Degraded),
+                Strategy::Alternatives(services) => ask_others(services.iter(), &make, &classify, |_, _, _| {}).await,
+                Strategy::Best(services, choice) => {
                     let order = choice.order(Instant::now());
-                    let note = |place: usize, took, is_good| choice.note(order[place], Instant::now(), took, is_good);
-                    let in_order = order.iter().filter_map(|place| services.get(*place));
+                    let note = |index: usize, took, is_good| choice.note(order[index], Instant::now(), took, is_good);
+                    let in_order = order.iter().filter_map(|index| services.get(*index));
                     ask_others(in_order, &make, &classify, note).await
                 }
-                Instead::Off => Some(Answer::Off),
+                Strategy::Off => Some(Answer::Off),
             };
             self.counts.note(instead.kind(), answer.is_some());
             if let Some(answer) = answer {
@@ -233,7 +233,7 @@ impl<T: Clone> WithFallback<T> {
         self.counts.count(kind)
     }
 
-    fn then(mut self, instead: Instead<T>) -> Self {
+    fn then(mut self, instead: Strategy<T>) -> Self {
         self.instead.push(instead);
         self
     }
@@ -263,12 +263,12 @@ async fn ask_others<'a, T, E, F: Future<Output = Result<T, E>>>(
     classify: &impl Fn(&Result<T, E>) -> CallReport,
     note: impl Fn(usize, Duration, bool),
 ) -> Option<Answer<T>> {
-    for (place, service) in services.enumerate() {
+    for (index, service) in services.enumerate() {
         let began = Instant::now();
         let (ended, is_good) = judged(service, make, classify).await;
         // What was refused did not happen, nor did what there was no time left for.
         if !matches!(ended, Err(CallError::Rejected(_) | CallError::Timeout(Duration::ZERO))) {
-            note(place, began.elapsed(), is_good);
+            note(index, began.elapsed(), is_good);
         }
         if let (Ok(answer), true) = (ended, is_good) {
             return Some(Answer::Alternative(answer, service.path().to_owned()));
@@ -277,7 +277,7 @@ async fn ask_others<'a, T, E, F: Future<Output = Result<T, E>>>(
     None
 }
 
-impl<T: Clone> Kept<T> {
+impl<T: Clone> ResponseCache<T> {
     fn find(&self, question: &str) -> Option<Answer<T>> {
         let (at, answer) = self.answers.get(question)?;
         let age = at.elapsed();
@@ -285,14 +285,14 @@ impl<T: Clone> Kept<T> {
     }
 }
 
-impl<T> Weighter<String, (Instant, T)> for Weigh<T> {
+impl<T> Weighter<String, (Instant, T)> for ResponseWeighter<T> {
     fn weight(&self, question: &String, (_, answer): &(Instant, T)) -> u64 {
         let bytes = question.len().saturating_add((self.bytes)(answer)) as u64;
         bytes.max(self.least)
     }
 }
 
-impl<T> Instead<T> {
+impl<T> Strategy<T> {
     fn kind(&self) -> FallbackKind {
         match self {
             Self::Cached => FallbackKind::Cached,

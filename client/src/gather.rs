@@ -17,18 +17,18 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::entry::Entry;
-use crate::lasting::{Lasting, Out};
+use crate::entry::ServiceEntry;
+use crate::lasting::{LongRunning, PendingCalls};
 use crate::stripes::Sums;
 use crate::weave::weave;
 use crate::wire::{BATCH_MAX, BatchEntry, CallReport, FRAME_MAX, Request, UNDER_WAY_MAX, Used, Waiting, Word};
 
 /// What waits to be told.
 #[derive(Debug, Default)]
-pub(crate) struct Gather {
+pub(crate) struct ReportBatcher {
     /// Outcomes that came one by one.
-    told: Vec<BatchEntry>,
-    placed: Vec<Placed>,
+    outcomes_queued: Vec<BatchEntry>,
+    watched: Vec<WatchedService>,
     /// Messages the agent has not taken yet.
     out: usize,
     /// How long to wait before the counts are read again.
@@ -38,46 +38,47 @@ pub(crate) struct Gather {
 
 /// A service whose calls go by the page.
 #[derive(Debug)]
-struct Placed {
-    entry: Arc<Entry>,
+struct WatchedService {
+    entry: Arc<ServiceEntry>,
     called: Instant,
     /// What the agent knows of calls that have not ended.
-    told_under_way: u32,
-    lasting: Lasting,
+    reported_under_way: u32,
+    lasting: PendingCalls,
     /// The last stay in a state that refuses of which the agent was asked why.
     asked_why: Option<u64>,
 }
 
-impl Gather {
+impl ReportBatcher {
     /// From now on calls to this service go by the page.
-    pub(crate) fn watch(&mut self, now: Instant, entry: Arc<Entry>) {
+    pub(crate) fn watch(&mut self, now: Instant, entry: Arc<ServiceEntry>) {
         self.pause = PAUSE_MIN;
-        let lasting = Lasting::default();
-        self.placed.push(Placed { entry, called: now, told_under_way: 0, lasting, asked_why: None });
+        let lasting = PendingCalls::default();
+        self.watched.push(WatchedService { entry, called: now, reported_under_way: 0, lasting, asked_why: None });
     }
 
     /// Takes in an outcome. Whether there was room.
     pub(crate) fn take(&mut self, entry: BatchEntry) -> bool {
-        if let Some(last) = self.told.last_mut().filter(|last| last.service == entry.service && last.call == entry.call)
+        if let Some(last) =
+            self.outcomes_queued.last_mut().filter(|last| last.service == entry.service && last.call == entry.call)
         {
             last.repeat = last.repeat.saturating_add(entry.repeat);
             return true;
         }
-        let has_room = self.told.len() < TOLD_MAX;
+        let has_room = self.outcomes_queued.len() < QUEUED_MAX;
         if has_room {
-            self.told.push(entry);
+            self.outcomes_queued.push(entry);
         }
         has_room
     }
 
     /// Whether something waits that should go at once, and can.
     pub(crate) fn is_due(&self) -> bool {
-        self.out == 0 && !self.told.is_empty()
+        self.out == 0 && !self.outcomes_queued.is_empty()
     }
 
     /// When to read the counts next; `None` if no calls go by the page.
     pub(crate) fn pause(&self) -> Option<Duration> {
-        (!self.placed.is_empty()).then_some(self.pause)
+        (!self.watched.is_empty()).then_some(self.pause)
     }
 
     /// A message was taken by the agent, or refused.
@@ -87,12 +88,12 @@ impl Gather {
 
     /// Some services that refuse calls now and did not before, with the words by which they do.
     pub(crate) fn refusing(&mut self) -> Vec<(String, Word)> {
-        let refusing = |placed: &mut Placed| {
-            let word = placed.entry.word().filter(|word| word.lets_none_go())?;
-            let is_new = placed.asked_why.replace(word.stay()) != Some(word.stay());
-            is_new.then(|| (placed.entry.path().to_owned(), word))
+        let refusing = |watched: &mut WatchedService| {
+            let word = watched.entry.word().filter(|word| word.lets_none_go())?;
+            let is_new = watched.asked_why.replace(word.stay()) != Some(word.stay());
+            is_new.then(|| (watched.entry.path().to_owned(), word))
         };
-        self.placed.iter_mut().filter_map(refusing).take(WHY_MAX).collect()
+        self.watched.iter_mut().filter_map(refusing).take(WHY_MAX).collect()
     }
 
     /// Looks at what was called, and whether the agent lives.
@@ -113,39 +114,40 @@ impl Gather {
     /// All there is to tell: what the page has decided, and what calls came to.
     pub(crate) fn requests(&mut self, now: Instant) -> Vec<Request> {
         let (mut used, mut waiting, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
-        self.placed.retain_mut(|placed| {
-            let (news, sums) = placed.entry.news();
+        self.watched.retain_mut(|watched| {
+            let (news, sums) = watched.entry.news();
             if news != Sums::default() {
-                placed.called = now;
-                placed.entry.time_some();
+                watched.called = now;
+                watched.entry.refill_samples();
             }
             // One that began and ended while they were read may be known by its end alone.
             let mut under_way = count(sums.granted.saturating_sub(sums.ended())).min(UNDER_WAY_MAX);
-            let out = placed.lasting.look(now, sums.granted, sums.ended());
+            let out = watched.lasting.look(now, sums.granted, sums.ended());
             // A place can change hands; then the agent is asked for another.
-            let stays = (now - placed.called < IDLE_MAX || under_way > 0) && placed.entry.is_placed();
+            let stays = (now - watched.called < IDLE_MAX || under_way > 0) && watched.entry.has_slot();
             if !stays {
-                placed.entry.leave_page();
+                watched.entry.leave_page();
                 under_way = 0;
             }
-            let path = placed.entry.path();
-            waiting.extend(out.map(|Out { calls, since }| Waiting {
+            let path = watched.entry.path();
+            waiting.extend(out.map(|LongRunning { calls, since }| Waiting {
                 service: path.to_owned(),
                 calls: count(calls).min(UNDER_WAY_MAX),
                 for_ms: u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX),
             }));
-            let is_told = std::mem::replace(&mut placed.told_under_way, under_way) == under_way;
-            if news.granted + news.rejected > 0 || !is_told {
+            let is_reported = std::mem::replace(&mut watched.reported_under_way, under_way) == under_way;
+            if news.granted + news.rejected > 0 || !is_reported {
                 let (granted, rejected) = (count(news.granted), count(news.rejected));
                 used.push(Used { service: path.to_owned(), granted, rejected, under_way });
             }
-            let (others, rest) = std::mem::take(&mut self.told).into_iter().partition(|entry| entry.service == path);
-            self.told = rest;
-            outcomes.append(&mut weave(successes(&placed.entry, news).collect(), others));
+            let (others, rest) =
+                std::mem::take(&mut self.outcomes_queued).into_iter().partition(|entry| entry.service == path);
+            self.outcomes_queued = rest;
+            outcomes.append(&mut weave(successes(&watched.entry, news).collect(), others));
             stays
         });
         // Of services that have left the page since.
-        outcomes.append(&mut self.told);
+        outcomes.append(&mut self.outcomes_queued);
         let used = used.chunks(USED_MAX).map(|services| Request::TellUsed { services: services.to_vec() });
         let waiting = waiting.chunks(USED_MAX).map(|services| Request::TellWaiting { services: services.to_vec() });
         let outcomes = crate::batch::messages(outcomes).into_iter().map(|entries| Request::ReportBatch { entries });
@@ -156,18 +158,18 @@ impl Gather {
 
     /// The connection has ended. How many outcomes the agent will never hear of.
     pub(crate) fn end(&mut self) -> u64 {
-        let counted: u64 = self.placed.iter().map(|placed| placed.entry.news().0.successes()).sum();
-        let told: u64 = self.told.iter().map(|entry| u64::from(entry.repeat)).sum();
+        let counted: u64 = self.watched.iter().map(|watched| watched.entry.news().0.successes()).sum();
+        let outcomes_queued: u64 = self.outcomes_queued.iter().map(|entry| u64::from(entry.repeat)).sum();
         self.leave_page();
-        counted + told
+        counted + outcomes_queued
     }
 
     fn leave_page(&mut self) {
-        self.placed.drain(..).for_each(|placed| placed.entry.leave_page());
+        self.watched.drain(..).for_each(|watched| watched.entry.leave_page());
     }
 }
 
-impl Drop for Gather {
+impl Drop for ReportBatcher {
     /// Also where the task is cut off: a page that nobody watches must not decide.
     fn drop(&mut self) {
         self.leave_page();
@@ -177,7 +179,7 @@ impl Drop for Gather {
 /// Successes in up to four entries: those of which nobody wants to know how long they took; the fast and the slow ones with what
 /// they took on average, so that the agent's counts and sums come out as if each were told; and one with what it took itself,
 /// by which the agent knows what is usual.
-fn successes(entry: &Entry, news: Sums) -> impl Iterator<Item = BatchEntry> + use<'_> {
+fn successes(entry: &ServiceEntry, news: Sums) -> impl Iterator<Item = BatchEntry> + use<'_> {
     let mean = |calls: u64, nanos: u64| Duration::from_nanos(nanos.checked_div(calls).unwrap_or_default());
     let is_fast = |nanos: &u64| entry.slow_after().is_none_or(|limit| Duration::from_nanos(*nanos) <= limit);
     let sample = entry.sample().filter(|nanos| news.fast > 0 && *nanos <= news.fast_nanos && is_fast(nanos));
@@ -216,4 +218,4 @@ const USED_MAX: usize = FRAME_MAX / 256;
 const WHY_MAX: usize = 64;
 
 /// Most different outcomes that wait: some hundred kilobytes, and a hundred milliseconds of failures of the busiest client.
-const TOLD_MAX: usize = 2 * BATCH_MAX;
+const QUEUED_MAX: usize = 2 * BATCH_MAX;

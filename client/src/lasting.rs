@@ -11,23 +11,23 @@ use tokio::time::Instant;
 
 /// What is known of the calls to one service.
 #[derive(Debug, Default)]
-pub(crate) struct Lasting {
+pub(crate) struct PendingCalls {
     /// How many had begun, and since when at least; from the oldest that may still be out.
     begun: VecDeque<(Instant, u64)>,
-    told: Option<Out>,
+    reported: Option<LongRunning>,
 }
 
 /// So many calls have been out since then, at least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Out {
+pub(crate) struct LongRunning {
     pub(crate) calls: u64,
     pub(crate) since: Instant,
 }
 
-impl Lasting {
+impl PendingCalls {
     /// Takes in how many calls have begun and ended by now. What is to be told, if it is news; no calls if all have ended that
     /// were told of.
-    pub(crate) fn look(&mut self, now: Instant, begun: u64, ended: u64) -> Option<Out> {
+    pub(crate) fn look(&mut self, now: Instant, begun: u64, ended: u64) -> Option<LongRunning> {
         while self.begun.front().is_some_and(|(_, begun)| *begun <= ended) {
             self.begun.pop_front();
         }
@@ -40,12 +40,12 @@ impl Lasting {
             self.begun.push_back((now, begun));
         }
         let long = self.begun.iter().rev().find(|(at, _)| now - *at >= LONG);
-        let out = long.map(|(since, begun)| Out { calls: begun - ended, since: *since });
-        if out == self.told {
+        let out = long.map(|(since, begun)| LongRunning { calls: begun - ended, since: *since });
+        if out == self.reported {
             return None;
         }
-        self.told = out;
-        Some(out.unwrap_or(Out { calls: 0, since: now }))
+        self.reported = out;
+        Some(out.unwrap_or(LongRunning { calls: 0, since: now }))
     }
 }
 
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn calls_that_hang_are_told_once_and_taken_back_when_they_end() {
-        let (mut lasting, start) = (Lasting::default(), Instant::now());
+        let (mut lasting, start) = (PendingCalls::default(), Instant::now());
         let mut look = |ms: u32, begun, ended| {
             lasting.look(start + ms * MS, begun, ended).map(|out| (out.calls, (out.since - start).as_millis()))
         };
@@ -99,7 +99,7 @@ mod tests {
                 0..200,
             ),
         ) {
-            let (mut lasting, mut now, mut out) = (Lasting::default(), Instant::now(), Vec::new());
+            let (mut lasting, mut now, mut out) = (PendingCalls::default(), Instant::now(), Vec::new());
             let (mut begun, mut ended) = (0, 0);
             for step in steps {
                 match step {
@@ -114,9 +114,9 @@ mod tests {
                     Step::End(_) => {}
                     Step::Wait(ms) => now += ms * MS,
                 }
-                if let Some(told) = lasting.look(now, begun, ended) {
-                    let really = out.iter().filter(|began| **began <= told.since).count() as u64;
-                    prop_assert!(told.calls <= really, "{told:?} of {really}");
+                if let Some(reported) = lasting.look(now, begun, ended) {
+                    let really = out.iter().filter(|began| **began <= reported.since).count() as u64;
+                    prop_assert!(reported.calls <= really, "{reported:?} of {really}");
                 }
             }
         }

@@ -26,7 +26,7 @@ use crate::classify::{Judged, KeyOf, http_answer, service_of};
 use crate::client::Client;
 use crate::deadline;
 use crate::error::{CallError, Rejected};
-use crate::permit::{Held, Permit};
+use crate::permit::{HeldPermit, Permit};
 use crate::wire::CallReport;
 
 /// Says how a call went.
@@ -52,7 +52,7 @@ pub trait Over<T> {
 /// A call that was answered, and what the answer says of it.
 #[derive(Debug)]
 pub struct EndingCall {
-    held: Held,
+    held: HeldPermit,
     said: CallReport,
 }
 
@@ -182,7 +182,7 @@ fn renew<S: Clone>(inner: &mut S) -> S {
 }
 
 /// Makes a call that may go ahead, unless nobody waits for it any more.
-fn calling<S: Service<R>, R>(held: Held, inner: &mut S, request: R) -> State<S, R, S::Future> {
+fn calling<S: Service<R>, R>(held: HeldPermit, inner: &mut S, request: R) -> State<S, R, S::Future> {
     let limit = deadline::limit(held.call_timeout());
     if limit.is_some_and(|limit| limit.is_zero()) {
         return State::Late;
@@ -206,7 +206,7 @@ pin_project! {
     #[project = Now]
     enum State<S, R, F> {
         Asking { asking: BoxFuture<'static, Result<Permit<'static>, Rejected>>, waiting: Option<(S, R)> },
-        Calling { #[pin] future: F, held: Option<Held>, limit: Option<(std::time::Duration, Pin<Box<Sleep>>)> },
+        Calling { #[pin] future: F, held: Option<HeldPermit>, limit: Option<(std::time::Duration, Pin<Box<Sleep>>)> },
         Refused { rejected: Option<Rejected> },
         Late,
     }
@@ -252,7 +252,7 @@ impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Gua
                     Err(rejected) => State::Refused { rejected: Some(rejected) },
                     Ok(permit) => {
                         let (mut inner, request) = waiting.take().expect("invariant: asked once");
-                        calling(Held::from(permit), &mut inner, request)
+                        calling(HeldPermit::from(permit), &mut inner, request)
                     }
                 },
             };

@@ -84,7 +84,7 @@ pub mod wire;
 
 pub use acquire::Acquire;
 pub use admin::{Operation, Reach};
-pub use bulkhead::{Bulkhead, Place, Placed};
+pub use bulkhead::{Bulkhead, BulkheadSlot, BulkheadSlot as Place, Placed};
 pub use client::Client;
 pub use error::{AskError, CallError, Rejected};
 pub use fault::is_own_fault;

@@ -11,42 +11,42 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::error::AskError;
-use crate::loss::Alarm;
+use crate::loss::LossAlarm;
 use crate::options::Options;
-use crate::page::Page;
-use crate::queue::{ConnectionNumber, Order};
+use crate::page::MappedPage;
+use crate::queue::{ConnectionNumber, QueuedRequest};
 use crate::reconnect::Reconnect;
 use crate::session::{Session, connection_ended};
-use crate::tally::Tally;
+use crate::tally::LiveCounters;
 use crate::transport::{Connector, Welcomed};
 
-pub(crate) struct Link {
+pub(crate) struct ConnectionTask {
     connector: Connector,
-    queue: mpsc::Receiver<Order>,
+    queue: mpsc::Receiver<QueuedRequest>,
     retry: Reconnect,
-    patience: Duration,
+    silence_timeout: Duration,
     connections: u64,
     last_failure: AskError,
-    page: Page,
+    page: MappedPage,
     uses_page: bool,
-    tally: Arc<Tally>,
-    alarm: Arc<Alarm>,
+    tally: Arc<LiveCounters>,
+    alarm: Arc<LossAlarm>,
 }
 
-impl Link {
+impl ConnectionTask {
     pub(crate) fn new(
         connector: Connector,
-        queue: mpsc::Receiver<Order>,
+        queue: mpsc::Receiver<QueuedRequest>,
         options: &Options,
-        page: &Page,
-        tally: &Arc<Tally>,
-        alarm: &Arc<Alarm>,
+        page: &MappedPage,
+        tally: &Arc<LiveCounters>,
+        alarm: &Arc<LossAlarm>,
     ) -> Self {
         Self {
             connector,
             queue,
             retry: Reconnect::new(options.seed),
-            patience: options.patience(),
+            silence_timeout: options.silence_timeout(),
             connections: 0,
             last_failure: connection_ended(),
             page: page.clone(),
@@ -57,23 +57,23 @@ impl Link {
     }
 
     pub(crate) async fn run(mut self) {
-        while let Some(order) = self.queue.recv().await {
-            if order.is_abandoned() {
+        while let Some(queued) = self.queue.recv().await {
+            if queued.is_abandoned() {
                 continue;
             }
-            if order.bound.is_some() {
-                order.fail(connection_ended(), &self.tally);
+            if queued.bound.is_some() {
+                queued.fail(connection_ended(), &self.tally);
             } else if !self.retry.is_due(Instant::now()) {
-                order.fail(self.last_failure.clone(), &self.tally);
+                queued.fail(self.last_failure.clone(), &self.tally);
             } else {
-                self.connect_for(order).await;
+                self.connect_for(queued).await;
             }
         }
     }
 
-    async fn connect_for(&mut self, order: Order) {
+    async fn connect_for(&mut self, queued: QueuedRequest) {
         match self.open().await {
-            Ok(welcomed) => self.serve(welcomed, order).await,
+            Ok(welcomed) => self.serve(welcomed, queued).await,
             Err(error) => {
                 self.tally.connects_failed.one();
                 if let AskError::Protocol(_) = error {
@@ -82,27 +82,27 @@ impl Link {
                 self.note_failure(error.clone());
                 // Also where nobody waits for an answer, and would say so.
                 self.alarm.ring(Instant::now(), &error);
-                order.fail(error, &self.tally);
+                queued.fail(error, &self.tally);
                 self.fail_waiting();
             }
         }
     }
 
     async fn open(&self) -> Result<Welcomed, AskError> {
-        let opened = timeout(self.patience, self.connector.open()).await;
+        let opened = timeout(self.silence_timeout, self.connector.open()).await;
         opened.unwrap_or_else(|_| Err(AskError::NoAgent("it does not say hello".into())))
     }
 
-    async fn serve(&mut self, Welcomed { line, version, page }: Welcomed, first: Order) {
+    async fn serve(&mut self, Welcomed { line, version, page }: Welcomed, first: QueuedRequest) {
         self.tally.connections.one();
         self.alarm.end();
         self.connections += 1;
         let number = ConnectionNumber(self.connections);
         // A page that cannot be shown is one that is not there: the agent is asked.
-        if self.page.show(page.as_ref().filter(|_| self.uses_page)).is_err() {
+        if self.page.attach(page.as_ref().filter(|_| self.uses_page)).is_err() {
             self.tally.pages_unread.one();
         }
-        let mut session = Session::new(line, version, number, self.patience, &self.page, &self.tally);
+        let mut session = Session::new(line, version, number, self.silence_timeout, &self.page, &self.tally);
         if let Some(service) = self.connector.service() {
             session.introduce(service);
         }
@@ -126,8 +126,8 @@ impl Link {
     /// Everything that came while connecting. What comes from now on is answered by the loop.
     fn fail_waiting(&mut self) {
         for _ in 0..self.queue.len() {
-            let Ok(order) = self.queue.try_recv() else { return };
-            order.fail(self.last_failure.clone(), &self.tally);
+            let Ok(queued) = self.queue.try_recv() else { return };
+            queued.fail(self.last_failure.clone(), &self.tally);
         }
     }
 }

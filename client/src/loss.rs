@@ -26,11 +26,11 @@ pub enum OnAgentLoss {
 
 /// What a service's calls were last told.
 #[derive(Debug, Default)]
-pub(crate) struct LastWord(Mutex<Option<(Instant, Rejected)>>);
+pub(crate) struct LastRejection(Mutex<Option<(Instant, Rejected)>>);
 
 /// Says in the log that calls go unguarded, once a minute at most, and where there is no agent once until there is one.
 #[derive(Debug, Default)]
-pub(crate) struct Alarm {
+pub(crate) struct LossAlarm {
     /// Seconds since the first word, and one; 0 before it.
     last: AtomicU64,
     first: std::sync::OnceLock<Instant>,
@@ -40,11 +40,11 @@ pub(crate) struct Alarm {
 
 impl OnAgentLoss {
     /// Whether a call is refused for want of an answer.
-    pub(crate) fn refuses(self, now: Instant, why: &AskError, last: &LastWord) -> Option<Rejected> {
+    pub(crate) fn refuses(self, now: Instant, why: &AskError, last: &LastRejection) -> Option<Rejected> {
         match self {
             _ if !is_loss(why) => None,
             Self::Open => None,
-            Self::Closed => Some(Rejected::for_want_of_an_agent(why.clone())),
+            Self::Closed => Some(Rejected::without_agent(why.clone())),
             Self::LastKnown(ttl) => last.heard_within(now, ttl),
         }
     }
@@ -63,7 +63,7 @@ pub(crate) fn is_loss(why: &AskError) -> bool {
     }
 }
 
-impl LastWord {
+impl LastRejection {
     pub(crate) fn granted(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
@@ -78,7 +78,7 @@ impl LastWord {
     }
 }
 
-impl Alarm {
+impl LossAlarm {
     pub(crate) fn ring(&self, now: Instant, why: &AskError) {
         let seconds = now.saturating_duration_since(*self.first.get_or_init(|| now)).as_secs() + 1;
         let is_due = |last: u64| (last == 0 || seconds >= last + EVERY_SECONDS).then_some(seconds);
@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn a_client_refuses_only_as_it_was_told_to() {
         let now = Instant::now();
-        let (gone, last) = (AskError::QueueFull, LastWord::default());
+        let (gone, last) = (AskError::QueueFull, LastRejection::default());
         let wrong = AskError::Failed(Failure { code: FailureCode::InvalidName, text: String::new() });
         let ttl = Duration::from_secs(10);
         let refuses = |mode: OnAgentLoss, after, why| mode.refuses(now + after, why, &last).is_some();
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn the_log_hears_of_it_once_a_minute() {
-        let (alarm, start) = (Alarm::default(), Instant::now());
+        let (alarm, start) = (LossAlarm::default(), Instant::now());
         let rings = |after| {
             let before = alarm.last.load(Ordering::Relaxed);
             alarm.ring(start + Duration::from_secs(after), &AskError::QueueFull);
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn that_there_is_no_agent_is_said_once_until_there_is_one() {
-        let (alarm, start) = (Alarm::default(), Instant::now());
+        let (alarm, start) = (LossAlarm::default(), Instant::now());
         let rings = |after| {
             let before = alarm.last.load(Ordering::Relaxed);
             alarm.ring(start + Duration::from_secs(after), &AskError::NoAgent("nobody listens".into()));

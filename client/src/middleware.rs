@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::classify::{KeyOf, host_of, http_answer};
 use crate::client::Client;
 use crate::error::CallError;
-use crate::permit::Held;
+use crate::permit::HeldPermit;
 use crate::wire::{CallReport, Outcome};
 use crate::{body, deadline, fault};
 
@@ -47,7 +47,7 @@ impl Middleware for BreakerMiddleware {
         let decided = self.client.hold(&(self.key)(&request));
         let held = match decided {
             Ok(decided) => decided,
-            Err(asking) => asking.await.map(Held::from),
+            Err(asking) => asking.await.map(HeldPermit::from),
         };
         let held = held.map_err(|rejected| ours(CallError::Rejected(rejected)))?;
         let call = next.run(request, extensions);
@@ -74,7 +74,7 @@ impl Middleware for BreakerMiddleware {
 }
 
 /// The same answer, whose call is over when its body is.
-fn guard(answer: Response, said: CallReport, held: Held) -> Response {
+fn guard(answer: Response, said: CallReport, held: HeldPermit) -> Response {
     // What comes back from HTTP's own type has no address, unless it is put there in this way.
     let address = http::Response::builder().url(answer.url().clone()).body(()).map(|empty| empty.into_parts().0);
     let mut answer = body::guard(http::Response::<Body>::from(answer), said, held);

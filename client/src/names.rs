@@ -7,23 +7,23 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::entry::Entry;
+use crate::entry::ServiceEntry;
 
 /// All services of one client.
 #[derive(Debug)]
-pub(crate) struct Names {
-    lists: Box<[OnceLock<Box<Node>>]>,
+pub(crate) struct ServiceTable {
+    lists: Box<[OnceLock<Box<ChainNode>>]>,
     hasher: RandomState,
     known: AtomicUsize,
 }
 
 #[derive(Debug)]
-struct Node {
-    entry: Arc<Entry>,
-    next: OnceLock<Box<Node>>,
+struct ChainNode {
+    entry: Arc<ServiceEntry>,
+    next: OnceLock<Box<ChainNode>>,
 }
 
-impl Names {
+impl ServiceTable {
     pub(crate) fn new() -> Self {
         let lists = (0..LISTS).map(|_| OnceLock::new()).collect();
         Self { lists, hasher: RandomState::new(), known: AtomicUsize::new(0) }
@@ -31,7 +31,7 @@ impl Names {
 
     /// The service of that name; `None` if it is new and there are too many.
     #[inline]
-    pub(crate) fn find_or_add(&self, path: &str, new: impl Fn() -> Entry) -> Option<&Arc<Entry>> {
+    pub(crate) fn find_or_add(&self, path: &str, new: impl Fn() -> ServiceEntry) -> Option<&Arc<ServiceEntry>> {
         let mut link = &self.lists[self.hasher.hash_one(path) as usize % LISTS];
         loop {
             let node = match link.get() {
@@ -39,7 +39,7 @@ impl Names {
                 None if self.known.load(Ordering::Relaxed) >= NAMES_MAX => return None,
                 None => link.get_or_init(|| {
                     self.known.fetch_add(1, Ordering::Relaxed);
-                    Box::new(Node { entry: Arc::new(new()), next: OnceLock::new() })
+                    Box::new(ChainNode { entry: Arc::new(new()), next: OnceLock::new() })
                 }),
             };
             if node.entry.path() == path {
@@ -50,7 +50,7 @@ impl Names {
     }
 
     /// All that are known.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<Entry>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ServiceEntry>> {
         let first = self.lists.iter().filter_map(OnceLock::get);
         first.flat_map(|node| std::iter::successors(Some(node), |node| node.next.get())).map(|node| &node.entry)
     }
@@ -65,13 +65,14 @@ const NAMES_MAX: usize = 16_384;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::owner::Owner;
-    use crate::page::Page;
+    use crate::owner::WeakClient;
+    use crate::page::MappedPage;
 
     #[test]
     fn a_name_is_found_again_and_there_are_at_most_so_many() {
-        let (names, page) = (Names::new(), Page::empty().unwrap());
-        let find = |path: &str| names.find_or_add(path, || Entry::new(path, page.clone(), Owner::default()));
+        let (names, page) = (ServiceTable::new(), MappedPage::empty().unwrap());
+        let find =
+            |path: &str| names.find_or_add(path, || ServiceEntry::new(path, page.clone(), WeakClient::default()));
         let first = find("a").unwrap();
         for number in 1..NAMES_MAX {
             assert_eq!(find(&number.to_string()).unwrap().path(), number.to_string());

@@ -64,8 +64,8 @@ impl Options {
     }
 
     /// How long a connection may stay silent while something is asked of it, hello included.
-    pub(crate) fn patience(&self) -> Duration {
-        self.deadline.clamp(PATIENCE_MIN, DEADLINE_MAX)
+    pub(crate) fn silence_timeout(&self) -> Duration {
+        self.deadline.clamp(SILENCE_TIMEOUT_MIN, DEADLINE_MAX)
     }
 }
 
@@ -89,7 +89,7 @@ const QUEUE_CEILING: usize = 65_536;
 
 /// An agent on this host that says nothing for a second is stopped or stuck; a new connection is worth more than
 /// waiting on, and 200 calls that each waited their 5 ms are enough.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const SILENCE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -103,9 +103,9 @@ mod tests {
         assert_eq!(of(1, second).queue_len(), 1);
         assert_eq!(of(QUEUE_CEILING, second).queue_len(), QUEUE_CEILING);
         assert_eq!(of(QUEUE_CEILING + 1, second).queue_len(), QUEUE_CEILING);
-        assert_eq!(of(1, Duration::ZERO).patience(), PATIENCE_MIN);
-        assert_eq!(of(1, DEADLINE_MAX).patience(), DEADLINE_MAX);
-        assert_eq!(of(1, Duration::MAX).patience(), DEADLINE_MAX);
+        assert_eq!(of(1, Duration::ZERO).silence_timeout(), SILENCE_TIMEOUT_MIN);
+        assert_eq!(of(1, DEADLINE_MAX).silence_timeout(), DEADLINE_MAX);
+        assert_eq!(of(1, Duration::MAX).silence_timeout(), DEADLINE_MAX);
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 
 /// A client, for what belongs to it: it does not keep it alive.
 #[derive(Clone, Debug)]
-pub(crate) struct Owner(Weak<dyn Any + Send + Sync>);
+pub(crate) struct WeakClient(Weak<dyn Any + Send + Sync>);
 
-impl Owner {
+impl WeakClient {
     pub(crate) fn new<T: Any + Send + Sync>(shared: &Arc<T>) -> Self {
         let weak: Weak<T> = Arc::downgrade(shared);
         Self(weak)
@@ -20,7 +20,7 @@ impl Owner {
 }
 
 #[cfg(test)]
-impl Default for Owner {
+impl Default for WeakClient {
     fn default() -> Self {
         Self(Weak::<()>::new())
     }

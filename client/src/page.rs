@@ -5,7 +5,7 @@
 //! never finds the memory gone under its eyes, and nobody has to say which page he reads, or to wait for who does.
 //!
 //! This is the only file of the client with `unsafe` in it. **Why it is sound:** all access is by atomic loads within a
-//! mapping of [`PAGE_MAX`] bytes that begins at a page of memory, is readable from its making until the last [`Page`] is
+//! mapping of [`PAGE_MAX`] bytes that begins at a page of memory, is readable from its making until the last [`MappedPage`] is
 //! dropped, and is never written through. Parts of it are replaced (`MAP_FIXED`) but never taken away: the system does
 //! that in one step for whoever reads meanwhile. Memory shared with another process can only fail a read if it shrinks, so
 //! a file that could shrink is not taken.
@@ -29,27 +29,27 @@ use crate::wire::{
 
 /// The page as this client sees it. Clones are the same.
 #[derive(Clone, Debug)]
-pub(crate) struct Page {
+pub(crate) struct MappedPage {
     /// The first word; beside the mapping itself, so that a call need not ask for it there.
     first: NonNull<AtomicU64>,
     _mapping: Arc<Mapping>,
 }
 
 // SAFETY: what is behind the pointer is only ever read, as atomics, and lives as long as any clone.
-unsafe impl Send for Page {}
+unsafe impl Send for MappedPage {}
 // SAFETY: as above.
-unsafe impl Sync for Page {}
+unsafe impl Sync for MappedPage {}
 
 /// The addresses, given back at the end.
 #[derive(Debug)]
 struct Mapping(NonNull<c_void>);
 
-// SAFETY: it is an address; nothing is read or written through it but by `Page`.
+// SAFETY: it is an address; nothing is read or written through it but by `MappedPage`.
 unsafe impl Send for Mapping {}
 // SAFETY: as above.
 unsafe impl Sync for Mapping {}
 
-impl Page {
+impl MappedPage {
     /// A page with nobody's decisions on it.
     pub(crate) fn empty() -> io::Result<Self> {
         // SAFETY: a new mapping at an address of the system's choice touches no other memory.
@@ -62,8 +62,8 @@ impl Page {
     ///
     /// # Errors
     /// If it is no page that we can read; then there are nobody's decisions.
-    pub(crate) fn show(&self, memory: Option<&OwnedFd>) -> io::Result<()> {
-        if self.is_shown() {
+    pub(crate) fn attach(&self, memory: Option<&OwnedFd>) -> io::Result<()> {
+        if self.is_attached() {
             self.clear()?;
         }
         let Some(memory) = memory else { return Ok(()) };
@@ -84,7 +84,7 @@ impl Page {
     }
 
     /// Whether an agent has handed over a page.
-    pub(crate) fn is_shown(&self) -> bool {
+    pub(crate) fn is_attached(&self) -> bool {
         self.at(0) == PAGE_MAGIC
     }
 
@@ -104,14 +104,14 @@ impl Page {
 
     /// The decision at a place below [`PLACES_MAX`].
     #[inline(always)]
-    pub(crate) fn word(&self, place: usize) -> Word {
-        Word(self.at(PAGE_HEADER + place % PLACES_MAX * PLACE_WORDS))
+    pub(crate) fn word(&self, slot: usize) -> Word {
+        Word(self.at(PAGE_HEADER + slot % PLACES_MAX * PLACE_WORDS))
     }
 
     /// The same, and when calls may be tried again, in nanoseconds of the host's monotonic clock; 0 if nobody can tell.
     #[inline(always)]
-    pub(crate) fn refusal(&self, place: usize) -> (Word, u64) {
-        let index = PAGE_HEADER + place % PLACES_MAX * PLACE_WORDS;
+    pub(crate) fn refusal(&self, slot: usize) -> (Word, u64) {
+        let index = PAGE_HEADER + slot % PLACES_MAX * PLACE_WORDS;
         read_place([self.shared(index), self.shared(index + 1)])
     }
 
@@ -138,7 +138,7 @@ impl Page {
 
 impl Drop for Mapping {
     fn drop(&mut self) {
-        // SAFETY: the last `Page` is gone, and with it the last reader. Should it fail, addresses are lost and nothing else.
+        // SAFETY: the last `MappedPage` is gone, and with it the last reader. Should it fail, addresses are lost and nothing else.
         unsafe { munmap(self.0.as_ptr(), PAGE_MAX) }.ok();
     }
 }
@@ -164,26 +164,26 @@ mod tests {
 
     #[test]
     fn a_page_is_shown_until_the_next_and_then_nothing_of_it_is_left() {
-        let page = Page::empty().unwrap();
-        assert!(!page.is_shown() && page.word(3) == Word::NOBODY);
+        let page = MappedPage::empty().unwrap();
+        assert!(!page.is_attached() && page.word(3) == Word::NOBODY);
         let mut words = vec![0; PAGE_HEADER + 4 * PLACE_WORDS];
         (words[0], words[1], words[PAGE_BEAT]) = (PAGE_MAGIC, PAGE_VERSION, 5);
         (words[PAGE_HEADER + 6], words[PAGE_HEADER + 7]) = (11, 12);
-        page.show(Some(&memory(&words, PAGE_MAX, SealFlags::SHRINK))).unwrap();
-        assert_eq!((page.is_shown(), page.beat(), page.refusal(3)), (true, 5, (Word(11), 12)));
+        page.attach(Some(&memory(&words, PAGE_MAX, SealFlags::SHRINK))).unwrap();
+        assert_eq!((page.is_attached(), page.beat(), page.refusal(3)), (true, 5, (Word(11), 12)));
         // A smaller one, as another agent may have it.
-        page.show(Some(&memory(&words[..PAGE_HEADER], 4_096, SealFlags::SHRINK))).unwrap();
-        assert_eq!((page.is_shown(), page.word(3), page.word(PLACES_MAX - 1)), (true, Word::NOBODY, Word::NOBODY));
-        page.show(None).unwrap();
-        assert!(!page.is_shown());
+        page.attach(Some(&memory(&words[..PAGE_HEADER], 4_096, SealFlags::SHRINK))).unwrap();
+        assert_eq!((page.is_attached(), page.word(3), page.word(PLACES_MAX - 1)), (true, Word::NOBODY, Word::NOBODY));
+        page.attach(None).unwrap();
+        assert!(!page.is_attached());
     }
 
     #[test]
     fn a_clock_that_differs_from_the_agents_is_noticed() {
         let ahead = |agents: u64| {
-            let page = Page::empty().unwrap();
+            let page = MappedPage::empty().unwrap();
             let words = [PAGE_MAGIC, PAGE_VERSION, 0, 1, agents];
-            page.show(Some(&memory(&words, PAGE_MAX, SealFlags::SHRINK))).unwrap();
+            page.attach(Some(&memory(&words, PAGE_MAX, SealFlags::SHRINK))).unwrap();
             page.ahead()
         };
         let (now, day) = (page_nanos(), 86_400_000_000_000);
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn what_is_no_page_is_not_shown() {
         let good = [PAGE_MAGIC, PAGE_VERSION];
-        let page = Page::empty().unwrap();
+        let page = MappedPage::empty().unwrap();
         for (what, memory) in [
             ("could shrink", memory(&good, PAGE_MAX, SealFlags::GROW)),
             ("too small", memory(&good, 32, SealFlags::SHRINK)),
@@ -205,8 +205,8 @@ mod tests {
             ("another layout", memory(&[PAGE_MAGIC, PAGE_VERSION + 1], PAGE_MAX, SealFlags::SHRINK)),
             ("anything", memory(&[7; 100], PAGE_MAX, SealFlags::SHRINK)),
         ] {
-            page.show(Some(&memory)).expect_err(what);
-            assert!(!page.is_shown() && page.word(0) == Word::NOBODY, "{what}");
+            page.attach(Some(&memory)).expect_err(what);
+            assert!(!page.is_attached() && page.word(0) == Word::NOBODY, "{what}");
         }
     }
 }

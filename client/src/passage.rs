@@ -3,25 +3,25 @@
 use std::borrow::Borrow;
 use std::sync::Arc;
 
-use crate::entry::Entry;
+use crate::entry::ServiceEntry;
 use crate::pass::{Began, Pass};
 use crate::wire::{CallReport, Outcome, micros};
 
 /// A call that went by the page. It is under way until this is dropped; without a word about its end it was abandoned.
 #[derive(Debug)]
-pub(crate) struct Passage<E: Borrow<Arc<Entry>>> {
+pub(crate) struct PageCall<E: Borrow<Arc<ServiceEntry>>> {
     entry: E,
     pass: Pass,
 }
 
-impl<E: Borrow<Arc<Entry>>> Passage<E> {
+impl<E: Borrow<Arc<ServiceEntry>>> PageCall<E> {
     #[inline(always)]
     pub(crate) fn new(entry: E, pass: Pass) -> Self {
         Self { entry, pass }
     }
 
     #[inline(always)]
-    pub(crate) fn entry(&self) -> &Arc<Entry> {
+    pub(crate) fn entry(&self) -> &Arc<ServiceEntry> {
         self.entry.borrow()
     }
 
@@ -30,7 +30,7 @@ impl<E: Borrow<Arc<Entry>>> Passage<E> {
         self.pass
     }
 
-    /// See [`Entry::succeeded`].
+    /// See [`ServiceEntry::succeeded`].
     #[inline(always)]
     pub(crate) fn succeeded(mut self, took: Option<u64>) {
         self.entry().succeeded(self.pass, took);
@@ -44,16 +44,16 @@ impl<E: Borrow<Arc<Entry>>> Passage<E> {
     }
 }
 
-impl<'s> Passage<&'s Arc<Entry>> {
+impl<'s> PageCall<&'s Arc<ServiceEntry>> {
     /// From now on somebody else says when the call is over.
-    pub(crate) fn hand_over(self) -> (&'s Arc<Entry>, Pass) {
+    pub(crate) fn hand_over(self) -> (&'s Arc<ServiceEntry>, Pass) {
         let parts = (self.entry, self.pass);
         std::mem::forget(self);
         parts
     }
 }
 
-impl<E: Borrow<Arc<Entry>>> Drop for Passage<E> {
+impl<E: Borrow<Arc<ServiceEntry>>> Drop for PageCall<E> {
     #[inline(always)]
     fn drop(&mut self) {
         if self.pass.began != Began::OVER {
@@ -64,18 +64,18 @@ impl<E: Borrow<Arc<Entry>>> Drop for Passage<E> {
 
 impl Pass {
     /// The call is over, and this is what it came to.
-    pub(crate) fn report(self, entry: &Entry, call: CallReport) {
+    pub(crate) fn report(self, entry: &ServiceEntry, call: CallReport) {
         if call.outcome == Outcome::Success {
             return entry.succeeded(self, call.duration_us.map(|us| us.saturating_mul(1_000)));
         }
         entry.ended();
-        if let Some(call) = self.telling(entry, call) {
+        if let Some(call) = self.reportable(entry, call) {
             entry.tell(call);
         }
     }
 
     /// What there is to tell the agent of an outcome, if it says anything.
-    pub(crate) fn telling(self, entry: &Entry, call: CallReport) -> Option<CallReport> {
+    pub(crate) fn reportable(self, entry: &ServiceEntry, call: CallReport) -> Option<CallReport> {
         let says_something = !matches!(call.outcome, Outcome::Ignored | Outcome::Cancelled) && entry.still_counts(self);
         says_something.then(|| CallReport { duration_us: call.duration_us.or_else(|| self.took().map(micros)), ..call })
     }
@@ -83,7 +83,7 @@ impl Pass {
     /// The caller has gone without a word. What was not timed, or has hardly begun, did not happen.
     #[cold]
     #[inline(never)]
-    pub(crate) fn leave(self, entry: &Entry) {
+    pub(crate) fn leave(self, entry: &ServiceEntry) {
         entry.ended();
         let Some(took) = self.took() else { return };
         if entry.was_abandoned(took) && entry.still_counts(self) {

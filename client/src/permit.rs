@@ -14,12 +14,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::client::Client;
-use crate::entry::Entry;
+use crate::entry::ServiceEntry;
 use crate::error::AskError;
 use crate::pass::Pass;
-use crate::passage::Passage;
-use crate::queue::{ConnectionNumber, Order};
-use crate::rare::Rare;
+use crate::passage::PageCall;
+use crate::queue::{ConnectionNumber, QueuedRequest};
+use crate::rare::ColdBox;
 use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
 
 /// Says that a call may go ahead; wants to know how it went.
@@ -28,36 +28,36 @@ use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
 /// [`Permit::into_owned`] makes one that can go anywhere.
 #[must_use = "a permit dropped without a word says that the caller has given up"]
 #[derive(Debug)]
-pub struct Permit<'s>(Kind<'s>);
+pub struct Permit<'s>(PermitKind<'s>);
 
 #[derive(Debug)]
-enum Kind<'s> {
+enum PermitKind<'s> {
     /// By the page.
-    Passed(Passage<&'s Arc<Entry>>),
+    Passed(PageCall<&'s Arc<ServiceEntry>>),
     /// Any other, or one that is to outlive its handle.
-    Kept(Rare<Kept>),
+    Boxed(ColdBox<BoxedPermit>),
 }
 
 #[derive(Debug)]
-struct Kept {
+struct BoxedPermit {
     client: Client,
-    entry: Arc<Entry>,
-    grant: Grant,
+    entry: Arc<ServiceEntry>,
+    grant: GrantSource,
 }
 
 #[derive(Debug)]
-enum Grant {
+enum GrantSource {
     /// By the page.
     Passed(Pass),
     /// By the agent, or for want of it.
-    Asked(Asked),
+    Asked(AgentGrant),
     /// It is over, and was told.
     Ended,
 }
 
 /// What is known of a call that was asked for.
 #[derive(Debug)]
-struct Asked {
+struct AgentGrant {
     /// What is needed to speak about it, if the agent keeps track of it.
     ticket: Option<Ticket>,
     standing: Standing,
@@ -91,18 +91,18 @@ struct Ticket {
 
 impl<'s> Permit<'s> {
     #[inline(always)]
-    pub(crate) fn passed(entry: &'s Arc<Entry>, pass: Pass) -> Self {
-        Self(Kind::Passed(Passage::new(entry, pass)))
+    pub(crate) fn passed(entry: &'s Arc<ServiceEntry>, pass: Pass) -> Self {
+        Self(PermitKind::Passed(PageCall::new(entry, pass)))
     }
 
     pub(crate) fn granted(
         client: &Client,
-        entry: &Arc<Entry>,
+        entry: &Arc<ServiceEntry>,
         connection: ConnectionNumber,
         permit: &wire::Permit,
         waited: Duration,
     ) -> Self {
-        let asked = Asked {
+        let asked = AgentGrant {
             ticket: permit.id.map(|id| Ticket { id, connection }),
             standing: match permit.standing {
                 wire::Standing::Allowed => Standing::Allowed,
@@ -116,7 +116,7 @@ impl<'s> Permit<'s> {
             granted_at: Instant::now(),
             waited,
         };
-        Self::kept(client, entry, Grant::Asked(asked))
+        Self::boxed(client, entry, GrantSource::Asked(asked))
     }
 
     /// How much of the call's time has passed already.
@@ -127,8 +127,8 @@ impl<'s> Permit<'s> {
         }
     }
 
-    pub(crate) fn unguarded(client: &Client, entry: &Arc<Entry>, why: AskError) -> Self {
-        let asked = Asked {
+    pub(crate) fn unguarded(client: &Client, entry: &Arc<ServiceEntry>, why: AskError) -> Self {
+        let asked = AgentGrant {
             ticket: None,
             standing: Standing::Unguarded(why),
             // As the agent said last: without it a call must not wait for ever.
@@ -139,22 +139,22 @@ impl<'s> Permit<'s> {
             granted_at: Instant::now(),
             waited: Duration::ZERO,
         };
-        Self::kept(client, entry, Grant::Asked(asked))
+        Self::boxed(client, entry, GrantSource::Asked(asked))
     }
 
-    fn kept(client: &Client, entry: &Arc<Entry>, grant: Grant) -> Self {
-        Self(Kind::Kept(Rare::new(Kept { client: client.clone(), entry: Arc::clone(entry), grant })))
+    fn boxed(client: &Client, entry: &Arc<ServiceEntry>, grant: GrantSource) -> Self {
+        Self(PermitKind::Boxed(ColdBox::new(BoxedPermit { client: client.clone(), entry: Arc::clone(entry), grant })))
     }
 
     /// The same permit, for another task or a struct: it keeps the client itself.
     pub fn into_owned(self) -> Permit<'static> {
         match self.0 {
-            Kind::Passed(passage) => {
+            PermitKind::Passed(passage) => {
                 let (entry, pass) = passage.hand_over();
                 let client = entry.client().expect("invariant: whoever has borrowed a permit has its client");
-                Permit::kept(&client, entry, Grant::Passed(pass))
+                Permit::boxed(&client, entry, GrantSource::Passed(pass))
             }
-            Kind::Kept(kept) => Permit(Kind::Kept(kept)),
+            PermitKind::Boxed(boxed) => Permit(PermitKind::Boxed(boxed)),
         }
     }
 
@@ -206,8 +206,8 @@ impl<'s> Permit<'s> {
     #[inline(always)]
     pub fn success(self) {
         match self.0 {
-            Kind::Passed(passage) => passage.succeeded(None),
-            Kind::Kept(kept) => report_kept(kept, CallReport::success()),
+            PermitKind::Passed(passage) => passage.succeeded(None),
+            PermitKind::Boxed(boxed) => report_boxed(boxed, CallReport::success()),
         }
     }
 
@@ -215,8 +215,8 @@ impl<'s> Permit<'s> {
     #[inline(always)]
     pub fn success_after(self, took: Duration) {
         match self.0 {
-            Kind::Passed(passage) => passage.succeeded(Some(nanos(took))),
-            Kind::Kept(kept) => report_kept(kept, CallReport::success().took(took)),
+            PermitKind::Passed(passage) => passage.succeeded(Some(nanos(took))),
+            PermitKind::Boxed(boxed) => report_boxed(boxed, CallReport::success().took(took)),
         }
     }
 
@@ -249,8 +249,8 @@ impl<'s> Permit<'s> {
     /// to know it; a call that is said to be cancelled gives the permit back.
     pub fn report(self, call: CallReport) {
         match self.0 {
-            Kind::Passed(passage) => passage.report(call),
-            Kind::Kept(kept) => report_kept(kept, call),
+            PermitKind::Passed(passage) => passage.report(call),
+            PermitKind::Boxed(boxed) => report_boxed(boxed, call),
         }
     }
 
@@ -260,35 +260,35 @@ impl<'s> Permit<'s> {
     /// # Errors
     /// [`AskError`]; [`AskError::NoAgent`] also if the connection that held the permit has ended.
     pub async fn report_and_wait(self, call: CallReport) -> Result<Option<Receipt>, AskError> {
-        let Permit(Kind::Kept(kept)) = self.into_owned() else { return Ok(None) };
-        let Some(mut kept) = kept.take() else { return Ok(None) };
-        let (request, connection) = match std::mem::replace(&mut kept.grant, Grant::Ended) {
-            Grant::Passed(pass) => {
-                kept.entry.ended();
-                (pass.telling(&kept.entry, call).map(|call| kept.entry.report(call)), None)
+        let Permit(PermitKind::Boxed(boxed)) = self.into_owned() else { return Ok(None) };
+        let Some(mut boxed) = boxed.take() else { return Ok(None) };
+        let (request, connection) = match std::mem::replace(&mut boxed.grant, GrantSource::Ended) {
+            GrantSource::Passed(pass) => {
+                boxed.entry.ended();
+                (pass.reportable(&boxed.entry, call).map(|call| boxed.entry.report(call)), None)
             }
-            Grant::Asked(asked) => match asked.ticket {
-                Some(Ticket { id, connection }) => (Some(asked.ending(&kept.entry, id, call)), Some(connection)),
+            GrantSource::Asked(asked) => match asked.ticket {
+                Some(Ticket { id, connection }) => (Some(asked.ending(&boxed.entry, id, call)), Some(connection)),
                 None => (None, None),
             },
-            Grant::Ended => (None, None),
+            GrantSource::Ended => (None, None),
         };
         let Some(request) = request else { return Ok(None) };
-        match kept.client.exchange(request, connection, kept.client.deadline()).await?.response {
+        match boxed.client.exchange(request, connection, boxed.client.deadline()).await?.response {
             Response::Reported(receipt) => Ok(Some(receipt)),
             _ => Err(AskError::protocol("a report was not answered by a receipt")),
         }
     }
 
-    fn parts(&self) -> (&Arc<Entry>, Result<Pass, &Asked>) {
+    fn parts(&self) -> (&Arc<ServiceEntry>, Result<Pass, &AgentGrant>) {
         match &self.0 {
-            Kind::Passed(passage) => (passage.entry(), Ok(passage.pass())),
-            Kind::Kept(kept) => {
-                let kept = kept.get().expect("invariant: taken only where the permit is used up");
-                match &kept.grant {
-                    Grant::Passed(pass) => (&kept.entry, Ok(*pass)),
-                    Grant::Asked(asked) => (&kept.entry, Err(asked)),
-                    Grant::Ended => unreachable!("invariant: who ends a call has used up its permit"),
+            PermitKind::Passed(passage) => (passage.entry(), Ok(passage.pass())),
+            PermitKind::Boxed(boxed) => {
+                let boxed = boxed.get().expect("invariant: taken only where the permit is used up");
+                match &boxed.grant {
+                    GrantSource::Passed(pass) => (&boxed.entry, Ok(*pass)),
+                    GrantSource::Asked(asked) => (&boxed.entry, Err(asked)),
+                    GrantSource::Ended => unreachable!("invariant: who ends a call has used up its permit"),
                 }
             }
         }
@@ -298,20 +298,20 @@ impl<'s> Permit<'s> {
 /// A permit without a borrow, for futures that go anywhere: dearer than one with it, cheaper than one of its own.
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 #[derive(Debug)]
-pub(crate) enum Held {
+pub(crate) enum HeldPermit {
     /// By the page.
-    Passed(Passage<Arc<Entry>>),
+    Passed(PageCall<Arc<ServiceEntry>>),
     /// Any other.
-    Kept(Permit<'static>),
+    Boxed(Permit<'static>),
 }
 
 #[cfg(any(feature = "reqwest", feature = "tower"))]
-impl Held {
+impl HeldPermit {
     #[inline]
     pub(crate) fn report(self, call: CallReport) {
         match self {
             Self::Passed(passage) => passage.report(call),
-            Self::Kept(permit) => permit.report(call),
+            Self::Boxed(permit) => permit.report(call),
         }
     }
 
@@ -319,7 +319,7 @@ impl Held {
     pub(crate) fn stop(self, hung_for: Option<Duration>) {
         let entry = match &self {
             Self::Passed(passage) => passage.entry(),
-            Self::Kept(permit) => permit.parts().0,
+            Self::Boxed(permit) => permit.parts().0,
         };
         let given_up = hung_for.filter(|time| entry.was_abandoned(*time));
         self.report(given_up.map_or_else(CallReport::success, |time| CallReport::of(Outcome::Abandoned).took(time)));
@@ -328,7 +328,7 @@ impl Held {
     pub(crate) fn slow_after(&self) -> Option<Duration> {
         match self {
             Self::Passed(passage) => passage.entry().slow_after(),
-            Self::Kept(permit) => permit.slow_after(),
+            Self::Boxed(permit) => permit.slow_after(),
         }
     }
 
@@ -336,21 +336,21 @@ impl Held {
     pub(crate) fn call_timeout(&self) -> Option<Duration> {
         match self {
             Self::Passed(passage) => passage.entry().timeout(),
-            Self::Kept(permit) => permit.call_timeout(),
+            Self::Boxed(permit) => permit.call_timeout(),
         }
     }
 }
 
 #[cfg(any(feature = "reqwest", feature = "tower"))]
-impl From<Permit<'static>> for Held {
+impl From<Permit<'static>> for HeldPermit {
     fn from(permit: Permit<'static>) -> Self {
-        Self::Kept(permit)
+        Self::Boxed(permit)
     }
 }
 
-impl Asked {
+impl AgentGrant {
     /// What tells of the call's end.
-    fn ending(&self, entry: &Entry, permit: u64, call: CallReport) -> Request {
+    fn ending(&self, entry: &ServiceEntry, permit: u64, call: CallReport) -> Request {
         let took = self.granted_at.elapsed();
         match call.outcome {
             Outcome::Cancelled => return Request::Cancel { permit },
@@ -362,42 +362,42 @@ impl Asked {
     }
 
     /// What the end of a call says that nobody has said anything about.
-    fn left(&self, entry: &Entry) -> CallReport {
+    fn left(&self, entry: &ServiceEntry) -> CallReport {
         let is_abandoned = entry.was_abandoned(self.granted_at.elapsed());
         CallReport::of(if is_abandoned { Outcome::Abandoned } else { Outcome::Cancelled })
     }
 }
 
-impl Kept {
+impl BoxedPermit {
     /// The call is over. What it came to is said, or the permit was dropped.
-    fn end(&mut self, said: Option<CallReport>) {
-        match std::mem::replace(&mut self.grant, Grant::Ended) {
-            Grant::Passed(pass) => match said {
+    fn end(&mut self, reported: Option<CallReport>) {
+        match std::mem::replace(&mut self.grant, GrantSource::Ended) {
+            GrantSource::Passed(pass) => match reported {
                 Some(call) => pass.report(&self.entry, call),
                 None => pass.leave(&self.entry),
             },
-            Grant::Asked(asked) => {
+            GrantSource::Asked(asked) => {
                 if let Some(Ticket { id, connection }) = asked.ticket {
-                    let call = said.unwrap_or_else(|| asked.left(&self.entry));
+                    let call = reported.unwrap_or_else(|| asked.left(&self.entry));
                     let request = asked.ending(&self.entry, id, call);
-                    self.client.tell(Order::telling(request, Some(connection), 1));
+                    self.client.tell(QueuedRequest::one_way(request, Some(connection), 1));
                 }
             }
-            Grant::Ended => {}
+            GrantSource::Ended => {}
         }
     }
 }
 
-impl Drop for Kept {
+impl Drop for BoxedPermit {
     fn drop(&mut self) {
         self.end(None);
     }
 }
 
 #[cold]
-fn report_kept(kept: Rare<Kept>, call: CallReport) {
-    if let Some(mut kept) = kept.take() {
-        kept.end(Some(call));
+fn report_boxed(boxed: ColdBox<BoxedPermit>, call: CallReport) {
+    if let Some(mut boxed) = boxed.take() {
+        boxed.end(Some(call));
     }
 }
 

@@ -1,14 +1,14 @@
 //! A value on the heap that is part of something small and mostly not there.
 //!
 //! To clean up a box the compiler hands on the address of where it is kept, and whatever has an address lives in memory. Here
-//! the box itself is handed on. So what holds a `Rare` stays in registers for as long as nobody looks, which is most of what a
+//! the box itself is handed on. So what holds a `ColdBox` stays in registers for as long as nobody looks, which is most of what a
 //! refused call costs.
 
 /// A box, or nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Rare<T>(Option<Box<T>>);
+pub(crate) struct ColdBox<T>(Option<Box<T>>);
 
-impl<T> Rare<T> {
+impl<T> ColdBox<T> {
     pub(crate) const NOTHING: Self = Self(None);
 
     pub(crate) fn new(value: T) -> Self {
@@ -25,7 +25,7 @@ impl<T> Rare<T> {
     }
 }
 
-impl<T> Drop for Rare<T> {
+impl<T> Drop for ColdBox<T> {
     #[inline(always)]
     fn drop(&mut self) {
         if let Some(value) = self.0.take() {

@@ -35,9 +35,9 @@ impl Default for Attempts {
 
 impl Attempts {
     /// The wait before the attempt after this one, where chance is a number below 2^32.
-    fn wait(&self, attempt: u32, chance: u32) -> Duration {
+    fn wait(&self, attempt: u32, random: u32) -> Duration {
         let longest = self.pause.saturating_mul(1_u32.checked_shl(attempt).unwrap_or(u32::MAX)).min(self.pause_max);
-        longest.mul_f64(f64::from(chance) / f64::from(u32::MAX))
+        longest.mul_f64(f64::from(random) / f64::from(u32::MAX))
     }
 }
 
@@ -74,7 +74,7 @@ impl Service {
                 Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => false,
             };
             attempt += 1;
-            let pause = attempts.wait(attempt - 1, self.client().chance());
+            let pause = attempts.wait(attempt - 1, self.client().random());
             let is_in_time = deadline::remaining().is_none_or(|time| time > pause);
             let may_go = is_worth_it && may_retry && is_in_time && attempt < attempts.most;
             if !may_go || !self.entry().budget().spend() {

@@ -15,16 +15,16 @@ use crate::acquire::Acquire;
 use crate::client::Client;
 use crate::deadline;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
-use crate::entry::Decided;
-use crate::entry::Entry;
+use crate::entry::PageDecision;
+use crate::entry::ServiceEntry;
 use crate::error::{CallError, Rejected};
 use crate::options::AcquireOptions;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::options::MeasuredBy;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
-use crate::passage::Passage;
+use crate::passage::PageCall;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
-use crate::permit::Held;
+use crate::permit::HeldPermit;
 use crate::permit::Permit;
 use crate::wire::CallReport;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
@@ -34,11 +34,11 @@ use crate::wire::Pick;
 #[derive(Clone, Debug)]
 pub struct Service {
     client: Client,
-    entry: Arc<Entry>,
+    entry: Arc<ServiceEntry>,
 }
 
 impl Service {
-    pub(crate) fn new(client: Client, entry: Arc<Entry>) -> Self {
+    pub(crate) fn new(client: Client, entry: Arc<ServiceEntry>) -> Self {
         Self { client, entry }
     }
 
@@ -120,7 +120,7 @@ impl Service {
         &self.client
     }
 
-    pub(crate) fn entry(&self) -> &Entry {
+    pub(crate) fn entry(&self) -> &ServiceEntry {
         &self.entry
     }
 }
@@ -131,7 +131,7 @@ impl Client {
     pub fn service(&self, path: impl AsRef<str>) -> Service {
         let path = path.as_ref();
         // One beyond the limit is known to its handle alone.
-        let entry = self.entry(path).cloned().unwrap_or_else(|| Arc::new(self.passing_entry(path)));
+        let entry = self.entry(path).cloned().unwrap_or_else(|| Arc::new(self.unlisted_entry(path)));
         Service::new(self.clone(), entry)
     }
 
@@ -171,11 +171,13 @@ impl Client {
     /// A permit that borrows nothing, or the question for it.
     #[cfg(any(feature = "reqwest", feature = "tower"))]
     #[inline]
-    pub(crate) fn hold(&self, path: &str) -> Result<Result<Held, Rejected>, BoxFuture<'static, Owned>> {
+    pub(crate) fn hold(&self, path: &str) -> Result<Result<HeldPermit, Rejected>, BoxFuture<'static, Owned>> {
         let pick = match self.entry(path).map(|entry| (entry, entry.decide(MeasuredBy::Library))) {
-            Some((entry, Decided::Go(pass))) => return Ok(Ok(Held::Passed(Passage::new(Arc::clone(entry), pass)))),
-            Some((_, Decided::Refuse { word, until })) => return Ok(Err(Rejected::by_page(word, until))),
-            Some((_, Decided::Ask(pick))) => pick,
+            Some((entry, PageDecision::Go(pass))) => {
+                return Ok(Ok(HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))));
+            }
+            Some((_, PageDecision::Refuse { word, until })) => return Ok(Err(Rejected::by_page(word, until))),
+            Some((_, PageDecision::Ask(pick))) => pick,
             None => Pick::Agent,
         };
         let service = self.service(path);

@@ -7,7 +7,7 @@
 //! What calls came to that went by the agent's page is gathered beside (see `gather`) and goes in between.
 //!
 //! A program that ends stops its runtime, and this task with it, wherever it is. What was reported until then is still written
-//! ([`CutOff`]).
+//! ([`FlushOnDrop`]).
 //!
 //! A connection that stays silent with questions open is given up after the patience of the options: the agent is
 //! stopped or stuck, and a new connection tells which.
@@ -27,40 +27,40 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::{Encoder, FramedRead};
 
 use crate::error::AskError;
-use crate::gather::Gather;
-use crate::page::Page;
-use crate::queue::{Answer, ConnectionNumber, Order, Reply};
+use crate::gather::ReportBatcher;
+use crate::page::MappedPage;
+use crate::queue::{AgentReply, ConnectionNumber, QueuedRequest, ReplyTo};
 use crate::reasons;
-use crate::tally::Tally;
-use crate::transport::Line;
+use crate::tally::LiveCounters;
+use crate::transport::AgentStream;
 use crate::wire::{ClientCodec, FRAME_MAX, Request, RequestFrame, Response, ResponseFrame, Verdict, WireError};
 
 /// A welcomed connection.
 pub(crate) struct Session {
-    answers: FramedRead<ReadHalf<Line>, ClientCodec>,
-    writer: WriteHalf<Line>,
+    answers: FramedRead<ReadHalf<AgentStream>, ClientCodec>,
+    writer: WriteHalf<AgentStream>,
     /// The version of the protocol that both sides speak.
     version: u16,
     out: BytesMut,
-    pending: BTreeMap<u32, Reply>,
+    pending: BTreeMap<u32, ReplyTo>,
     next_id: u32,
     number: ConnectionNumber,
     quiet_since: Instant,
-    patience: Duration,
+    silence_timeout: Duration,
     has_served: bool,
-    gather: Gather,
-    page: Page,
-    tally: Arc<Tally>,
+    gather: ReportBatcher,
+    page: MappedPage,
+    tally: Arc<LiveCounters>,
 }
 
 impl Session {
     pub(crate) fn new(
-        line: Line,
+        line: AgentStream,
         version: u16,
         number: ConnectionNumber,
-        patience: Duration,
-        page: &Page,
-        tally: &Arc<Tally>,
+        silence_timeout: Duration,
+        page: &MappedPage,
+        tally: &Arc<LiveCounters>,
     ) -> Self {
         let (reader, writer) = tokio::io::split(line);
         Self {
@@ -72,9 +72,9 @@ impl Session {
             next_id: 0,
             number,
             quiet_since: Instant::now(),
-            patience,
+            silence_timeout,
             has_served: false,
-            gather: Gather::default(),
+            gather: ReportBatcher::default(),
             page: page.clone(),
             tally: Arc::clone(tally),
         }
@@ -82,7 +82,7 @@ impl Session {
 
     /// Says which service this process is. An agent that does not know the word, or the name, does without.
     pub(crate) fn introduce(&mut self, service: &str) {
-        self.send(Order::telling(Request::Introduce { service: service.to_owned() }, None, 0));
+        self.send(QueuedRequest::one_way(Request::Introduce { service: service.to_owned() }, None, 0));
     }
 
     /// Whether the agent has answered anything on it.
@@ -91,25 +91,29 @@ impl Session {
     }
 
     /// Serves the queue until the connection fails, or the queue has ended and everything was said.
-    pub(crate) async fn run(&mut self, first: Order, queue: &mut mpsc::Receiver<Order>) -> Result<(), AskError> {
+    pub(crate) async fn run(
+        &mut self,
+        first: QueuedRequest,
+        queue: &mut mpsc::Receiver<QueuedRequest>,
+    ) -> Result<(), AskError> {
         self.take(first);
-        let cut_off = CutOff { session: self, queue };
+        let cut_off = FlushOnDrop { session: self, queue };
         let ended = cut_off.session.serve(cut_off.queue).await;
         std::mem::forget(cut_off);
         ended
     }
 
-    async fn serve(&mut self, queue: &mut mpsc::Receiver<Order>) -> Result<(), AskError> {
-        let mut silence = std::pin::pin!(sleep(self.patience));
+    async fn serve(&mut self, queue: &mut mpsc::Receiver<QueuedRequest>) -> Result<(), AskError> {
+        let mut silence = std::pin::pin!(sleep(self.silence_timeout));
         let mut look = std::pin::pin!(sleep(Duration::ZERO));
         loop {
             let has_room = self.pending.len() < PENDING_MAX && self.out.len() < OUT_MAX;
             tokio::select! {
                 biased;
-                answer = self.answers.next() => self.hear(answer)?,
-                order = queue.recv(), if has_room => match order {
-                    Some(order) => self.take(order),
-                    None => return timeout(self.patience, self.finish()).await.unwrap_or(Ok(())),
+                answer = self.answers.next() => self.receive(answer)?,
+                queued = queue.recv(), if has_room => match queued {
+                    Some(queued) => self.take(queued),
+                    None => return timeout(self.silence_timeout, self.finish()).await.unwrap_or(Ok(())),
                 },
                 // After all that waits in the queue, so that it goes together.
                 () = ready(()), if has_room && self.gather.is_due() => {
@@ -118,7 +122,7 @@ impl Session {
                 }
                 written = self.writer.write_buf(&mut self.out), if !self.out.is_empty() => note_written(written)?,
                 () = &mut silence, if !self.pending.is_empty() => {
-                    let due = self.quiet_since + self.patience;
+                    let due = self.quiet_since + self.silence_timeout;
                     if Instant::now() >= due {
                         return Err(AskError::NoAgent("it has stopped answering".into()));
                     }
@@ -140,10 +144,10 @@ impl Session {
         self.tally.reports_lost.add(self.gather.end());
         for reply in self.pending.into_values() {
             match reply {
-                Reply::Asker(asker) => drop(asker.send(Err(why.clone()))),
-                Reply::Nobody { calls } | Reply::Gathered { calls } => self.tally.reports_failed.add(calls),
-                Reply::Entry(entry) => entry.leave_page(),
-                Reply::Curious(_) => {}
+                ReplyTo::Caller(caller) => drop(caller.send(Err(why.clone()))),
+                ReplyTo::Nobody { calls } | ReplyTo::Gathered { calls } => self.tally.reports_failed.add(calls),
+                ReplyTo::Locating(entry) => entry.leave_page(),
+                ReplyTo::ReasonCache(_) => {}
             }
         }
     }
@@ -151,7 +155,11 @@ impl Session {
     /// Asks why services refuse calls that did not before.
     fn ask_why(&mut self) {
         for (service, word) in self.gather.refusing() {
-            self.send(Order { request: Request::Query { service }, bound: None, reply: Reply::Curious(word) });
+            self.send(QueuedRequest {
+                request: Request::Query { service },
+                bound: None,
+                reply: ReplyTo::ReasonCache(word),
+            });
         }
     }
 
@@ -162,19 +170,19 @@ impl Session {
                 Request::ReportBatch { entries } => entries.iter().map(|entry| u64::from(entry.repeat)).sum(),
                 _ => 0,
             };
-            self.send(Order { request, bound: None, reply: Reply::Gathered { calls } });
+            self.send(QueuedRequest { request, bound: None, reply: ReplyTo::Gathered { calls } });
         }
     }
 
-    fn take(&mut self, order: Order) {
-        if order.is_abandoned() {
+    fn take(&mut self, queued: QueuedRequest) {
+        if queued.is_abandoned() {
             return;
         }
-        if order.bound.is_some_and(|bound| bound != self.number) {
-            return order.fail(connection_ended(), &self.tally);
+        if queued.bound.is_some_and(|bound| bound != self.number) {
+            return queued.fail(connection_ended(), &self.tally);
         }
-        match order {
-            Order { request: Request::ReportBatch { entries }, reply: Reply::Gathered { .. }, .. } => {
+        match queued {
+            QueuedRequest { request: Request::ReportBatch { entries }, reply: ReplyTo::Gathered { .. }, .. } => {
                 for entry in entries {
                     let calls = u64::from(entry.repeat);
                     if !self.gather.take(entry) {
@@ -182,40 +190,40 @@ impl Session {
                     }
                 }
             }
-            order => {
-                if order.is_flushing() {
+            queued => {
+                if queued.is_flushing() {
                     let requests = self.gather.requests(Instant::now());
                     self.tell(requests);
                 }
-                self.send(order);
+                self.send(queued);
             }
         }
     }
 
-    fn send(&mut self, order: Order) {
+    fn send(&mut self, queued: QueuedRequest) {
         while self.pending.contains_key(&self.next_id) {
             self.next_id = self.next_id.wrapping_add(1);
         }
-        let Some(request) = order.request.spoken_in(self.version) else {
-            if let Reply::Gathered { .. } = order.reply {
+        let Some(request) = queued.request.spoken_in(self.version) else {
+            if let ReplyTo::Gathered { .. } = queued.reply {
                 self.gather.answered();
             }
-            return order.reply.fail(too_old(self.version), &self.tally);
+            return queued.reply.fail(too_old(self.version), &self.tally);
         };
         let frame = RequestFrame { id: self.next_id, request };
         let encoded = ClientCodec::default().encode(&frame, &mut self.out);
         match encoded {
-            Ok(()) => self.expect(frame.id, order.reply),
+            Ok(()) => self.expect(frame.id, queued.reply),
             Err(error) => {
-                if let Reply::Gathered { .. } = order.reply {
+                if let ReplyTo::Gathered { .. } = queued.reply {
                     self.gather.answered();
                 }
-                order.reply.fail(AskError::TooLarge(error.to_string().into()), &self.tally);
+                queued.reply.fail(AskError::TooLarge(error.to_string().into()), &self.tally);
             }
         }
     }
 
-    fn expect(&mut self, id: u32, reply: Reply) {
+    fn expect(&mut self, id: u32, reply: ReplyTo) {
         if self.pending.is_empty() {
             self.quiet_since = Instant::now();
         }
@@ -223,7 +231,7 @@ impl Session {
         self.next_id = id.wrapping_add(1);
     }
 
-    fn hear(&mut self, answer: Option<Result<ResponseFrame, WireError>>) -> Result<(), AskError> {
+    fn receive(&mut self, answer: Option<Result<ResponseFrame, WireError>>) -> Result<(), AskError> {
         let frame = match answer {
             Some(Ok(frame)) => frame,
             Some(Err(WireError::Io(error))) => return Err(AskError::no_agent(&error)),
@@ -237,28 +245,28 @@ impl Session {
         self.has_served = true;
         let is_taken = matches!(frame.response, Response::Reported(_) | Response::Done);
         match reply {
-            Reply::Nobody { calls } => self.tally.reports_failed.add(if is_taken { 0 } else { calls }),
-            Reply::Gathered { calls } => {
+            ReplyTo::Nobody { calls } => self.tally.reports_failed.add(if is_taken { 0 } else { calls }),
+            ReplyTo::Gathered { calls } => {
                 self.gather.answered();
                 self.tally.reports_failed.add(if is_taken { 0 } else { calls });
                 // What was told may have opened a service, and who is refused next will want to know why.
                 self.ask_why();
             }
-            Reply::Curious(word) => {
+            ReplyTo::ReasonCache(word) => {
                 if let Response::Verdict(Verdict::Refused(why)) = frame.response {
                     reasons::learn(word, &why);
                 }
             }
-            Reply::Entry(entry) => {
+            ReplyTo::Locating(entry) => {
                 if let Response::Located(at) = frame.response
-                    && entry.place_at(&at)
+                    && entry.assign_slot(&at)
                 {
                     self.gather.watch(Instant::now(), entry);
                 }
             }
-            Reply::Asker(asker) => {
-                let answer = Answer { connection: self.number, response: frame.response };
-                if let Err(Ok(late)) = asker.send(Ok(answer)) {
+            ReplyTo::Caller(caller) => {
+                let answer = AgentReply { connection: self.number, response: frame.response };
+                if let Err(Ok(late)) = caller.send(Ok(answer)) {
                     self.give_back(&late);
                 }
             }
@@ -266,10 +274,10 @@ impl Session {
         Ok(())
     }
 
-    fn give_back(&mut self, late: &Answer) {
+    fn give_back(&mut self, late: &AgentReply) {
         if let Some(request @ Request::Cancel { .. }) = late.giving_back() {
             self.tally.given_back.one();
-            self.take(Order::telling(request, Some(self.number), 1));
+            self.take(QueuedRequest::one_way(request, Some(self.number), 1));
         }
     }
 
@@ -282,23 +290,23 @@ impl Session {
         self.writer.shutdown().await.map_err(|error| AskError::no_agent(&error))?;
         while !self.pending.is_empty() {
             let answer = self.answers.next().await;
-            self.hear(answer)?;
+            self.receive(answer)?;
         }
         Ok(())
     }
 }
 
 /// A session that is being served. Dropped, it tells what is left, as far as that goes without waiting.
-struct CutOff<'s> {
+struct FlushOnDrop<'s> {
     session: &'s mut Session,
-    queue: &'s mut mpsc::Receiver<Order>,
+    queue: &'s mut mpsc::Receiver<QueuedRequest>,
 }
 
-impl Drop for CutOff<'_> {
+impl Drop for FlushOnDrop<'_> {
     fn drop(&mut self) {
         let Self { session, queue } = self;
-        while let Ok(order) = queue.try_recv() {
-            session.take(order);
+        while let Ok(queued) = queue.try_recv() {
+            session.take(queued);
         }
         let requests = session.gather.requests(Instant::now());
         session.tell(requests);

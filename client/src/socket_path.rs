@@ -5,7 +5,7 @@
 //! it can write, the client the first that answers. The list is a pure function of [`Environment`]; only
 //! [`Environment::of_process`] reads the real one.
 //!
-//! **Invariant:** a place where any user may put a socket is marked [`Place::Shared`]; a client that finds an agent
+//! **Invariant:** a place where any user may put a socket is marked [`SocketLocation::Shared`]; a client that finds an agent
 //! there asks who runs it, since a stranger's agent could refuse every call.
 
 use std::ffi::OsString;
@@ -28,12 +28,14 @@ pub struct Environment {
 
 /// A place for the socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum SocketLocation {
     /// Named by the user, or in a directory that only its owner can write.
     Own(PathBuf),
     /// Under the directory for temporary files, where any user can be first.
     Shared(PathBuf),
 }
+
+pub use SocketLocation as Place;
 
 impl Environment {
     /// The environment of this process.
@@ -51,22 +53,22 @@ impl Environment {
     /// The places in order. An empty variable counts as unset, and so does a relative `$XDG_RUNTIME_DIR`, as its
     /// specification asks.
     #[must_use]
-    pub fn candidates(&self) -> Vec<Place> {
+    pub fn candidates(&self) -> Vec<SocketLocation> {
         if let Some(socket) = self.socket.as_ref().filter(|s| !s.is_empty()) {
-            return vec![Place::Own(socket.into())];
+            return vec![SocketLocation::Own(socket.into())];
         }
         let runtime = self.runtime_dir.as_ref().map(Path::new).filter(|dir| dir.is_absolute());
         let temporary = self.temp_dir.join(format!("breakerd-{}", self.uid)).join(SOCKET_NAME);
         [PathBuf::from(SYSTEM_SOCKET)]
             .into_iter()
             .chain(runtime.map(|dir| dir.join("breakerd").join(SOCKET_NAME)))
-            .map(Place::Own)
-            .chain([Place::Shared(temporary)])
+            .map(SocketLocation::Own)
+            .chain([SocketLocation::Shared(temporary)])
             .collect()
     }
 }
 
-impl Place {
+impl SocketLocation {
     /// Where it is.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -106,9 +108,9 @@ mod tests {
     fn the_places_come_in_order() {
         let environment = Environment { runtime_dir: Some("/run/user/1000".into()), ..bare() };
         let expected = [
-            Place::Own("/run/breakerd/agent.sock".into()),
-            Place::Own("/run/user/1000/breakerd/agent.sock".into()),
-            Place::Shared("/tmp/breakerd-1000/agent.sock".into()),
+            SocketLocation::Own("/run/breakerd/agent.sock".into()),
+            SocketLocation::Own("/run/user/1000/breakerd/agent.sock".into()),
+            SocketLocation::Shared("/tmp/breakerd-1000/agent.sock".into()),
         ];
         assert_eq!(environment.candidates(), expected);
     }
@@ -116,7 +118,7 @@ mod tests {
     #[test]
     fn the_variable_leaves_no_other_place() {
         let environment = Environment { socket: Some("rel.sock".into()), runtime_dir: Some("/x".into()), ..bare() };
-        assert_eq!(environment.candidates(), [Place::Own("rel.sock".into())]);
+        assert_eq!(environment.candidates(), [SocketLocation::Own("rel.sock".into())]);
     }
 
     #[test]

@@ -45,24 +45,24 @@ pub(crate) struct Sums {
 /// The stripes of one service.
 #[derive(Debug, Default)]
 pub(crate) struct Stripes {
-    own: [OnceLock<Box<Stripe>>; SEATS],
+    own: [OnceLock<Box<Stripe>>; STRIPES],
     shared: Stripe,
 }
 
 /// The stripe of the thread that asks.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Here<'s> {
+pub(crate) struct LocalStripe<'s> {
     pub(crate) stripe: &'s Stripe,
     is_own: bool,
 }
 
 impl Stripes {
     #[inline(always)]
-    pub(crate) fn here(&self) -> Here<'_> {
-        let seat = SEAT.try_with(|seat| seat.0).unwrap_or(SEATS);
-        match self.own.get(seat) {
-            Some(own) => Here { stripe: own.get_or_init(Box::default), is_own: true },
-            None => Here { stripe: &self.shared, is_own: false },
+    pub(crate) fn here(&self) -> LocalStripe<'_> {
+        let index = THREAD_INDEX.try_with(|index| index.0).unwrap_or(STRIPES);
+        match self.own.get(index) {
+            Some(own) => LocalStripe { stripe: own.get_or_init(Box::default), is_own: true },
+            None => LocalStripe { stripe: &self.shared, is_own: false },
         }
     }
 
@@ -72,7 +72,7 @@ impl Stripes {
     }
 }
 
-impl Here<'_> {
+impl LocalStripe<'_> {
     /// Adds to a count of this stripe.
     #[inline(always)]
     pub(crate) fn add(self, count: &AtomicU64, by: u64) {
@@ -123,36 +123,36 @@ impl Sums {
     }
 }
 
-/// A thread's number among those that live; [`SEATS`] if all were taken when it first called.
-struct Seat(usize);
+/// A thread's number among those that live; [`STRIPES`] if all were taken when it first called.
+struct ThreadIndex(usize);
 
 thread_local! {
-    static SEAT: Seat = Seat::take();
+    static THREAD_INDEX: ThreadIndex = ThreadIndex::take();
 }
 
 /// A bit for each seat that is taken.
 static TAKEN: AtomicU64 = AtomicU64::new(0);
 
-impl Seat {
+impl ThreadIndex {
     fn take() -> Self {
-        let free = |taken: u64| (taken.trailing_ones() as usize) < SEATS;
-        let sit = |taken: u64| free(taken).then(|| taken | (taken + 1));
+        let free = |taken: u64| (taken.trailing_ones() as usize) < STRIPES;
+        let claim = |taken: u64| free(taken).then(|| taken | (taken + 1));
         // What the one before has counted here is seen before this one counts on.
-        let before = TAKEN.try_update(Ordering::Acquire, Ordering::Relaxed, sit);
-        Self(before.map_or(SEATS, |taken| taken.trailing_ones() as usize))
+        let before = TAKEN.try_update(Ordering::Acquire, Ordering::Relaxed, claim);
+        Self(before.map_or(STRIPES, |taken| taken.trailing_ones() as usize))
     }
 }
 
-impl Drop for Seat {
+impl Drop for ThreadIndex {
     fn drop(&mut self) {
-        if self.0 < SEATS {
+        if self.0 < STRIPES {
             TAKEN.fetch_and(!(1 << self.0), Ordering::Release);
         }
     }
 }
 
 /// Threads with a stripe of their own: more than call at once in most processes, and half a kilobyte for each service.
-const SEATS: usize = 32;
+const STRIPES: usize = 32;
 
 #[cfg(test)]
 mod tests {
@@ -174,10 +174,10 @@ mod tests {
                     }
                 }
             };
-            let threads: Vec<_> = (0..2 * SEATS).map(|_| thread::spawn(count(Arc::clone(&stripes)))).collect();
+            let threads: Vec<_> = (0..2 * STRIPES).map(|_| thread::spawn(count(Arc::clone(&stripes)))).collect();
             threads.into_iter().for_each(|thread| thread.join().unwrap());
         }
-        let calls = 3 * 2 * SEATS as u64 * 1_000;
+        let calls = 3 * 2 * STRIPES as u64 * 1_000;
         let sums = stripes.sums();
         assert_eq!((sums.granted, sums.fast_nanos), (calls, 7 * calls));
         assert_eq!(sums.since(sums), Sums::default());
@@ -185,8 +185,8 @@ mod tests {
 
     #[test]
     fn a_seat_is_free_again_when_its_thread_has_ended() {
-        let seat = || thread::spawn(|| SEAT.with(|seat| seat.0)).join().unwrap();
+        let index = || thread::spawn(|| THREAD_INDEX.with(|index| index.0)).join().unwrap();
         // Others sit down and get up meanwhile; far fewer than these.
-        assert!((0..10 * SEATS).all(|_| seat() < SEATS));
+        assert!((0..10 * STRIPES).all(|_| index() < STRIPES));
     }
 }

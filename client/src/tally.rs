@@ -37,25 +37,25 @@ pub struct Counters {
 
 /// The live counts.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
-    pub(crate) granted: Count,
-    pub(crate) rejected: Count,
-    pub(crate) unguarded: Count,
-    pub(crate) late: Count,
-    pub(crate) given_back: Count,
-    pub(crate) reports_lost: Count,
-    pub(crate) reports_failed: Count,
-    pub(crate) connections: Count,
-    pub(crate) connects_failed: Count,
-    pub(crate) protocol_errors: Count,
-    pub(crate) pages_unread: Count,
+pub(crate) struct LiveCounters {
+    pub(crate) granted: RelaxedCounter,
+    pub(crate) rejected: RelaxedCounter,
+    pub(crate) unguarded: RelaxedCounter,
+    pub(crate) late: RelaxedCounter,
+    pub(crate) given_back: RelaxedCounter,
+    pub(crate) reports_lost: RelaxedCounter,
+    pub(crate) reports_failed: RelaxedCounter,
+    pub(crate) connections: RelaxedCounter,
+    pub(crate) connects_failed: RelaxedCounter,
+    pub(crate) protocol_errors: RelaxedCounter,
+    pub(crate) pages_unread: RelaxedCounter,
 }
 
 /// One count. Relaxed: the counts are read by people, nothing is ordered by them.
 #[derive(Debug, Default)]
-pub(crate) struct Count(AtomicU64);
+pub(crate) struct RelaxedCounter(AtomicU64);
 
-impl Tally {
+impl LiveCounters {
     /// All but what went by the page, which is counted elsewhere.
     pub(crate) fn read(&self) -> Counters {
         Counters {
@@ -75,7 +75,7 @@ impl Tally {
     }
 }
 
-impl Count {
+impl RelaxedCounter {
     pub(crate) fn one(&self) {
         self.add(1);
     }

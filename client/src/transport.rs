@@ -19,7 +19,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest, Re
 use tokio::net::UnixStream;
 
 use crate::error::AskError;
-use crate::socket_path::{Environment, Place, is_ours};
+use crate::socket_path::{Environment, SocketLocation, is_ours};
 use crate::wire::{Greeting, HELLO_LEN, VERSIONS};
 
 /// A byte stream to an agent. What is written to it must go out without a flush.
@@ -27,10 +27,10 @@ pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-type Opening = Pin<Box<dyn Future<Output = io::Result<Line>> + Send>>;
+type Connecting = Pin<Box<dyn Future<Output = io::Result<AgentStream>> + Send>>;
 
 /// A stream that was opened.
-pub(crate) enum Line {
+pub(crate) enum AgentStream {
     /// Our own connection: what is handed over on it is taken.
     Unix(UnixStream),
     /// Anything else, which carries bytes.
@@ -39,7 +39,7 @@ pub(crate) enum Line {
 
 /// A stream on which the agent has said hello.
 pub(crate) struct Welcomed {
-    pub(crate) line: Line,
+    pub(crate) line: AgentStream,
     /// The version of the protocol that both sides speak.
     pub(crate) version: u16,
     /// The agent's page, if it has handed one over.
@@ -49,7 +49,7 @@ pub(crate) struct Welcomed {
 /// Opens streams to the agent.
 #[derive(Clone)]
 pub struct Connector {
-    open: Arc<dyn Fn() -> Opening + Send + Sync>,
+    open: Arc<dyn Fn() -> Connecting + Send + Sync>,
     /// Which service this process is.
     service: Option<Arc<str>>,
 }
@@ -68,9 +68,9 @@ impl Connector {
         Fut: Future<Output = io::Result<S>> + Send + 'static,
         S: Stream + 'static,
     {
-        let open = Arc::new(move || -> Opening {
+        let open = Arc::new(move || -> Connecting {
             let opening = open();
-            Box::pin(async move { opening.await.map(|stream| Line::Other(Box::new(stream))) })
+            Box::pin(async move { opening.await.map(|stream| AgentStream::Other(Box::new(stream))) })
         });
         Self { open, service: None }
     }
@@ -89,7 +89,7 @@ impl Connector {
     /// The socket at one path.
     #[must_use]
     pub fn path(path: &Path) -> Self {
-        Self::places(vec![Place::Own(path.to_owned())], u32::MAX)
+        Self::places(vec![SocketLocation::Own(path.to_owned())], u32::MAX)
     }
 
     /// The first of the places named by `environment` where an agent answers.
@@ -107,11 +107,11 @@ impl Connector {
         })
     }
 
-    fn places(places: Vec<Place>, uid: u32) -> Self {
-        let places: Arc<[Place]> = places.into();
-        let open = Arc::new(move || -> Opening {
+    fn places(places: Vec<SocketLocation>, uid: u32) -> Self {
+        let places: Arc<[SocketLocation]> = places.into();
+        let open = Arc::new(move || -> Connecting {
             let answering = first_that_answers(Arc::clone(&places), uid);
-            Box::pin(async move { answering.await.map(Line::Unix) })
+            Box::pin(async move { answering.await.map(AgentStream::Unix) })
         });
         let service = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
         Self { open, service: service.map(Into::into) }
@@ -139,12 +139,12 @@ impl Connector {
 }
 
 /// A full agent may have said so and closed before our hello got through, so a failed write alone ends nothing.
-async fn exchange_hellos(line: &mut Line) -> io::Result<([u8; HELLO_LEN], Option<OwnedFd>)> {
+async fn exchange_hellos(line: &mut AgentStream) -> io::Result<([u8; HELLO_LEN], Option<OwnedFd>)> {
     let written = line.write_all(&VERSIONS.to_hello()).await;
     let mut answer = [0; HELLO_LEN];
     let read = match line {
-        Line::Unix(stream) => read_with_page(stream, &mut answer).await,
-        Line::Other(stream) => stream.read_exact(&mut answer).await.map(|_| None),
+        AgentStream::Unix(stream) => read_with_page(stream, &mut answer).await,
+        AgentStream::Other(stream) => stream.read_exact(&mut answer).await.map(|_| None),
     };
     match read {
         Ok(page) => Ok((answer, page)),
@@ -177,7 +177,7 @@ fn receive(stream: &UnixStream, into: &mut [u8]) -> io::Result<(usize, Option<Ow
     Ok((got.bytes, handed_over))
 }
 
-impl AsyncRead for Line {
+impl AsyncRead for AgentStream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Unix(stream) => Pin::new(stream).poll_read(context, into),
@@ -186,7 +186,7 @@ impl AsyncRead for Line {
     }
 }
 
-impl AsyncWrite for Line {
+impl AsyncWrite for AgentStream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Unix(stream) => Pin::new(stream).poll_write(context, bytes),
@@ -209,7 +209,7 @@ impl AsyncWrite for Line {
     }
 }
 
-async fn first_that_answers(places: Arc<[Place]>, uid: u32) -> io::Result<UnixStream> {
+async fn first_that_answers(places: Arc<[SocketLocation]>, uid: u32) -> io::Result<UnixStream> {
     let mut failures = Vec::new();
     for place in places.iter() {
         match connect(place, uid).await {
@@ -220,9 +220,9 @@ async fn first_that_answers(places: Arc<[Place]>, uid: u32) -> io::Result<UnixSt
     Err(all_failed(&failures))
 }
 
-async fn connect(place: &Place, uid: u32) -> io::Result<UnixStream> {
+async fn connect(place: &SocketLocation, uid: u32) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(place.path()).await?;
-    if let Place::Shared(path) = place {
+    if let SocketLocation::Shared(path) = place {
         let owner = stream.peer_cred()?.uid();
         if owner != uid && owner != ROOT {
             let stranger = format!("its agent is run by uid {owner}, neither this user nor root");

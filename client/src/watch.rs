@@ -12,12 +12,12 @@ use tokio_util::codec::Framed;
 
 use crate::error::AskError;
 use crate::session::connection_ended;
-use crate::transport::{Connector, Line};
+use crate::transport::{AgentStream, Connector};
 use crate::wire::{ClientCodec, Event, Request, RequestFrame, Response, ResponseFrame, WireError};
 
 /// A stream of events. It ends after its first error, such as the agent going away.
 pub struct Watch {
-    frames: Framed<Line, ClientCodec>,
+    frames: Framed<AgentStream, ClientCodec>,
     has_ended: bool,
 }
 

@@ -12,7 +12,7 @@ pub(crate) fn weave(successes: Vec<BatchEntry>, failures: Vec<BatchEntry>) -> Ve
     let (good, bad) = (calls(&successes), calls(&failures));
     let rows = good.min(bad).clamp(1, ROWS_MAX);
     let mut woven = Vec::new();
-    let (mut successes, mut failures) = (Heap::new(successes), Heap::new(failures));
+    let (mut successes, mut failures) = (Remaining::new(successes), Remaining::new(failures));
     for row in 0..rows {
         let part = |calls: u64| calls * (row + 1) / rows - calls * row / rows;
         successes.deal(part(good), &mut woven);
@@ -22,12 +22,12 @@ pub(crate) fn weave(successes: Vec<BatchEntry>, failures: Vec<BatchEntry>) -> Ve
 }
 
 /// Calls to be dealt out in their order.
-struct Heap {
+struct Remaining {
     entries: std::vec::IntoIter<BatchEntry>,
     top: Option<BatchEntry>,
 }
 
-impl Heap {
+impl Remaining {
     fn new(entries: Vec<BatchEntry>) -> Self {
         Self { entries: entries.into_iter(), top: None }
     }

@@ -31,7 +31,7 @@ struct Month {
 
 /// All months, summed up by what their policy was.
 #[derive(Debug, Default)]
-pub struct Worth {
+pub struct AdviceResults {
     rows: Vec<(Mode, &'static str, Month)>,
     /// Runs that died, and of what.
     pub died: Vec<(Request, String)>,
@@ -44,7 +44,7 @@ pub fn advice(Remembered { service, past, incidents }: &Remembered) -> Option<&'
     best(&Config::default(), &name, &calls, |_| true).map(|(_, policy)| policy)
 }
 
-impl Worth {
+impl AdviceResults {
     /// Lives through the months of these seeds.
     pub fn of(seeds: &Seeds, jobs: NonZeroUsize, runner: &Runner<'_>, progress: &mut dyn FnMut(usize, usize)) -> Self {
         let request = |(mode, seed, policy): (Mode, u64, &str)| Request {
@@ -102,7 +102,7 @@ impl Month {
     }
 }
 
-impl fmt::Display for Worth {
+impl fmt::Display for AdviceResults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table = Table::new(&["POLICY", "MODE", "UNSERVED", "FAILED", "FALSE OPENS"]);
         for (mode, name, Month { unserved, failed, false_opens }) in &self.rows {
@@ -130,7 +130,7 @@ mod tests {
             Outcome { metrics, advised, ..Outcome::default() }
         };
         let runner = |request: &Request| Ok(outcome(&request.sets[0].value));
-        let worth = Worth::of(&Seeds::up_to(2), NonZeroUsize::MIN, &runner, &mut |_, _| {});
+        let worth = AdviceResults::of(&Seeds::up_to(2), NonZeroUsize::MIN, &runner, &mut |_, _| {});
         let unserved: Vec<f64> = worth.rows.iter().map(|(_, _, month)| month.unserved).collect();
         let of = |policy: &str| 2.0 * [500.0, 400.0, 300.0][policy.len() % 3];
         let expected = [of(POLICIES[0]), of(POLICIES[1]), 600.0];

@@ -24,15 +24,15 @@ pub(crate) enum Verb {
     /// List the scenarios that come with the program
     List,
     /// Run one scenario once; the same arguments give the same run, to the byte
-    Run(RunWords),
+    Run(RunArgs),
     /// Run many seeds of a scenario, or of all, each in a process of its own; 1 % of them twice
-    Sweep(SweepWords),
+    Sweep(SweepArgs),
     /// Run the same seeds in each mode and show them side by side
-    Compare(CompareWords),
+    Compare(CompareArgs),
     /// Switch each guard off in turn; the simulator must catch each of them
-    Mutants(MutantsWords),
+    Mutants(MutantsArgs),
     /// Live through the incidents of a month with each policy that agents may advise, and show what the advised one is worth
-    Advice(AdviceWords),
+    Advice(AdviceArgs),
     /// Compare when breakers trip, the agent's beside the defaults of others, on the same calls
     Detectors {
         /// For people, or a JSON document a line
@@ -43,18 +43,18 @@ pub(crate) enum Verb {
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_HELP)]
-pub(crate) struct RunWords {
+pub(crate) struct RunArgs {
     /// A built-in scenario, or a file (with a / or .yaml)
     #[arg(value_name = "SCENARIO|FILE", value_parser = Source::named)]
     scenario: Source,
     #[command(flatten)]
-    cluster: ClusterWords,
+    cluster: ClusterArgs,
     /// Where all chance comes from, 0 to 18446744073709551615
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
     /// How hosts decide: as shipped, each alone, in fixed steps of recovery, or knowing the capacity
-    #[arg(long, value_enum, default_value_t = ModeWord::Gossip)]
-    mode: ModeWord,
+    #[arg(long, value_enum, default_value_t = ModeArg::Gossip)]
+    mode: ModeArg,
     /// For people, or one JSON document
     #[arg(long, value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
@@ -72,13 +72,13 @@ pub(crate) struct RunWords {
 
 /// The cluster of a run, and what else is changed of the scenario.
 #[derive(Clone, Debug, Args)]
-struct ClusterWords {
+struct ClusterArgs {
     /// As many hosts (1 to 1000) instead of the scenario's, zones in proportion
     #[arg(long, value_name = "N", value_parser = hosts)]
     hosts: Option<usize>,
     /// The network: turmoil (up to 50 hosts) or memory; turmoil where it can
     #[arg(long, value_enum)]
-    fabric: Option<FabricWord>,
+    fabric: Option<FabricArg>,
     /// Another value of any key of the scenario (agent.gossip.interval=1s, faults.0.at=5s), or a guard (guards.quorum=off)
     #[arg(long = "set", value_name = "PATH=VALUE", allow_hyphen_values = true)]
     sets: Vec<Set>,
@@ -86,7 +86,7 @@ struct ClusterWords {
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_HELP)]
-pub(crate) struct SweepWords {
+pub(crate) struct SweepArgs {
     /// A built-in scenario, a file (with a / or .yaml), or all built-in scenarios
     #[arg(value_name = "SCENARIO|FILE|all", value_parser = Which::named)]
     scenario: Which,
@@ -94,17 +94,17 @@ pub(crate) struct SweepWords {
     #[arg(long, value_name = "A..B")]
     seeds: Seeds,
     /// How hosts decide
-    #[arg(long, value_enum, default_value_t = ModeWord::Gossip)]
-    mode: ModeWord,
+    #[arg(long, value_enum, default_value_t = ModeArg::Gossip)]
+    mode: ModeArg,
     #[command(flatten)]
-    cluster: ClusterWords,
+    cluster: ClusterArgs,
     #[command(flatten)]
-    pub(crate) many: ManyWords,
+    pub(crate) many: BatchArgs,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_HELP)]
-pub(crate) struct CompareWords {
+pub(crate) struct CompareArgs {
     /// A built-in scenario, or a file (with a / or .yaml)
     #[arg(value_name = "SCENARIO|FILE", value_parser = Source::named)]
     scenario: Source,
@@ -115,14 +115,14 @@ pub(crate) struct CompareWords {
     #[arg(long, value_name = "N")]
     pub(crate) others: Option<NonZeroUsize>,
     #[command(flatten)]
-    cluster: ClusterWords,
+    cluster: ClusterArgs,
     #[command(flatten)]
-    pub(crate) many: ManyWords,
+    pub(crate) many: BatchArgs,
 }
 
 /// How many runs are done.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct ManyWords {
+pub(crate) struct BatchArgs {
     /// As many runs at a time (1 to 1024) instead of one a core
     #[arg(long, value_name = "J", value_parser = jobs)]
     jobs: Option<NonZeroUsize>,
@@ -136,7 +136,7 @@ pub(crate) struct ManyWords {
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_HELP)]
-pub(crate) struct MutantsWords {
+pub(crate) struct MutantsArgs {
     /// Seeds 1 to K; A..B means A to B, both included
     #[arg(long, value_name = "K", default_value_t = Seeds::up_to(MUTANT_SEEDS))]
     pub(crate) seeds: Seeds,
@@ -147,7 +147,7 @@ pub(crate) struct MutantsWords {
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_HELP)]
-pub(crate) struct AdviceWords {
+pub(crate) struct AdviceArgs {
     /// A month a seed: seeds 1 to K; A..B means A to B, both included
     #[arg(long, value_name = "K", default_value_t = Seeds::up_to(MONTHS))]
     pub(crate) seeds: Seeds,
@@ -163,7 +163,7 @@ pub(crate) enum Format {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum ModeWord {
+enum ModeArg {
     Gossip,
     Local,
     Steps,
@@ -172,7 +172,7 @@ enum ModeWord {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum FabricWord {
+enum FabricArg {
     Turmoil,
     Memory,
 }
@@ -184,14 +184,14 @@ enum Which {
     One(Source),
 }
 
-impl RunWords {
+impl RunArgs {
     /// The run they name.
     pub(crate) fn request(&self) -> Request {
         self.cluster.request(self.scenario.clone(), self.mode.into(), self.seed)
     }
 }
 
-impl SweepWords {
+impl SweepArgs {
     /// The runs they name: all seeds of one scenario after the other.
     pub(crate) fn requests(&self) -> Vec<Request> {
         let sources = match &self.scenario {
@@ -205,7 +205,7 @@ impl SweepWords {
     }
 }
 
-impl CompareWords {
+impl CompareArgs {
     /// A run a seed.
     pub(crate) fn requests(&self) -> Vec<Request> {
         let of = |seed| self.cluster.request(self.scenario.clone(), Mode::Gossip, seed);
@@ -213,26 +213,26 @@ impl CompareWords {
     }
 }
 
-impl ClusterWords {
+impl ClusterArgs {
     fn request(&self, scenario: Source, mode: Mode, seed: u64) -> Request {
         let fabric = self.fabric.map(FabricKind::from);
         Request { scenario, hosts: self.hosts, seed, mode, fabric, sets: self.sets.clone() }
     }
 }
 
-impl ManyWords {
+impl BatchArgs {
     pub(crate) fn jobs(&self) -> NonZeroUsize {
         jobs_or_cores(self.jobs)
     }
 }
 
-impl AdviceWords {
+impl AdviceArgs {
     pub(crate) fn jobs(&self) -> NonZeroUsize {
         jobs_or_cores(self.jobs)
     }
 }
 
-impl MutantsWords {
+impl MutantsArgs {
     pub(crate) fn jobs(&self) -> NonZeroUsize {
         jobs_or_cores(self.jobs)
     }
@@ -244,23 +244,23 @@ impl Which {
     }
 }
 
-impl From<ModeWord> for Mode {
-    fn from(word: ModeWord) -> Self {
+impl From<ModeArg> for Mode {
+    fn from(word: ModeArg) -> Self {
         match word {
-            ModeWord::Gossip => Self::Gossip,
-            ModeWord::Local => Self::Local,
-            ModeWord::Steps => Self::Steps,
-            ModeWord::Oracle => Self::Oracle,
-            ModeWord::Unguarded => Self::Unguarded,
+            ModeArg::Gossip => Self::Gossip,
+            ModeArg::Local => Self::Local,
+            ModeArg::Steps => Self::Steps,
+            ModeArg::Oracle => Self::Oracle,
+            ModeArg::Unguarded => Self::Unguarded,
         }
     }
 }
 
-impl From<FabricWord> for FabricKind {
-    fn from(word: FabricWord) -> Self {
+impl From<FabricArg> for FabricKind {
+    fn from(word: FabricArg) -> Self {
         match word {
-            FabricWord::Turmoil => Self::Turmoil,
-            FabricWord::Memory => Self::Memory,
+            FabricArg::Turmoil => Self::Turmoil,
+            FabricArg::Memory => Self::Memory,
         }
     }
 }

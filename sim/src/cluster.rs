@@ -16,9 +16,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::fabric::{self, Clocks, Ended, Fabric, Machine, Traffic, host_name};
-use crate::host::{AgentSetup, Around, Host, Setup};
+use crate::host::{AgentSetup, Host, HostContext, Setup};
 use crate::news::News;
-use crate::plan::{Endpoint, Mode, Run, Scenario, What};
+use crate::plan::{Endpoint, FaultKind, Mode, Run, Scenario};
 use crate::trace::Recorder;
 use crate::world::World;
 
@@ -39,7 +39,7 @@ impl Cluster {
     pub fn new(run: &Run, recorder: &Recorder, world: &World) -> Result<Self, Box<dyn Error>> {
         let scenario = &run.scenario;
         let mut rng = StdRng::seed_from_u64(run.seed);
-        let pauses = scenario.faults.iter().any(|fault| matches!(fault.what, What::Pause { .. }));
+        let pauses = scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Pause { .. }));
         let plan = fabric::Plan {
             kind: run.fabric,
             seed: rng.random(),
@@ -54,7 +54,7 @@ impl Cluster {
         let services = scenario.services.keys().cloned();
         let addresses = services.map(|name| (name.clone(), fabric.port(&Endpoint::Service(name)).calls_address()));
         let news = News::default();
-        let around = Around {
+        let around = HostContext {
             clock: fabric.clock().clone(),
             world: world.clone(),
             news: news.clone(),

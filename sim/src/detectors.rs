@@ -30,7 +30,7 @@ pub struct Service {
 /// What befalls a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Trouble {
+pub enum Degradation {
     /// So many calls of a hundred fail.
     Fails(u32),
     /// More and more fail, all of them after ten minutes.
@@ -54,14 +54,14 @@ pub enum Days {
 pub struct Row {
     pub service: Service,
     /// What befell it.
-    pub trouble: Trouble,
+    pub trouble: Degradation,
     /// In the order of the titles.
-    pub found: Vec<Found>,
+    pub found: Vec<RuleScore>,
 }
 
 /// How a rule did.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub struct Found {
+pub struct RuleScore {
     pub rule: &'static str,
     /// Failed calls until it trips, on average; `null` if it did not trip once.
     pub failed: Option<f64>,
@@ -87,13 +87,13 @@ impl Service {
 
     /// Has every rule judge it, in all troubles that are clearly more than usual.
     pub fn play(self) -> Vec<Row> {
-        let troubles = [Trouble::Fails(20), Trouble::Fails(50), Trouble::Fails(100), Trouble::Creeps];
+        let troubles = [Degradation::Fails(20), Degradation::Fails(50), Degradation::Fails(100), Degradation::Creeps];
         let worst = if self.days == Days::BadNights { BAD_NIGHT } else { self.usual };
-        let is_more = |trouble: &Trouble| !matches!(trouble, Trouble::Fails(failing) if *failing < worst + 15);
+        let is_more = |trouble: &Degradation| !matches!(trouble, Degradation::Fails(failing) if *failing < worst + 15);
         let mut rows: Vec<Row> =
             troubles.into_iter().filter(is_more).map(|trouble| Row { service: self, trouble, found: vec![] }).collect();
         for (name, mut rule) in Rule::all() {
-            let mut calls = Calls {
+            let mut calls = CallGenerator {
                 service: self,
                 now: MonoTime::START,
                 rng: StdRng::seed_from_u64(7),
@@ -109,7 +109,7 @@ impl Service {
                 rule.most_in_a_row().map_or(0.0, |most| (f64::from(self.usual) / 100.0).powi(most) * a_month);
             for row in &mut rows {
                 let (failed, seconds) = calls.troubles(&rule, row.trouble);
-                row.found.push(Found { rule: name, failed, seconds, false_trips: counted.max(in_a_row) });
+                row.found.push(RuleScore { rule: name, failed, seconds, false_trips: counted.max(in_a_row) });
             }
         }
         rows
@@ -117,7 +117,7 @@ impl Service {
 }
 
 /// The calls to a service.
-struct Calls {
+struct CallGenerator {
     service: Service,
     now: MonoTime,
     rng: StdRng,
@@ -126,7 +126,7 @@ struct Calls {
     next_burst: MonoTime,
 }
 
-impl Calls {
+impl CallGenerator {
     fn is_night(&self) -> bool {
         self.now.as_nanos() / HALF_A_DAY.as_nanos() as u64 % 2 == 1
     }
@@ -174,7 +174,7 @@ impl Calls {
     }
 
     /// After how many failed calls a rule trips, and how long that takes, on average.
-    fn troubles(&mut self, rule: &Rule, trouble: Trouble) -> (Option<f64>, f64) {
+    fn troubles(&mut self, rule: &Rule, trouble: Degradation) -> (Option<f64>, f64) {
         let (mut failed, mut lasted) = (Some(0), Duration::ZERO);
         for _ in 0..TROUBLES {
             let mut rule = rule.clone();
@@ -187,22 +187,22 @@ impl Calls {
         (failed.map(|failed| f64::from(failed) / f64::from(TROUBLES)), lasted.as_secs_f64() / f64::from(TROUBLES))
     }
 
-    fn trouble(&mut self, rule: &mut Rule, trouble: Trouble) -> (Option<u32>, Duration) {
+    fn trouble(&mut self, rule: &mut Rule, trouble: Degradation) -> (Option<u32>, Duration) {
         let (began, mut failed) = (self.now, 0);
         loop {
             self.pass();
             let lasts = self.now.since(began);
             let usual = self.usual_percent();
             let failing = match trouble {
-                Trouble::Fails(failing) => failing.into(),
-                Trouble::Creeps => usual + (100.0 - usual) * (lasts.as_secs_f64() / CREEPS.as_secs_f64()).min(1.0),
+                Degradation::Fails(failing) => failing.into(),
+                Degradation::Creeps => usual + (100.0 - usual) * (lasts.as_secs_f64() / CREEPS.as_secs_f64()).min(1.0),
             };
             let fails = self.fails(failing);
             failed += u32::from(fails);
             if rule.trips(self.now, fails, &mut self.rng) {
                 return (Some(failed), lasts);
             }
-            if failed > FAILED_MAX && (trouble != Trouble::Creeps || lasts > CREEPS) {
+            if failed > FAILED_MAX && (trouble != Degradation::Creeps || lasts > CREEPS) {
                 return (None, lasts);
             }
         }
@@ -225,8 +225,8 @@ impl fmt::Display for Row {
             Days::BadNights => ", 15 % at night",
         };
         let then = match self.trouble {
-            Trouble::Fails(failing) => format!("{failing} %"),
-            Trouble::Creeps => "more and more".to_owned(),
+            Degradation::Fails(failing) => format!("{failing} %"),
+            Degradation::Creeps => "more and more".to_owned(),
         };
         write!(f, "{:<34}", format!("{rate}, {usual} %{days}, {then}"))?;
         for found in &self.found {
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn rules_need_as_many_failures_as_they_count() {
         let service = Service { rate: 1, usual: 0, days: Days::Even };
-        let mut calls = Calls {
+        let mut calls = CallGenerator {
             service,
             now: MonoTime::START,
             rng: StdRng::seed_from_u64(7),
@@ -276,7 +276,7 @@ mod tests {
         };
         let needed = Rule::all().map(|(name, mut rule)| {
             assert_eq!(calls.usual_times(&mut rule, 10_000), 0, "{name}");
-            (name, calls.troubles(&rule, Trouble::Fails(100)).0)
+            (name, calls.troubles(&rule, Degradation::Fails(100)).0)
         });
         assert_eq!(needed[0], ("adaptive", Some(3.0)));
         assert_eq!(needed[1], ("fixed", Some(10.0)));

@@ -14,12 +14,12 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::fabric::{STEP, Traffic};
 use crate::faults::{self, Act, HostAct, Timeline};
-use crate::host::PastLife;
+use crate::host::PastIncarnation;
 use crate::outcome::{FaultOutcome, InvariantOutcome, Outcome};
 use crate::plan::Run;
 use crate::scenario::{Broken, Failure};
 use crate::trace::Recorder;
-use crate::world::{Findings, Lives, NetworkFacts, Turn, World};
+use crate::world::{Findings, HostChange, NetworkFacts, Turn, World};
 
 /// Makes a run. `progress` is told the simulated time after every step.
 ///
@@ -150,8 +150,8 @@ impl<'a> Engine<'a> {
             HostAct::Crash => {
                 let was_up = fabric.is_up(number);
                 fabric.crash(number);
-                host.end_life();
-                world.host_lives(number, now, Lives::Crashed);
+                host.end_incarnation();
+                world.host_changed(number, now, HostChange::Crashed);
                 was_up
             }
             HostAct::Start => {
@@ -164,13 +164,13 @@ impl<'a> Engine<'a> {
                 // That it can be paused was looked at before anything began.
                 let is_paused = fabric.is_up(number) && fabric.pause(number).is_ok();
                 if is_paused {
-                    world.host_lives(number, now, Lives::Paused);
+                    world.host_changed(number, now, HostChange::Paused);
                 }
                 is_paused
             }
             HostAct::Resume => {
                 if fabric.resume(number) {
-                    world.host_lives(number, now, Lives::Resumed);
+                    world.host_changed(number, now, HostChange::Resumed);
                 }
                 false
             }
@@ -208,7 +208,7 @@ impl<'a> Engine<'a> {
         }
         self.cluster.hosts.iter().for_each(|host| host.ask_counters());
         self.step()?;
-        self.cluster.hosts.iter().for_each(|host| host.end_life());
+        self.cluster.hosts.iter().for_each(|host| host.end_incarnation());
         Ok(())
     }
 
@@ -217,7 +217,7 @@ impl<'a> Engine<'a> {
         let hosts = self.run.scenario.hosts().max(1);
         let (cost, seconds) = self.meter.rest(self.cluster.fabric.elapsed(), self.cluster.traffic());
         let per_host_s = |count: u64| count as f64 / hosts as f64 / seconds;
-        let lives: Vec<PastLife> = self.cluster.hosts.iter().flat_map(|host| host.past_lives()).collect();
+        let lives: Vec<PastIncarnation> = self.cluster.hosts.iter().flat_map(|host| host.past_incarnations()).collect();
         let mut counters: BTreeMap<String, u64> = BTreeMap::new();
         for (name, count) in lives.iter().flat_map(|life| &life.counters) {
             let sum = counters.entry(name.clone()).or_default();

@@ -30,13 +30,13 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use self::medium::{Ear, Medium};
+use self::medium::{Medium, SocketId};
 pub use self::memory::Clocks;
 use self::memory::Memory;
-use self::network::{Network, Plane, Seat};
+use self::network::{EndpointId, Network, Plane};
 use self::under_turmoil::Turmoil;
 pub use crate::plan::FabricKind;
-use crate::plan::{Endpoint, Link, What};
+use crate::plan::{Endpoint, FaultKind, Link};
 use crate::trace::Recorder;
 
 /// What software of a machine ends with.
@@ -105,25 +105,25 @@ impl Fabric {
         let host_ips: Vec<_> = (0..plan.hosts).map(|host| ip(host, &host_name(host))).collect();
         let services_ip = ip(plan.hosts, SERVICES);
 
-        let (mut seats, mut addresses, mut names) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        let (mut endpoint_ids, mut addresses, mut names) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         for (host, ip) in host_ips.into_iter().enumerate() {
-            let seat = Seat(seats.len());
-            seats.insert(Endpoint::Host(host), seat);
-            addresses.insert(Ear { seat, plane: Plane::Gossip }, SocketAddr::new(ip, GOSSIP_PORT));
-            addresses.insert(Ear { seat, plane: Plane::Calls }, SocketAddr::new(ip, CALLS_PORT));
+            let seat = EndpointId(endpoint_ids.len());
+            endpoint_ids.insert(Endpoint::Host(host), seat);
+            addresses.insert(SocketId { seat, plane: Plane::Gossip }, SocketAddr::new(ip, GOSSIP_PORT));
+            addresses.insert(SocketId { seat, plane: Plane::Calls }, SocketAddr::new(ip, CALLS_PORT));
             names.push((Endpoint::Host(host), host_name(host)));
         }
         for (port, service) in (CALLS_PORT..).zip(&plan.services) {
-            let seat = Seat(seats.len());
-            seats.insert(Endpoint::Service((*service).to_owned()), seat);
-            addresses.insert(Ear { seat, plane: Plane::Calls }, SocketAddr::new(services_ip, port));
+            let seat = EndpointId(endpoint_ids.len());
+            endpoint_ids.insert(Endpoint::Service((*service).to_owned()), seat);
+            addresses.insert(SocketId { seat, plane: Plane::Calls }, SocketAddr::new(services_ip, port));
             names.push((Endpoint::Service((*service).to_owned()), (*service).to_owned()));
         }
         let seeds: Vec<_> = names.iter().map(|_| rng.random()).collect();
-        let network = Network::new(plan.link, seats.clone());
+        let network = Network::new(plan.link, endpoint_ids.clone());
         let medium = Arc::new(Medium::new(plan.kind, Clock::default(), network, addresses, &seeds));
         let port = |(place, name): (Endpoint, String)| {
-            let port = Port::new(&name, seats[&place], Arc::clone(&medium), recorder.clone());
+            let port = Port::new(&name, endpoint_ids[&place], Arc::clone(&medium), recorder.clone());
             (place, Arc::new(port))
         };
         let ports = names.into_iter().map(port).collect();
@@ -169,14 +169,14 @@ impl Fabric {
                     (Machine::Services, Endpoint::Service(_)) => true,
                     (Machine::Host(_), Endpoint::Service(_)) | (Machine::Services, Endpoint::Host(_)) => false,
                 };
-                let ears = self.ports.iter().filter(|(place, _)| here(place)).flat_map(|(place, port)| {
+                let socket_ids = self.ports.iter().filter(|(place, _)| here(place)).flat_map(|(place, port)| {
                     let planes: &[Plane] = match place {
                         Endpoint::Host(_) => &[Plane::Gossip, Plane::Calls],
                         Endpoint::Service(_) => &[Plane::Calls],
                     };
-                    planes.iter().map(|plane| port.ear(*plane))
+                    planes.iter().map(|plane| port.socket_id(*plane))
                 });
-                turmoil.add(&machine.name(), ears.collect(), software);
+                turmoil.add(&machine.name(), socket_ids.collect(), software);
             }
         }
     }
@@ -228,7 +228,7 @@ impl Fabric {
     }
 
     /// A fault of the network begins, under a number of its own; whether it is one of the network.
-    pub fn begin_fault(&self, index: usize, what: &What) -> bool {
+    pub fn begin_fault(&self, index: usize, what: &FaultKind) -> bool {
         let is_ours = self.medium.network(|network| network.begin(index, what));
         // Sockets that wait are to fail.
         self.medium.wake_all();

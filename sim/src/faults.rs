@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::fabric::STEP;
-use crate::plan::{FabricKind, Fault, Run, What};
+use crate::plan::{FabricKind, Fault, FaultKind, Run};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
@@ -61,7 +61,7 @@ pub enum Impossible {
 /// Whether a run can be made at all.
 pub fn check(run: &Run) -> Result<(), Impossible> {
     let (hosts, most) = (run.scenario.hosts(), hosts_max(run.fabric));
-    let pauses = run.scenario.faults.iter().any(|fault| matches!(fault.what, What::Pause { .. }));
+    let pauses = run.scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Pause { .. }));
     match run.fabric {
         _ if hosts > most => Err(Impossible::TooManyHosts { hosts, most }),
         FabricKind::Turmoil if pauses => Err(Impossible::PauseUnderTurmoil),
@@ -98,7 +98,7 @@ impl Timeline {
         let act = |host, act| Act::Host { fault: index, host, act };
         let end = fault.lasts.map(|lasts| fault.at + lasts);
         match &fault.what {
-            What::Crash { hosts, restart_after } => {
+            FaultKind::Crash { hosts, restart_after } => {
                 let dies = fault.at + STEP;
                 let starts = restart_after.map(|after| fault.at + after.max(2 * STEP));
                 for host in hosts {
@@ -108,14 +108,14 @@ impl Timeline {
                 }
                 starts
             }
-            What::Pause { hosts } => {
+            FaultKind::Pause { hosts } => {
                 for host in hosts {
                     self.add(fault.at, act(*host, HostAct::Pause));
                     end.into_iter().for_each(|end| self.add(end, act(*host, HostAct::Resume)));
                 }
                 end
             }
-            What::RollingRestart { every } => {
+            FaultKind::RollingRestart { every } => {
                 let turns = (0..hosts).zip(0_u32..).map(|(host, turn)| (host, fault.at + *every * turn));
                 let mut last = fault.at;
                 for (host, at) in turns {
@@ -125,19 +125,19 @@ impl Timeline {
                 }
                 Some(last + RESTART_MAX)
             }
-            What::ServiceDown { .. }
-            | What::ServiceErrors { .. }
-            | What::ServiceSlow { .. }
-            | What::Capacity { .. }
-            | What::Partition { .. }
-            | What::OneWay { .. }
-            | What::SickHost { .. }
-            | What::Liar { .. }
-            | What::Loss { .. }
-            | What::Duplicate { .. }
-            | What::Reorder { .. }
-            | What::Delay { .. }
-            | What::GossipDead { .. } => end,
+            FaultKind::ServiceDown { .. }
+            | FaultKind::ServiceErrors { .. }
+            | FaultKind::ServiceSlow { .. }
+            | FaultKind::Capacity { .. }
+            | FaultKind::Partition { .. }
+            | FaultKind::OneWay { .. }
+            | FaultKind::SickHost { .. }
+            | FaultKind::Liar { .. }
+            | FaultKind::Loss { .. }
+            | FaultKind::Duplicate { .. }
+            | FaultKind::Reorder { .. }
+            | FaultKind::Delay { .. }
+            | FaultKind::GossipDead { .. } => end,
         }
     }
 
@@ -149,22 +149,22 @@ impl Timeline {
 /// A fault in words: `partition at 30 s for 20 s`.
 pub fn in_words(fault: &Fault) -> String {
     let what = match &fault.what {
-        What::ServiceDown { service, .. } => format!("service_down {service}"),
-        What::ServiceErrors { service, .. } => format!("service_errors {service}"),
-        What::ServiceSlow { service, .. } => format!("service_slow {service}"),
-        What::Capacity { service, .. } => format!("capacity {service}"),
-        What::Partition { .. } => "partition".to_owned(),
-        What::OneWay { .. } => "one_way".to_owned(),
-        What::SickHost { .. } => "sick_host".to_owned(),
-        What::Liar { .. } => "liar".to_owned(),
-        What::Loss { .. } => "loss".to_owned(),
-        What::Duplicate { .. } => "duplicate".to_owned(),
-        What::Reorder { .. } => "reorder".to_owned(),
-        What::Delay { .. } => "delay".to_owned(),
-        What::Crash { .. } => "crash".to_owned(),
-        What::Pause { .. } => "pause".to_owned(),
-        What::RollingRestart { .. } => "rolling_restart".to_owned(),
-        What::GossipDead { .. } => "gossip_dead".to_owned(),
+        FaultKind::ServiceDown { service, .. } => format!("service_down {service}"),
+        FaultKind::ServiceErrors { service, .. } => format!("service_errors {service}"),
+        FaultKind::ServiceSlow { service, .. } => format!("service_slow {service}"),
+        FaultKind::Capacity { service, .. } => format!("capacity {service}"),
+        FaultKind::Partition { .. } => "partition".to_owned(),
+        FaultKind::OneWay { .. } => "one_way".to_owned(),
+        FaultKind::SickHost { .. } => "sick_host".to_owned(),
+        FaultKind::Liar { .. } => "liar".to_owned(),
+        FaultKind::Loss { .. } => "loss".to_owned(),
+        FaultKind::Duplicate { .. } => "duplicate".to_owned(),
+        FaultKind::Reorder { .. } => "reorder".to_owned(),
+        FaultKind::Delay { .. } => "delay".to_owned(),
+        FaultKind::Crash { .. } => "crash".to_owned(),
+        FaultKind::Pause { .. } => "pause".to_owned(),
+        FaultKind::RollingRestart { .. } => "rolling_restart".to_owned(),
+        FaultKind::GossipDead { .. } => "gossip_dead".to_owned(),
     };
     let lasting = fault.lasts.map(|lasts| format!(" for {} s", lasts.as_secs_f64())).unwrap_or_default();
     format!("{what} at {} s{lasting}", fault.at.as_secs_f64())

@@ -39,15 +39,15 @@ use crate::fabric::{Clock, Ended, Port};
 use crate::listener::{self, Dialer};
 use crate::news::News;
 use crate::outcome::Remembered;
-use crate::world::{LifeFacts, Lives, Spent, World};
+use crate::world::{HostChange, IncarnationFacts, Spent, World};
 
 /// A host, through all lives of its agent.
 pub struct Host {
     number: usize,
     port: Arc<Port>,
     setup: Setup,
-    around: Around,
-    books: Mutex<Books>,
+    around: HostContext,
+    state: Mutex<HostState>,
     /// The highest incarnation gossip took.
     highest: Arc<AtomicU64>,
     /// Has the agent stop, to be started again.
@@ -83,7 +83,7 @@ pub struct AgentSetup {
 
 /// What all hosts share.
 #[derive(Clone)]
-pub struct Around {
+pub struct HostContext {
     pub clock: Clock,
     /// Who calls, and who judges.
     pub world: World,
@@ -93,20 +93,20 @@ pub struct Around {
     pub services: Arc<BTreeMap<String, SocketAddr>>,
 }
 
-struct Books {
+struct HostState {
     rng: StdRng,
     machine_lives: u64,
-    life: Option<Life>,
+    life: Option<AgentRun>,
     /// Where clients find the present agent.
     door: Option<Dialer>,
-    past: Vec<PastLife>,
+    past: Vec<PastIncarnation>,
     /// The service that the agent is to be asked about.
     asked_about: Option<String>,
     remembered: Option<Remembered>,
 }
 
 /// The present life of the agent.
-struct Life {
+struct AgentRun {
     incarnation: u64,
     began: Duration,
     counters: BTreeMap<String, u64>,
@@ -115,18 +115,18 @@ struct Life {
 
 /// A life that is over, and all it counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PastLife {
+pub struct PastIncarnation {
     /// What it came to.
-    pub facts: LifeFacts,
+    pub facts: IncarnationFacts,
     /// What the agent counted, by name.
     pub counters: BTreeMap<String, u64>,
 }
 
 impl Host {
     /// A host that has not started.
-    pub fn new(number: usize, port: Arc<Port>, setup: Setup, around: Around) -> Self {
+    pub fn new(number: usize, port: Arc<Port>, setup: Setup, around: HostContext) -> Self {
         let rng = StdRng::seed_from_u64(setup.chance);
-        let books = Books {
+        let state = HostState {
             rng,
             machine_lives: 0,
             life: None,
@@ -140,7 +140,7 @@ impl Host {
             port,
             setup,
             around,
-            books: Mutex::new(books),
+            state: Mutex::new(state),
             highest: Arc::new(AtomicU64::new(0)),
             stop: Notify::new(),
             ask: Notify::new(),
@@ -164,7 +164,7 @@ impl Host {
         let _ = (self.stop.notified().now_or_never(), self.ask.notified().now_or_never());
         let ended = match &self.setup.agent {
             None => {
-                self.around.world.host_lives(self.number, self.around.clock.now(), Lives::Started);
+                self.around.world.host_changed(self.number, self.around.clock.now(), HostChange::Started);
                 self.applications(None).await
             }
             Some(agent) => self.guarded(agent).await,
@@ -198,22 +198,22 @@ impl Host {
     }
 
     /// The life of the agent is over, by a crash or with the simulation.
-    pub fn end_life(&self) {
-        let mut books = self.lock();
-        books.door = None;
-        let Some(life) = books.life.take() else { return };
-        let facts = LifeFacts {
+    pub fn end_incarnation(&self) {
+        let mut state = self.lock();
+        state.door = None;
+        let Some(life) = state.life.take() else { return };
+        let facts = IncarnationFacts {
             host: self.number,
             incarnation: life.incarnation,
             delivered_distinct: self.port.delivered_distinct(),
             accepted: counted(&life.counters, "seal_accepted"),
             spent: life.spent,
         };
-        books.past.push(PastLife { facts, counters: life.counters });
+        state.past.push(PastIncarnation { facts, counters: life.counters });
     }
 
     /// All lives that are over, in order.
-    pub fn past_lives(&self) -> Vec<PastLife> {
+    pub fn past_incarnations(&self) -> Vec<PastIncarnation> {
         self.lock().past.clone()
     }
 
@@ -243,8 +243,8 @@ impl Host {
     async fn agents(&self, agent: &AgentSetup) -> Ended {
         loop {
             self.live(agent).await?;
-            self.end_life();
-            self.around.world.host_lives(self.number, self.around.clock.now(), Lives::Crashed);
+            self.end_incarnation();
+            self.around.world.host_changed(self.number, self.around.clock.now(), HostChange::Crashed);
             sleep(RESTART_TAKES).await;
         }
     }
@@ -255,7 +255,7 @@ impl Host {
         let identity = self.begin_life(agent, dialer);
         let gossip = agent.config.gossip.on.value.then(|| self.gossip(agent)).transpose()?;
         let observer = Some(self.observer(identity.incarnation));
-        self.around.world.host_lives(self.number, self.around.clock.now(), Lives::Started);
+        self.around.world.host_changed(self.number, self.around.clock.now(), HostChange::Started);
         let (clock, guards) = (clock::Clock::start(), agent.guards);
         let seams = Seams {
             listener,
@@ -351,19 +351,19 @@ impl Host {
     }
 
     fn begin_machine_life(&self) -> u64 {
-        let mut books = self.lock();
-        books.machine_lives += 1;
-        books.machine_lives
+        let mut state = self.lock();
+        state.machine_lives += 1;
+        state.machine_lives
     }
 
     fn begin_life(&self, agent: &AgentSetup, door: Dialer) -> Identity {
         let incarnation = self.highest.fetch_add(1, Ordering::Relaxed) + 1;
-        let mut books = self.lock();
-        books.door = Some(door);
+        let mut state = self.lock();
+        state.door = Some(door);
         let began = self.around.clock.now();
-        books.life = Some(Life { incarnation, began, counters: BTreeMap::new(), spent: Vec::new() });
+        state.life = Some(AgentRun { incarnation, began, counters: BTreeMap::new(), spent: Vec::new() });
         let mut seed = [0; 32];
-        books.rng.fill_bytes(&mut seed);
+        state.rng.fill_bytes(&mut seed);
         Identity {
             node: self.port.name().to_owned(),
             zone: agent.zone.clone(),
@@ -376,12 +376,12 @@ impl Host {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Books> {
-        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, HostState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Life {
+impl AgentRun {
     /// What the agent has counted by now.
     fn take(&mut self, now: Duration, counters: BTreeMap<String, u64>) {
         self.spent.push(Spent {

@@ -14,7 +14,7 @@ use crate::metric::{in_order, plain};
 use crate::outcome::Outcome;
 use crate::series::{BIN, Series};
 
-use self::plot::{Frame, Line};
+use self::plot::{Curve, Frame};
 
 mod plot;
 
@@ -50,12 +50,12 @@ fn services(page: &mut String, series: &Series) {
         page.push_str(&frame.lines(
             "calls a second",
             &[
-                Line { name: "offered", colour: "#d95f02", values: &offered },
-                Line { name: "goodput", colour: "#1b9e77", values: &goodput },
-                Line { name: "capacity", colour: "#222222", values: &service.capacity },
+                Curve { name: "offered", colour: "#d95f02", values: &offered },
+                Curve { name: "goodput", colour: "#1b9e77", values: &goodput },
+                Curve { name: "capacity", colour: "#222222", values: &service.capacity },
             ],
         ));
-        let delay = Line { name: "queue delay", colour: "#7570b3", values: &service.queue_delay };
+        let delay = Curve { name: "queue delay", colour: "#7570b3", values: &service.queue_delay };
         page.push_str(&frame.lines("milliseconds", &[delay]));
     }
     match services.len().saturating_sub(SERVICES_SHOWN_MAX) {

@@ -55,7 +55,7 @@ pub enum JournalError {
 
 /// A line of the file.
 #[derive(Debug, Serialize, Deserialize)]
-struct Line {
+struct JournalRecord {
     run: String,
     of: String,
     seed: u64,
@@ -86,7 +86,7 @@ impl Journal {
 
     fn read(&mut self, line: &str, path: &Path, number: usize) -> Result<(), JournalError> {
         let torn = |_not_a_line| JournalError::Torn(path.to_owned(), number);
-        let line: Line = serde_json::from_str(line).map_err(torn)?;
+        let line: JournalRecord = serde_json::from_str(line).map_err(torn)?;
         match self.texts.get(&line.of) {
             None => return Err(JournalError::Other(path.to_owned(), number, line.run)),
             Some(text) if *text != line.text => return Err(JournalError::Edited(path.to_owned(), number, line.run)),
@@ -109,7 +109,7 @@ impl Journal {
     pub fn add(&mut self, request: &Request, ran: &Ran) -> Result<(), JournalError> {
         let Some((path, file)) = &mut self.file else { return Ok(()) };
         let of = request.but_for_the_seed();
-        let line = Line {
+        let line = JournalRecord {
             run: request.to_string(),
             text: self.texts.get(&of).cloned().unwrap_or_default(),
             of,

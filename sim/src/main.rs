@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use std::thread;
 
 use breaker_client::text::{visible, visible_json};
-use breaker_sim::advice::{self, Worth};
+use breaker_sim::advice::{self, AdviceResults};
 use breaker_sim::compare::{Comparison, is_judged};
 use breaker_sim::journal::{Existing, Journal, JournalError};
 use breaker_sim::metric::unmet;
@@ -35,23 +35,23 @@ use breaker_sim::trace::Recorder;
 use breaker_sim::{detectors, engine, html, runner};
 use clap::Parser;
 
-use cli::{AdviceWords, Cli, CompareWords, Format, ManyWords, MutantsWords, RunWords, SweepWords, Verb};
+use cli::{AdviceArgs, BatchArgs, Cli, CompareArgs, Format, MutantsArgs, RunArgs, SweepArgs, Verb};
 use progress::Progress;
 
 /// Agents and their gossip allocate at every datagram: this one saves a run an eighth of its time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-type Anything = Box<dyn Error + Send + Sync>;
+type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Why there is no good end.
-enum Trouble {
+enum CommandError {
     /// What is asked for makes no sense.
     Asked(String),
     /// Runs did what they should not have, which has been said.
     Runs,
     /// Something else went wrong.
-    Other(Anything),
+    Other(BoxError),
 }
 
 fn main() -> ExitCode {
@@ -71,26 +71,26 @@ fn main() -> ExitCode {
     // Standard error may be gone; there is nobody else to tell.
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Trouble::Runs) => ExitCode::FAILURE,
-        Err(Trouble::Asked(text)) => {
+        Err(CommandError::Runs) => ExitCode::FAILURE,
+        Err(CommandError::Asked(text)) => {
             writeln!(stderr(), "breaker-sim: {}", shown(&text)).ok();
             ExitCode::from(2)
         }
-        Err(Trouble::Other(error)) => {
+        Err(CommandError::Other(error)) => {
             writeln!(stderr(), "breaker-sim: {}", shown(&error.to_string())).ok();
             ExitCode::FAILURE
         }
     }
 }
 
-fn list() -> Result<(), Trouble> {
+fn list() -> Result<(), CommandError> {
     let about = |built_in: &BuiltIn| {
         format!("{}\n{}\n", built_in.name, wrapped(built_in.about(), Indent { first: 4, others: 4 }))
     };
     print(&BUILT_IN.iter().map(about).collect::<String>())
 }
 
-fn run(words: &RunWords) -> Result<(), Trouble> {
+fn run(words: &RunArgs) -> Result<(), CommandError> {
     let request = words.request();
     let planned = planned(&request)?;
     let mut outcome = simulate(planned, &request, words.trace.as_deref())?;
@@ -111,7 +111,7 @@ fn run(words: &RunWords) -> Result<(), Trouble> {
 }
 
 /// Runs one simulation in this process.
-fn simulate(run: Run, request: &Request, trace: Option<&Path>) -> Result<Outcome, Trouble> {
+fn simulate(run: Run, request: &Request, trace: Option<&Path>) -> Result<Outcome, CommandError> {
     let recorder = match trace {
         None => Recorder::hashing(),
         Some(path) => {
@@ -128,7 +128,7 @@ fn simulate(run: Run, request: &Request, trace: Option<&Path>) -> Result<Outcome
     let mut outcome = match simulation.join() {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(Failure::Broken(broken))) => return Err(failed(request, &broken.to_string())),
-        Ok(Err(Failure::Trace(error))) => return Err(Trouble::from(format!("cannot write the trace: {error}"))),
+        Ok(Err(Failure::Trace(error))) => return Err(CommandError::from(format!("cannot write the trace: {error}"))),
         // The panic has said itself what it was.
         Err(_) => return Err(failed(request, "the simulation panicked")),
     };
@@ -138,10 +138,10 @@ fn simulate(run: Run, request: &Request, trace: Option<&Path>) -> Result<Outcome
     Ok(outcome)
 }
 
-fn advise(words: &AdviceWords) -> Result<(), Trouble> {
+fn advise(words: &AdviceArgs) -> Result<(), CommandError> {
     let mut progress = Progress::new();
     let runner = runner::by_starting(this_program()?, &["--advise"]);
-    let worth = Worth::of(&words.seeds, words.jobs(), &runner, &mut |done, of| {
+    let worth = AdviceResults::of(&words.seeds, words.jobs(), &runner, &mut |done, of| {
         progress.runs(sweep::Progress { done, of, failed: 0 });
     });
     drop(progress);
@@ -149,7 +149,7 @@ fn advise(words: &AdviceWords) -> Result<(), Trouble> {
     worth.died.first().map_or(Ok(()), |(request, why)| Err(failed(request, why)))
 }
 
-fn sweep(words: &SweepWords) -> Result<(), Trouble> {
+fn sweep(words: &SweepArgs) -> Result<(), CommandError> {
     let requests = words.requests();
     check(&requests)?;
     let mut journal = journal(&words.many, &requests)?;
@@ -158,10 +158,10 @@ fn sweep(words: &SweepWords) -> Result<(), Trouble> {
     let swept = sweep.run(&runner::by_starting(this_program()?, &[]), &mut journal, &mut |at| progress.runs(at))?;
     drop(progress);
     print(&swept.to_string())?;
-    if swept.is_good() { Ok(()) } else { Err(Trouble::Runs) }
+    if swept.is_good() { Ok(()) } else { Err(CommandError::Runs) }
 }
 
-fn compare(words: &CompareWords) -> Result<(), Trouble> {
+fn compare(words: &CompareArgs) -> Result<(), CommandError> {
     let requests = words.requests();
     check(&requests)?;
     let others = words.others.map_or(requests.len(), NonZeroUsize::get);
@@ -172,19 +172,19 @@ fn compare(words: &CompareWords) -> Result<(), Trouble> {
         comparison.run(&runner::by_starting(this_program()?, &[]), &mut journal, &mut |at| progress.runs(at))?;
     drop(progress);
     print(&compared.to_string())?;
-    if compared.is_good() { Ok(()) } else { Err(Trouble::Runs) }
+    if compared.is_good() { Ok(()) } else { Err(CommandError::Runs) }
 }
 
-fn mutants(words: &MutantsWords) -> Result<(), Trouble> {
+fn mutants(words: &MutantsArgs) -> Result<(), CommandError> {
     let mut progress = Progress::new();
     let mutants = Mutants { seeds: words.seeds, jobs: words.jobs() };
     let hunted = mutants.run(&runner::by_starting(this_program()?, &[]), &mut |at| progress.runs(at));
     drop(progress);
     print(&hunted.to_string())?;
-    if hunted.is_good() { Ok(()) } else { Err(Trouble::Runs) }
+    if hunted.is_good() { Ok(()) } else { Err(CommandError::Runs) }
 }
 
-fn compare_detectors(format: Format) -> Result<(), Trouble> {
+fn compare_detectors(format: Format) -> Result<(), CommandError> {
     if format == Format::Text {
         print(&detectors::titles())?;
     }
@@ -198,7 +198,7 @@ fn compare_detectors(format: Format) -> Result<(), Trouble> {
 }
 
 /// What is wrong with the words of many runs is said before the first begins; seeds change nothing of it.
-fn check(requests: &[Request]) -> Result<(), Trouble> {
+fn check(requests: &[Request]) -> Result<(), CommandError> {
     let mut checked = None;
     for request in requests {
         if checked.as_ref() != Some(&request.scenario) {
@@ -210,29 +210,29 @@ fn check(requests: &[Request]) -> Result<(), Trouble> {
 }
 
 /// What a request names, with a word about what has no effect.
-fn planned(request: &Request) -> Result<Run, Trouble> {
-    let run = request.run().map_err(Trouble::asked)?;
+fn planned(request: &Request) -> Result<Run, CommandError> {
+    let run = request.run().map_err(CommandError::asked)?;
     for guard in &run.scenario.gone_guards {
         writeln!(stderr(), "breaker-sim: guards.{guard} has no effect: agents have no such guard any more").ok();
     }
     Ok(run)
 }
 
-fn journal(words: &ManyWords, planned: &[Request]) -> Result<Journal, Trouble> {
+fn journal(words: &BatchArgs, planned: &[Request]) -> Result<Journal, CommandError> {
     let Some(path) = &words.out else { return Ok(Journal::default()) };
     let existing = if words.resume { Existing::Resume } else { Existing::Refuse };
     Journal::open(path, existing, planned).map_err(|error| match error {
-        JournalError::Io(..) => Trouble::Other(error.into()),
-        other => Trouble::asked(other),
+        JournalError::Io(..) => CommandError::Other(error.into()),
+        other => CommandError::asked(other),
     })
 }
 
-fn this_program() -> Result<PathBuf, Trouble> {
-    std::env::current_exe().map_err(|error| Trouble::from(format!("cannot find this program: {error}")))
+fn this_program() -> Result<PathBuf, CommandError> {
+    std::env::current_exe().map_err(|error| CommandError::from(format!("cannot find this program: {error}")))
 }
 
-fn failed(request: &Request, what: &str) -> Trouble {
-    Trouble::from(format!("{what}\n{}{request}", runner::AGAIN))
+fn failed(request: &Request, what: &str) -> CommandError {
+    CommandError::from(format!("{what}\n{}{request}", runner::AGAIN))
 }
 
 /// Help, or what is wrong with the words: in colour where that is wanted, unless they would steer the terminal.
@@ -249,11 +249,11 @@ fn shown(text: &str) -> String {
     text.split('\n').map(visible).collect::<Vec<_>>().join("\n")
 }
 
-fn print(text: &str) -> Result<(), Trouble> {
+fn print(text: &str) -> Result<(), CommandError> {
     write(&shown(text))
 }
 
-fn write(text: &str) -> Result<(), Trouble> {
+fn write(text: &str) -> Result<(), CommandError> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         // Whoever has read enough is content.
@@ -262,13 +262,13 @@ fn write(text: &str) -> Result<(), Trouble> {
     }
 }
 
-impl Trouble {
+impl CommandError {
     fn asked(error: impl Display) -> Self {
         Self::Asked(error.to_string())
     }
 }
 
-impl<E: Into<Anything>> From<E> for Trouble {
+impl<E: Into<BoxError>> From<E> for CommandError {
     fn from(error: E) -> Self {
         Self::Other(error.into())
     }

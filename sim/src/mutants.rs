@@ -29,13 +29,13 @@ pub struct Mutants {
 
 /// What came of it.
 #[derive(Debug, Default)]
-pub struct Hunted {
-    fates: Vec<(&'static str, Fate)>,
+pub struct MutantResults {
+    fates: Vec<(&'static str, MutantResult)>,
 }
 
 /// What came of one mutant.
 #[derive(Debug)]
-enum Fate {
+enum MutantResult {
     /// A run with it broke what the same run without it keeps.
     Caught { request: Request, by: String },
     /// No seed showed it.
@@ -95,21 +95,21 @@ const A_MINUTE_LONG: &[(&str, &str)] = &[("duration", "100s"), ("faults.0.for", 
 
 impl Mutants {
     /// Does all of it.
-    pub fn run(self, runner: &Runner<'_>, progress: &mut dyn FnMut(Progress)) -> Hunted {
-        let mut hunted = Hunted::default();
+    pub fn run(self, runner: &Runner<'_>, progress: &mut dyn FnMut(Progress)) -> MutantResults {
+        let mut hunted = MutantResults::default();
         let mut at = Progress { of: BAITS.len(), ..Progress::default() };
         for (guard, baits) in BAITS {
             progress(at);
             let fate = self.hunt(guard, baits, runner);
             at.done += 1;
-            at.failed += usize::from(!matches!(fate, Fate::Caught { .. }));
+            at.failed += usize::from(!matches!(fate, MutantResult::Caught { .. }));
             hunted.fates.push((guard, fate));
         }
         progress(at);
         hunted
     }
 
-    fn hunt(&self, guard: &str, baits: &[Bait], runner: &Runner<'_>) -> Fate {
+    fn hunt(&self, guard: &str, baits: &[Bait], runner: &Runner<'_>) -> MutantResult {
         let work: Vec<_> = self.seeds.iter().flat_map(|seed| baits.iter().map(move |bait| with(bait, seed))).collect();
         let mut unclear = Vec::new();
         // As many at a time as there are jobs, each wave looked at in its order, so that the table does not depend on
@@ -129,15 +129,15 @@ impl Mutants {
             found.sort_by_key(|(index, _)| *index);
             for (_, fate) in found {
                 match fate {
-                    Fate::Caught { .. } => return fate,
-                    Fate::Survived | Fate::Unclear { .. } => unclear.push(fate),
+                    MutantResult::Caught { .. } => return fate,
+                    MutantResult::Survived | MutantResult::Unclear { .. } => unclear.push(fate),
                 }
             }
             if unclear.len() >= UNCLEAR_MAX {
                 break;
             }
         }
-        unclear.into_iter().next().unwrap_or(Fate::Survived)
+        unclear.into_iter().next().unwrap_or(MutantResult::Survived)
     }
 }
 
@@ -149,10 +149,10 @@ fn with((scenario, sets): &Bait, seed: u64) -> Request {
 }
 
 /// What a run shows of a mutant: nothing, if it keeps all.
-fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<Fate> {
+fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResult> {
     let mut mutant = bait.clone();
     mutant.sets.push(Set { path: format!("guards.{guard}"), value: "off".to_owned() });
-    let unclear = |request: &Request, why: String| Some(Fate::Unclear { request: request.clone(), why });
+    let unclear = |request: &Request, why: String| Some(MutantResult::Unclear { request: request.clone(), why });
     let by = match runner(&mutant) {
         Err(died) => return unclear(&mutant, died),
         Ok(outcome) => damage(&outcome).next()?,
@@ -162,7 +162,7 @@ fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<Fate> {
         // What fails in any case is no damage of the mutant's.
         Ok(outcome) => match damage(&outcome).next() {
             Some(also) => unclear(bait, format!("fails with the guard on as well: {also}")),
-            None => Some(Fate::Caught { request: mutant, by }),
+            None => Some(MutantResult::Caught { request: mutant, by }),
         },
     }
 }
@@ -175,21 +175,21 @@ fn damage(outcome: &Outcome) -> impl Iterator<Item = String> {
     felt.map(|invariant| invariant.name.clone()).chain(outcome.unexpected.iter().map(bound))
 }
 
-impl Hunted {
+impl MutantResults {
     /// Whether every mutant was caught.
     pub fn is_good(&self) -> bool {
-        self.fates.iter().all(|(_, fate)| matches!(fate, Fate::Caught { .. }))
+        self.fates.iter().all(|(_, fate)| matches!(fate, MutantResult::Caught { .. }))
     }
 }
 
-impl fmt::Display for Hunted {
+impl fmt::Display for MutantResults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table = Table::new(&["guard", "scenario", "seed", "caught by"]);
         for (guard, fate) in &self.fates {
             let (request, by) = match fate {
-                Fate::Caught { request, by } => (Some(request), by.as_str()),
-                Fate::Survived => (None, "SURVIVED"),
-                Fate::Unclear { request, .. } => (Some(request), "UNCLEAR"),
+                MutantResult::Caught { request, by } => (Some(request), by.as_str()),
+                MutantResult::Survived => (None, "SURVIVED"),
+                MutantResult::Unclear { request, .. } => (Some(request), "UNCLEAR"),
             };
             let scenario = request.map_or_else(|| "-".to_owned(), |request| request.scenario.to_string());
             let seed = request.map_or_else(|| "-".to_owned(), |request| request.seed.to_string());
@@ -198,9 +198,11 @@ impl fmt::Display for Hunted {
         write!(f, "{table}")?;
         for (guard, fate) in &self.fates {
             match fate {
-                Fate::Survived => {}
-                Fate::Caught { request, .. } => writeln!(f, "\n{guard}: {request}")?,
-                Fate::Unclear { request, why } => writeln!(f, "\n{guard}: {request}\n{}", wrapped(why, Indent::BELOW))?,
+                MutantResult::Survived => {}
+                MutantResult::Caught { request, .. } => writeln!(f, "\n{guard}: {request}")?,
+                MutantResult::Unclear { request, why } => {
+                    writeln!(f, "\n{guard}: {request}\n{}", wrapped(why, Indent::BELOW))?
+                }
             }
         }
         Ok(())

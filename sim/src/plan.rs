@@ -94,12 +94,12 @@ pub struct Fault {
     pub at: Duration,
     /// For how long; `None` for good, or where it has no length.
     pub lasts: Option<Duration>,
-    pub what: What,
+    pub what: FaultKind,
 }
 
 /// What goes wrong.
 #[derive(Clone, Debug, PartialEq)]
-pub enum What {
+pub enum FaultKind {
     /// A service is down.
     ServiceDown { service: String, mode: Down },
     /// Of its calls, this share fails.

@@ -68,7 +68,7 @@ pub enum Event<'a> {
     /// The host is deaf, hears, is sick or well again.
     Host { condition: &'a str },
     /// The host started, crashed, was paused or resumed.
-    Lives { turn: &'a str },
+    HostChange { turn: &'a str },
     /// A fault of the scenario turns.
     Fault {
         /// Its number, from 0.
@@ -177,7 +177,7 @@ impl Event<'_> {
                 write!(line, "cluster\t{service}\t{step}\t{number}\t{why}")
             }
             Self::Host { condition } => write!(line, "host\t{condition}"),
-            Self::Lives { turn } => write!(line, "lives\t{turn}"),
+            Self::HostChange { turn } => write!(line, "lives\t{turn}"),
             Self::Fault { index, turn } => write!(line, "fault\t{index}\t{turn}"),
         }
     }

@@ -25,6 +25,7 @@ use crate::fabric::Ended;
 use crate::plan::Run;
 use crate::trace::Recorder;
 
+pub(crate) mod agents;
 mod callers;
 pub(crate) mod calls;
 pub(crate) mod facts;
@@ -33,19 +34,18 @@ pub(crate) mod ledger;
 mod metrics;
 mod openings;
 mod oracle;
-mod pictures;
 mod pings;
-pub(crate) mod places;
+mod plots;
 pub(crate) mod roster;
 mod service;
 mod state;
-mod telling;
+mod trace_events;
 pub(crate) mod truth;
 
-pub use facts::{Findings, LifeFacts, NetworkFacts, Spent};
+pub use facts::{Findings, IncarnationFacts, NetworkFacts, Spent};
 
-use callers::{Applications, Open};
-use facts::Happening;
+use callers::{Applications, CallsInFlight};
+use facts::WorldEvent;
 use ledger::bin_of;
 use roster::PathId;
 use state::State;
@@ -70,7 +70,7 @@ pub enum Turn {
 
 /// What happens to a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lives {
+pub enum HostChange {
     /// Its agent and its applications start.
     Started,
     /// They die.
@@ -111,7 +111,7 @@ impl World {
         services: Arc<BTreeMap<String, SocketAddr>>,
         seed: u64,
     ) -> impl Future<Output = Ended> + use<> {
-        let open = Mutex::new(Open { next: seed, waiting: BTreeMap::new() });
+        let open = Mutex::new(CallsInFlight { next: seed, waiting: BTreeMap::new() });
         let applications = Applications { world: self.clone(), host, client, socket, services, open };
         async move { applications.run(seed).await }
     }
@@ -119,15 +119,15 @@ impl World {
     /// A host's agent decided something, or took in what a peer said.
     pub fn observe(&self, host: usize, incarnation: u64, at: Duration, seen: Observed<'_>) {
         let mut state = self.lock();
-        state.facts.places.seen(host, incarnation);
+        state.facts.agents.seen(host, incarnation);
         match seen {
             Observed::Service(name, notice) => state.noticed(at, host, name.as_str(), notice),
             Observed::Host(notice) => {
-                state.facts.places.host_notice(at, host, *notice);
-                telling::host(&state.recorder, at, host, *notice);
-                state.happened(at, &Happening::Host { host, notice: *notice });
+                state.facts.agents.host_notice(at, host, *notice);
+                trace_events::host(&state.recorder, at, host, *notice);
+                state.happened(at, &WorldEvent::Host { host, notice: *notice });
             }
-            Observed::Heard(testimony) => state.happened(at, &Happening::Heard { host, testimony }),
+            Observed::Heard(testimony) => state.happened(at, &WorldEvent::Heard { host, testimony }),
         }
     }
 
@@ -135,7 +135,7 @@ impl World {
     /// ground truth is told.
     pub fn fault(&self, at: Duration, index: usize, turn: Turn) {
         let mut state = self.lock();
-        telling::fault(&state.recorder, at, index, turn);
+        trace_events::fault(&state.recorder, at, index, turn);
         let struck = state.struck(index);
         match turn {
             Turn::Begins => drop(state.struck_before.insert(index, struck)),
@@ -143,18 +143,18 @@ impl World {
         }
         state.facts.truth.turn(at, index, turn);
         state.condition(at);
-        state.happened(at, &Happening::Fault);
+        state.happened(at, &WorldEvent::Fault);
     }
 
     /// Something happens to a host.
-    pub fn host_lives(&self, host: usize, at: Duration, lives: Lives) {
+    pub fn host_changed(&self, host: usize, at: Duration, lives: HostChange) {
         let mut state = self.lock();
-        telling::lives(&state.recorder, at, host, lives);
-        state.facts.truth.host_lives(at, host, lives);
-        if lives == Lives::Started {
-            state.facts.places.begin(host);
+        trace_events::lives(&state.recorder, at, host, lives);
+        state.facts.truth.host_changed(at, host, lives);
+        if lives == HostChange::Started {
+            state.facts.agents.begin(host);
         }
-        state.happened(at, &Happening::Lives { host, lives });
+        state.happened(at, &WorldEvent::HostChange { host, lives });
     }
 
     /// A step of the simulation is over.
@@ -186,7 +186,7 @@ impl World {
             invariants: state.judge.verdicts(),
             openings: state.openings.outcomes(&state.facts),
             bit: state.bit.clone(),
-            series: state.pictures.series(&state.facts),
+            series: state.plots.series(&state.facts),
         }
     }
 

@@ -8,16 +8,16 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use breaker_client::accounts;
-use breaker_client::socket_path::{Environment, Place};
+use breaker_client::socket_path::{Environment, SocketLocation};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connect, socket_with};
 
-use super::exit::{Exit, Trouble};
+use super::exit::{CliError, Exit};
 
 /// What a file says that should be a socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Found {
+enum SocketDiagnosis {
     /// A folder on the way to it may not be entered.
     Closed(PathBuf),
     /// A socket that this user may not open.
@@ -31,44 +31,50 @@ enum Found {
 }
 
 /// The trouble with what its socket says about it, where that is the matter.
-pub(crate) fn explained(trouble: Trouble, socket: Option<&Path>) -> Trouble {
+pub(crate) fn explained(trouble: CliError, socket: Option<&Path>) -> CliError {
     if !trouble.is_about_socket {
         return trouble;
     }
     let places = match socket {
         Some(path) => vec![path.to_owned()],
-        None => Environment::of_process().candidates().iter().map(|place: &Place| place.path().to_owned()).collect(),
+        None => Environment::of_process()
+            .candidates()
+            .iter()
+            .map(|place: &SocketLocation| place.path().to_owned())
+            .collect(),
     };
-    let found: Vec<(PathBuf, Found)> = places.into_iter().map(|path| (path.clone(), look_at(&path))).collect();
-    let denied = found.iter().find(|(_, found)| matches!(found, Found::Closed(_) | Found::Denied { .. }));
+    let found: Vec<(PathBuf, SocketDiagnosis)> =
+        places.into_iter().map(|path| (path.clone(), look_at(&path))).collect();
+    let denied =
+        found.iter().find(|(_, found)| matches!(found, SocketDiagnosis::Closed(_) | SocketDiagnosis::Denied { .. }));
     let telling = match trouble.exit {
         Exit::NotPermitted => denied,
-        _ => found.iter().find(|(_, found)| matches!(found, Found::Deserted | Found::NoSocket)),
+        _ => found.iter().find(|(_, found)| matches!(found, SocketDiagnosis::Deserted | SocketDiagnosis::NoSocket)),
     };
     let Some(said) = telling.and_then(|(path, found)| found.said(path)) else { return trouble };
-    Trouble { text: format!("{}; {said}", trouble.text), ..trouble }
+    CliError { text: format!("{}; {said}", trouble.text), ..trouble }
 }
 
-fn look_at(path: &Path) -> Found {
+fn look_at(path: &Path) -> SocketDiagnosis {
     let file = match std::fs::metadata(path) {
         Ok(file) => file,
         Err(error) if error.kind() == ErrorKind::PermissionDenied => {
             let folders = path.ancestors().skip(1).filter(|folder| *folder != OsStr::new(""));
             let may_enter = |folder: &&Path| access(*folder, Access::EXEC_OK).is_ok();
             let closed = folders.take_while(|folder| !may_enter(folder)).last();
-            return closed.map_or(Found::Nothing, |folder| Found::Closed(folder.to_owned()));
+            return closed.map_or(SocketDiagnosis::Nothing, |folder| SocketDiagnosis::Closed(folder.to_owned()));
         }
-        Err(_) => return Found::Nothing,
+        Err(_) => return SocketDiagnosis::Nothing,
     };
     if !file.file_type().is_socket() {
-        Found::NoSocket
+        SocketDiagnosis::NoSocket
     } else if access(path, Access::READ_OK | Access::WRITE_OK).is_err() {
         let groups = std::fs::read_to_string("/etc/group").unwrap_or_default();
-        Found::Denied { mode: file.mode(), group: accounts::name(&groups, file.gid()) }
+        SocketDiagnosis::Denied { mode: file.mode(), group: accounts::name(&groups, file.gid()) }
     } else if is_deserted(path) {
-        Found::Deserted
+        SocketDiagnosis::Deserted
     } else {
-        Found::Nothing
+        SocketDiagnosis::Nothing
     }
 }
 
@@ -80,7 +86,7 @@ fn is_deserted(path: &Path) -> bool {
     connected == Err(Errno::CONNREFUSED)
 }
 
-impl Found {
+impl SocketDiagnosis {
     fn said(&self, path: &Path) -> Option<String> {
         let path = path.display();
         Some(match self {
@@ -115,7 +121,9 @@ mod tests {
 
     #[test]
     fn who_may_not_open_it_is_told_the_group_or_the_key() {
-        let said = |mode, group: &str| Found::Denied { mode, group: group.into() }.said(Path::new("/a.sock")).unwrap();
+        let said = |mode, group: &str| {
+            SocketDiagnosis::Denied { mode, group: group.into() }.said(Path::new("/a.sock")).unwrap()
+        };
         assert!(said(0o140_660, "breakerd").starts_with("members of the group breakerd may"));
         assert!(said(0o140_600, "breakerd").starts_with("its mode is 0600 and its group breakerd: `socket: {owner"));
         assert!(said(0o140_660, "root").starts_with("its mode is 0660 and its group root: `socket: {owner"));
@@ -130,6 +138,6 @@ mod tests {
         std::fs::write(&plain, "").unwrap();
         let found = [&left, &plain, &folder.join("none")].map(|path| look_at(path));
         std::fs::remove_dir_all(&folder).unwrap();
-        assert_eq!(found, [Found::Deserted, Found::NoSocket, Found::Nothing]);
+        assert_eq!(found, [SocketDiagnosis::Deserted, SocketDiagnosis::NoSocket, SocketDiagnosis::Nothing]);
     }
 }

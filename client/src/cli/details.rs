@@ -15,7 +15,7 @@ use super::view;
 
 /// A status with all that is known beside it.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct FullStatus {
     pub(crate) page: StatusPage,
     pub(crate) details: DetailsPage,
     pub(crate) mesh: Mesh,
@@ -23,7 +23,7 @@ pub(crate) struct Seen {
     pub(crate) usual: Vec<ServiceUsual>,
 }
 
-impl Seen {
+impl FullStatus {
     /// What is known of a service beside its figures.
     pub(crate) fn beside(&self, service: &str) -> Option<&ServiceDetails> {
         details_of(&self.details, service)

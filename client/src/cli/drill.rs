@@ -8,7 +8,7 @@ use breaker_client::wire::{DrillHost, DrillReport, DrillState, Faults};
 use tokio::time::sleep;
 
 use super::args::Drill;
-use super::exit::{Exit, Trouble};
+use super::exit::{CliError, Exit};
 use super::output::Output;
 use super::screen::Screen;
 use super::signals::{Signals, asks_to_end};
@@ -16,7 +16,7 @@ use super::table::{Cell, Column, Table};
 use super::text::{brief, count, percent, time_ago};
 
 /// Starts a drill and stays with it to its end. Whoever ends this program ends the drill.
-pub(crate) async fn drill(client: &Client, wanted: &Drill, output: &Output) -> Result<Exit, Trouble> {
+pub(crate) async fn drill(client: &Client, wanted: &Drill, output: &Output) -> Result<Exit, CliError> {
     let Some(service) = &wanted.service else {
         client.end_drill().await?;
         output.note("no drill is going on any more");
@@ -26,7 +26,7 @@ pub(crate) async fn drill(client: &Client, wanted: &Drill, output: &Output) -> R
     let mut report = started.into_iter().next().ok_or_else(gone)?;
     let number = report.number;
     output.note(&format!("{}; Ctrl-C ends it", what(&report)));
-    let listening = |error| Trouble::new(Exit::Other, format!("cannot listen for signals: {error}"));
+    let listening = |error| CliError::new(Exit::Other, format!("cannot listen for signals: {error}"));
     let mut signals = Signals::listen().map_err(listening)?;
     let (mut told, mut left) = (BTreeSet::new(), LATE_LOOKS);
     while left > 0 {
@@ -56,7 +56,7 @@ pub(crate) async fn drill(client: &Client, wanted: &Drill, output: &Output) -> R
 }
 
 /// The last drills.
-pub(crate) async fn drills(client: &Client, output: &Output) -> Result<Exit, Trouble> {
+pub(crate) async fn drills(client: &Client, output: &Output) -> Result<Exit, CliError> {
     let drills = client.drills().await?;
     let text = |screen: Screen| {
         let none = "There was no drill yet, as far as this agent knows. `breakerctl drill SERVICE` starts one.";
@@ -66,8 +66,8 @@ pub(crate) async fn drills(client: &Client, output: &Output) -> Result<Exit, Tro
     Ok(Exit::Ok)
 }
 
-fn gone() -> Trouble {
-    Trouble::new(Exit::Other, "the agent does not know of the drill any more: it was started again")
+fn gone() -> CliError {
+    CliError::new(Exit::Other, "the agent does not know of the drill any more: it was started again")
 }
 
 /// What a drill does.

@@ -40,7 +40,7 @@ pub(crate) enum Exit {
 
 /// Why a verb was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Trouble {
+pub(crate) struct CliError {
     pub(crate) exit: Exit,
     /// One line: what was wrong and what to try next.
     pub(crate) text: String,
@@ -48,9 +48,9 @@ pub(crate) struct Trouble {
     pub(crate) is_about_socket: bool,
 }
 
-/// A [`Trouble`] as JSON.
+/// A [`CliError`] as JSON.
 #[derive(Serialize)]
-pub(crate) struct TroubleDocument<'a> {
+pub(crate) struct ErrorDocument<'a> {
     error: &'a str,
     exit: u8,
 }
@@ -80,7 +80,7 @@ impl From<Exit> for ExitCode {
     }
 }
 
-impl Trouble {
+impl CliError {
     pub(crate) fn new(exit: Exit, text: impl Into<String>) -> Self {
         Self { exit, text: text.into(), is_about_socket: false }
     }
@@ -89,12 +89,12 @@ impl Trouble {
         Self::new(Exit::Other, format!("cannot start the event loop: {error}"))
     }
 
-    pub(crate) fn document(&self) -> TroubleDocument<'_> {
-        TroubleDocument { error: &self.text, exit: self.exit.code() }
+    pub(crate) fn document(&self) -> ErrorDocument<'_> {
+        ErrorDocument { error: &self.text, exit: self.exit.code() }
     }
 }
 
-impl From<AskError> for Trouble {
+impl From<AskError> for CliError {
     fn from(error: AskError) -> Self {
         let (exit, advice) = match &error {
             AskError::NoAgent(why) if error.may_not_connect() => {
@@ -138,7 +138,7 @@ mod tests {
             (FailureCode::Busy, 12),
         ];
         for (code, status) in expected {
-            let trouble = Trouble::from(AskError::Failed(Failure { code, text: "no".into() }));
+            let trouble = CliError::from(AskError::Failed(Failure { code, text: "no".into() }));
             assert_eq!(trouble.exit.code(), status);
             assert!(trouble.text.starts_with("no"));
         }
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_missing_agent_says_where_it_was_looked_for_and_what_to_do() {
-        let trouble = Trouble::from(AskError::NoAgent("/x/agent.sock (not found)".into()));
+        let trouble = CliError::from(AskError::NoAgent("/x/agent.sock (not found)".into()));
         let text = "no agent answers: /x/agent.sock (not found); start one with `breakerd`, or name its socket with \
                     --socket";
         assert_eq!((trouble.text.as_str(), trouble.exit.code()), (text, 12));

@@ -6,7 +6,7 @@ use breaker_client::text::visible;
 use breaker_client::wire::{Figures, Incident, PastPage, STRETCHES};
 use breaker_client::{Client, Reach};
 
-use super::exit::{Exit, Trouble};
+use super::exit::{CliError, Exit};
 use super::output::Output;
 use super::screen::Screen;
 use super::table::{Column, Table};
@@ -17,7 +17,7 @@ pub(crate) async fn history(
     service: Option<&str>,
     here: bool,
     output: &Output,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let page = client.past(service, if here { Reach::Host } else { Reach::Cluster }).await?;
     let now = SystemTime::now();
     output.answer(|screen| render(service, &page, now, screen), &page)?;

@@ -10,13 +10,13 @@ use breaker_client::wire::{KeyChange, KeyText, KeysPage};
 use tokio::time::{Instant, sleep};
 
 use super::args::Keys;
-use super::exit::{Exit, Trouble};
+use super::exit::{CliError, Exit};
 use super::output::Output;
 use super::screen::Screen;
 use super::table::{Column, Table};
 
 impl Keys {
-    fn change(&self) -> Result<Option<(KeyChange, bool)>, Trouble> {
+    fn change(&self) -> Result<Option<(KeyChange, bool)>, CliError> {
         Ok(Some(match self {
             Self::List => return Ok(None),
             Self::Install { file } => (KeyChange::Install { keyring: KeyText(read(file)?) }, false),
@@ -40,7 +40,7 @@ impl Keys {
 }
 
 /// Does it, and waits a while for all hosts to follow.
-pub(crate) async fn keys(client: &Client, keys: &Keys, output: &Output) -> Result<Exit, Trouble> {
+pub(crate) async fn keys(client: &Client, keys: &Keys, output: &Output) -> Result<Exit, CliError> {
     let change = keys.change()?;
     let given = match &change {
         Some((KeyChange::Install { keyring }, _)) => ids(&keyring.0),
@@ -84,7 +84,7 @@ fn ids(keyring: &str) -> Vec<u32> {
     words.filter_map(|word| u32::from_str_radix(word, 16).ok()).collect()
 }
 
-fn read(file: &Path) -> Result<String, Trouble> {
+fn read(file: &Path) -> Result<String, CliError> {
     let input: io::Result<Box<dyn Read>> = if file == Path::new("-") {
         Ok(Box::new(io::stdin()))
     } else {
@@ -93,7 +93,7 @@ fn read(file: &Path) -> Result<String, Trouble> {
     let mut text = String::new();
     // The agent says what is wrong with one that is too long.
     let read = input.and_then(|input| input.take(BYTES_MAX).read_to_string(&mut text));
-    read.map_err(|error| Trouble::new(Exit::Other, format!("cannot read {}: {error}", file.display())))?;
+    read.map_err(|error| CliError::new(Exit::Other, format!("cannot read {}: {error}", file.display())))?;
     Ok(text)
 }
 

@@ -10,7 +10,7 @@ use breaker_client::text::{visible, visible_json};
 use serde::Serialize;
 
 use super::args::Format;
-use super::exit::{Exit, Trouble};
+use super::exit::{CliError, Exit};
 use super::screen::{Screen, Terminal};
 
 /// Where answers go and how.
@@ -42,7 +42,7 @@ impl Output {
         &self,
         text: impl FnOnce(Screen) -> String,
         document: &impl Serialize,
-    ) -> Result<Reader, Trouble> {
+    ) -> Result<Reader, CliError> {
         let whole = match self.format {
             Format::Text => text(self.screen),
             Format::Json => one_line(document)?,
@@ -51,12 +51,12 @@ impl Output {
         match stdout.write_all(whole.as_bytes()).and_then(|()| stdout.flush()) {
             Ok(()) => Ok(Reader::Reads),
             Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(Reader::Gone),
-            Err(error) => Err(Trouble::new(Exit::Other, format!("cannot write to standard output: {error}"))),
+            Err(error) => Err(CliError::new(Exit::Other, format!("cannot write to standard output: {error}"))),
         }
     }
 
     /// Says what went wrong, on standard error and for programs also on standard output.
-    pub(crate) fn failure(&self, trouble: &Trouble) -> Exit {
+    pub(crate) fn failure(&self, trouble: &CliError) -> Exit {
         self.note(&trouble.text);
         if self.format == Format::Json {
             // The status says it all if this cannot be written.
@@ -93,8 +93,8 @@ fn screen() -> Screen {
     Screen::terminal(Terminal { columns, told: told.as_deref(), kind: kind.as_deref() }, no_color.as_deref())
 }
 
-fn one_line(document: &impl Serialize) -> Result<String, Trouble> {
+fn one_line(document: &impl Serialize) -> Result<String, CliError> {
     let json = serde_json::to_string(document);
     json.map(|line| visible_json(&line).into_owned() + "\n")
-        .map_err(|error| Trouble::new(Exit::Other, format!("no JSON for this: {error}")))
+        .map_err(|error| CliError::new(Exit::Other, format!("no JSON for this: {error}")))
 }

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 use super::access;
 use super::args::{Cli, Run};
-use super::exit::{Exit, Trouble};
+use super::exit::{CliError, Exit};
 use super::output::Output;
 use super::signals::{Signals, asks_to_end};
 use super::verbs;
@@ -32,21 +32,21 @@ use super::view;
 
 /// How a command ended.
 #[derive(Clone, Copy, Debug)]
-struct Ended {
+struct CommandResult {
     status: ExitStatus,
     took: Duration,
     /// How long it had run when it was first asked to end.
     asked_after: Option<Duration>,
 }
 
-pub(crate) async fn run(cli: &Cli, run: &Run, output: &Output) -> Result<Exit, Trouble> {
+pub(crate) async fn run(cli: &Cli, run: &Run, output: &Output) -> Result<Exit, CliError> {
     let client = verbs::client(cli);
     match client.acquire(&run.service).await {
         Err(rejected) => Ok(refused(&client, run, &rejected, output).await),
         Ok(permit) => match permit.standing() {
             // A name that is none will never be guarded: that is a mistake to mend, not an agent to do without.
             Standing::Unguarded(AskError::Failed(failure)) if failure.code == FailureCode::InvalidName => {
-                Err(Trouble::from(AskError::Failed(failure.clone())))
+                Err(CliError::from(AskError::Failed(failure.clone())))
             }
             _ => Ok(guarded(cli, &client, run, permit, output).await),
         },
@@ -89,7 +89,7 @@ async fn guarded(cli: &Cli, client: &Client, run: &Run, permit: Permit<'_>, outp
         Standing::WouldRefuse => "would_refuse",
         Standing::Untracked => "untracked",
         Standing::Unguarded(why) => {
-            let trouble = access::explained(Trouble::from(why.clone()), cli.socket.as_deref());
+            let trouble = access::explained(CliError::from(why.clone()), cli.socket.as_deref());
             output.note(&format!("warning: {}; running the command unguarded", trouble.text));
             "unguarded"
         }
@@ -136,7 +136,7 @@ async fn report(client: &Client, run: &Run, permit: Permit<'_>, call: CallReport
 }
 
 /// Starts a command and waits for it, passing signals on.
-async fn supervise(words: &[OsString]) -> std::io::Result<Ended> {
+async fn supervise(words: &[OsString]) -> std::io::Result<CommandResult> {
     let mut signals = Signals::listen()?;
     let started = Instant::now();
     let mut child = Command::new(&words[0]).args(&words[1..]).spawn()?;
@@ -154,7 +154,7 @@ async fn supervise(words: &[OsString]) -> std::io::Result<Ended> {
             status = child.wait() => break status?,
         }
     };
-    Ok(Ended { status, took: started.elapsed(), asked_after })
+    Ok(CommandResult { status, took: started.elapsed(), asked_after })
 }
 
 /// Whether the command says that this host is at fault, not the service: curl found no address for a name.
@@ -170,7 +170,7 @@ fn not_started(program: &OsStr, error: &std::io::Error, output: &Output) -> Exit
     if error.kind() == std::io::ErrorKind::NotFound { Exit::NoSuchCommand } else { Exit::CannotStart }
 }
 
-impl Ended {
+impl CommandResult {
     /// What shells return.
     fn exit(&self) -> Exit {
         let code = self.status.code().or_else(|| self.status.signal().map(|signal| 128 + signal));
@@ -206,8 +206,8 @@ mod tests {
 
     const TOOK: Duration = Duration::from_secs(2);
 
-    fn ended(raw: i32, asked_after: Option<Duration>) -> Ended {
-        Ended { status: ExitStatus::from_raw(raw), took: TOOK, asked_after }
+    fn ended(raw: i32, asked_after: Option<Duration>) -> CommandResult {
+        CommandResult { status: ExitStatus::from_raw(raw), took: TOOK, asked_after }
     }
 
     /// A wait status: the exit code in the second byte, a signal in the first.

@@ -8,14 +8,14 @@ use breaker_client::wire::{
     AgentStatus, Authority, GossipHealth, HostProxy, ProxyKind, ProxyState, Reason, Recovery, ServiceStatus,
 };
 
-use super::details::{self, Seen};
+use super::details::{self, FullStatus};
 use super::evidence;
 use super::screen::{Ink, Screen};
 use super::table::{Cell, Column, Table};
 use super::text::{brief, count, percent};
 
 /// The whole status; what peers say follows the table, for services that have any.
-pub(crate) fn render(seen: &Seen, screen: Screen) -> String {
+pub(crate) fn render(seen: &FullStatus, screen: Screen) -> String {
     let page = &seen.page;
     let mut text = agent(seen, screen);
     if page.services.is_empty() {
@@ -33,7 +33,7 @@ pub(crate) fn render(seen: &Seen, screen: Screen) -> String {
 }
 
 /// The agent in a line, in two where its names are long; and a line for each thing that is wrong with it.
-pub(crate) fn agent(seen: &Seen, screen: Screen) -> String {
+pub(crate) fn agent(seen: &FullStatus, screen: Screen) -> String {
     let agent = &seen.page.agent;
     let zone = agent.zone.as_ref().map(|zone| format!(" ({zone})")).unwrap_or_default();
     let authority = match agent.authority {
@@ -98,7 +98,7 @@ fn alarms(agent: &AgentStatus, notices: &[Reason], screen: Screen) -> String {
     said.chain(notices).map(|text| screen.inked(&text, Ink::Bad)).collect()
 }
 
-fn services(seen: &Seen) -> Table {
+fn services(seen: &FullStatus) -> Table {
     let columns = vec![
         Column::left("SERVICE", 24),
         Column::left("STATE", 12),
@@ -125,7 +125,7 @@ fn services(seen: &Seen) -> Table {
 }
 
 /// What keeps it from refusing, or refuses above it; how it comes back; then the cluster's place, if it has one, and the reason.
-fn why(seen: &Seen, service: &ServiceStatus, above: Option<&ServiceStatus>) -> String {
+fn why(seen: &FullStatus, service: &ServiceStatus, above: Option<&ServiceStatus>) -> String {
     let reason = service.reason.as_ref().map(|reason| reason.text.clone());
     let because: Vec<String> = evidence::place(service).into_iter().chain(reason).collect();
     let said = [

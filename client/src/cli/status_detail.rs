@@ -6,7 +6,7 @@
 
 use breaker_client::wire::{CheckedService, Quantiles, Rejection, ServiceStatus, ServiceUsual};
 
-use super::details::{self, Seen};
+use super::details::{self, FullStatus};
 use super::evidence;
 use super::screen::Screen;
 use super::status::{agent, comeback};
@@ -14,7 +14,12 @@ use super::text::{brief, brief_us, percent, state};
 use super::view::{self, rejection_sentence};
 
 /// The agent, then everything it knows of the one service of the page; with the refusal that a call would meet now.
-pub(crate) fn render(seen: &Seen, service: &ServiceStatus, refusal: Option<&Rejection>, screen: Screen) -> String {
+pub(crate) fn render(
+    seen: &FullStatus,
+    service: &ServiceStatus,
+    refusal: Option<&Rejection>,
+    screen: Screen,
+) -> String {
     let mut text = agent(seen, screen);
     text.push_str(&screen.sentence(&headline(service)));
     let beside = seen.beside(&service.service);

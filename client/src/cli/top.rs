@@ -13,28 +13,28 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::exit::{Exit, Trouble};
+use super::exit::{CliError, Exit};
 use super::screen::Screen;
 use super::status::comeback;
 use super::table::{Cell, Column, Table};
 use super::text::{brief, cut, percent};
 
 /// Calls and refusals of each service so far, and when that was.
-pub(crate) struct Reading {
+pub(crate) struct CountSnapshot {
     at: Instant,
     counts: BTreeMap<String, (u64, u64)>,
 }
 
 /// Draws until `q` is pressed or a signal comes; once, where nobody looks on.
-pub(crate) async fn top(client: &Client, screen: Screen) -> Result<Exit, Trouble> {
-    let failed = |error: std::io::Error| Trouble::new(Exit::Other, format!("cannot draw on the terminal: {error}"));
+pub(crate) async fn top(client: &Client, screen: Screen) -> Result<Exit, CliError> {
+    let failed = |error: std::io::Error| CliError::new(Exit::Other, format!("cannot draw on the terminal: {error}"));
     let (mut before, first) = (None, read(client).await?);
     if screen.width.is_none() {
         let lines = frame(&first.0, &first.1, None, screen, usize::MAX);
         stdout().write_all(lines.join("\n").as_bytes()).and_then(|()| stdout().write_all(b"\n")).ok();
         return Ok(Exit::Ok);
     }
-    let _terminal = Terminal::take().map_err(failed)?;
+    let _terminal = TerminalGuard::take().map_err(failed)?;
     let mut keys = keys();
     let mut ends = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
     let [Ok(interrupt), Ok(terminate), Ok(hangup)] = &mut ends else {
@@ -62,11 +62,11 @@ pub(crate) async fn top(client: &Client, screen: Screen) -> Result<Exit, Trouble
         if drawn.and_then(|()| stdout().flush()).is_err() {
             return Ok(Exit::Ok);
         }
-        before = Some(Reading::of(&seen.0));
+        before = Some(CountSnapshot::of(&seen.0));
     }
 }
 
-async fn read(client: &Client) -> Result<(StatusPage, Vec<Member>), Trouble> {
+async fn read(client: &Client) -> Result<(StatusPage, Vec<Member>), CliError> {
     Ok((client.status(WithPeers::No).await?, client.members().await?))
 }
 
@@ -74,7 +74,7 @@ async fn read(client: &Client) -> Result<(StatusPage, Vec<Member>), Trouble> {
 pub(crate) fn frame(
     page: &StatusPage,
     members: &[Member],
-    before: Option<&Reading>,
+    before: Option<&CountSnapshot>,
     screen: Screen,
     rows: usize,
 ) -> Vec<String> {
@@ -148,7 +148,7 @@ fn rate(a_second: f64) -> String {
     if a_second == 0.0 || a_second >= 10.0 { format!("{a_second:.0}") } else { format!("{a_second:.1}") }
 }
 
-impl Reading {
+impl CountSnapshot {
     fn of(page: &StatusPage) -> Self {
         let counts = page.services.iter().map(|service| (service.service.clone(), (service.granted, service.rejected)));
         Self { at: Instant::now(), counts: counts.collect() }
@@ -165,9 +165,9 @@ impl Reading {
 }
 
 /// The terminal in our hands; given back with the value.
-struct Terminal(Option<Termios>);
+struct TerminalGuard(Option<Termios>);
 
-impl Terminal {
+impl TerminalGuard {
     fn take() -> std::io::Result<Self> {
         // Whoever gives no keys can still watch.
         let before = tcgetattr(std::io::stdin()).ok();
@@ -180,7 +180,7 @@ impl Terminal {
     }
 }
 
-impl Drop for Terminal {
+impl Drop for TerminalGuard {
     fn drop(&mut self) {
         // There is nobody else to tell.
         let _ = stdout().write_all(b"\x1b[?25h\x1b[?1049l").and_then(|()| stdout().flush());

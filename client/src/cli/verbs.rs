@@ -19,8 +19,8 @@ use futures_util::future::join;
 use serde_json::json;
 
 use super::args::{self, Cli, Format, Report, Verb};
-use super::details::Seen;
-use super::exit::{Exit, Trouble};
+use super::details::FullStatus;
+use super::exit::{CliError, Exit};
 use super::output::{Output, Reader};
 use super::{details, drill, history, incidents, keys, status, status_detail, top, view, worth};
 
@@ -36,7 +36,7 @@ pub(crate) fn client(cli: &Cli) -> Client {
 }
 
 /// Carries out any verb but `run`.
-pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result<Exit, Trouble> {
+pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let client = client(cli);
     match verb {
         Verb::Status { service: None, peers } => show_all(&client, *peers, output).await,
@@ -65,7 +65,7 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
             Ok(Exit::Ok)
         }
         Verb::Man { folder } => {
-            let failed = |error| Trouble::new(Exit::Other, format!("cannot write to {}: {error}", folder.display()));
+            let failed = |error| CliError::new(Exit::Other, format!("cannot write to {}: {error}", folder.display()));
             args::man(folder).map_err(failed)?;
             Ok(Exit::Ok)
         }
@@ -81,19 +81,19 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
     }
 }
 
-async fn show_all(client: &Client, peers: bool, output: &Output) -> Result<Exit, Trouble> {
+async fn show_all(client: &Client, peers: bool, output: &Output) -> Result<Exit, CliError> {
     let page = client.status(args::with_peers(peers)).await?;
     // An agent that is too old to know more has told all it can.
     let details = client.details(None).await.unwrap_or_default();
     let mesh = client.mesh(None).await.unwrap_or_default();
     let latency = client.latency(None).await.unwrap_or_default();
     let usual = client.usual(None).await.unwrap_or_default();
-    let seen = Seen { page, details, mesh, latency, usual };
+    let seen = FullStatus { page, details, mesh, latency, usual };
     output.answer(|screen| status::render(&seen, screen), &seen.document(None))?;
     Ok(Exit::Ok)
 }
 
-async fn show_one(client: &Client, service: &str, peers: bool, output: &Output) -> Result<Exit, Trouble> {
+async fn show_one(client: &Client, service: &str, peers: bool, output: &Output) -> Result<Exit, CliError> {
     let (seen, refusal) = look_at(client, service, peers).await?;
     let found = seen.page.services.first();
     let text =
@@ -102,7 +102,7 @@ async fn show_one(client: &Client, service: &str, peers: bool, output: &Output) 
     Ok(Exit::Ok)
 }
 
-async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit, Trouble> {
+async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
     let (seen, refusal) = look_at(client, service, true).await?;
     // An agent that is too old to remember explains what is.
     let past = client.events(Some(service), None).await.unwrap_or_default();
@@ -119,12 +119,12 @@ async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit
 }
 
 /// One service, and the refusal that a call would meet now.
-async fn look_at(client: &Client, service: &str, peers: bool) -> Result<(Seen, Option<Rejection>), Trouble> {
+async fn look_at(client: &Client, service: &str, peers: bool) -> Result<(FullStatus, Option<Rejection>), CliError> {
     let status = client.status_of(service, args::with_peers(peers));
     let (details, (page, verdict)) = knowing(client, service, join(status, client.query(service))).await;
     let page = page.map_err(|error| unserved(error, &details))?;
     if page.services.is_empty() {
-        return Err(Trouble::new(Exit::UnknownService, format!("the agent has not been asked for {service} yet")));
+        return Err(CliError::new(Exit::UnknownService, format!("the agent has not been asked for {service} yet")));
     }
     let refusal = match verdict {
         Ok(Verdict::Refused(refusal)) => Some(refusal),
@@ -133,7 +133,7 @@ async fn look_at(client: &Client, service: &str, peers: bool) -> Result<(Seen, O
     let mesh = client.mesh(Some(service)).await.unwrap_or_default();
     let latency = client.latency(Some(service)).await.unwrap_or_default();
     let usual = client.usual(Some(service)).await.unwrap_or_default();
-    Ok((Seen { page, details, mesh, latency, usual }, refusal))
+    Ok((FullStatus { page, details, mesh, latency, usual }, refusal))
 }
 
 async fn events(
@@ -141,7 +141,7 @@ async fn events(
     service: Option<&str>,
     since: Option<Duration>,
     output: &Output,
-) -> Result<Exit, Trouble> {
+) -> Result<Exit, CliError> {
     let page = client.events(service, since).await?;
     let now = SystemTime::now();
     output.answer(|_| view::events(now, &page), &EventsDocument::new(&page, now))?;
@@ -149,7 +149,7 @@ async fn events(
 }
 
 /// Becomes the agent's program, which knows policies and their file. Comes back only if it is not there.
-fn advise(cli: &Cli, service: &str, flags: &[OsString]) -> Trouble {
+fn advise(cli: &Cli, service: &str, flags: &[OsString]) -> CliError {
     // Installed together, they lie together.
     let beside = std::env::current_exe().ok().map(|program| program.with_file_name("breakerd"));
     let program = beside.filter(|program| program.exists()).unwrap_or_else(|| "breakerd".into());
@@ -161,10 +161,10 @@ fn advise(cli: &Cli, service: &str, flags: &[OsString]) -> Trouble {
     if cli.format == Format::Json {
         command.args(["--format", "json"]);
     }
-    Trouble::new(Exit::Other, format!("cannot run breakerd, which has the advice: {}", command.exec()))
+    CliError::new(Exit::Other, format!("cannot run breakerd, which has the advice: {}", command.exec()))
 }
 
-async fn check(client: &Client, service: &str, output: &Output) -> Result<Exit, Trouble> {
+async fn check(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
     let (details, answer) = knowing(client, service, client.acquire_detached(service)).await;
     let exit = match answer.map_err(|error| unserved(error, &details))? {
         Ok(permit) => {
@@ -197,15 +197,15 @@ fn note_unknown(service: &str, details: &DetailsPage, output: &Output) {
 }
 
 /// Why a service is not served, with names that may have been meant.
-fn unserved(error: AskError, details: &DetailsPage) -> Trouble {
-    let mut trouble = Trouble::from(error);
+fn unserved(error: AskError, details: &DetailsPage) -> CliError {
+    let mut trouble = CliError::from(error);
     if let (Exit::UnknownService, Some(details)) = (trouble.exit, details.services.first()) {
         trouble.text.push_str(&details::meant(details));
     }
     trouble
 }
 
-async fn report(client: &Client, said: &Report, output: &Output) -> Result<Exit, Trouble> {
+async fn report(client: &Client, said: &Report, output: &Output) -> Result<Exit, CliError> {
     let (Some(service), Some(ended)) = (&said.service, said.outcome) else {
         return worth::worth(client, &said.worth, output).await;
     };
@@ -217,14 +217,14 @@ async fn report(client: &Client, said: &Report, output: &Output) -> Result<Exit,
     Ok(Exit::Ok)
 }
 
-async fn show_members(client: &Client, output: &Output) -> Result<Exit, Trouble> {
+async fn show_members(client: &Client, output: &Output) -> Result<Exit, CliError> {
     let members = client.members().await?;
     let notices = client.details(None).await.unwrap_or_default().notices;
     output.answer(|screen| view::members(&members, &notices, screen), &members)?;
     Ok(Exit::Ok)
 }
 
-async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, Trouble> {
+async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let operation = verb.operation().expect("invariant: the verbs that are left are operations");
     let (details, done) = knowing(client, &operation.service, client.operate_on(operation.clone(), verb.reach())).await;
     done.map_err(|error| unserved(error, &details))?;
@@ -234,14 +234,14 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
     Ok(Exit::Ok)
 }
 
-async fn reload(client: &Client, output: &Output) -> Result<Exit, Trouble> {
+async fn reload(client: &Client, output: &Output) -> Result<Exit, CliError> {
     let reloaded = client.reload().await?;
     output.answer(|_| view::reloaded(&reloaded), &reloaded)?;
     Ok(Exit::Ok)
 }
 
 /// Until the agent or the reader has gone.
-async fn watch(client: &Client, output: &Output) -> Result<Exit, Trouble> {
+async fn watch(client: &Client, output: &Output) -> Result<Exit, CliError> {
     let mut events = client.watch().await?;
     while let Some(event) = events.next().await {
         let (at, event) = (SystemTime::now(), event?);

@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 
 use super::args::{Money, Worth};
-use super::exit::{Exit, Trouble};
+use super::exit::{CliError, Exit};
 use super::history::answered;
 use super::output::Output;
 use super::screen::Screen;
@@ -63,7 +63,7 @@ struct Row {
 }
 
 /// Sums up what agents know, prints it, and writes the page if one is wanted.
-pub(crate) async fn worth(client: &Client, wanted: &Worth, output: &Output) -> Result<Exit, Trouble> {
+pub(crate) async fn worth(client: &Client, wanted: &Worth, output: &Output) -> Result<Exit, CliError> {
     let service = wanted.only.as_deref();
     let reach = if wanted.here { Reach::Host } else { Reach::Cluster };
     let all = client.past(service, reach).await?;
@@ -90,7 +90,7 @@ pub(crate) async fn worth(client: &Client, wanted: &Worth, output: &Output) -> R
     let since = humantime::format_rfc3339_seconds(span.since(now)).to_string();
     let document = Document { drills, drills_passed, since, hosts: all.hosts, answered: all.answered, services };
     if let Some(file) = &wanted.page {
-        let failed = |error| Trouble::new(Exit::Other, format!("cannot write {}: {error}", file.display()));
+        let failed = |error| CliError::new(Exit::Other, format!("cannot write {}: {error}", file.display()));
         std::fs::write(file, page::page(&document)).map_err(failed)?;
     }
     output.answer(|screen| render(&document, screen), &document)?;

@@ -13,10 +13,10 @@ use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 /// What is known of each alternative, and where chance comes from.
-pub(super) struct Choice(Mutex<(Vec<Known>, StdRng)>);
+pub(super) struct Ranking(Mutex<(Vec<AlternativeStats>, StdRng)>);
 
 #[derive(Clone, Copy, Default)]
-struct Known {
+struct AlternativeStats {
     good: f64,
     bad: f64,
     /// How long an answer took lately, in seconds.
@@ -24,10 +24,10 @@ struct Known {
     at: Option<Instant>,
 }
 
-impl Choice {
+impl Ranking {
     /// Among so many, of which nothing is known.
     pub(super) fn among(alternatives: usize, seed: u64) -> Self {
-        Self(Mutex::new((vec![Known::default(); alternatives], StdRng::seed_from_u64(seed))))
+        Self(Mutex::new((vec![AlternativeStats::default(); alternatives], StdRng::seed_from_u64(seed))))
     }
 
     /// All of them, in the order in which they are to be asked.
@@ -42,14 +42,14 @@ impl Choice {
         });
         let mut order: Vec<(usize, f64)> = worth.enumerate().collect();
         order.sort_by(|(_, a), (_, b)| b.total_cmp(a));
-        order.into_iter().map(|(place, _)| place).collect()
+        order.into_iter().map(|(index, _)| index).collect()
     }
 
     /// One was asked, and had an answer or none.
-    pub(super) fn note(&self, place: usize, now: Instant, took: Duration, is_good: bool) {
+    pub(super) fn note(&self, index: usize, now: Instant, took: Duration, is_good: bool) {
         let (known, _) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(known) = known.get_mut(place) else { return };
-        let kept = known.left(now) * KEPT;
+        let Some(known) = known.get_mut(index) else { return };
+        let kept = known.left(now) * DECAY;
         (known.good, known.bad) = (known.good * kept, known.bad * kept);
         *(if is_good { &mut known.good } else { &mut known.bad }) += 1.0;
         let took = took.as_secs_f64().max(LEAST);
@@ -58,13 +58,13 @@ impl Choice {
             before if !is_good && took < before.max(LEAST_FAILED) => before,
             0.0 => took,
             // One that hangs once says little.
-            before => before * KEPT + took.min(before * 10.0) * (1.0 - KEPT),
+            before => before * DECAY + took.min(before * 10.0) * (1.0 - DECAY),
         };
         known.at = Some(now);
     }
 }
 
-impl Known {
+impl AlternativeStats {
     /// What is left of what was seen.
     fn left(&self, now: Instant) -> f64 {
         let idle = self.at.map_or(0.0, |at| now.saturating_duration_since(at).as_secs_f64());
@@ -82,7 +82,7 @@ impl Known {
 }
 
 /// With each answer so much counts of those before: the last twenty or so decide.
-const KEPT: f64 = 0.95;
+const DECAY: f64 = 0.95;
 
 /// Of one that is not asked, half is forgotten in this time.
 const HALF_LIFE: Duration = Duration::from_secs(30);
@@ -99,7 +99,7 @@ mod tests {
 
     /// Asks the first of each order a thousand times, ten times a second, and counts who that was in the last half.
     fn asked(answers: impl Fn(usize, u64) -> (bool, u64)) -> Vec<u64> {
-        let (choice, mut now) = (Choice::among(3, 7), Instant::now());
+        let (choice, mut now) = (Ranking::among(3, 7), Instant::now());
         let mut asked = vec![0; 3];
         for call in 0..1_000 {
             now += Duration::from_millis(100);
@@ -113,36 +113,36 @@ mod tests {
 
     #[test]
     fn nobody_is_forgotten_in_an_order() {
-        let choice = Choice::among(5, 1);
+        let choice = Ranking::among(5, 1);
         let mut order = choice.order(Instant::now());
         order.sort_unstable();
         assert_eq!(order, [0, 1, 2, 3, 4]);
-        assert_eq!(Choice::among(0, 1).order(Instant::now()), Vec::<usize>::new());
+        assert_eq!(Ranking::among(0, 1).order(Instant::now()), Vec::<usize>::new());
     }
 
     #[test]
     fn who_answers_is_asked_first_and_of_those_the_fastest() {
-        let down = asked(|place, _| (place == 1, 10));
+        let down = asked(|index, _| (index == 1, 10));
         assert!(down[1] > 450, "{down:?}");
-        let slow = asked(|place, _| (true, [100, 100, 10][place]));
+        let slow = asked(|index, _| (true, [100, 100, 10][index]));
         assert!(slow[2] > 450, "{slow:?}");
     }
 
     #[test]
     fn who_fails_at_once_is_not_fast() {
-        let refuses = asked(|place, _| (place == 2, [0, 1, 20][place]));
+        let refuses = asked(|index, _| (index == 2, [0, 1, 20][index]));
         assert!(refuses[2] > 400, "{refuses:?}");
     }
 
     #[test]
     fn who_hung_once_is_as_fast_as_before_after_a_while() {
-        let hung = asked(|place, call| (true, if place == 0 && call == 100 { 5_000 } else { [10, 100, 100][place] }));
+        let hung = asked(|index, call| (true, if index == 0 && call == 100 { 5_000 } else { [10, 100, 100][index] }));
         assert!(hung[0] > 400, "{hung:?}");
     }
 
     #[test]
     fn who_was_down_is_found_again_and_who_fails_now_is_left() {
-        let turned = asked(|place, call| (place == usize::from(call >= 300), 10));
+        let turned = asked(|index, call| (index == usize::from(call >= 300), 10));
         assert!(turned[1] > 400, "{turned:?}");
     }
 }

@@ -7,19 +7,19 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{FallbackCount, FallbackKind};
-use crate::queue::Order;
+use crate::queue::QueuedRequest;
 use crate::service::Service;
 use crate::wire::{FallbackUse, Request};
 
 /// The counts of one service's fallbacks.
-pub(super) struct Counts {
+pub(super) struct FallbackCounters {
     service: Service,
-    kinds: [Counted; KINDS.len()],
-    told: Mutex<LastReport>,
+    kinds: [KindCounters; KINDS.len()],
+    reported: Mutex<LastReport>,
 }
 
 #[derive(Default)]
-struct Counted {
+struct KindCounters {
     tried: AtomicU64,
     succeeded: AtomicU64,
 }
@@ -31,9 +31,9 @@ struct LastReport {
     counts: [FallbackCount; KINDS.len()],
 }
 
-impl Counts {
+impl FallbackCounters {
     pub(super) fn of(service: Service) -> Self {
-        Self { service, kinds: Default::default(), told: Mutex::default() }
+        Self { service, kinds: Default::default(), reported: Mutex::default() }
     }
 
     /// Notes an attempt. The agent is told of the first at once, then once a second.
@@ -42,26 +42,26 @@ impl Counts {
         counted.tried.fetch_add(1, Ordering::Relaxed);
         counted.succeeded.fetch_add(succeeded.into(), Ordering::Relaxed);
         // Whoever holds it tells of this attempt too, or the next one does.
-        if let Ok(mut told) = self.told.try_lock()
-            && told.at.is_none_or(|at| at.elapsed() >= TOLD_EVERY)
+        if let Ok(mut reported) = self.reported.try_lock()
+            && reported.at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
         {
-            told.at = Some(Instant::now());
-            self.tell(&mut told);
+            reported.at = Some(Instant::now());
+            self.tell(&mut reported);
         }
     }
 
     pub(super) fn count(&self, kind: FallbackKind) -> FallbackCount {
-        let Counted { tried, succeeded } = &self.kinds[kind as usize];
+        let KindCounters { tried, succeeded } = &self.kinds[kind as usize];
         // In this order a success is never counted without its attempt.
         let succeeded = succeeded.load(Ordering::Acquire);
         FallbackCount { tried: tried.load(Ordering::Relaxed).max(succeeded), succeeded }
     }
 
-    fn tell(&self, told: &mut LastReport) {
+    fn tell(&self, reported: &mut LastReport) {
         let mut uses = Vec::new();
         for kind in KINDS {
             let now = self.count(kind);
-            let before = std::mem::replace(&mut told.counts[kind as usize], now);
+            let before = std::mem::replace(&mut reported.counts[kind as usize], now);
             if now.tried > before.tried {
                 uses.push(FallbackUse {
                     service: self.service.path().to_owned(),
@@ -72,20 +72,20 @@ impl Counts {
             }
         }
         if !uses.is_empty() {
-            self.service.client().tell(Order::telling(Request::TellFallbacks { uses }, None, 0));
+            self.service.client().tell(QueuedRequest::one_way(Request::TellFallbacks { uses }, None, 0));
         }
     }
 }
 
-impl Drop for Counts {
+impl Drop for FallbackCounters {
     /// The last attempts are told with the last handle.
     fn drop(&mut self) {
-        let mut told = std::mem::take(self.told.get_mut().unwrap_or_else(PoisonError::into_inner));
-        self.tell(&mut told);
+        let mut reported = std::mem::take(self.reported.get_mut().unwrap_or_else(PoisonError::into_inner));
+        self.tell(&mut reported);
     }
 }
 
 const KINDS: [FallbackKind; 5] =
     [FallbackKind::Cached, FallbackKind::Default, FallbackKind::Degraded, FallbackKind::Alternative, FallbackKind::Off];
 
-const TOLD_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);

@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::fake::{Deed, OnSocket, PATIENCE, friendly, granted, rejected, unused_path};
+use crate::fake::{OnSocket, PATIENCE, Reaction, friendly, granted, rejected, unused_path};
 
 /// Runs `breakerctl` at this socket with a deadline that no busy machine misses.
 pub(crate) async fn breakerctl(socket: &Path, words: &[&str]) -> Output {
@@ -45,8 +45,8 @@ fn document(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).expect("one JSON document")
 }
 
-fn failed(code: FailureCode) -> Deed {
-    Deed::Answer(Response::Failed(Failure { code, text: "the agent says no".into() }))
+fn failed(code: FailureCode) -> Reaction {
+    Reaction::Answer(Response::Failed(Failure { code, text: "the agent says no".into() }))
 }
 
 fn page(services: &[&str], next: Option<&str>) -> Response {
@@ -115,10 +115,10 @@ async fn a_name_that_nobody_knows_is_said_to_be_one_and_the_status_stays() {
                 first_failure: None,
                 unseen: vec![],
             };
-            Deed::Answer(Response::Details(DetailsPage { services: vec![unknown], ..DetailsPage::default() }))
+            Reaction::Answer(Response::Details(DetailsPage { services: vec![unknown], ..DetailsPage::default() }))
         }
-        Request::Operate { .. } => Deed::Answer(Response::Done),
-        Request::Status { .. } => Deed::Answer(page(&["paymnets"], None)),
+        Request::Operate { .. } => Reaction::Answer(Response::Done),
+        Request::Status { .. } => Reaction::Answer(page(&["paymnets"], None)),
         other => friendly(other),
     });
     for words in [&["check", "paymnets"][..], &["force-open", "paymnets"], &["status", "paymnets"]] {
@@ -137,8 +137,8 @@ async fn a_name_that_nobody_knows_is_said_to_be_one_and_the_status_stays() {
 async fn what_is_typed_and_what_is_told_reaches_nobody_s_terminal_raw() {
     let harmful = "\u{1b}[31mred\u{202e}\u{9b}";
     let agent = OnSocket::start(move |request: &Request| match request {
-        Request::Status { .. } => Deed::Answer(page(&[harmful], None)),
-        _ => Deed::Answer(Response::Failed(Failure { code: FailureCode::InvalidName, text: harmful.into() })),
+        Request::Status { .. } => Reaction::Answer(page(&[harmful], None)),
+        _ => Reaction::Answer(Response::Failed(Failure { code: FailureCode::InvalidName, text: harmful.into() })),
     });
     for words in [
         &["status"][..],
@@ -203,7 +203,7 @@ async fn check_takes_a_detached_permit_that_report_accepts() {
 async fn check_returns_10_when_refused_and_11_for_an_unknown_service() {
     let agent = OnSocket::start(|request: &Request| match request {
         Request::Acquire { service, .. } if service == "unknown" => failed(FailureCode::UnknownService),
-        _ => Deed::Answer(rejected("payments")),
+        _ => Reaction::Answer(rejected("payments")),
     });
     let refused = breakerctl(&agent.path, &["check", "payments"]).await;
     assert_eq!(code(&refused), 10);
@@ -234,7 +234,7 @@ async fn report_says_what_became_of_it() {
         (Receipt { dropped: 1, ..Receipt::default() }, "not counted: it came late"),
         (Receipt { untracked: 1, ..Receipt::default() }, "not counted: the agent does not track"),
     ] {
-        let agent = OnSocket::start(move |_: &Request| Deed::Answer(Response::Reported(receipt)));
+        let agent = OnSocket::start(move |_: &Request| Reaction::Answer(Response::Reported(receipt)));
         let said = breakerctl(&agent.path, &["report", "a", "timeout"]).await;
         assert!(code(&said) == 0 && out(&said).starts_with(start), "{}", out(&said));
     }
@@ -243,9 +243,9 @@ async fn report_says_what_became_of_it() {
 #[tokio::test]
 async fn status_pages_through_all_services() {
     let mut agent = OnSocket::start(|request: &Request| match request {
-        Request::Status { after: None, .. } => Deed::Answer(page(&["a", "b"], Some("b"))),
-        Request::Status { after: Some(after), .. } if after == "b" => Deed::Answer(page(&["c"], None)),
-        Request::Details { .. } => Deed::Answer(Response::Done),
+        Request::Status { after: None, .. } => Reaction::Answer(page(&["a", "b"], Some("b"))),
+        Request::Status { after: Some(after), .. } if after == "b" => Reaction::Answer(page(&["c"], None)),
+        Request::Details { .. } => Reaction::Answer(Response::Done),
         other => panic!("{other:?}"),
     });
     let shown = breakerctl(&agent.path, &["status", "--peers"]).await;
@@ -260,7 +260,7 @@ async fn status_pages_through_all_services() {
 
 #[tokio::test]
 async fn pages_that_never_end_are_an_error() {
-    let agent = OnSocket::start(|_: &Request| Deed::Answer(page(&["a"], Some("a"))));
+    let agent = OnSocket::start(|_: &Request| Reaction::Answer(page(&["a"], Some("a"))));
     let shown = breakerctl(&agent.path, &["status"]).await;
     assert_eq!(code(&shown), 1);
     assert!(err(&shown).contains("have no end"), "{}", err(&shown));
@@ -268,13 +268,13 @@ async fn pages_that_never_end_are_an_error() {
 
 #[tokio::test]
 async fn the_status_of_a_service_nobody_asked_for_returns_11() {
-    let agent = OnSocket::start(|_: &Request| Deed::Answer(page(&[], None)));
+    let agent = OnSocket::start(|_: &Request| Reaction::Answer(page(&[], None)));
     assert_eq!(code(&breakerctl(&agent.path, &["status", "nobody"]).await), 11);
 }
 
 #[tokio::test]
 async fn an_operators_action_reaches_the_agent_whole() {
-    let mut agent = OnSocket::start(|_: &Request| Deed::Answer(Response::Done));
+    let mut agent = OnSocket::start(|_: &Request| Reaction::Answer(Response::Done));
     let words = ["force-open", "payments", "--for", "10m", "--reason", "deploying"];
     let done = breakerctl(&agent.path, &words).await;
     assert_eq!((code(&done), out(&done)), (0, "payments refuses every call on this host for 10m\n".to_owned()));
@@ -294,7 +294,7 @@ async fn watch_prints_a_line_for_each_event_and_ends_with_its_agent() {
     let transition =
         Event::Transition { service: "a".into(), from: State::Closed, to: State::Open, reason, retry_after_ms: None };
     let told = vec![Response::Watching, Response::Event(transition), Response::Event(Event::Missed { events: 2 })];
-    let agent = OnSocket::start(move |_: &Request| Deed::ManyThenHangUp(told.clone()));
+    let agent = OnSocket::start(move |_: &Request| Reaction::ManyThenHangUp(told.clone()));
     let watched = breakerctl(&agent.path, &["watch"]).await;
     assert_eq!(code(&watched), 12);
     let text = out(&watched);
@@ -309,7 +309,7 @@ async fn watch_prints_a_line_for_each_event_and_ends_with_its_agent() {
 /// Standard output is a pipe whose reader has gone.
 #[tokio::test]
 async fn a_reader_that_has_gone_is_no_error() {
-    let agent = OnSocket::start(|_: &Request| Deed::Answer(granted(1)));
+    let agent = OnSocket::start(|_: &Request| Reaction::Answer(granted(1)));
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let mut checking = command(&agent.path);
@@ -328,7 +328,7 @@ async fn an_untracked_call_is_allowed_without_a_permit() {
         slow_us: None,
         retry: Retry::Yes,
     };
-    let agent = OnSocket::start(move |_: &Request| Deed::Answer(Response::Granted(untracked.clone())));
+    let agent = OnSocket::start(move |_: &Request| Reaction::Answer(Response::Granted(untracked.clone())));
     let checked = breakerctl(&agent.path, &["check", "a", "--format", "json"]).await;
     let document = document(&checked);
     assert_eq!((&document["allowed"], &document["permit"]), (&Value::Bool(true), &Value::Null));

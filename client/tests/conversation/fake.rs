@@ -1,7 +1,7 @@
 //! A fake agent: a closure answers each request, and every request it heard can be waited for.
 //!
 //! It uses the agent's side of the real codec, over an in-memory stream (for paused time) or a real socket (for real
-//! processes). It has no breaker: what it says is the test's decision, one [`Deed`] per request, and what it says first on
+//! processes). It has no breaker: what it says is the test's decision, one [`Reaction`] per request, and what it says first on
 //! a connection is a [`Hello`].
 
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tokio_util::codec::Framed;
 
 /// What the fake does with a request.
-pub(crate) enum Deed {
+pub(crate) enum Reaction {
     Answer(Response),
     /// Answers so many times and closes.
     ManyThenHangUp(Vec<Response>),
@@ -43,9 +43,9 @@ pub(crate) enum Hello {
 pub(crate) const WELCOME: Hello = Hello::Greeting(Greeting::Welcome { version: VERSIONS.max });
 
 /// Hears what a fake was asked.
-pub(crate) struct Ear(mpsc::UnboundedReceiver<Request>);
+pub(crate) struct RequestLog(mpsc::UnboundedReceiver<Request>);
 
-impl Ear {
+impl RequestLog {
     /// The next request, within ten seconds; but for questions about names, which come beside others.
     pub(crate) async fn next(&mut self) -> Request {
         loop {
@@ -59,9 +59,9 @@ impl Ear {
 }
 
 /// A client and a fake agent joined by in-memory streams; one `Hello` and one closure for all connections.
-pub(crate) fn in_memory<F>(options: &Options, hello: Hello, answer: F) -> (Client, Ear)
+pub(crate) fn in_memory<F>(options: &Options, hello: Hello, answer: F) -> (Client, RequestLog)
 where
-    F: FnMut(&Request) -> Deed + Clone + Send + Sync + 'static,
+    F: FnMut(&Request) -> Reaction + Clone + Send + Sync + 'static,
 {
     let (heard, ear) = mpsc::unbounded_channel();
     let connector = Connector::new(move || {
@@ -69,27 +69,27 @@ where
         tokio::spawn(serve(theirs, hello, answer.clone(), heard.clone()));
         async { Ok(ours) }
     });
-    (Client::connect_with(connector, options), Ear(ear))
+    (Client::connect_with(connector, options), RequestLog(ear))
 }
 
 /// A fake agent on a real socket.
 pub(crate) struct OnSocket {
     pub(crate) path: PathBuf,
-    pub(crate) ear: Ear,
+    pub(crate) ear: RequestLog,
     task: tokio::task::JoinHandle<()>,
 }
 
 impl OnSocket {
     pub(crate) fn start<F>(answer: F) -> Self
     where
-        F: FnMut(&Request) -> Deed + Clone + Send + Sync + 'static,
+        F: FnMut(&Request) -> Reaction + Clone + Send + Sync + 'static,
     {
         Self::start_at(unused_path(), WELCOME, answer)
     }
 
     pub(crate) fn start_at<F>(path: PathBuf, hello: Hello, answer: F) -> Self
     where
-        F: FnMut(&Request) -> Deed + Clone + Send + Sync + 'static,
+        F: FnMut(&Request) -> Reaction + Clone + Send + Sync + 'static,
     {
         let listener = UnixListener::bind(&path).expect("the path is free");
         let (heard, ear) = mpsc::unbounded_channel();
@@ -99,7 +99,7 @@ impl OnSocket {
                 connections.spawn(serve(stream, hello, answer.clone(), heard.clone()));
             }
         });
-        Self { path, ear: Ear(ear), task }
+        Self { path, ear: RequestLog(ear), task }
     }
 
     /// Ends with all its connections.
@@ -128,7 +128,7 @@ pub(crate) fn unused_path() -> PathBuf {
 async fn serve<S, F>(mut stream: S, hello: Hello, mut answer: F, heard: mpsc::UnboundedSender<Request>)
 where
     S: AsyncRead + AsyncWrite + Unpin,
-    F: FnMut(&Request) -> Deed,
+    F: FnMut(&Request) -> Reaction,
 {
     let mut offered = [0; HELLO_LEN];
     if stream.read_exact(&mut offered).await.is_err() {
@@ -148,20 +148,20 @@ where
         let deed = answer(&frame.request);
         let _ = heard.send(frame.request);
         let response = match deed {
-            Deed::Answer(response) => response,
-            Deed::ManyThenHangUp(responses) => {
+            Reaction::Answer(response) => response,
+            Reaction::ManyThenHangUp(responses) => {
                 for response in responses {
                     let _ = frames.send(&ResponseFrame { id: frame.id, response }).await;
                 }
                 return;
             }
-            Deed::Later(wait, response) => {
+            Reaction::Later(wait, response) => {
                 tokio::time::sleep(wait).await;
                 response
             }
-            Deed::Nothing => continue,
-            Deed::HangUp => return,
-            Deed::Bytes(bytes) => {
+            Reaction::Nothing => continue,
+            Reaction::HangUp => return,
+            Reaction::Bytes(bytes) => {
                 let _ = frames.get_mut().write_all(bytes).await;
                 continue;
             }
@@ -200,8 +200,8 @@ pub(crate) fn rejection(service: &str) -> Rejection {
 }
 
 /// Grants everything with permit 7, counts every report.
-pub(crate) fn friendly(request: &Request) -> Deed {
-    Deed::Answer(match request {
+pub(crate) fn friendly(request: &Request) -> Reaction {
+    Reaction::Answer(match request {
         Request::Acquire { .. } => granted(7),
         _ => Response::Reported(Receipt { counted: 1, ..Receipt::default() }),
     })

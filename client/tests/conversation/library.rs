@@ -10,7 +10,7 @@ use breaker_client::wire::{
 use breaker_client::{AcquireOptions, CallError, Client, Options, Standing};
 use futures_util::future::join_all;
 
-use crate::fake::{Deed, OnSocket, WELCOME, friendly, granted, in_memory, rejected};
+use crate::fake::{OnSocket, Reaction, WELCOME, friendly, granted, in_memory, rejected};
 
 fn patient() -> Options {
     Options { deadline: Duration::from_secs(5), ..Options::default() }
@@ -122,7 +122,7 @@ async fn a_hedged_call_says_nothing_of_the_one_that_lost() {
 
 #[tokio::test]
 async fn a_rejection_reaches_the_caller_with_its_reason() {
-    let (client, _ear) = in_memory(&patient(), WELCOME, |_| Deed::Answer(rejected("payments")));
+    let (client, _ear) = in_memory(&patient(), WELCOME, |_| Reaction::Answer(rejected("payments")));
     let refused = client.acquire("payments").await.unwrap_err();
     assert_eq!(refused.retry_after(), Some(Duration::from_millis(12_500)));
     assert_eq!(refused.to_string(), "calls to payments are refused: failure rate 60 % >= 50 % (12 of 20 calls)");
@@ -148,7 +148,7 @@ async fn the_duration_is_measured_unless_it_is_given() {
 #[tokio::test]
 async fn many_questions_at_once_each_get_their_own_answer() {
     let (client, _ear) = in_memory(&patient(), WELCOME, |request: &Request| match request {
-        Request::Acquire { service, .. } => Deed::Answer(Response::Granted(Permit {
+        Request::Acquire { service, .. } => Reaction::Answer(Response::Granted(Permit {
             id: None,
             standing: WireStanding::WouldRefuse,
             lease_ms: service.parse().unwrap(),
@@ -190,7 +190,7 @@ async fn a_guarded_call_reports_what_classify_makes_of_it() {
 
 #[tokio::test]
 async fn a_refused_call_does_not_run() {
-    let (client, _ear) = in_memory(&patient(), WELCOME, |_| Deed::Answer(rejected("a")));
+    let (client, _ear) = in_memory(&patient(), WELCOME, |_| Reaction::Answer(rejected("a")));
     let never = async { panic!("it ran") };
     let ended: Result<(), CallError<()>> = client.call("a", never, |_| CallReport::success()).await;
     assert!(matches!(ended, Err(CallError::Rejected(_))));
@@ -200,7 +200,7 @@ async fn a_refused_call_does_not_run() {
 #[tokio::test(start_paused = true)]
 async fn a_call_ends_after_the_time_it_is_given_and_counts_as_a_timeout() {
     let (client, mut ear) = in_memory(&patient(), WELCOME, |request: &Request| match request {
-        Request::Acquire { .. } => Deed::Answer(Response::Granted(Permit {
+        Request::Acquire { .. } => Reaction::Answer(Response::Granted(Permit {
             id: Some(1),
             standing: WireStanding::Allowed,
             lease_ms: 30_000,
@@ -269,7 +269,7 @@ async fn a_report_can_wait_for_its_receipt() {
     let (client, _ear) = in_memory(&patient(), WELCOME, friendly);
     let permit = client.acquire("a").await.unwrap();
     assert_eq!(permit.report_and_wait(CallReport::success()).await.unwrap().unwrap().counted, 1);
-    let (silent, _ear) = in_memory(&patient(), WELCOME, |_: &Request| Deed::Answer(granted(1)));
+    let (silent, _ear) = in_memory(&patient(), WELCOME, |_: &Request| Reaction::Answer(granted(1)));
     let permit = silent.acquire("a").await.unwrap();
     assert!(permit.report_and_wait(CallReport::success()).await.is_err());
 }

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
-use crate::fake::{Deed, Hello, OnSocket, PATIENCE, WELCOME, friendly, granted, in_memory, unused_path};
+use crate::fake::{Hello, OnSocket, PATIENCE, Reaction, WELCOME, friendly, granted, in_memory, unused_path};
 
 fn why(permit: &Permit) -> AskError {
     match permit.standing() {
@@ -60,7 +60,7 @@ async fn a_socket_that_may_not_be_opened_is_told_from_none() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_agent_costs_a_call_exactly_the_deadline() {
-    let (client, _ear) = in_memory(&deadline(5), WELCOME, |_: &Request| Deed::Nothing);
+    let (client, _ear) = in_memory(&deadline(5), WELCOME, |_: &Request| Reaction::Nothing);
     let asked = Instant::now();
     let permit = client.acquire("payments").await.unwrap();
     assert_eq!(why(&permit), AskError::Late(Duration::from_millis(5)));
@@ -87,7 +87,7 @@ async fn the_deadline_covers_connecting_and_the_hello() {
 #[tokio::test(start_paused = true)]
 async fn a_grant_that_comes_too_late_is_given_back() {
     let (client, mut ear) = in_memory(&deadline(5), WELCOME, |request: &Request| match request {
-        Request::Acquire { .. } => Deed::Later(Duration::from_millis(50), granted(9)),
+        Request::Acquire { .. } => Reaction::Later(Duration::from_millis(50), granted(9)),
         other => friendly(other),
     });
     assert!(matches!(why(&client.acquire("a").await.unwrap()), AskError::Late(_)));
@@ -115,7 +115,7 @@ async fn a_grant_handed_to_an_asker_who_has_just_gone_is_given_back() {
 #[tokio::test]
 async fn an_agent_that_vanishes_in_mid_call_fails_open_and_loses_the_report() {
     let (client, mut ear) = in_memory(&deadline(5_000), WELCOME, |request: &Request| match request {
-        Request::Acquire { service, .. } if service == "deadly" => Deed::HangUp,
+        Request::Acquire { service, .. } if service == "deadly" => Reaction::HangUp,
         other => friendly(other),
     });
     let held = client.acquire("payments").await.unwrap();
@@ -179,7 +179,7 @@ async fn garbage_for_an_answer_fails_open_and_ends_the_connection() {
         b"\x02\x00\x00\x00\xc8\x08",
     ];
     for bytes in garbage {
-        let (client, _ear) = in_memory(&deadline(5_000), WELCOME, move |_: &Request| Deed::Bytes(bytes));
+        let (client, _ear) = in_memory(&deadline(5_000), WELCOME, move |_: &Request| Reaction::Bytes(bytes));
         assert!(matches!(why(&client.acquire("a").await.unwrap()), AskError::Protocol(_)), "{bytes:x?}");
         assert_eq!(client.counters().protocol_errors, 1);
     }
@@ -189,7 +189,8 @@ async fn garbage_for_an_answer_fails_open_and_ends_the_connection() {
 async fn an_answer_of_the_wrong_kind_or_a_failure_fails_open() {
     let failure = Failure { code: FailureCode::Busy, text: "busy".into() };
     for response in [Response::Done, Response::Failed(failure.clone())] {
-        let (client, _ear) = in_memory(&deadline(5_000), WELCOME, move |_: &Request| Deed::Answer(response.clone()));
+        let (client, _ear) =
+            in_memory(&deadline(5_000), WELCOME, move |_: &Request| Reaction::Answer(response.clone()));
         let permit = client.acquire("a").await.unwrap();
         assert!(matches!(why(&permit), AskError::Protocol(_) | AskError::Failed(_)));
         assert_eq!(client.counters().unguarded, 1);
@@ -232,7 +233,7 @@ async fn a_full_queue_fails_open_at_once_and_drops_reports() {
 /// An agent that takes connections and never answers: at some point it is asked on a new connection.
 #[tokio::test(start_paused = true)]
 async fn a_silent_agent_is_given_up_and_tried_again() {
-    let (client, _ear) = in_memory(&deadline(5), WELCOME, |_: &Request| Deed::Nothing);
+    let (client, _ear) = in_memory(&deadline(5), WELCOME, |_: &Request| Reaction::Nothing);
     for _ in 0..400 {
         drop(client.acquire("a").await.unwrap());
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -254,8 +255,8 @@ async fn a_question_too_large_for_a_frame_harms_nobody_else() {
 #[tokio::test]
 async fn reports_the_agent_does_not_take_are_counted() {
     let (client, mut ear) = in_memory(&deadline(5_000), WELCOME, |request: &Request| match request {
-        Request::Acquire { .. } => Deed::Answer(granted(1)),
-        _ => Deed::Answer(Response::Failed(Failure { code: FailureCode::UnknownPermit, text: String::new() })),
+        Request::Acquire { .. } => Reaction::Answer(granted(1)),
+        _ => Reaction::Answer(Response::Failed(Failure { code: FailureCode::UnknownPermit, text: String::new() })),
     });
     client.acquire("a").await.unwrap().success();
     ear.next().await;
@@ -287,7 +288,7 @@ async fn connecting_is_tried_once_for_all_who_wait() {
 async fn at_the_limit_of_open_questions_the_queue_fills_and_the_next_goes_unguarded_at_once() {
     const OPEN_MAX: usize = 1_024;
     let options = Options { queue_max: 8, ..deadline(50) };
-    let (client, mut ear) = in_memory(&options, WELCOME, |_: &Request| Deed::Nothing);
+    let (client, mut ear) = in_memory(&options, WELCOME, |_: &Request| Reaction::Nothing);
     let mut asking = Vec::new();
     for number in 0..OPEN_MAX {
         let mut one = Box::pin(client.acquire("a"));
@@ -334,6 +335,6 @@ async fn an_agent_that_does_not_read_costs_each_call_its_deadline_at_most() {
 #[tokio::test(start_paused = true)]
 async fn the_longest_deadline_ends() {
     let options = Options { deadline: Duration::MAX, ..deadline(0) };
-    let (client, _ear) = in_memory(&options, WELCOME, |_: &Request| Deed::Nothing);
+    let (client, _ear) = in_memory(&options, WELCOME, |_: &Request| Reaction::Nothing);
     assert!(matches!(why(&client.acquire("a").await.unwrap()), AskError::Late(_) | AskError::NoAgent(_)));
 }

@@ -12,10 +12,10 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use crate::breakerctl::{breakerctl, code, command, err, out};
-use crate::fake::{Deed, Ear, OnSocket, PATIENCE, friendly, rejected, unused_path};
+use crate::fake::{OnSocket, PATIENCE, Reaction, RequestLog, friendly, rejected, unused_path};
 
 /// What the one call of a run was reported as.
-async fn reported(ear: &mut Ear) -> CallReport {
+async fn reported(ear: &mut RequestLog) -> CallReport {
     assert!(matches!(ear.next().await, Request::Acquire { .. }));
     match ear.next().await {
         Request::Report { permit: 7, call } => call,
@@ -42,7 +42,7 @@ async fn the_exit_status_is_returned_and_reported() {
 
 #[tokio::test]
 async fn refused_returns_75_and_runs_nothing() {
-    let agent = OnSocket::start(|_: &Request| Deed::Answer(rejected("payments")));
+    let agent = OnSocket::start(|_: &Request| Reaction::Answer(rejected("payments")));
     let ended = breakerctl(&agent.path, &["run", "payments", "--", "echo", "ran"]).await;
     assert_eq!((code(&ended), out(&ended)), (75, String::new()));
     assert!(err(&ended).contains("refused: payments is open: failure rate 60 %"), "{}", err(&ended));
@@ -50,7 +50,7 @@ async fn refused_returns_75_and_runs_nothing() {
 
 #[tokio::test]
 async fn refused_runs_the_fallback_and_tells_of_nothing_else() {
-    let mut agent = OnSocket::start(|_: &Request| Deed::Answer(rejected("payments")));
+    let mut agent = OnSocket::start(|_: &Request| Reaction::Answer(rejected("payments")));
     let words = ["run", "payments", "--fallback", "echo cached; exit 3", "--", "echo", "ran"];
     let ended = breakerctl(&agent.path, &words).await;
     assert_eq!((code(&ended), out(&ended)), (3, "cached\n".to_owned()));
@@ -159,7 +159,7 @@ async fn a_signal_that_was_ignored_stays_ignored() {
 async fn a_permit_lost_on_the_way_is_reported_as_a_call_without_one() {
     let mut agent = OnSocket::start(|request: &Request| match request {
         Request::Report { .. } => {
-            Deed::Answer(Response::Failed(Failure { code: FailureCode::UnknownPermit, text: String::new() }))
+            Reaction::Answer(Response::Failed(Failure { code: FailureCode::UnknownPermit, text: String::new() }))
         }
         other => friendly(other),
     });
@@ -174,7 +174,7 @@ async fn a_permit_lost_on_the_way_is_reported_as_a_call_without_one() {
 #[tokio::test]
 async fn a_command_slower_than_the_policy_allows_is_reported_as_a_timeout_and_not_killed() {
     let mut agent = OnSocket::start(|request: &Request| match request {
-        Request::Acquire { .. } => Deed::Answer(Response::Granted(Permit {
+        Request::Acquire { .. } => Reaction::Answer(Response::Granted(Permit {
             id: Some(7),
             standing: Standing::Allowed,
             lease_ms: 30_000,

@@ -18,14 +18,14 @@ pub(super) enum Rule {
     /// The agent's breaker.
     Ours(Box<Breaker>),
     /// A failed share of the last calls, or of those of the last while.
-    Share { window: VecDeque<(MonoTime, bool)>, failed: usize, kept: Kept, least: usize, percent: usize },
+    Share { window: VecDeque<(MonoTime, bool)>, failed: usize, kept: WindowSize, least: usize, percent: usize },
     /// So many failures in a row.
     Row { failures: u32, most: u32 },
 }
 
 /// What a window holds.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Kept {
+pub(super) enum WindowSize {
     Calls(usize),
     Time(Duration),
 }
@@ -42,8 +42,8 @@ impl Rule {
         [
             ("adaptive", ours(Some(Sensitivity::default()))),
             ("fixed", ours(None)),
-            ("resilience4j", share(Kept::Calls(100), 50)),
-            ("Polly", share(Kept::Time(Duration::from_secs(30)), 10)),
+            ("resilience4j", share(WindowSize::Calls(100), 50)),
+            ("Polly", share(WindowSize::Time(Duration::from_secs(30)), 10)),
             ("gobreaker", Self::Row { failures: 0, most: 6 }),
             ("Envoy", Self::Row { failures: 0, most: 5 }),
         ]
@@ -62,8 +62,8 @@ impl Rule {
                 window.push_back((now, fails));
                 *failed += usize::from(fails);
                 while window.front().is_some_and(|(at, _)| match kept {
-                    Kept::Calls(calls) => window.len() > *calls,
-                    Kept::Time(span) => now.since(*at) > *span,
+                    WindowSize::Calls(calls) => window.len() > *calls,
+                    WindowSize::Time(span) => now.since(*at) > *span,
                 }) {
                     *failed -= usize::from(window.pop_front().is_some_and(|(_, failed)| failed));
                 }

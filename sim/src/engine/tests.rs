@@ -5,7 +5,7 @@ use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
 
 use super::*;
-use crate::plan::{Callers, Down, Endpoint, FabricKind, Fault, Link, Mode, Scenario, Service, What, Zone};
+use crate::plan::{Callers, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Zone};
 
 fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
@@ -74,7 +74,7 @@ fn a_local_cluster_has_no_gossip_and_an_oracle_no_agents() {
 #[test]
 fn agents_know_how_many_failed_calls_they_spared() {
     let outage = |mode| {
-        let down = What::ServiceDown { service: "db".to_owned(), mode: Down::Refuse };
+        let down = FaultKind::ServiceDown { service: "db".to_owned(), mode: Down::Refuse };
         let fault = Fault { at: secs(5), lasts: Some(secs(20)), what: down };
         let mut run = Run { mode, ..plan(FabricKind::Memory, 6, vec![fault]) };
         run.scenario.duration = secs(30);
@@ -92,21 +92,22 @@ fn every_fault_of_hosts_and_network_strikes() {
     let share = 0.3;
     for fabric in KINDS {
         let mut faults = vec![
-            What::Partition { groups: vec![hosts(&[0]), hosts(&[1, 2])] },
-            What::OneWay { from: hosts(&[2]), to: hosts(&[1]) },
-            What::Loss { share },
-            What::Duplicate { share },
-            What::Reorder { share },
-            What::Delay { by: millis(20) },
-            What::GossipDead { hosts: vec![2] },
-            What::RollingRestart { every: millis(100) },
-            What::Crash { hosts: vec![1], restart_after: Some(secs(1)) },
+            FaultKind::Partition { groups: vec![hosts(&[0]), hosts(&[1, 2])] },
+            FaultKind::OneWay { from: hosts(&[2]), to: hosts(&[1]) },
+            FaultKind::Loss { share },
+            FaultKind::Duplicate { share },
+            FaultKind::Reorder { share },
+            FaultKind::Delay { by: millis(20) },
+            FaultKind::GossipDead { hosts: vec![2] },
+            FaultKind::RollingRestart { every: millis(100) },
+            FaultKind::Crash { hosts: vec![1], restart_after: Some(secs(1)) },
         ];
         if fabric == FabricKind::Memory {
-            faults.push(What::Pause { hosts: vec![0] });
+            faults.push(FaultKind::Pause { hosts: vec![0] });
         }
         let faults = faults.into_iter().zip(1..).map(|(what, turn)| {
-            let lasts = (!matches!(what, What::RollingRestart { .. } | What::Crash { .. })).then_some(millis(1_500));
+            let lasts =
+                (!matches!(what, FaultKind::RollingRestart { .. } | FaultKind::Crash { .. })).then_some(millis(1_500));
             Fault { at: millis(1_000 + 200 * turn), lasts, what }
         });
         let plan = plan(fabric, 3, faults.collect());
@@ -122,8 +123,8 @@ fn every_fault_of_hosts_and_network_strikes() {
 #[test]
 fn every_life_is_told_with_no_more_accepted_than_delivered() {
     for fabric in KINDS {
-        let crash = What::Crash { hosts: vec![1], restart_after: Some(millis(700)) };
-        let rolling = What::RollingRestart { every: millis(300) };
+        let crash = FaultKind::Crash { hosts: vec![1], restart_after: Some(millis(700)) };
+        let rolling = FaultKind::RollingRestart { every: millis(300) };
         let faults = [(2_000, crash), (3_500, rolling)].map(|(at, what)| Fault { at: millis(at), lasts: None, what });
         let plan = plan(fabric, 3, faults.to_vec());
         let (recorder, mut progress) = (Recorder::hashing(), |_| {});
@@ -146,7 +147,7 @@ fn every_life_is_told_with_no_more_accepted_than_delivered() {
 
 #[test]
 fn what_cannot_be_done_is_said_before_anything_is() {
-    let pause = Fault { at: secs(1), lasts: Some(secs(1)), what: What::Pause { hosts: vec![0] } };
+    let pause = Fault { at: secs(1), lasts: Some(secs(1)), what: FaultKind::Pause { hosts: vec![0] } };
     let said = |plan: &Run| run(plan, &Recorder::hashing(), &mut |_| {}).unwrap_err().to_string();
     assert!(said(&plan(FabricKind::Turmoil, 2, vec![pause])).contains("memory fabric"));
 }

@@ -21,13 +21,13 @@ use rand::rngs::StdRng;
 use tokio::sync::Notify;
 
 use super::clock::Clock;
-use super::network::{Network, Passage, Plane, Route, Seat};
+use super::network::{Delivery, EndpointId, Network, Plane, Route};
 use super::{FabricKind, STEP};
 
 /// A socket: a place and what it is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Ear {
-    pub(super) seat: Seat,
+pub(super) struct SocketId {
+    pub(super) seat: EndpointId,
     pub(super) plane: Plane,
 }
 
@@ -35,30 +35,30 @@ pub(super) struct Ear {
 pub(super) struct Medium {
     kind: FabricKind,
     clock: Clock,
-    addresses: BTreeMap<Ear, SocketAddr>,
-    ears: BTreeMap<SocketAddr, Ear>,
+    addresses: BTreeMap<SocketId, SocketAddr>,
+    socket_ids: BTreeMap<SocketAddr, SocketId>,
     /// Rings when something is in a socket's queue, or its fate has changed.
-    arrivals: BTreeMap<Ear, Notify>,
+    arrivals: BTreeMap<SocketId, Notify>,
     /// Rings when something waits for turmoil to take it.
-    departures: BTreeMap<Ear, Notify>,
-    state: Mutex<State>,
+    departures: BTreeMap<SocketId, Notify>,
+    state: Mutex<MediumState>,
 }
 
-struct State {
+struct MediumState {
     network: Network,
-    queues: BTreeMap<Ear, Queue>,
+    queues: BTreeMap<SocketId, SocketQueue>,
     chances: Vec<StdRng>,
     /// The memory fabric's datagrams on their way, by the step they arrive in, in order of sending.
     flights: BTreeMap<u64, Vec<Flight>>,
     /// Datagrams that turmoil is to take, by the time and in the order of sending.
-    held: BTreeMap<(Ear, Duration, u64), Flight>,
+    held: BTreeMap<(SocketId, Duration, u64), Flight>,
     sent: u64,
 }
 
 /// A socket's queue; `None` while nobody has it bound.
 #[derive(Default)]
-struct Queue {
-    waiting: Option<VecDeque<Letter>>,
+struct SocketQueue {
+    waiting: Option<VecDeque<Packet>>,
     overflowed: u64,
 }
 
@@ -66,12 +66,12 @@ struct Queue {
 #[derive(Clone, Debug)]
 pub(super) struct Flight {
     pub(super) to: SocketAddr,
-    pub(super) letter: Letter,
+    pub(super) letter: Packet,
 }
 
 /// A datagram and its sender.
 #[derive(Clone, Debug)]
-pub(super) struct Letter {
+pub(super) struct Packet {
     pub(super) from: SocketAddr,
     pub(super) bytes: Arc<[u8]>,
     pub(super) origin: Origin,
@@ -97,13 +97,13 @@ impl Medium {
         kind: FabricKind,
         clock: Clock,
         network: Network,
-        addresses: BTreeMap<Ear, SocketAddr>,
+        addresses: BTreeMap<SocketId, SocketAddr>,
         seeds: &[u64],
     ) -> Self {
-        let bells = || addresses.keys().map(|ear| (*ear, Notify::new())).collect();
-        let state = State {
+        let bells = || addresses.keys().map(|socket_id| (*socket_id, Notify::new())).collect();
+        let state = MediumState {
             network,
-            queues: addresses.keys().map(|ear| (*ear, Queue::default())).collect(),
+            queues: addresses.keys().map(|socket_id| (*socket_id, SocketQueue::default())).collect(),
             chances: seeds.iter().map(|seed| StdRng::seed_from_u64(*seed)).collect(),
             flights: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -114,7 +114,7 @@ impl Medium {
             clock,
             arrivals: bells(),
             departures: bells(),
-            ears: addresses.iter().map(|(ear, address)| (*address, *ear)).collect(),
+            socket_ids: addresses.iter().map(|(socket_id, address)| (*address, *socket_id)).collect(),
             addresses,
             state: Mutex::new(state),
         }
@@ -124,8 +124,8 @@ impl Medium {
         &self.clock
     }
 
-    pub(super) fn address(&self, ear: Ear) -> SocketAddr {
-        *self.addresses.get(&ear).expect("invariant: sockets are made with the medium")
+    pub(super) fn address(&self, socket_id: SocketId) -> SocketAddr {
+        *self.addresses.get(&socket_id).expect("invariant: sockets are made with the medium")
     }
 
     /// Asks the network model, or tells it something.
@@ -139,9 +139,9 @@ impl Medium {
     }
 
     /// Gives a socket an empty queue.
-    pub(super) fn bind(&self, ear: Ear) -> io::Result<()> {
+    pub(super) fn bind(&self, socket_id: SocketId) -> io::Result<()> {
         let mut state = self.lock();
-        let queue = state.queue(ear);
+        let queue = state.queue(socket_id);
         if queue.waiting.is_some() {
             return Err(io::ErrorKind::AddrInUse.into());
         }
@@ -150,12 +150,12 @@ impl Medium {
     }
 
     /// Takes a socket's queue away, with what is in it.
-    pub(super) fn unbind(&self, ear: Ear) {
-        self.lock().queue(ear).waiting = None;
+    pub(super) fn unbind(&self, socket_id: SocketId) {
+        self.lock().queue(socket_id).waiting = None;
     }
 
     /// Sends a datagram through the network.
-    pub(super) fn send(&self, from: Ear, to: SocketAddr, bytes: &[u8]) -> io::Result<Sent> {
+    pub(super) fn send(&self, from: SocketId, to: SocketAddr, bytes: &[u8]) -> io::Result<Sent> {
         if bytes.len() > DATAGRAM_MAX {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "message too long"));
         }
@@ -164,14 +164,16 @@ impl Medium {
             return Err(dead());
         }
         // Nobody is there, and nobody says so: it is UDP.
-        let Some(ear) = self.ears.get(&to).filter(|ear| ear.plane == from.plane) else { return Ok(Sent::Lost) };
-        let route = Route { plane: from.plane, from: from.seat, to: ear.seat };
-        let (held, copies) = match state.passage(route) {
-            Passage::Lost => return Ok(Sent::Lost),
-            Passage::Once { held } => (held, 1),
-            Passage::Twice { held } => (held, 2),
+        let Some(socket_id) = self.socket_ids.get(&to).filter(|socket_id| socket_id.plane == from.plane) else {
+            return Ok(Sent::Lost);
         };
-        let letter = Letter { from: self.address(from), bytes: bytes.into(), origin: Origin::Sender };
+        let route = Route { plane: from.plane, from: from.seat, to: socket_id.seat };
+        let (held, copies) = match state.passage(route) {
+            Delivery::Lost => return Ok(Sent::Lost),
+            Delivery::Once { held } => (held, 1),
+            Delivery::Twice { held } => (held, 2),
+        };
+        let letter = Packet { from: self.address(from), bytes: bytes.into(), origin: Origin::Sender };
         let flight = Flight { to, letter };
         for _ in 0..copies {
             match self.kind {
@@ -199,26 +201,26 @@ impl Medium {
     }
 
     /// Puts a datagram into the queue of the socket it is for.
-    pub(super) fn arrive(&self, to: SocketAddr, letter: Letter) {
-        let Some(ear) = self.ears.get(&to) else { return };
+    pub(super) fn arrive(&self, to: SocketAddr, letter: Packet) {
+        let Some(socket_id) = self.socket_ids.get(&to) else { return };
         let mut state = self.lock();
-        if ear.plane == Plane::Gossip && state.network.refuses_gossip(ear.seat) {
+        if socket_id.plane == Plane::Gossip && state.network.refuses_gossip(socket_id.seat) {
             return;
         }
-        let queue = state.queue(*ear);
+        let queue = state.queue(*socket_id);
         let Some(waiting) = &mut queue.waiting else { return };
-        if waiting.len() >= ear.plane.queue_max() {
+        if waiting.len() >= socket_id.plane.queue_max() {
             queue.overflowed += 1;
             return;
         }
         waiting.push_back(letter);
-        if let Some(bell) = self.arrivals.get(ear) {
+        if let Some(bell) = self.arrivals.get(socket_id) {
             bell.notify_one();
         }
     }
 
     /// Waits for a datagram at a socket. Cancel safe.
-    pub(super) async fn receive(&self, at: Ear) -> io::Result<Letter> {
+    pub(super) async fn receive(&self, at: SocketId) -> io::Result<Packet> {
         let bell = self.arrivals.get(&at).expect("invariant: sockets are made with the medium");
         loop {
             {
@@ -237,7 +239,7 @@ impl Medium {
     }
 
     /// Waits for the next datagram that turmoil is to take from a socket. Cancel safe.
-    pub(super) async fn departure(&self, from: Ear) -> Flight {
+    pub(super) async fn departure(&self, from: SocketId) -> Flight {
         let bell = self.departures.get(&from).expect("invariant: sockets are made with the medium");
         loop {
             let now = self.clock.now();
@@ -261,42 +263,42 @@ impl Medium {
     }
 
     /// Datagrams that found a full queue.
-    pub(super) fn overflowed(&self, at: Ear) -> u64 {
+    pub(super) fn overflowed(&self, at: SocketId) -> u64 {
         self.lock().queue(at).overflowed
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, MediumState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
-    fn queue(&mut self, ear: Ear) -> &mut Queue {
-        self.queues.get_mut(&ear).expect("invariant: sockets are made with the medium")
+impl MediumState {
+    fn queue(&mut self, socket_id: SocketId) -> &mut SocketQueue {
+        self.queues.get_mut(&socket_id).expect("invariant: sockets are made with the medium")
     }
 
-    fn passage(&mut self, route: Route) -> Passage {
+    fn passage(&mut self, route: Route) -> Delivery {
         let rng = self.chances.get_mut(route.from.0).expect("invariant: every seat has a generator");
         self.network.passage(route, rng)
     }
 
-    fn launch(&mut self, now: Duration, from: Seat, held: Duration, flight: Flight) {
+    fn launch(&mut self, now: Duration, from: EndpointId, held: Duration, flight: Flight) {
         let rng = self.chances.get_mut(from.0).expect("invariant: every seat has a generator");
         let arrives = step_of(now) + self.network.steps(held, rng);
         self.flights.entry(arrives).or_default().push(flight);
     }
 
-    fn hold(&mut self, from: Ear, until: Duration, flight: Flight) {
+    fn hold(&mut self, from: SocketId, until: Duration, flight: Flight) {
         self.sent += 1;
         self.held.insert((from, until, self.sent), flight);
     }
 
-    fn next_held(&self, from: Ear) -> Option<(Duration, u64)> {
+    fn next_held(&self, from: SocketId) -> Option<(Duration, u64)> {
         let first = self.held.range((from, Duration::ZERO, 0)..=(from, Duration::MAX, u64::MAX)).next();
         first.map(|((_, at, number), _)| (*at, *number))
     }
 
-    fn take_held(&mut self, from: Ear) -> Option<Flight> {
+    fn take_held(&mut self, from: SocketId) -> Option<Flight> {
         let (at, number) = self.next_held(from)?;
         self.held.remove(&(from, at, number))
     }

@@ -32,7 +32,7 @@ use super::{Ended, STEP, Software, Unpausable};
 pub(super) struct Memory {
     clocks: Clocks,
     machines: Vec<Machine>,
-    rooms: Vec<Room>,
+    executors: Vec<Executor>,
     medium: Arc<Medium>,
 }
 
@@ -48,15 +48,15 @@ pub enum Clocks {
 struct Machine {
     name: String,
     software: Software,
-    room: usize,
-    life: Option<Life>,
+    executor: usize,
+    life: Option<RunningSoftware>,
 }
 
 /// What runs on a machine: whoever drops it ends it.
-type Life = Rc<RefCell<Pin<Box<dyn Future<Output = Ended>>>>>;
+type RunningSoftware = Rc<RefCell<Pin<Box<dyn Future<Output = Ended>>>>>;
 
 /// Where software runs.
-struct Room {
+struct Executor {
     /// In a set because that polls only what was woken.
     software: FuturesUnordered<Pin<Box<dyn Future<Output = Ended>>>>,
     runtime: Runtime,
@@ -65,31 +65,31 @@ struct Room {
 
 impl Memory {
     pub(super) fn new(medium: Arc<Medium>, clocks: Clocks) -> Self {
-        Self { clocks, machines: Vec::new(), rooms: Vec::new(), medium }
+        Self { clocks, machines: Vec::new(), executors: Vec::new(), medium }
     }
 
     /// Adds a machine, which runs from the next step on.
     pub(super) fn add(&mut self, name: &str, software: Software) {
-        if self.clocks == Clocks::Own || self.rooms.is_empty() {
-            self.rooms.push(Room::new());
+        if self.clocks == Clocks::Own || self.executors.is_empty() {
+            self.executors.push(Executor::new());
         }
-        let room = self.rooms.len() - 1;
-        self.machines.push(Machine { name: name.to_owned(), software, room, life: None });
+        let executor = self.executors.len() - 1;
+        self.machines.push(Machine { name: name.to_owned(), software, executor, life: None });
         self.restart(self.machines.len() - 1);
     }
 
     pub(super) fn crash(&mut self, machine: usize) {
-        let (machine, room) = self.at(machine);
-        room.within(|| drop(machine.life.take()));
-        if room.paused_for.is_some() {
-            *room = Room::new();
+        let (machine, executor) = self.at(machine);
+        executor.within(|| drop(machine.life.take()));
+        if executor.paused_for.is_some() {
+            *executor = Executor::new();
         }
     }
 
     pub(super) fn restart(&mut self, machine: usize) {
         self.crash(machine);
-        let (machine, room) = self.at(machine);
-        machine.life = Some(room.run(&machine.name, &machine.software));
+        let (machine, executor) = self.at(machine);
+        machine.life = Some(executor.run(&machine.name, &machine.software));
     }
 
     pub(super) fn pause(&mut self, machine: usize) -> Result<(), Unpausable> {
@@ -102,30 +102,30 @@ impl Memory {
 
     /// Whether it was paused.
     pub(super) fn resume(&mut self, machine: usize) -> bool {
-        let (_, room) = self.at(machine);
-        let Some(missed) = room.paused_for.take() else { return false };
-        room.runtime.block_on(tokio::time::advance(missed));
+        let (_, executor) = self.at(machine);
+        let Some(missed) = executor.paused_for.take() else { return false };
+        executor.runtime.block_on(tokio::time::advance(missed));
         true
     }
 
     /// Delivers what arrives, lets every machine run for one step, and goes on to the next.
     pub(super) fn step(&mut self) -> Ended {
         self.medium.deliver();
-        for room in &mut self.rooms {
-            room.step()?;
+        for executor in &mut self.executors {
+            executor.step()?;
         }
         self.medium.clock().set(self.medium.clock().now() + STEP);
         Ok(())
     }
 
-    fn at(&mut self, machine: usize) -> (&mut Machine, &mut Room) {
+    fn at(&mut self, machine: usize) -> (&mut Machine, &mut Executor) {
         let machine = self.machines.get_mut(machine).expect("invariant: machines are numbered from 0");
-        let room = self.rooms.get_mut(machine.room).expect("invariant: every machine is in a room");
-        (machine, room)
+        let executor = self.executors.get_mut(machine.executor).expect("invariant: every machine is in a room");
+        (machine, executor)
     }
 }
 
-impl Room {
+impl Executor {
     fn new() -> Self {
         let runtime = Builder::new_current_thread()
             .enable_time()
@@ -136,7 +136,7 @@ impl Room {
     }
 
     /// Has a machine live here from the next step on.
-    fn run(&self, name: &str, software: &Software) -> Life {
+    fn run(&self, name: &str, software: &Software) -> RunningSoftware {
         let (name, life) = (name.to_owned(), Rc::new(RefCell::new(self.within(software))));
         let present = Rc::downgrade(&life);
         self.software.push(Box::pin(poll_fn(move |context| {

@@ -17,11 +17,11 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::STEP;
-use crate::plan::{Endpoint, Link, What};
+use crate::plan::{Endpoint, FaultKind, Link};
 
 /// A place by number: hosts first, then services in order of their names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Seat(pub(super) usize);
+pub(super) struct EndpointId(pub(super) usize);
 
 /// What a datagram is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,13 +36,13 @@ pub(super) enum Plane {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Route {
     pub(super) plane: Plane,
-    pub(super) from: Seat,
-    pub(super) to: Seat,
+    pub(super) from: EndpointId,
+    pub(super) to: EndpointId,
 }
 
 /// What becomes of a datagram; if it arrives, how much later than the link makes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Passage {
+pub(super) enum Delivery {
     Lost,
     Once { held: Duration },
     Twice { held: Duration },
@@ -52,25 +52,25 @@ pub(super) enum Passage {
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     link: Link,
-    seats: BTreeMap<Endpoint, Seat>,
-    faults: BTreeMap<usize, Fault>,
+    endpoint_ids: BTreeMap<Endpoint, EndpointId>,
+    faults: BTreeMap<usize, NetworkFault>,
     struck: BTreeMap<usize, u64>,
 }
 
 /// A fault that holds.
 #[derive(Clone, Debug)]
-enum Fault {
+enum NetworkFault {
     /// The group of each seat; who is named in none is in the first.
     Partition(Vec<usize>),
     OneWay {
-        from: BTreeSet<Seat>,
-        to: BTreeSet<Seat>,
+        from: BTreeSet<EndpointId>,
+        to: BTreeSet<EndpointId>,
     },
     Loss(f64),
     Duplicate(f64),
     Reorder(f64),
     Delay(Duration),
-    GossipDead(BTreeSet<Seat>),
+    GossipDead(BTreeSet<EndpointId>),
 }
 
 /// What a fault does to one datagram.
@@ -82,29 +82,31 @@ enum Effect {
 
 impl Network {
     /// A network where nothing is wrong.
-    pub(super) fn new(link: Link, seats: BTreeMap<Endpoint, Seat>) -> Self {
-        Self { link, seats, faults: BTreeMap::new(), struck: BTreeMap::new() }
+    pub(super) fn new(link: Link, endpoint_ids: BTreeMap<Endpoint, EndpointId>) -> Self {
+        Self { link, endpoint_ids, faults: BTreeMap::new(), struck: BTreeMap::new() }
     }
 
     /// From now on this holds; whether it is a fault of the network at all.
-    pub(super) fn begin(&mut self, index: usize, what: &What) -> bool {
+    pub(super) fn begin(&mut self, index: usize, what: &FaultKind) -> bool {
         let fault = match what {
-            What::Partition { groups } => Fault::Partition(self.group_of_each(groups)),
-            What::OneWay { from, to } => Fault::OneWay { from: self.seats_of(from), to: self.seats_of(to) },
-            What::Loss { share } => Fault::Loss(*share),
-            What::Duplicate { share } => Fault::Duplicate(*share),
-            What::Reorder { share } => Fault::Reorder(*share),
-            What::Delay { by } => Fault::Delay(*by),
-            What::GossipDead { hosts } => Fault::GossipDead(hosts.iter().map(|host| Seat(*host)).collect()),
-            What::ServiceDown { .. }
-            | What::ServiceErrors { .. }
-            | What::ServiceSlow { .. }
-            | What::Capacity { .. }
-            | What::SickHost { .. }
-            | What::Liar { .. }
-            | What::Crash { .. }
-            | What::Pause { .. }
-            | What::RollingRestart { .. } => return false,
+            FaultKind::Partition { groups } => NetworkFault::Partition(self.group_of_each(groups)),
+            FaultKind::OneWay { from, to } => NetworkFault::OneWay { from: self.seats_of(from), to: self.seats_of(to) },
+            FaultKind::Loss { share } => NetworkFault::Loss(*share),
+            FaultKind::Duplicate { share } => NetworkFault::Duplicate(*share),
+            FaultKind::Reorder { share } => NetworkFault::Reorder(*share),
+            FaultKind::Delay { by } => NetworkFault::Delay(*by),
+            FaultKind::GossipDead { hosts } => {
+                NetworkFault::GossipDead(hosts.iter().map(|host| EndpointId(*host)).collect())
+            }
+            FaultKind::ServiceDown { .. }
+            | FaultKind::ServiceErrors { .. }
+            | FaultKind::ServiceSlow { .. }
+            | FaultKind::Capacity { .. }
+            | FaultKind::SickHost { .. }
+            | FaultKind::Liar { .. }
+            | FaultKind::Crash { .. }
+            | FaultKind::Pause { .. }
+            | FaultKind::RollingRestart { .. } => return false,
         };
         self.faults.insert(index, fault);
         true
@@ -121,7 +123,7 @@ impl Network {
     }
 
     /// What becomes of a datagram.
-    pub(super) fn passage(&mut self, route: Route, rng: &mut StdRng) -> Passage {
+    pub(super) fn passage(&mut self, route: Route, rng: &mut StdRng) -> Delivery {
         let mut is_lost = route.plane == Plane::Gossip && strikes(self.link.loss, rng);
         let (mut held, mut is_doubled) = (Duration::ZERO, false);
         for (index, fault) in &self.faults {
@@ -134,15 +136,15 @@ impl Network {
             }
         }
         match (is_lost, is_doubled) {
-            (true, _) => Passage::Lost,
-            (false, false) => Passage::Once { held },
-            (false, true) => Passage::Twice { held },
+            (true, _) => Delivery::Lost,
+            (false, false) => Delivery::Once { held },
+            (false, true) => Delivery::Twice { held },
         }
     }
 
     /// Whether a host's gossip is dead; if so, that struck.
-    pub(super) fn refuses_gossip(&mut self, of: Seat) -> bool {
-        let is_dead = |fault: &Fault| matches!(fault, Fault::GossipDead(hosts) if hosts.contains(&of));
+    pub(super) fn refuses_gossip(&mut self, of: EndpointId) -> bool {
+        let is_dead = |fault: &NetworkFault| matches!(fault, NetworkFault::GossipDead(hosts) if hosts.contains(&of));
         let dead: Vec<_> = self.faults.iter().filter(|(_, fault)| is_dead(fault)).map(|(index, _)| *index).collect();
         for index in &dead {
             *self.struck.entry(*index).or_default() += 1;
@@ -162,14 +164,14 @@ impl Network {
         u64::try_from(whole).unwrap_or(u64::MAX).saturating_add(u64::from(up)).max(1)
     }
 
-    fn seats_of(&self, places: &[Endpoint]) -> BTreeSet<Seat> {
-        places.iter().filter_map(|place| self.seats.get(place)).copied().collect()
+    fn seats_of(&self, places: &[Endpoint]) -> BTreeSet<EndpointId> {
+        places.iter().filter_map(|place| self.endpoint_ids.get(place)).copied().collect()
     }
 
     fn group_of_each(&self, groups: &[Vec<Endpoint>]) -> Vec<usize> {
-        let mut group_of = vec![0; self.seats.len()];
+        let mut group_of = vec![0; self.endpoint_ids.len()];
         for (group, places) in groups.iter().enumerate() {
-            for Seat(seat) in self.seats_of(places) {
+            for EndpointId(seat) in self.seats_of(places) {
                 group_of[seat] = group;
             }
         }
@@ -177,7 +179,7 @@ impl Network {
     }
 }
 
-impl Fault {
+impl NetworkFault {
     /// What it does to a datagram on this route, if it strikes.
     fn effect(&self, route: Route, rng: &mut StdRng) -> Option<Effect> {
         let is_gossip = route.plane == Plane::Gossip;

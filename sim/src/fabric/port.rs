@@ -14,27 +14,27 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use async_trait::async_trait;
 use breaker_agent::datagram::Datagrams;
 
-use super::medium::{Ear, Letter, Medium, Origin, Sent};
-use super::network::{Plane, Seat};
+use super::medium::{Medium, Origin, Packet, Sent, SocketId};
+use super::network::{EndpointId, Plane};
 use crate::trace::{Datagram, Event, Recorder};
 
 /// A place on the network.
 pub struct Port {
     name: String,
-    seat: Seat,
+    seat: EndpointId,
     medium: Arc<Medium>,
     recorder: Recorder,
-    books: Mutex<Books>,
+    log: Mutex<GossipLog>,
 }
 
 /// What a port knows of gossip.
 #[derive(Default)]
-struct Books {
+struct GossipLog {
     traffic: Traffic,
     /// The last datagrams that reached this life, oldest first.
-    recent: VecDeque<Letter>,
+    recent: VecDeque<Packet>,
     /// Those of the life before.
-    recorded: VecDeque<Letter>,
+    recorded: VecDeque<Packet>,
     /// Hashes of the datagrams that reached this life, recordings aside.
     distinct: BTreeSet<u64>,
 }
@@ -62,14 +62,14 @@ pub struct Wire {
 }
 
 /// The socket of calls, of a service or of the callers on a host.
-struct Line {
+struct CallSocket {
     medium: Arc<Medium>,
-    ear: Ear,
+    socket_id: SocketId,
 }
 
 impl Port {
-    pub(super) fn new(name: &str, seat: Seat, medium: Arc<Medium>, recorder: Recorder) -> Self {
-        Self { name: name.to_owned(), seat, medium, recorder, books: Mutex::new(Books::default()) }
+    pub(super) fn new(name: &str, seat: EndpointId, medium: Arc<Medium>, recorder: Recorder) -> Self {
+        Self { name: name.to_owned(), seat, medium, recorder, log: Mutex::new(GossipLog::default()) }
     }
 
     pub fn name(&self) -> &str {
@@ -78,12 +78,12 @@ impl Port {
 
     /// Where gossip reaches it.
     pub fn gossip_address(&self) -> SocketAddr {
-        self.medium.address(self.ear(Plane::Gossip))
+        self.medium.address(self.socket_id(Plane::Gossip))
     }
 
     /// Where calls, and answers to calls, reach it.
     pub fn calls_address(&self) -> SocketAddr {
-        self.medium.address(self.ear(Plane::Calls))
+        self.medium.address(self.socket_id(Plane::Calls))
     }
 
     /// Binds the gossip socket for a new life of the agent. What reached the life before are recordings now.
@@ -91,10 +91,10 @@ impl Port {
     /// # Errors
     /// If it is bound already.
     pub fn bind_gossip(self: &Arc<Self>) -> io::Result<Wire> {
-        self.medium.bind(self.ear(Plane::Gossip))?;
-        let mut books = self.lock();
-        books.recorded = std::mem::take(&mut books.recent);
-        books.distinct.clear();
+        self.medium.bind(self.socket_id(Plane::Gossip))?;
+        let mut log = self.lock();
+        log.recorded = std::mem::take(&mut log.recent);
+        log.distinct.clear();
         Ok(Wire { port: Arc::clone(self) })
     }
 
@@ -103,9 +103,9 @@ impl Port {
     /// # Errors
     /// If it is bound already.
     pub fn bind_calls(&self) -> io::Result<Arc<dyn Datagrams>> {
-        let ear = self.ear(Plane::Calls);
-        self.medium.bind(ear)?;
-        Ok(Arc::new(Line { medium: Arc::clone(&self.medium), ear }))
+        let socket_id = self.socket_id(Plane::Calls);
+        self.medium.bind(socket_id)?;
+        Ok(Arc::new(CallSocket { medium: Arc::clone(&self.medium), socket_id }))
     }
 
     /// Delivers the recordings of the former life again.
@@ -113,13 +113,13 @@ impl Port {
         let recordings = std::mem::take(&mut self.lock().recorded);
         self.lock().traffic.replayed += recordings.len() as u64;
         for recording in recordings {
-            self.medium.arrive(self.gossip_address(), Letter { origin: Origin::Recording, ..recording });
+            self.medium.arrive(self.gossip_address(), Packet { origin: Origin::Recording, ..recording });
         }
     }
 
     /// What has passed so far.
     pub fn traffic(&self) -> Traffic {
-        let overflowed = self.medium.overflowed(self.ear(Plane::Gossip));
+        let overflowed = self.medium.overflowed(self.socket_id(Plane::Gossip));
         Traffic { overflowed, ..self.lock().traffic }
     }
 
@@ -128,12 +128,12 @@ impl Port {
         self.lock().distinct.len() as u64
     }
 
-    pub(super) fn ear(&self, plane: Plane) -> Ear {
-        Ear { seat: self.seat, plane }
+    pub(super) fn socket_id(&self, plane: Plane) -> SocketId {
+        SocketId { seat: self.seat, plane }
     }
 
     fn send(&self, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
-        let sent = self.medium.send(self.ear(Plane::Gossip), to, bytes)?;
+        let sent = self.medium.send(self.socket_id(Plane::Gossip), to, bytes)?;
         {
             let traffic = &mut self.lock().traffic;
             traffic.sent += 1;
@@ -148,26 +148,26 @@ impl Port {
         Ok(())
     }
 
-    fn take_in(&self, letter: &Letter) {
+    fn take_in(&self, letter: &Packet) {
         self.record(Event::Received(Datagram { peer: letter.from, bytes: &letter.bytes }));
-        let mut books = self.lock();
-        books.traffic.received += 1;
+        let mut log = self.lock();
+        log.traffic.received += 1;
         if letter.origin == Origin::Recording {
             return;
         }
-        books.distinct.insert(hash(&letter.bytes));
-        if books.recent.len() == RECORDINGS_MAX {
-            books.recent.pop_front();
+        log.distinct.insert(hash(&letter.bytes));
+        if log.recent.len() == RECORDINGS_MAX {
+            log.recent.pop_front();
         }
-        books.recent.push_back(letter.clone());
+        log.recent.push_back(letter.clone());
     }
 
     fn record(&self, event: Event<'_>) {
         self.recorder.record(self.medium.clock().now(), &self.name, event);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Books> {
-        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, GossipLog> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -178,7 +178,7 @@ impl Datagrams for Wire {
     }
 
     async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        let letter = self.port.medium.receive(self.port.ear(Plane::Gossip)).await?;
+        let letter = self.port.medium.receive(self.port.socket_id(Plane::Gossip)).await?;
         self.port.take_in(&letter);
         Ok((fill(buffer, &letter.bytes), letter.from))
     }
@@ -188,39 +188,39 @@ impl Datagrams for Wire {
     }
 
     fn overflowed(&self) -> u64 {
-        self.port.medium.overflowed(self.port.ear(Plane::Gossip))
+        self.port.medium.overflowed(self.port.socket_id(Plane::Gossip))
     }
 }
 
 impl Drop for Wire {
     fn drop(&mut self) {
-        self.port.medium.unbind(self.port.ear(Plane::Gossip));
+        self.port.medium.unbind(self.port.socket_id(Plane::Gossip));
     }
 }
 
 #[async_trait]
-impl Datagrams for Line {
+impl Datagrams for CallSocket {
     async fn send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
-        self.medium.send(self.ear, to, datagram).map(drop)
+        self.medium.send(self.socket_id, to, datagram).map(drop)
     }
 
     async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        let letter = self.medium.receive(self.ear).await?;
+        let letter = self.medium.receive(self.socket_id).await?;
         Ok((fill(buffer, &letter.bytes), letter.from))
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.medium.address(self.ear))
+        Ok(self.medium.address(self.socket_id))
     }
 
     fn overflowed(&self) -> u64 {
-        self.medium.overflowed(self.ear)
+        self.medium.overflowed(self.socket_id)
     }
 }
 
-impl Drop for Line {
+impl Drop for CallSocket {
     fn drop(&mut self) {
-        self.medium.unbind(self.ear);
+        self.medium.unbind(self.socket_id);
     }
 }
 

@@ -337,12 +337,12 @@ fn faults_of_the_network_strike_on_both_fabrics_and_are_counted() {
         run_speaker(&mut fabric, 0, 1, millis(10));
         let notes = run_listener(&mut fabric, 1);
         let groups = vec![vec![Endpoint::Host(0)], vec![Endpoint::Host(1)]];
-        assert!(fabric.begin_fault(0, &What::Partition { groups }));
+        assert!(fabric.begin_fault(0, &FaultKind::Partition { groups }));
         steps(&mut fabric, 100);
         assert!(notes.all().is_empty() && fabric.struck(0) >= 9, "{kind:?}");
         fabric.end_fault(0);
 
-        assert!(fabric.begin_fault(1, &What::Delay { by: millis(200) }));
+        assert!(fabric.begin_fault(1, &FaultKind::Delay { by: millis(200) }));
         steps(&mut fabric, 195);
         assert!(notes.all().is_empty(), "{kind:?}: {:?}", notes.all());
         steps(&mut fabric, 100);
@@ -350,14 +350,14 @@ fn faults_of_the_network_strike_on_both_fabrics_and_are_counted() {
         assert!(delays.len() >= 8 && delays.iter().all(|delay| (201..=203).contains(delay)), "{kind:?}: {delays:?}");
         fabric.end_fault(1);
 
-        assert!(fabric.begin_fault(2, &What::Duplicate { share: 1.0 }));
+        assert!(fabric.begin_fault(2, &FaultKind::Duplicate { share: 1.0 }));
         steps(&mut fabric, 300);
         let mut heard: Vec<_> = notes.all().into_iter().map(|(_, sent)| sent).collect();
         let all = heard.len();
         heard.sort();
         heard.dedup();
         assert!(all - heard.len() >= 28, "{kind:?}: {all} of {}", heard.len());
-        assert!(!fabric.begin_fault(3, &What::RollingRestart { every: millis(1) }), "{kind:?}");
+        assert!(!fabric.begin_fault(3, &FaultKind::RollingRestart { every: millis(1) }), "{kind:?}");
     }
 }
 

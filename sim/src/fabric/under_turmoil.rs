@@ -18,7 +18,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use futures_util::future::try_join_all;
 use turmoil::net::UdpSocket;
 
-use super::medium::{DATAGRAM_MAX, Ear, Flight, Letter, Medium, Origin};
+use super::medium::{DATAGRAM_MAX, Flight, Medium, Origin, Packet, SocketId};
 use super::{Ended, STEP, Software};
 use crate::plan::Link;
 
@@ -48,10 +48,10 @@ impl Turmoil {
     }
 
     /// Adds a machine with these sockets.
-    pub(super) fn add(&mut self, name: &str, ears: Vec<Ear>, software: Software) {
+    pub(super) fn add(&mut self, name: &str, socket_ids: Vec<SocketId>, software: Software) {
         let (medium, software) = (Arc::clone(&self.medium), Rc::new(software));
         self.simulation.host(name, move || {
-            let relays = relays(Arc::clone(&medium), ears.clone());
+            let relays = relays(Arc::clone(&medium), socket_ids.clone());
             let software = Rc::clone(&software);
             async move {
                 // The relay first: its sockets must be there before anything arrives.
@@ -80,27 +80,27 @@ impl Turmoil {
 }
 
 /// Carries datagrams of some sockets until one fails.
-fn relays(medium: Arc<Medium>, ears: Vec<Ear>) -> Pin<Box<dyn Future<Output = Ended>>> {
+fn relays(medium: Arc<Medium>, socket_ids: Vec<SocketId>) -> Pin<Box<dyn Future<Output = Ended>>> {
     Box::pin(async move {
-        try_join_all(ears.into_iter().map(|ear| relay(Arc::clone(&medium), ear))).await?;
+        try_join_all(socket_ids.into_iter().map(|socket_id| relay(Arc::clone(&medium), socket_id))).await?;
         pending().await
     })
 }
 
-async fn relay(medium: Arc<Medium>, ear: Ear) -> Ended {
-    let address = medium.address(ear);
+async fn relay(medium: Arc<Medium>, socket_id: SocketId) -> Ended {
+    let address = medium.address(socket_id);
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, address.port())).await?;
     let mut buffer = vec![0; DATAGRAM_MAX];
     loop {
         tokio::select! {
             biased;
-            Flight { to, letter } = medium.departure(ear) => {
+            Flight { to, letter } = medium.departure(socket_id) => {
                 socket.send_to(&letter.bytes, to).await?;
             }
             received = socket.recv_from(&mut buffer) => {
                 let (len, from) = received?;
                 let bytes = buffer.get(..len).unwrap_or_default().into();
-                medium.arrive(address, Letter { from, bytes, origin: Origin::Sender });
+                medium.arrive(address, Packet { from, bytes, origin: Origin::Sender });
             }
         }
     }

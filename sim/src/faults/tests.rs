@@ -11,7 +11,7 @@ fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }
 
-fn fault(at: u64, lasts: Option<u64>, what: What) -> Fault {
+fn fault(at: u64, lasts: Option<u64>, what: FaultKind) -> Fault {
     Fault { at: secs(at), lasts: lasts.map(secs), what }
 }
 
@@ -32,7 +32,7 @@ fn host(fault: usize, host: usize, act: HostAct) -> Act {
 
 #[test]
 fn a_fault_begins_and_ends_on_time_and_one_without_length_never_ends() {
-    let loss = |lasts| fault(30, lasts, What::Loss { share: 0.1 });
+    let loss = |lasts| fault(30, lasts, FaultKind::Loss { share: 0.1 });
     assert_eq!(
         acts(&[loss(Some(20)), loss(None)], 3),
         [(30_000, Act::Begin(0)), (30_000, Act::Begin(1)), (50_000, Act::End(0))]
@@ -42,7 +42,7 @@ fn a_fault_begins_and_ends_on_time_and_one_without_length_never_ends() {
 #[test]
 fn who_crashes_is_asked_a_step_before_and_starts_again_when_said() {
     let crash = |restart_after: Option<u64>| {
-        fault(30, None, What::Crash { hosts: vec![1, 2], restart_after: restart_after.map(secs) })
+        fault(30, None, FaultKind::Crash { hosts: vec![1, 2], restart_after: restart_after.map(secs) })
     };
     let dies = [
         (30_000, Act::Begin(0)),
@@ -60,7 +60,7 @@ fn who_crashes_is_asked_a_step_before_and_starts_again_when_said() {
 
 #[test]
 fn a_pause_ends_with_the_fault() {
-    let pause = fault(1, Some(2), What::Pause { hosts: vec![0] });
+    let pause = fault(1, Some(2), FaultKind::Pause { hosts: vec![0] });
     assert_eq!(
         acts(&[pause], 1),
         [
@@ -74,7 +74,7 @@ fn a_pause_ends_with_the_fault() {
 
 #[test]
 fn a_rolling_restart_takes_every_host_in_turn_and_then_is_over() {
-    let rolling = fault(10, None, What::RollingRestart { every: secs(2) });
+    let rolling = fault(10, None, FaultKind::RollingRestart { every: secs(2) });
     assert_eq!(
         acts(&[rolling], 2),
         [
@@ -118,7 +118,7 @@ fn a_fabric_bears_so_many_hosts_and_not_one_more() {
 
 #[test]
 fn a_pause_is_refused_under_turmoil_before_anything_begins() {
-    let pause = || vec![fault(1, Some(1), What::Pause { hosts: vec![0] })];
+    let pause = || vec![fault(1, Some(1), FaultKind::Pause { hosts: vec![0] })];
     assert_eq!(check(&run(2, FabricKind::Memory, pause())), Ok(()));
     let refused = check(&run(2, FabricKind::Turmoil, pause())).unwrap_err();
     assert!(refused.to_string().contains("memory fabric"), "{refused}");
@@ -127,12 +127,12 @@ fn a_pause_is_refused_under_turmoil_before_anything_begins() {
 #[test]
 fn faults_are_said_in_words() {
     let said = [
-        fault(30, Some(20), What::Partition { groups: Vec::new() }),
-        fault(1, None, What::Crash { hosts: vec![0], restart_after: None }),
+        fault(30, Some(20), FaultKind::Partition { groups: Vec::new() }),
+        fault(1, None, FaultKind::Crash { hosts: vec![0], restart_after: None }),
         Fault {
             at: Duration::from_millis(1_500),
             lasts: None,
-            what: What::ServiceSlow { service: "db".to_owned(), by: secs(1) },
+            what: FaultKind::ServiceSlow { service: "db".to_owned(), by: secs(1) },
         },
     ]
     .map(|fault| in_words(&fault));

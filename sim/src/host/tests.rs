@@ -31,7 +31,7 @@ fn host(chance: u64) -> Host {
         expect: BTreeMap::new(),
     };
     let run = Run { scenario, mode: Mode::Gossip, fabric: FabricKind::Memory, seed: 1 };
-    let around = Around {
+    let around = HostContext {
         clock: fabric.clock().clone(),
         world: World::new(&run, &Recorder::hashing()),
         news: News::default(),
@@ -77,8 +77,8 @@ fn a_life_begins_above_what_gossip_took_in_the_one_before() {
 #[test]
 fn a_life_that_ends_is_kept_with_what_it_counted_and_ends_once() {
     let host = host(1);
-    host.end_life();
-    assert!(!host.is_alive() && host.past_lives().is_empty());
+    host.end_incarnation();
+    assert!(!host.is_alive() && host.past_incarnations().is_empty());
     next_life(&host);
     assert!(host.is_alive());
     for alerts in [3, 4] {
@@ -86,9 +86,9 @@ fn a_life_that_ends_is_kept_with_what_it_counted_and_ends_once() {
         let counters = names.into_iter().zip([5, alerts, 2]).collect();
         host.lock().life.as_mut().unwrap().take(Duration::from_secs(alerts), counters);
     }
-    host.end_life();
-    host.end_life();
-    let lives = host.past_lives();
+    host.end_incarnation();
+    host.end_incarnation();
+    let lives = host.past_incarnations();
     assert_eq!(lives.len(), 1);
     let facts = &lives[0].facts;
     assert_eq!((facts.host, facts.incarnation, facts.accepted), (0, 1, 5));

@@ -17,7 +17,7 @@ pub(super) struct Frame {
 
 /// One line of a plot.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Line<'s> {
+pub(super) struct Curve<'s> {
     pub(super) name: &'s str,
     pub(super) colour: &'s str,
     pub(super) values: &'s [f64],
@@ -29,7 +29,7 @@ impl Frame {
     }
 
     /// Lines over time, from nought to the largest value.
-    pub(super) fn lines(self, unit: &str, lines: &[Line<'_>]) -> String {
+    pub(super) fn lines(self, unit: &str, lines: &[Curve<'_>]) -> String {
         let all = lines.iter().flat_map(|line| line.values);
         let largest = all.copied().filter(|value| value.is_finite()).fold(0.0, f64::max);
         let top = if largest > 0.0 { round_up(largest) } else { 1.0 };

@@ -8,9 +8,9 @@ use super::*;
 use crate::scenario::request::tests::{of, request};
 
 /// A file that is gone afterwards.
-struct Page(PathBuf);
+struct TempFile(PathBuf);
 
-impl Page {
+impl TempFile {
     fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
@@ -26,7 +26,7 @@ impl Page {
     }
 }
 
-impl Drop for Page {
+impl Drop for TempFile {
     fn drop(&mut self) {
         fs::remove_file(&self.0).ok();
     }
@@ -41,7 +41,7 @@ fn three() -> Vec<Request> {
 }
 
 /// Two of three runs are in it: one that ended well and one that died.
-fn two_of_three(page: &Page) -> Vec<Request> {
+fn two_of_three(page: &TempFile) -> Vec<Request> {
     let planned = three();
     let mut journal = page.open(Existing::Refuse, &planned).unwrap();
     journal.add(&planned[0], &good(1)).unwrap();
@@ -51,7 +51,7 @@ fn two_of_three(page: &Page) -> Vec<Request> {
 
 #[test]
 fn finished_runs_are_remembered_those_that_died_too() {
-    let page = Page::new();
+    let page = TempFile::new();
     let planned = two_of_three(&page);
     let journal = page.open(Existing::Resume, &planned).unwrap();
     assert_eq!(journal.finished(&planned[0]), Some(&good(1)));
@@ -62,7 +62,7 @@ fn finished_runs_are_remembered_those_that_died_too() {
 
 #[test]
 fn a_torn_last_line_is_cut_off_and_its_run_is_not_finished() {
-    let page = Page::new();
+    let page = TempFile::new();
     let planned = two_of_three(&page);
     let whole = page.text();
     let torn = &whole[..whole.len() - 1];
@@ -75,7 +75,7 @@ fn a_torn_last_line_is_cut_off_and_its_run_is_not_finished() {
 
 #[test]
 fn a_line_torn_in_the_middle_is_a_fault_with_its_number() {
-    let page = Page::new();
+    let page = TempFile::new();
     let planned = two_of_three(&page);
     fs::write(&page.0, format!("{{\"run\n{}", page.text())).unwrap();
     assert!(page.open(Existing::Resume, &planned).unwrap_err().ends_with(":1: expected a finished run"));
@@ -83,7 +83,7 @@ fn a_line_torn_in_the_middle_is_a_fault_with_its_number() {
 
 #[test]
 fn a_file_of_other_arguments_is_refused_and_left_as_it_was() {
-    let page = Page::new();
+    let page = TempFile::new();
     two_of_three(&page);
     let before = page.text();
     let mut larger = request("outage");
@@ -100,7 +100,7 @@ fn a_file_of_other_arguments_is_refused_and_left_as_it_was() {
 
 #[test]
 fn more_seeds_can_be_added() {
-    let page = Page::new();
+    let page = TempFile::new();
     two_of_three(&page);
     let more: Vec<_> = (2..=9).map(|seed| of("outage", seed)).collect();
     let journal = page.open(Existing::Resume, &more).unwrap();
@@ -109,7 +109,7 @@ fn more_seeds_can_be_added() {
 
 #[test]
 fn a_file_with_lines_is_not_written_to_unless_it_is_to_be_resumed() {
-    let page = Page::new();
+    let page = TempFile::new();
     let planned = two_of_three(&page);
     let before = page.text();
     assert!(page.open(Existing::Refuse, &planned).unwrap_err().ends_with("has runs already: --resume goes on from it"));
@@ -118,7 +118,7 @@ fn a_file_with_lines_is_not_written_to_unless_it_is_to_be_resumed() {
 
 #[test]
 fn a_scenario_changed_since_is_refused() {
-    let (page, scenario) = (Page::new(), Page::new());
+    let (page, scenario) = (TempFile::new(), TempFile::new());
     let named = format!("{}.yaml", scenario.0.display());
     let planned = [of(&named, 1)];
     fs::write(&named, "name: a\n").unwrap();

@@ -6,7 +6,7 @@ use super::*;
 use crate::sweep::tests::{broken, jobs, measured};
 use crate::table::PAGE;
 
-fn hunted(runner: &Runner<'_>) -> Hunted {
+fn hunted(runner: &Runner<'_>) -> MutantResults {
     Mutants { seeds: "1..4".parse().unwrap(), jobs: jobs(3) }.run(runner, &mut |_| ())
 }
 
@@ -74,7 +74,7 @@ fn what_fails_with_the_guard_on_too_proves_nothing() {
     assert!(!hunted_with_death().is_good());
 }
 
-fn hunted_with_death() -> Hunted {
+fn hunted_with_death() -> MutantResults {
     hunted(&|_| Err("a panic".to_owned()))
 }
 

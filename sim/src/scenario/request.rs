@@ -13,7 +13,7 @@ use breaker_agent::config::encoding::decoded;
 
 use super::file::{Changes, FILE_BYTES_MAX, File, ScenarioErrors, Set};
 use super::swarm;
-use crate::plan::{FabricKind, Mode, Run, Scenario, What};
+use crate::plan::{FabricKind, FaultKind, Mode, Run, Scenario};
 
 /// A run as the command line names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl Request {
 
     fn fabric_for(&self, scenario: &Scenario) -> Result<FabricKind, RequestError> {
         let hosts = scenario.hosts();
-        let pauses = scenario.faults.iter().any(|fault| matches!(fault.what, What::Pause { .. }));
+        let pauses = scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Pause { .. }));
         match self.fabric {
             Some(FabricKind::Turmoil) if hosts > TURMOIL_HOSTS_MAX => Err(RequestError::TooManyForTurmoil { hosts }),
             Some(FabricKind::Turmoil) if pauses => Err(RequestError::PauseOnTurmoil),

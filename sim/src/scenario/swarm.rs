@@ -110,7 +110,7 @@ impl Swarm {
     }
 
     /// Whether there can be such a fault.
-    fn write_fault(&mut self, kind: Kind, length_min_ms: u64) -> bool {
+    fn write_fault(&mut self, kind: FaultGenerator, length_min_ms: u64) -> bool {
         let when = self.when(length_min_ms);
         let fault = kind(self, when);
         let lines = fault.map(|fault| self.line(&format!("  - {{at: {}ms, {fault}}}", when.at_ms)));
@@ -144,11 +144,11 @@ impl Swarm {
 }
 
 /// Draws a fault of a kind; nothing where it cannot be.
-type Kind = fn(&mut Swarm, When) -> Option<String>;
+type FaultGenerator = fn(&mut Swarm, When) -> Option<String>;
 
 /// Faults that strike only where calls are made. At most one of them in a run: what one of them opens, others would not
 /// reach. The last two are of single hosts.
-const OF_CALLS: &[Kind] = &[
+const OF_CALLS: &[FaultGenerator] = &[
     |swarm, when| {
         let mode = *swarm.one_of(&["refuse", "hang"]);
         Some(format!("for: {}ms, service_down: {}, mode: {mode}", when.for_ms, swarm.service()))
@@ -179,7 +179,7 @@ const OF_CALLS: &[Kind] = &[
 const OF_HOSTS_CALLS: usize = 4;
 
 /// All others; the first two cut hosts off from services.
-const OTHERS: &[Kind] = &[
+const OTHERS: &[FaultGenerator] = &[
     |swarm, when| {
         let share = swarm.rng.random_range(20..60);
         let service = swarm.service();

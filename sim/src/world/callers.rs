@@ -27,7 +27,7 @@ use crate::fabric::Ended;
 use crate::plan::Callers;
 
 use super::World;
-use super::calls::{Attempt, Close, Fate};
+use super::calls::{Attempt, AttemptOutcome, Close};
 use super::ledger::Reported;
 use super::roster::PathId;
 use super::service::{ANSWER_BYTES, Answer, Verdict, question};
@@ -44,11 +44,11 @@ pub(super) struct Applications {
     /// Where services are.
     pub(super) services: Arc<BTreeMap<String, SocketAddr>>,
     /// Calls that wait for their answer.
-    pub(super) open: Mutex<Open>,
+    pub(super) open: Mutex<CallsInFlight>,
 }
 
 /// Calls that wait for their answer.
-pub(super) struct Open {
+pub(super) struct CallsInFlight {
     /// The next call's number. Begins anywhere, so that an answer to a former life finds nobody.
     pub(super) next: u64,
     /// Who waits, by number.
@@ -56,7 +56,7 @@ pub(super) struct Open {
 }
 
 /// A stream of calls of one host.
-struct Line {
+struct CallStream {
     service: PathId,
     callers: Callers,
     rng: StdRng,
@@ -65,7 +65,7 @@ struct Line {
 
 /// What one call came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Came {
+enum CallResult {
     Well,
     /// To nothing, by the service or the network.
     Failed,
@@ -103,13 +103,13 @@ impl Applications {
         }
     }
 
-    fn lines(&self, rng: &mut StdRng) -> Vec<Line> {
+    fn lines(&self, rng: &mut StdRng) -> Vec<CallStream> {
         let now = Instant::now();
         let lines = self.world.lines(self.host).into_iter().filter(|(_, callers)| callers.rate > 0.0);
         let line = |(service, callers): (PathId, Callers)| {
             let mut rng = StdRng::seed_from_u64(rng.random());
             let next = now + gap(&mut rng, callers.rate);
-            Line { service, callers, rng, next }
+            CallStream { service, callers, rng, next }
         };
         lines.map(line).collect()
     }
@@ -120,9 +120,9 @@ impl Applications {
         let (mut came, mut may_retry) = self.attempt(service, &callers, &mut rng).await?;
         for _ in 0..callers.retries {
             match came {
-                Came::Well | Came::Refused => break,
-                Came::Failed | Came::Made | Came::Late if !may_retry => break,
-                Came::Failed | Came::Made | Came::Late => {}
+                CallResult::Well | CallResult::Refused => break,
+                CallResult::Failed | CallResult::Made | CallResult::Late if !may_retry => break,
+                CallResult::Failed | CallResult::Made | CallResult::Late => {}
             }
             sleep(RETRY_JITTER_MAX.mul_f64(rng.random())).await;
             (came, may_retry) = self.attempt(service, &callers, &mut rng).await?;
@@ -130,17 +130,17 @@ impl Applications {
         self.world.close(
             demand,
             match came {
-                Came::Well => Close::Served,
-                Came::Made => Close::Excused,
+                CallResult::Well => Close::Served,
+                CallResult::Made => Close::Excused,
                 _ if self.world.is_sick(self.host) => Close::Excused,
-                Came::Failed | Came::Late | Came::Refused => Close::Lost,
+                CallResult::Failed | CallResult::Late | CallResult::Refused => Close::Lost,
             },
         );
         Ok(())
     }
 
     /// One attempt: what it came to, and whether the agent lets it be made again.
-    async fn attempt(&self, service: PathId, callers: &Callers, rng: &mut StdRng) -> io::Result<(Came, bool)> {
+    async fn attempt(&self, service: PathId, callers: &Callers, rng: &mut StdRng) -> io::Result<(CallResult, bool)> {
         let asked = self.world.ask(self.host, service);
         let permit = match &self.client {
             None if self.world.oracle_admits(service) => None,
@@ -155,48 +155,48 @@ impl Applications {
         };
         let may_retry = permit.as_ref().is_none_or(Permit::may_retry);
         let attempt = self.world.grant(&asked, permit.as_ref().map(Permit::standing));
-        let came = if self.world.falls_sick(self.host, rng) { Came::Made } else { self.call(callers).await? };
+        let came = if self.world.falls_sick(self.host, rng) { CallResult::Made } else { self.call(callers).await? };
         self.report(attempt, permit, came);
         Ok((came, may_retry))
     }
 
-    fn refused(&self, asked: &super::calls::Asked) -> Came {
+    fn refused(&self, asked: &super::calls::Asked) -> CallResult {
         self.world.refused(asked);
-        Came::Refused
+        CallResult::Refused
     }
 
     /// One call over the network.
-    async fn call(&self, callers: &Callers) -> io::Result<Came> {
-        let Some(address) = self.services.get(&callers.service) else { return Ok(Came::Failed) };
+    async fn call(&self, callers: &Callers) -> io::Result<CallResult> {
+        let Some(address) = self.services.get(&callers.service) else { return Ok(CallResult::Failed) };
         let (waiter, answer) = oneshot::channel();
         let id = self.lock().wait(waiter);
         self.socket.send_to(&question(id), *address).await?;
         let answered = timeout(callers.timeout, answer).await;
         self.lock().waiting.remove(&id);
         Ok(match answered {
-            Ok(Ok(Verdict::Good)) => Came::Well,
-            Ok(Ok(Verdict::Error)) => Came::Made,
-            Ok(Ok(Verdict::Refused) | Err(_)) => Came::Failed,
-            Err(_) => Came::Late,
+            Ok(Ok(Verdict::Good)) => CallResult::Well,
+            Ok(Ok(Verdict::Error)) => CallResult::Made,
+            Ok(Ok(Verdict::Refused) | Err(_)) => CallResult::Failed,
+            Err(_) => CallResult::Late,
         })
     }
 
-    fn report(&self, attempt: Attempt, permit: Option<Permit>, came: Came) {
-        let lies = came == Came::Well && self.world.lies(self.host, attempt.service());
-        let reported = if came == Came::Well && !lies { Reported::Good } else { Reported::Failed };
+    fn report(&self, attempt: Attempt, permit: Option<Permit>, came: CallResult) {
+        let lies = came == CallResult::Well && self.world.lies(self.host, attempt.service());
+        let reported = if came == CallResult::Well && !lies { Reported::Good } else { Reported::Failed };
         self.world.settle(
             attempt,
             reported,
             match came {
-                Came::Well => Fate::Good,
-                Came::Made => Fate::Made,
-                Came::Failed | Came::Late | Came::Refused => Fate::Failed,
+                CallResult::Well => AttemptOutcome::Good,
+                CallResult::Made => AttemptOutcome::Made,
+                CallResult::Failed | CallResult::Late | CallResult::Refused => AttemptOutcome::Failed,
             },
         );
         match (permit, reported) {
             (None, _) => {}
             (Some(permit), Reported::Good) => permit.success(),
-            (Some(permit), Reported::Failed) if came == Came::Late => permit.timeout(),
+            (Some(permit), Reported::Failed) if came == CallResult::Late => permit.timeout(),
             (Some(permit), Reported::Failed) => permit.failure(FAILURE),
         }
     }
@@ -209,12 +209,12 @@ impl Applications {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, CallsInFlight> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Open {
+impl CallsInFlight {
     fn wait(&mut self, waiter: oneshot::Sender<Verdict>) -> u64 {
         let id = self.next;
         self.next = id.wrapping_add(1);
@@ -223,7 +223,7 @@ impl Open {
     }
 }
 
-impl Line {
+impl CallStream {
     /// A seed for each call that is due. What a stopped host would have called meanwhile is not made up for.
     fn due(&mut self, now: Instant) -> Vec<u64> {
         let mut due = Vec::new();

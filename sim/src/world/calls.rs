@@ -11,10 +11,10 @@ use breaker_client::Standing;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use crate::plan::{Callers, Mode, What};
+use crate::plan::{Callers, FaultKind, Mode};
 
 use super::World;
-use super::facts::Happening;
+use super::facts::WorldEvent;
 use super::ledger::{FailedCall, Reported};
 use super::roster::PathId;
 use super::truth::{Truth, Window};
@@ -56,7 +56,7 @@ pub(crate) struct Attempt {
 
 /// What became of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum AttemptOutcome {
     /// Its good answer came in time.
     Good,
     /// It failed, or took too long.
@@ -98,7 +98,7 @@ impl World {
         let mut state = self.lock();
         let facts = &mut state.facts;
         facts.ledger.asked(at, host, service);
-        let changes = |path: &PathId| (*path, facts.places.at(host, *path).map_or(0, |place| place.changes));
+        let changes = |path: &PathId| (*path, facts.agents.at(host, *path).map_or(0, |place| place.changes));
         let levels = facts.roster.levels(service).iter().map(changes).collect();
         Asked { host, service, at, levels }
     }
@@ -117,12 +117,12 @@ impl World {
         match standing {
             Some(Standing::Allowed) => {
                 for (path, changes) in &asked.levels {
-                    let place = state.facts.places.of(host, *path);
+                    let place = state.facts.agents.of(host, *path);
                     if place.changes == *changes {
-                        state.happened(at, &Happening::Granted { host, path: *path });
+                        state.happened(at, &WorldEvent::Granted { host, path: *path });
                     }
                 }
-                let is_probe = state.facts.places.of(host, service).state == StateKind::HalfOpen;
+                let is_probe = state.facts.agents.of(host, service).state == StateKind::HalfOpen;
                 state.facts.ledger.bin(service, at).probes += u32::from(is_probe);
             }
             Some(Standing::Unguarded(_)) => state.facts.ledger.unguarded += 1,
@@ -148,11 +148,10 @@ impl World {
         let at = self.now();
         let mut state = self.lock();
         let name = state.facts.roster.name(service);
-        let lies = state
-            .facts
-            .truth
-            .in_force(Window::moment(at))
-            .any(|what| matches!(what, What::Liar { hosts, service } if hosts.contains(&host) && service == name));
+        let lies =
+            state.facts.truth.in_force(Window::moment(at)).any(
+                |what| matches!(what, FaultKind::Liar { hosts, service } if hosts.contains(&host) && service == name),
+            );
         if lies {
             *state.lies.entry((host, service)).or_default() += 1;
         }
@@ -160,17 +159,17 @@ impl World {
     }
 
     /// The call has ended, and so the agent is told.
-    pub(crate) fn settle(&self, attempt: Attempt, reported: Reported, fate: Fate) {
+    pub(crate) fn settle(&self, attempt: Attempt, reported: Reported, fate: AttemptOutcome) {
         let at = self.now();
         let (host, service, from) = (attempt.host, attempt.service, attempt.from);
         let mut state = self.lock();
         let ledger = &mut state.facts.ledger;
         ledger.reported(at, host, service, reported);
         match fate {
-            Fate::Good => ledger.bin(service, at).good += 1,
-            Fate::Made | Fate::Failed => {
+            AttemptOutcome::Good => ledger.bin(service, at).good += 1,
+            AttemptOutcome::Made | AttemptOutcome::Failed => {
                 ledger.bin(service, at).failed += 1;
-                ledger.books(service).failed.push(FailedCall { from, to: at, is_made: fate == Fate::Made });
+                ledger.books(service).failed.push(FailedCall { from, to: at, is_made: fate == AttemptOutcome::Made });
             }
         }
         // Dropping the attempt takes the lock itself.
@@ -185,8 +184,8 @@ impl World {
         if state.facts.roster.mode == Mode::Unguarded {
             return true;
         }
-        let capacity = state.queues.get(&service).map_or(0.0, super::service::Queue::capacity);
-        state.oracle.admits(service, super::oracle::Able { at, capacity })
+        let capacity = state.queues.get(&service).map_or(0.0, super::service::ServiceQueue::capacity);
+        state.oracle.admits(service, super::oracle::CurrentCapacity { at, capacity })
     }
 }
 
@@ -207,7 +206,7 @@ impl Drop for Attempt {
 /// The part of a host's calls that the scenario makes fail at a time.
 fn sickness(truth: &Truth, host: usize, at: Duration) -> f64 {
     let shares = truth.in_force(Window::moment(at)).filter_map(|what| match what {
-        What::SickHost { hosts, fails } if hosts.contains(&host) => Some(*fails),
+        FaultKind::SickHost { hosts, fails } if hosts.contains(&host) => Some(*fails),
         _ => None,
     });
     shares.fold(0.0, f64::max)

@@ -12,9 +12,9 @@ use breaker_agent::core::digest::Testimony;
 use crate::outcome::{InvariantOutcome, OpeningOutcome};
 use crate::series::Series;
 
-use super::Lives;
+use super::HostChange;
+use super::agents::{AgentStates, BreakerState};
 use super::ledger::Ledger;
-use super::places::{BreakerState, Places};
 use super::roster::{PathId, Roster};
 use super::truth::Truth;
 
@@ -28,12 +28,12 @@ pub struct NetworkFacts {
     /// Bytes of the largest failure digest; 0 where nobody measured.
     pub digest_bytes_max: u64,
     /// What each life of an agent came to.
-    pub lives: Vec<LifeFacts>,
+    pub lives: Vec<IncarnationFacts>,
 }
 
 /// What a life of an agent came to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LifeFacts {
+pub struct IncarnationFacts {
     pub host: usize,
     pub incarnation: u64,
     /// Genuine datagrams of this run that reached it, each counted once.
@@ -74,12 +74,12 @@ pub struct Findings {
 pub(crate) struct Facts {
     pub(crate) roster: Roster,
     pub(crate) truth: Truth,
-    pub(crate) places: Places,
+    pub(crate) agents: AgentStates,
     pub(crate) ledger: Ledger,
 }
 
 /// Something happened; the facts know it already.
-pub(crate) enum Happening<'a> {
+pub(crate) enum WorldEvent<'a> {
     /// A breaker said so.
     Notice {
         host: usize,
@@ -97,7 +97,7 @@ pub(crate) enum Happening<'a> {
     /// An agent pings a service.
     Pinged { host: usize, path: PathId },
     /// A host starts, dies, stops or goes on.
-    Lives { host: usize, lives: Lives },
+    HostChange { host: usize, lives: HostChange },
     /// A fault begins or ends.
     Fault,
     /// A bin is over.

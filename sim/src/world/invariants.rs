@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::fabric::host_name;
 use crate::outcome::InvariantOutcome;
-use crate::world::facts::{Facts, Happening, NetworkFacts};
+use crate::world::facts::{Facts, NetworkFacts, WorldEvent};
 
 mod alone;
 mod closing;
@@ -38,7 +38,7 @@ pub(crate) trait Invariant: Send {
     fn says(&self) -> &'static str;
 
     /// Whether it still holds; if not, how it was broken.
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let _ = (facts, at, what);
         None
     }
@@ -65,7 +65,7 @@ impl Judge {
             Box::new(network::GenuineOnly),
             Box::<permission::OnlyClaimedProbes>::default(),
             Box::<ramp::WithinShare>::default(),
-            Box::<probes::Budget>::default(),
+            Box::<probes::ProbeBudget>::default(),
             Box::new(ramp::StepByStep),
             Box::<numbers::Rising>::default(),
             Box::<numbers::NoEcho>::default(),
@@ -84,7 +84,7 @@ impl Judge {
         Self { judged: all.into_iter().map(|invariant| (invariant, None)).collect() }
     }
 
-    pub(crate) fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) {
+    pub(crate) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         for (invariant, broken) in self.judged.iter_mut().filter(|(_, broken)| broken.is_none()) {
             *broken = invariant.see(facts, at, what).map(|how| said(at, &how));
         }
@@ -122,7 +122,7 @@ fn said(at: Duration, how: &str) -> String {
 }
 
 /// A host and a path in words: `h3 (payments)`.
-fn whose(facts: &Facts, host: usize, path: crate::world::roster::PathId) -> String {
+fn breaker_label(facts: &Facts, host: usize, path: crate::world::roster::PathId) -> String {
     format!("{} ({})", host_name(host), facts.roster.name(path))
 }
 

@@ -14,9 +14,9 @@ use super::roster::PathId;
 /// The books of a run.
 #[derive(Default)]
 pub(crate) struct Ledger {
-    services: BTreeMap<PathId, ServiceBooks>,
+    services: BTreeMap<PathId, ServiceLedger>,
     /// What each host last saw of each service.
-    last: BTreeMap<(usize, PathId), Last>,
+    last: BTreeMap<(usize, PathId), LastCalls>,
     /// When the newest good calls of each host to each service were reported, the newest last.
     good: BTreeMap<(usize, PathId), VecDeque<Duration>>,
     /// Calls let through because no agent answered.
@@ -25,7 +25,7 @@ pub(crate) struct Ledger {
 
 /// The books of one service.
 #[derive(Default)]
-pub(crate) struct ServiceBooks {
+pub(crate) struct ServiceLedger {
     bins: Vec<Bin>,
     /// Calls that failed.
     pub(crate) failed: Vec<FailedCall>,
@@ -73,7 +73,7 @@ pub(crate) struct FailedCall {
 
 /// What a host last saw of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Last {
+pub(crate) struct LastCalls {
     /// When it asked.
     pub(crate) asked: Option<Duration>,
     /// How often it has.
@@ -104,7 +104,7 @@ impl Ledger {
         bins.get_mut(index).expect("invariant: the bins reach as far as this one")
     }
 
-    pub(crate) fn books(&mut self, service: PathId) -> &mut ServiceBooks {
+    pub(crate) fn books(&mut self, service: PathId) -> &mut ServiceLedger {
         self.services.entry(service).or_default()
     }
 
@@ -159,7 +159,7 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn last(&self, host: usize, service: PathId) -> Last {
+    pub(crate) fn last(&self, host: usize, service: PathId) -> LastCalls {
         self.last.get(&(host, service)).copied().unwrap_or_default()
     }
 

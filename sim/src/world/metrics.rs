@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::plan::{Fault, Mode};
 
-use super::facts::{Facts, Happening, NetworkFacts};
+use super::facts::{Facts, NetworkFacts, WorldEvent};
 use super::roster::Roster;
 
 mod agreement;
@@ -26,7 +26,7 @@ use pings::Pings;
 use recovery::Recovery;
 
 /// Notes what happens when, for the metrics.
-pub(super) struct Watch {
+pub(super) struct MetricsCollector {
     outage: Outage,
     alert: Alert,
     false_opens: FalseOpens,
@@ -35,7 +35,7 @@ pub(super) struct Watch {
     pings: Pings,
 }
 
-impl Watch {
+impl MetricsCollector {
     pub(super) fn new(faults: &[Fault], roster: &Roster) -> Self {
         Self {
             outage: Outage::new(faults, roster),
@@ -47,12 +47,12 @@ impl Watch {
         }
     }
 
-    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) {
+    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         self.outage.see(facts, at, what);
         self.alert.see(facts, at, what);
         self.false_opens.see(facts, at, what);
         self.pings.see(facts, at, what);
-        if let Happening::Sweep = what {
+        if let WorldEvent::Sweep = what {
             self.agreement.look(facts, at);
             self.rest.look(facts, at);
         }

@@ -10,7 +10,7 @@ use breaker_agent::core::reason::Reason;
 
 use crate::outcome::{OpenedBy, OpeningOutcome};
 
-use super::facts::{Facts, Happening};
+use super::facts::{Facts, WorldEvent};
 use super::roster::PathId;
 
 /// All breakers that opened, by service and by what did it.
@@ -25,8 +25,8 @@ struct Opened {
 }
 
 impl Openings {
-    pub(super) fn see(&mut self, at: Duration, what: &Happening<'_>) {
-        let Happening::Notice { host, path, notice: Notice::Changed(changed), .. } = what else { return };
+    pub(super) fn see(&mut self, at: Duration, what: &WorldEvent<'_>) {
+        let WorldEvent::Notice { host, path, notice: Notice::Changed(changed), .. } = what else { return };
         let Some(by) = opened_by(changed) else { return };
         let opened = self.0.entry((*path, by)).or_insert_with(|| Opened {
             times: 0,

@@ -19,19 +19,19 @@ use super::roster::PathId;
 /// Lets through what can be served.
 #[derive(Default)]
 pub(crate) struct Oracle {
-    buckets: BTreeMap<PathId, Bucket>,
+    buckets: BTreeMap<PathId, TokenBucket>,
 }
 
 /// What can still be let through.
 #[derive(Default)]
-struct Bucket {
+struct TokenBucket {
     calls: f64,
     at: Duration,
 }
 
 /// What a service can do at a moment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Able {
+pub(crate) struct CurrentCapacity {
     pub(crate) at: Duration,
     /// Calls a second; 0 while it is down.
     pub(crate) capacity: f64,
@@ -39,7 +39,7 @@ pub(crate) struct Able {
 
 impl Oracle {
     /// Whether a call may go ahead.
-    pub(crate) fn admits(&mut self, service: PathId, able: Able) -> bool {
+    pub(crate) fn admits(&mut self, service: PathId, able: CurrentCapacity) -> bool {
         let bucket = self.buckets.entry(service).or_default();
         let passed = able.at.saturating_sub(bucket.at).as_secs_f64();
         bucket.at = able.at;
@@ -93,8 +93,8 @@ const SAVED_MIN: f64 = 5.0;
 mod tests {
     use super::*;
 
-    fn able(ms: u64, capacity: f64) -> Able {
-        Able { at: Duration::from_millis(ms), capacity }
+    fn able(ms: u64, capacity: f64) -> CurrentCapacity {
+        CurrentCapacity { at: Duration::from_millis(ms), capacity }
     }
 
     fn admitted(oracle: &mut Oracle, times: impl Iterator<Item = u64>, capacity: f64) -> usize {

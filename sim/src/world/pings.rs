@@ -5,8 +5,8 @@ use std::time::Duration;
 use breaker_agent::core::name::ServiceName;
 
 use super::World;
-use super::facts::Happening;
-use super::truth::{By, Seen, Window};
+use super::facts::WorldEvent;
+use super::truth::{JudgedBy, Viewpoint, Window};
 
 impl World {
     /// A host's agent pings a service.
@@ -20,8 +20,8 @@ impl World {
         let window = Window::moment(at);
         let is_cut = facts.truth.is_cut(&facts.roster, host, path, window);
         let is_made_to_fail = facts.truth.is_made_to_fail(&facts.roster, host, path, window);
-        let is_unwell = facts.truth.is_unwell(&facts.roster, path, Seen { by: By::Pooled, window });
-        state.happened(at, &Happening::Pinged { host, path });
+        let is_unwell = facts.truth.is_unwell(&facts.roster, path, Viewpoint { by: JudgedBy::Pooled, window });
+        state.happened(at, &WorldEvent::Pinged { host, path });
         if is_cut || is_made_to_fail || is_unwell { Err("it does not answer".to_owned()) } else { Ok(()) }
     }
 }

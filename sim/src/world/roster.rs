@@ -24,12 +24,12 @@ pub(crate) struct Roster {
     /// Metrics that the scenario itself bounds: what invariants say of them is not for this run.
     pub(crate) bounded: BTreeSet<String>,
     zones: Vec<Option<String>>,
-    paths: Vec<Path>,
+    paths: Vec<PathSpec>,
     lines: Vec<(PathId, Callers)>,
 }
 
 /// What is known of a path from the start.
-struct Path {
+struct PathSpec {
     name: String,
     service: Option<Service>,
     /// The services at it and below.
@@ -57,7 +57,7 @@ impl Roster {
         let find = |name: &str| names.binary_search_by(|known| known.as_str().cmp(name)).ok().map(PathId);
         let policy = |name: &str| Some(scenario.agent.policy_of(&ServiceName::parse(name).ok()?));
         let checks = scenario.agent.health_checks();
-        let paths = names.iter().map(|name| Path {
+        let paths = names.iter().map(|name| PathSpec {
             name: name.clone(),
             service: scenario.services.get(name).copied(),
             covers: scenario
@@ -167,7 +167,7 @@ impl Roster {
         self.lines.iter().filter(move |(_, line)| line.hosts.is_empty() || line.hosts.contains(&host))
     }
 
-    fn at(&self, path: PathId) -> &Path {
+    fn at(&self, path: PathId) -> &PathSpec {
         self.paths.get(path.0).expect("invariant: numbers of paths come from the roster")
     }
 }

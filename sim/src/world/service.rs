@@ -5,7 +5,7 @@
 //! nobody. Whoever finds the queue full is refused at once. When the service comes back from being down it starts empty
 //! and cold: its capacity grows linearly with the calls it has served well.
 //!
-//! Turns begin and end in nanoseconds, computed when somebody looks ([`Queue::advance`]); only the sending of answers
+//! Turns begin and end in nanoseconds, computed when somebody looks ([`ServiceQueue::advance`]); only the sending of answers
 //! waits for a timer, which knows milliseconds. So the throughput is the capacity, not the capacity rounded to timers.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -19,18 +19,18 @@ use rand::{RngExt, SeedableRng};
 use crate::plan::{Down, Service};
 
 /// A FIFO queue with one server.
-pub(crate) struct Queue {
+pub(crate) struct ServiceQueue {
     service: Service,
     condition: Condition,
     /// Good calls since it came back; `None` if it never was down.
     warmed: Option<f64>,
     waiting: VecDeque<Call>,
-    served: Option<Turn>,
+    served: Option<InService>,
     answers: BTreeMap<(Duration, u64), Answer>,
     answered: u64,
     rng: StdRng,
     /// How often what is wrong with it has struck.
-    pub(crate) bites: Bites,
+    pub(crate) bites: FaultHits,
 }
 
 /// What is wrong with a service.
@@ -48,7 +48,7 @@ pub(crate) struct Condition {
 
 /// How often what is wrong with a service has struck.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Bites {
+pub(crate) struct FaultHits {
     /// Calls refused or swallowed because it was down.
     pub(crate) down: u64,
     /// Calls made to fail.
@@ -72,7 +72,7 @@ pub(crate) struct Call {
 
 /// The call being served.
 #[derive(Clone, Copy, Debug)]
-struct Turn {
+struct InService {
     call: Call,
     ends: Duration,
 }
@@ -115,7 +115,7 @@ impl Condition {
     pub(crate) const WELL: Self = Self { down: None, errors: 0.0, slow: Duration::ZERO, capacity: 1.0 };
 }
 
-impl Queue {
+impl ServiceQueue {
     pub(crate) fn new(service: Service, seed: u64) -> Self {
         Self {
             service,
@@ -126,7 +126,7 @@ impl Queue {
             answers: BTreeMap::new(),
             answered: 0,
             rng: StdRng::seed_from_u64(seed),
-            bites: Bites::default(),
+            bites: FaultHits::default(),
         }
     }
 
@@ -215,11 +215,11 @@ impl Queue {
         let takes = self.rng.random_range(TURN_MIN..TURN_MAX) / capacity;
         let takes = Duration::try_from_secs_f64(takes).unwrap_or(TURN_LONGEST).min(TURN_LONGEST);
         self.bites.capacity += u64::from(self.condition.capacity < 1.0);
-        self.served = Some(Turn { call, ends: at + takes });
+        self.served = Some(InService { call, ends: at + takes });
         Some(Note::Waited { came: call.at, wait: at.saturating_sub(call.at) })
     }
 
-    fn finish(&mut self, turn: Turn) {
+    fn finish(&mut self, turn: InService) {
         let fails = self.condition.errors > 0.0 && self.rng.random::<f64>() < self.condition.errors;
         self.bites.errors += u64::from(fails);
         self.bites.slow += u64::from(!self.condition.slow.is_zero());

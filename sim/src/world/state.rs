@@ -12,27 +12,27 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::fabric::host_name;
-use crate::plan::{Run, What};
+use crate::plan::{FaultKind, Run};
 use crate::series::BIN;
 use crate::trace::Recorder;
 use crate::world::invariants::Judge;
 
-use super::facts::{Facts, Happening};
+use super::agents::AgentStates;
+use super::facts::{Facts, WorldEvent};
 use super::ledger::Ledger;
-use super::metrics::Watch;
+use super::metrics::MetricsCollector;
 use super::openings::Openings;
 use super::oracle::Oracle;
-use super::pictures::Pictures;
-use super::places::Places;
+use super::plots::HostStates;
 use super::roster::{PathId, Roster};
-use super::service::{Answer, Call, Condition, Note, Queue};
+use super::service::{Answer, Call, Condition, Note, ServiceQueue};
 use super::truth::{Truth, Window};
-use super::{Clock, telling};
+use super::{Clock, trace_events};
 
 /// Everything the world keeps.
 pub(super) struct State {
     pub(super) facts: Facts,
-    pub(super) queues: BTreeMap<PathId, Queue>,
+    pub(super) queues: BTreeMap<PathId, ServiceQueue>,
     pub(super) oracle: Oracle,
     /// Calls of each host that failed because it was sick.
     pub(super) sick_calls: BTreeMap<usize, u64>,
@@ -42,8 +42,8 @@ pub(super) struct State {
     pub(super) struck_before: BTreeMap<usize, u64>,
     pub(super) bit: Vec<u64>,
     pub(super) judge: Judge,
-    pub(super) watch: Watch,
-    pub(super) pictures: Pictures,
+    pub(super) watch: MetricsCollector,
+    pub(super) plots: HostStates,
     pub(super) openings: Openings,
     pub(super) recorder: Recorder,
     pub(super) clock: Clock,
@@ -57,15 +57,15 @@ impl State {
         let roster = Roster::of(run);
         let hosts = roster.hosts();
         Self {
-            queues: roster.services().map(|(path, service)| (path, Queue::new(service, rng.random()))).collect(),
+            queues: roster.services().map(|(path, service)| (path, ServiceQueue::new(service, rng.random()))).collect(),
             oracle: Oracle::default(),
             sick_calls: BTreeMap::new(),
             lies: BTreeMap::new(),
             struck_before: BTreeMap::new(),
             bit: vec![0; run.scenario.faults.len()],
             judge: Judge::new(),
-            watch: Watch::new(&run.scenario.faults, &roster),
-            pictures: Pictures::new(hosts),
+            watch: MetricsCollector::new(&run.scenario.faults, &roster),
+            plots: HostStates::new(hosts),
             openings: Openings::default(),
             recorder: recorder.clone(),
             clock: Arc::new(|| Duration::ZERO),
@@ -73,26 +73,26 @@ impl State {
             facts: Facts {
                 truth: Truth::new(hosts, &run.scenario.faults),
                 roster,
-                places: Places::default(),
+                agents: AgentStates::default(),
                 ledger: Ledger::default(),
             },
         }
     }
 
     /// Tells everybody who judges.
-    pub(super) fn happened(&mut self, at: Duration, what: &Happening<'_>) {
+    pub(super) fn happened(&mut self, at: Duration, what: &WorldEvent<'_>) {
         self.watch.see(&self.facts, at, what);
         self.judge.see(&self.facts, at, what);
-        self.pictures.see(&self.facts, at, what);
+        self.plots.see(&self.facts, at, what);
         self.openings.see(at, what);
     }
 
     pub(super) fn noticed(&mut self, at: Duration, host: usize, name: &str, notice: &Notice) {
-        telling::notice(&self.recorder, at, &host_name(host), name, notice);
+        trace_events::notice(&self.recorder, at, &host_name(host), name, notice);
         let Some(path) = self.facts.roster.find(name) else { return };
-        let before = self.facts.places.of(host, path);
-        self.facts.places.notice(at, host, path, notice);
-        self.happened(at, &Happening::Notice { host, path, notice, before: &before });
+        let before = self.facts.agents.of(host, path);
+        self.facts.agents.notice(at, host, path, notice);
+        self.happened(at, &WorldEvent::Notice { host, path, notice, before: &before });
     }
 
     /// The answers that are due, and when to look again.
@@ -134,12 +134,12 @@ impl State {
             let condition =
                 self.facts.truth.in_force(Window::moment(at)).fold(Condition::WELL, |mut condition, what| {
                     match what {
-                        What::ServiceDown { service, mode } if service == name => condition.down = Some(*mode),
-                        What::ServiceErrors { service, rate } if service == name => {
+                        FaultKind::ServiceDown { service, mode } if service == name => condition.down = Some(*mode),
+                        FaultKind::ServiceErrors { service, rate } if service == name => {
                             condition.errors = 1.0 - (1.0 - condition.errors) * (1.0 - rate);
                         }
-                        What::ServiceSlow { service, by } if service == name => condition.slow += *by,
-                        What::Capacity { service, to } if service == name => condition.capacity *= to,
+                        FaultKind::ServiceSlow { service, by } if service == name => condition.slow += *by,
+                        FaultKind::Capacity { service, to } if service == name => condition.capacity *= to,
                         _ => {}
                     }
                     condition
@@ -157,12 +157,12 @@ impl State {
         let bites = |service| queue(service).map(|queue| queue.bites).unwrap_or_default();
         let Some((fault, ..)) = self.facts.truth.faults().nth(index) else { return 0 };
         match &fault.what {
-            What::ServiceDown { service, .. } => bites(service).down,
-            What::ServiceErrors { service, .. } => bites(service).errors,
-            What::ServiceSlow { service, .. } => bites(service).slow,
-            What::Capacity { service, .. } => bites(service).capacity,
-            What::SickHost { hosts, .. } => hosts.iter().filter_map(|host| self.sick_calls.get(host)).sum(),
-            What::Liar { hosts, service } => {
+            FaultKind::ServiceDown { service, .. } => bites(service).down,
+            FaultKind::ServiceErrors { service, .. } => bites(service).errors,
+            FaultKind::ServiceSlow { service, .. } => bites(service).slow,
+            FaultKind::Capacity { service, .. } => bites(service).capacity,
+            FaultKind::SickHost { hosts, .. } => hosts.iter().filter_map(|host| self.sick_calls.get(host)).sum(),
+            FaultKind::Liar { hosts, service } => {
                 let service = self.facts.roster.find(service);
                 let lies = |host: &usize| self.lies.get(&(*host, service?)).copied();
                 hosts.iter().filter_map(lies).sum()
@@ -186,7 +186,7 @@ impl State {
             self.facts.ledger.bin(*path, begins).capacity = queue.capacity();
         }
         self.swept += 1;
-        self.happened(at, &Happening::Sweep);
+        self.happened(at, &WorldEvent::Sweep);
     }
 }
 

@@ -15,11 +15,11 @@ use breaker_agent::core::recovery::probes::Probes;
 use breaker_agent::core::time::MonoTime;
 use breaker_client::Standing;
 
-use super::calls::{Close, Fate};
+use super::calls::{AttemptOutcome, Close};
 use super::ledger::Reported;
 use super::*;
 use crate::fabric::host_name;
-use crate::plan::{Callers, FabricKind, Fault, Link, Mode, Scenario, Service, What, Zone};
+use crate::plan::{Callers, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Zone};
 
 /// A world and its hands.
 pub(crate) struct Stand {
@@ -54,7 +54,7 @@ pub(crate) fn run(hosts: usize, services: &[&str], faults: Vec<Fault>) -> Run {
 }
 
 /// A fault between two times.
-pub(crate) fn fault(from_s: u64, to_s: u64, what: What) -> Fault {
+pub(crate) fn fault(from_s: u64, to_s: u64, what: FaultKind) -> Fault {
     let (from, to) = (Duration::from_secs(from_s), Duration::from_secs(to_s));
     Fault { at: from, lasts: Some(to - from), what }
 }
@@ -65,7 +65,7 @@ impl Stand {
         let (world, now) = (World::new(run, &Recorder::hashing()), Arc::new(AtomicU64::new(0)));
         let clock = Arc::clone(&now);
         world.clock(Arc::new(move || Duration::from_millis(clock.load(Ordering::Relaxed))));
-        (0..run.scenario.hosts()).for_each(|host| world.host_lives(host, Duration::ZERO, Lives::Started));
+        (0..run.scenario.hosts()).for_each(|host| world.host_changed(host, Duration::ZERO, HostChange::Started));
         Self { world, now }
     }
 
@@ -87,8 +87,8 @@ impl Stand {
         self
     }
 
-    pub(crate) fn lives(&self, host: usize, lives: Lives) -> &Self {
-        self.world.host_lives(host, self.now(), lives);
+    pub(crate) fn lives(&self, host: usize, lives: HostChange) -> &Self {
+        self.world.host_changed(host, self.now(), lives);
         self
     }
 
@@ -158,14 +158,14 @@ impl Stand {
     }
 
     /// A call that is let through, and ends in this moment.
-    pub(crate) fn call(&self, host: usize, service: &str, fate: Fate) -> &Self {
+    pub(crate) fn call(&self, host: usize, service: &str, fate: AttemptOutcome) -> &Self {
         let (world, path) = (&self.world, self.path(service));
         let demand = world.demand(path);
         let attempt = world.grant(&world.ask(host, path), Some(&Standing::Allowed));
         let (reported, close) = match fate {
-            Fate::Good => (Reported::Good, Close::Served),
-            Fate::Made => (Reported::Failed, Close::Excused),
-            Fate::Failed => (Reported::Failed, Close::Lost),
+            AttemptOutcome::Good => (Reported::Good, Close::Served),
+            AttemptOutcome::Made => (Reported::Failed, Close::Excused),
+            AttemptOutcome::Failed => (Reported::Failed, Close::Lost),
         };
         world.settle(attempt, reported, fate);
         world.close(demand, close);
@@ -178,7 +178,7 @@ impl Stand {
         let demand = world.demand(path);
         let attempt = world.grant(&world.ask(host, path), Some(&Standing::Allowed));
         move || {
-            world.settle(attempt, Reported::Failed, Fate::Failed);
+            world.settle(attempt, Reported::Failed, AttemptOutcome::Failed);
             world.close(demand, Close::Lost);
         }
     }
@@ -210,9 +210,9 @@ impl Stand {
         broken.map(|invariant| invariant.name).collect()
     }
 
-    fn place(&self, host: usize, service: &str) -> places::BreakerState {
+    fn place(&self, host: usize, service: &str) -> agents::BreakerState {
         let path = self.path(service);
-        self.world.lock().facts.places.of(host, path)
+        self.world.lock().facts.agents.of(host, path)
     }
 
     pub(crate) fn path(&self, service: &str) -> PathId {
@@ -246,12 +246,12 @@ fn everything_that_is_noticed_is_in_the_trace() {
     let hashes: Vec<u64> = (0..7)
         .map(|until| {
             let recorder = Recorder::hashing();
-            let run = run(2, &["a"], vec![fault(1, 2, What::Delay { by: Duration::ZERO })]);
+            let run = run(2, &["a"], vec![fault(1, 2, FaultKind::Delay { by: Duration::ZERO })]);
             let world = World::new(&run, &recorder);
             let stand = Stand { world, now: Arc::default() };
             let steps: [&dyn Fn(); 6] = [
                 &|| {
-                    stand.lives(0, Lives::Started);
+                    stand.lives(0, HostChange::Started);
                 },
                 &|| {
                     stand.fault(0, Turn::Begins);
@@ -285,10 +285,10 @@ fn the_picture_of_a_host_is_the_state_furthest_from_closed() {
         .until(300)
         .say(0, HostNotice::Deaf(true))
         .until(400)
-        .lives(0, Lives::Paused)
+        .lives(0, HostChange::Paused)
         .until(500)
-        .lives(0, Lives::Crashed);
-    stand.until(600).lives(0, Lives::Started);
+        .lives(0, HostChange::Crashed);
+    stand.until(600).lives(0, HostChange::Started);
     let letters: Vec<(u64, char)> =
         stand.finish().series.hosts[0].iter().map(|(at, letter)| (at.as_millis() as u64, *letter)).collect();
     assert_eq!(letters, [(0, 'C'), (100, 'H'), (200, 'O'), (300, 'D'), (400, 'P'), (500, 'X'), (600, 'C')]);
@@ -297,7 +297,7 @@ fn the_picture_of_a_host_is_the_state_furthest_from_closed() {
 #[test]
 fn all_series_have_a_value_for_each_bin() {
     let stand = Stand::of(&run(1, &["a", "b"], vec![]));
-    stand.until(1_000).call(0, "a", Fate::Good).until(2_000);
+    stand.until(1_000).call(0, "a", AttemptOutcome::Good).until(2_000);
     let series = stand.finish().series;
     assert_eq!(series.times.len(), 20);
     let lengths = series.services.values().flat_map(|it| [&it.offered, &it.capacity, &it.goodput, &it.queue_delay]);
@@ -318,7 +318,7 @@ fn a_call_dropped_without_a_word_has_left_the_books() {
 
 #[test]
 fn a_run_is_over_when_all_faults_are_and_all_was_closed_for_long() {
-    let stand = Stand::of(&run(2, &["a"], vec![fault(1, 2, What::Partition { groups: vec![] })]));
+    let stand = Stand::of(&run(2, &["a"], vec![fault(1, 2, FaultKind::Partition { groups: vec![] })]));
     stand.until(1_000).fault(0, Turn::Begins).until(60_000);
     assert!(!stand.world.is_over(stand.now()), "the fault goes on");
     stand.fault(0, Turn::Ends).changes(0, "a", StateKind::Open).until(120_000);

@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::plan::{Endpoint, Fault, What};
+use crate::plan::{Endpoint, Fault, FaultKind};
 
 use super::roster::{PathId, Roster};
-use super::{Lives, Turn};
+use super::{HostChange, Turn};
 
 /// What is really wrong, and since when.
 pub(crate) struct Truth {
@@ -31,7 +31,7 @@ struct FaultSpan {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HostTruth {
     /// What it does.
-    pub(crate) is: Life,
+    pub(crate) is: HostStatus,
     pub(crate) since: Duration,
     /// How often its agent has started.
     pub(crate) lives: u64,
@@ -41,7 +41,7 @@ pub(crate) struct HostTruth {
 
 /// What a host does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Life {
+pub(crate) enum HostStatus {
     /// Its agent does not run.
     #[default]
     Down,
@@ -92,14 +92,14 @@ impl Truth {
         }
     }
 
-    pub(crate) fn host_lives(&mut self, at: Duration, host: usize, lives: Lives) {
+    pub(crate) fn host_changed(&mut self, at: Duration, host: usize, lives: HostChange) {
         let Some(host) = self.hosts.get_mut(host) else { return };
         host.since = at;
         match lives {
-            Lives::Started => (host.is, host.lives) = (Life::Up, host.lives + 1),
-            Lives::Crashed => host.is = Life::Down,
-            Lives::Paused => (host.is, host.last_pause) = (Life::Paused, Some(at)),
-            Lives::Resumed => (host.is, host.last_pause) = (Life::Up, Some(at)),
+            HostChange::Started => (host.is, host.lives) = (HostStatus::Up, host.lives + 1),
+            HostChange::Crashed => host.is = HostStatus::Down,
+            HostChange::Paused => (host.is, host.last_pause) = (HostStatus::Paused, Some(at)),
+            HostChange::Resumed => (host.is, host.last_pause) = (HostStatus::Up, Some(at)),
         }
     }
 
@@ -113,7 +113,7 @@ impl Truth {
     }
 
     pub(crate) fn is_live(&self, host: usize) -> bool {
-        self.host(host).is == Life::Up
+        self.host(host).is == HostStatus::Up
     }
 
     pub(crate) fn live(&self) -> impl Iterator<Item = usize> {
@@ -121,7 +121,7 @@ impl Truth {
     }
 
     /// The faults that were in force at some time of the window. At the moment of its end a fault is not.
-    pub(crate) fn in_force(&self, window: Window) -> impl Iterator<Item = &What> {
+    pub(crate) fn in_force(&self, window: Window) -> impl Iterator<Item = &FaultKind> {
         let told = self.faults.iter();
         told.filter(move |told| {
             told.begun.is_some_and(|begun| begun <= window.to) && told.ended.is_none_or(|ended| ended > window.from)
@@ -145,8 +145,8 @@ impl Truth {
     }
 
     /// Whether calls that reach a path could fail by the path's own fault at some time of the window.
-    pub(crate) fn is_unwell(&self, roster: &Roster, path: PathId, seen: Seen) -> bool {
-        let Seen { by, window } = seen;
+    pub(crate) fn is_unwell(&self, roster: &Roster, path: PathId, seen: Viewpoint) -> bool {
+        let Viewpoint { by, window } = seen;
         let strained = |service: &PathId| self.strained.get(service).is_some_and(|at| window.has(*at));
         self.in_force(window).any(|what| harms(roster, path, what, by)) || roster.covers(path).iter().any(strained)
     }
@@ -165,11 +165,11 @@ impl Truth {
         let lies = |service: &str| roster.find(service).is_some_and(|service| roster.covers(path).contains(&service));
         let stopped = self.host(host).last_pause.is_some_and(|pause| window.has(pause));
         let harmed = self.in_force(window).any(|what| match what {
-            What::SickHost { hosts, .. } => hosts.contains(&host),
-            What::Liar { hosts, service } => hosts.contains(&host) && lies(service),
+            FaultKind::SickHost { hosts, .. } => hosts.contains(&host),
+            FaultKind::Liar { hosts, service } => hosts.contains(&host) && lies(service),
             _ => false,
         });
-        harmed || stopped || self.host(host).is == Life::Paused
+        harmed || stopped || self.host(host).is == HostStatus::Paused
     }
 
     /// Whether some network fault was in force at some time of the window: gossip may have come late, or not at all.
@@ -181,15 +181,15 @@ impl Truth {
     pub(crate) fn group(&self, host: usize, window: Window) -> Vec<Option<usize>> {
         let alone = Some(host);
         let here = Endpoint::Host(host);
-        let of = |what: &What| match what {
-            What::Partition { groups } => Some(
+        let of = |what: &FaultKind| match what {
+            FaultKind::Partition { groups } => Some(
                 groups
                     .iter()
                     .position(|group| group.contains(&here))
                     .map_or(alone, |group| Some(group + self.hosts.len())),
             ),
-            What::GossipDead { hosts } => Some(hosts.contains(&host).then_some(host)),
-            What::OneWay { from, to } => Some((from.contains(&here) || to.contains(&here)).then_some(host)),
+            FaultKind::GossipDead { hosts } => Some(hosts.contains(&host).then_some(host)),
+            FaultKind::OneWay { from, to } => Some((from.contains(&here) || to.contains(&here)).then_some(host)),
             _ => None,
         };
         self.in_force(window).filter_map(of).collect()
@@ -201,11 +201,11 @@ impl Truth {
         for told in &self.faults {
             let Some(begun) = told.begun else { continue };
             let bad = match &told.fault.what {
-                What::SickHost { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
-                What::Liar { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
+                FaultKind::SickHost { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
+                FaultKind::Liar { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
                 // Hosts that do not run are seen by their lives.
-                What::Crash { .. } | What::Pause { .. } | What::RollingRestart { .. } => continue,
-                what => is_of_network(what) || harms(roster, path, what, By::Itself),
+                FaultKind::Crash { .. } | FaultKind::Pause { .. } | FaultKind::RollingRestart { .. } => continue,
+                what => is_of_network(what) || harms(roster, path, what, JudgedBy::Itself),
             };
             if bad {
                 calm = calm.max(begun).max(told.ended?);
@@ -224,21 +224,21 @@ impl Truth {
 
 /// Who looks at a service, and at what time.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen {
-    pub(crate) by: By,
+pub(crate) struct Viewpoint {
+    pub(crate) by: JudgedBy,
     pub(crate) window: Window,
 }
 
 /// Who looks at a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum By {
+pub(crate) enum JudgedBy {
     /// One host: its breaker decides on 20 calls.
     Itself,
     /// All together: with a margin that grows with the calls.
     Pooled,
 }
 
-impl By {
+impl JudgedBy {
     /// The largest share of injected errors a service counts as well with. A lone breaker with the default threshold of
     /// 50 % trips on ten failures of its first twenty calls: at 10 % errors once in 140,000 hosts, at 20 % already once in
     /// 400. Pooled evidence needs 50 % and 1.5 roots of the calls beside: at 25 % never.
@@ -251,52 +251,52 @@ impl By {
 }
 
 /// Whether a fault is one of the service's own.
-fn harms(roster: &Roster, path: PathId, what: &What, by: By) -> bool {
+fn harms(roster: &Roster, path: PathId, what: &FaultKind, by: JudgedBy) -> bool {
     let service = match what {
-        What::ServiceDown { service, .. } | What::ServiceSlow { service, .. } | What::Capacity { service, .. } => {
-            service
-        }
-        What::ServiceErrors { service, rate } if *rate > by.errors_well_max() => service,
+        FaultKind::ServiceDown { service, .. }
+        | FaultKind::ServiceSlow { service, .. }
+        | FaultKind::Capacity { service, .. } => service,
+        FaultKind::ServiceErrors { service, rate } if *rate > by.errors_well_max() => service,
         _ => return false,
     };
     roster.covers(path).iter().any(|covered| roster.name(*covered) == service.as_str())
 }
 
-fn is_of_network(what: &What) -> bool {
+fn is_of_network(what: &FaultKind) -> bool {
     match what {
-        What::Partition { .. }
-        | What::OneWay { .. }
-        | What::Loss { .. }
-        | What::Duplicate { .. }
-        | What::Reorder { .. }
-        | What::Delay { .. }
-        | What::GossipDead { .. } => true,
-        What::ServiceDown { .. }
-        | What::ServiceErrors { .. }
-        | What::ServiceSlow { .. }
-        | What::Capacity { .. }
-        | What::SickHost { .. }
-        | What::Liar { .. }
-        | What::Crash { .. }
-        | What::Pause { .. }
-        | What::RollingRestart { .. } => false,
+        FaultKind::Partition { .. }
+        | FaultKind::OneWay { .. }
+        | FaultKind::Loss { .. }
+        | FaultKind::Duplicate { .. }
+        | FaultKind::Reorder { .. }
+        | FaultKind::Delay { .. }
+        | FaultKind::GossipDead { .. } => true,
+        FaultKind::ServiceDown { .. }
+        | FaultKind::ServiceErrors { .. }
+        | FaultKind::ServiceSlow { .. }
+        | FaultKind::Capacity { .. }
+        | FaultKind::SickHost { .. }
+        | FaultKind::Liar { .. }
+        | FaultKind::Crash { .. }
+        | FaultKind::Pause { .. }
+        | FaultKind::RollingRestart { .. } => false,
     }
 }
 
 /// Whether a question or its answer between two places is lost.
-fn separates(what: &What, a: &Endpoint, b: &Endpoint) -> bool {
+fn separates(what: &FaultKind, a: &Endpoint, b: &Endpoint) -> bool {
     one_sided(what, a, b) || one_sided(what, b, a)
 }
 
-fn one_sided(what: &What, from: &Endpoint, to: &Endpoint) -> bool {
+fn one_sided(what: &FaultKind, from: &Endpoint, to: &Endpoint) -> bool {
     let group = |groups: &[Vec<Endpoint>], place: &Endpoint| {
         let named = groups.iter().position(|group| group.contains(place));
         // A service named in none is reached by the first group; of such a host nothing is promised.
         named.or(matches!(place, Endpoint::Service(_)).then_some(0))
     };
     match what {
-        What::Partition { groups } => group(groups, from).is_none_or(|of| group(groups, to) != Some(of)),
-        What::OneWay { from: senders, to: receivers } => senders.contains(from) && receivers.contains(to),
+        FaultKind::Partition { groups } => group(groups, from).is_none_or(|of| group(groups, to) != Some(of)),
+        FaultKind::OneWay { from: senders, to: receivers } => senders.contains(from) && receivers.contains(to),
         _ => false,
     }
 }

@@ -11,12 +11,12 @@ use crate::stage::Frames;
 /// The client, in a thread.
 pub(super) struct Witness {
     stops: Arc<AtomicBool>,
-    thread: JoinHandle<Seen>,
+    thread: JoinHandle<WitnessReport>,
 }
 
 /// What it saw.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct WitnessReport {
     pub(super) calls: u64,
     pub(super) slowest: Duration,
 }
@@ -26,7 +26,7 @@ impl Witness {
         let stops = Arc::new(AtomicBool::new(false));
         let (socket, is_over) = (socket.to_path_buf(), Arc::clone(&stops));
         let thread = std::thread::spawn(move || {
-            let mut seen = Seen::default();
+            let mut seen = WitnessReport::default();
             let mut client = Frames::connect(&socket);
             while !is_over.load(Ordering::SeqCst) {
                 seen.slowest = seen.slowest.max(client.call("witness"));
@@ -45,7 +45,7 @@ impl Witness {
     }
 
     /// What it saw, if it was answered throughout.
-    pub(super) fn end(self) -> Seen {
+    pub(super) fn end(self) -> WitnessReport {
         self.stops.store(true, Ordering::SeqCst);
         let seen = self.thread.join().expect("the witness was answered throughout");
         assert!(seen.calls > 0, "the witness saw nothing");

@@ -40,7 +40,7 @@ pub enum Ground {
 
 /// What becomes of datagrams on their way.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct Impairment {
     /// How long each is on its way, in milliseconds.
     pub delay_ms: u32,
     /// How many of a hundred are lost.
@@ -179,8 +179,8 @@ impl Hosts {
     }
 
     /// From now on the network is so, where it can be; where it cannot, the hosts go on without, and it is said.
-    pub fn suffer(&self, weather: Weather) {
-        let Weather { delay_ms, loss_percent } = weather;
+    pub fn suffer(&self, weather: Impairment) {
+        let Impairment { delay_ms, loss_percent } = weather;
         let (delay, jitter, loss) =
             (format!("{delay_ms}ms"), format!("{}ms", delay_ms / 2), format!("{loss_percent}%"));
         let done = match &self.between {

@@ -19,7 +19,7 @@ pub struct Relay {
 
 /// What one agent said to another; both by their numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Spoken {
+pub struct RelayedDatagram {
     /// Who said it.
     pub from: usize,
     /// To whom.
@@ -42,7 +42,7 @@ struct Port {
     /// Where it really is.
     agent: Mutex<Option<SocketAddr>>,
     /// What was passed on to it.
-    recorded: Mutex<Vec<Spoken>>,
+    recorded: Mutex<Vec<RelayedDatagram>>,
     is_cut_off: AtomicBool,
 }
 
@@ -86,12 +86,12 @@ impl Relay {
     }
 
     /// What was passed on to an agent.
-    pub fn recorded(&self, to: usize) -> Vec<Spoken> {
+    pub fn recorded(&self, to: usize) -> Vec<RelayedDatagram> {
         locked(&self.shared.ports[to].recorded).clone()
     }
 
     /// Says something in an agent's name.
-    pub fn say(&self, spoken: &Spoken) {
+    pub fn say(&self, spoken: &RelayedDatagram) {
         self.shared.send(spoken);
     }
 }
@@ -112,7 +112,7 @@ impl Shared {
             let Ok((length, source)) = self.ports[to].socket.recv_from(&mut buffer) else { continue };
             let from = self.ports.iter().position(|port| *locked(&port.agent) == Some(source));
             let Some(from) = from.filter(|from| !self.is_cut(*from) && !self.is_cut(to)) else { continue };
-            let spoken = Spoken { from, to, datagram: buffer[..length].to_vec() };
+            let spoken = RelayedDatagram { from, to, datagram: buffer[..length].to_vec() };
             locked(&self.ports[to].recorded).push(spoken.clone());
             self.send(&spoken);
         }
@@ -122,7 +122,7 @@ impl Shared {
         self.ports[agent].is_cut_off.load(Ordering::SeqCst)
     }
 
-    fn send(&self, spoken: &Spoken) {
+    fn send(&self, spoken: &RelayedDatagram) {
         let agent = *locked(&self.ports[spoken.to].agent);
         if let Some(agent) = agent {
             // A datagram may be lost, here as anywhere.

@@ -26,7 +26,7 @@ pub struct Web {
 
 /// How it answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mood {
+pub enum WebHealth {
     /// 200.
     Well,
     /// 500.
@@ -72,8 +72,8 @@ impl Web {
     }
 
     /// From now on it answers so.
-    pub fn be(&self, mood: Mood) {
-        self.state.fails.store(mood == Mood::Failing, Ordering::SeqCst);
+    pub fn be(&self, mood: WebHealth) {
+        self.state.fails.store(mood == WebHealth::Failing, Ordering::SeqCst);
     }
 
     /// Vanishes: from now on its port refuses.

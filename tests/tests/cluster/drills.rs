@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{CallReport, DrillReport, DrillState, Faults, State};
 use breaker_client::{CallError, Client, Connector, Options};
-use breaker_tests::stage::{Agent, Cluster, Mood, Web, eventually};
+use breaker_tests::stage::{Agent, Cluster, Web, WebHealth, eventually};
 
 /// Calls the service for as long as the test lasts, and notes who was refused and not by a drill.
 async fn app(client: Client, url: String, refused: Arc<std::sync::atomic::AtomicU64>) {
@@ -59,7 +59,7 @@ async fn a_drill_opens_the_breaker_of_one_host_of_four_and_a_real_failure_ends_t
 
     let faults = Faults { for_ms: 600_000, ..faults };
     clients[1].drill("pay", faults).await.expect("nothing is in its way");
-    web.be(Mood::Failing);
+    web.be(WebHealth::Failing);
     for client in &clients {
         let why = eventually("all to end it", || async {
             match newest(client).await? {

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use breaker_client::wire::{Presence, State};
 use breaker_tests::abuse::Picture;
-use breaker_tests::stage::{Agent, Folder, INTERVAL, Plan, Relay, Spoken, free_address, keyring, policy, wait_for};
+use breaker_tests::stage::{
+    Agent, Folder, INTERVAL, Plan, Relay, RelayedDatagram, free_address, keyring, policy, wait_for,
+};
 
 /// The agents by their numbers at the relay.
 const FIRST: usize = 0;
@@ -30,7 +32,7 @@ fn presence_of_b(agent: &Agent) -> Option<Presence> {
 }
 
 /// Says datagrams to the first agent and waits until it has got all of them; how much each of its counters grew.
-fn say_all(agent: &Agent, relay: &Relay, datagrams: &[Spoken]) -> impl Fn(&str) -> u64 + use<> {
+fn say_all(agent: &Agent, relay: &Relay, datagrams: &[RelayedDatagram]) -> impl Fn(&str) -> u64 + use<> {
     let counters = || agent.connect().status().agent.counters;
     let before = counters();
     let grown = move |now: &[breaker_client::wire::Counter], name: &str| {
@@ -80,9 +82,11 @@ fn a_recording_said_again_does_nothing_whole_changed_or_to_the_next_life() {
     let grown = say_all(&first, &relay, &recorded);
     assert_eq!((grown("seal_replayed"), grown("seal_accepted"), grown("seal_hellos_sent")), (count, 0, 0));
 
-    let changed = |change: fn(usize, &[u8]) -> Vec<u8>| -> Vec<Spoken> {
-        let changed =
-            |(number, spoken): (usize, &Spoken)| Spoken { datagram: change(number, &spoken.datagram), ..*spoken };
+    let changed = |change: fn(usize, &[u8]) -> Vec<u8>| -> Vec<RelayedDatagram> {
+        let changed = |(number, spoken): (usize, &RelayedDatagram)| RelayedDatagram {
+            datagram: change(number, &spoken.datagram),
+            ..*spoken
+        };
         recorded.iter().enumerate().map(changed).collect()
     };
     let shorter = changed(|_, whole| whole[..whole.len() - 1].to_vec());

@@ -1,14 +1,14 @@
 //! The ground the other tests stand on, both kinds of it: hosts hear each other and reach the service, and a partition
 //! is one.
 
-use breaker_tests::stage::{Ground, Hosts, Mood, policy, wait_for};
+use breaker_tests::stage::{Ground, Hosts, WebHealth, policy, wait_for};
 
 fn a_partition_separates_and_heals(hosts: &Hosts) {
     let web = hosts.web();
     for host in 0..3 {
         assert_eq!(hosts.call(host, "shop", &web).well().out, "well\n");
     }
-    web.be(Mood::Failing);
+    web.be(WebHealth::Failing);
     assert_eq!(hosts.call(0, "shop", &web).code, 22, "curl's status for a failed request");
     assert_eq!(web.requests(), 4);
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Hosts, Weather, wait_for, wait_until};
+use breaker_tests::stage::{Hosts, Impairment, wait_for, wait_until};
 
 use super::{callers_trip, config, peers, recover};
 
@@ -15,7 +15,7 @@ const SECONDS: Duration = Duration::from_secs(5);
 fn a_host_that_never_called_a_dead_service_refuses_it_and_all_let_calls_through_when_it_is_back() {
     // Open for 3 s at least: time to look at it before the first probe.
     let hosts = Hosts::start(&config("6s"));
-    hosts.suffer(Weather { delay_ms: 2, loss_percent: 5 });
+    hosts.suffer(Impairment { delay_ms: 2, loss_percent: 5 });
     let (mut web, third) = (hosts.web(), &hosts.agents[2]);
     callers_trip(&hosts, &mut web);
     let told = wait_until("the third host to hear of both callers", SECONDS, || {

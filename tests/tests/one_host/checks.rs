@@ -3,7 +3,7 @@
 use std::fs;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Folder, Mood, Web, wait_for};
+use breaker_tests::stage::{Agent, Folder, Web, WebHealth, wait_for};
 use tonic_health::ServingStatus;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,7 +29,7 @@ async fn a_service_that_nobody_calls_is_known_dead_and_comes_back_by_real_calls(
     wait_for("pings", || (agent.counter("health_checks") >= 9).then_some(()));
     assert_eq!(agent.counter("health_checks_failed"), 0);
 
-    web.be(Mood::Failing);
+    web.be(WebHealth::Failing);
     reporter.set_service_status("pay.v1.Pay", ServingStatus::NotServing).await;
     fs::remove_file(&file).expect("it is there");
     for service in services {
@@ -38,7 +38,7 @@ async fn a_service_that_nobody_calls_is_known_dead_and_comes_back_by_real_calls(
         assert!(refused.err.contains("failed health checks in a row"), "{refused:?}");
     }
 
-    web.be(Mood::Well);
+    web.be(WebHealth::Well);
     reporter.set_service_status("pay.v1.Pay", ServingStatus::Serving).await;
     folder.write("is-well", "");
     for service in services {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Mood, Web, curl, policy, wait_for, wait_until};
+use breaker_tests::stage::{Agent, Web, WebHealth, curl, policy, wait_for, wait_until};
 
 /// Long beside the few processes that are started while the breaker must be Open.
 const RECOVERY: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ fn a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be()
     };
     assert_eq!(call().well().out, "well\n");
 
-    web.be(Mood::Failing);
+    web.be(WebHealth::Failing);
     for _ in 0..2 {
         assert_eq!(call().code, 22, "curl's status for a failed request");
     }
@@ -61,7 +61,7 @@ fn a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be()
     let opened = agent.service("shop");
     assert_eq!((opened.state, opened.window.failed), (State::Open, 4), "{opened:?}");
 
-    web.be(Mood::Well);
+    web.be(WebHealth::Well);
     web.start_again();
     assert_eq!(call().code, 75, "the service is well, and nobody knows yet");
     assert_eq!(web.requests(), 3, "a refused call does not happen");

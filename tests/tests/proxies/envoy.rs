@@ -3,16 +3,18 @@
 use std::process::Command;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Ended, Mood, wait_for};
+use breaker_tests::stage::{Ended, WebHealth, wait_for};
 use rustix::process::Signal;
 
-use crate::ground::{Ground, Places, a_service_is_refused_until_probes_succeed, printed, without_an_agent_calls_go};
+use crate::ground::{
+    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, printed, without_an_agent_calls_go,
+};
 
 /// What a refused caller gets.
 const REFUSED: u16 = 429;
 
-pub(crate) fn envoy(places: &Places) -> Command {
-    let Places { address, instances: [one, other], http, folder, .. } = places;
+pub(crate) fn envoy(places: &ProxyAddresses) -> Command {
+    let ProxyAddresses { address, instances: [one, other], http, folder, .. } = places;
     let with_port = |ip: String, port: u16| format!("address: {ip}, port_value: {port}");
     let page = printed("envoy.md")
         .replace("address: 127.0.0.1, port_value: 10000", &with_port(address.ip().to_string(), address.port()))
@@ -36,7 +38,7 @@ fn envoy_refuses_a_service_until_probes_succeed() {
 #[test]
 fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
     let ground = Ground::start(envoy);
-    ground.instances[0].be(Mood::Failing);
+    ground.instances[0].be(WebHealth::Failing);
     let is_left_out = |ground: &Ground| {
         let before = ground.answered()[0];
         let all_well = (0..6).all(|_| ground.call().status == 200);
@@ -44,7 +46,7 @@ fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
     };
     wait_for("the instance to be left out", || is_left_out(&ground).then_some(()));
     assert_eq!(ground.state(), State::Closed, "the other one is well");
-    ground.instances[0].be(Mood::Well);
+    ground.instances[0].be(WebHealth::Well);
     wait_for("the instance to be back", || {
         ground.call();
         (ground.agent.service(&ground.instance(0)).state == State::Closed).then_some(())

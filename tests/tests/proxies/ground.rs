@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Folder, Mood, Plan, Web, free_address, wait_for};
+use breaker_tests::stage::{Agent, Folder, Plan, Web, WebHealth, free_address, wait_for};
 use breaker_tests::tidy::root;
 
 /// All of them.
@@ -23,7 +23,7 @@ pub(crate) struct Ground {
 }
 
 /// Where things are, for the proxy's configuration.
-pub(crate) struct Places {
+pub(crate) struct ProxyAddresses {
     /// Where the proxy listens.
     pub(crate) address: SocketAddr,
     pub(crate) instances: [SocketAddr; 2],
@@ -48,14 +48,14 @@ const POLICY: &str = "circuit_breaker: {failure_threshold: 5, recovery_timeout: 
 
 impl Ground {
     /// Starts all; `proxy` writes down the configuration and says what is to be run.
-    pub(crate) fn start(proxy: impl FnOnce(&Places) -> Command) -> Self {
+    pub(crate) fn start(proxy: impl FnOnce(&ProxyAddresses) -> Command) -> Self {
         let folder = Folder::new();
         let log = folder.join("nginx.log");
         let config = format!("{POLICY}\nproxies: {{nginx: {{log: {}}}}}\n", log.display());
         let agent = Plan::new("web-07", &config).flags(&["--gossip-listen", "off"]).start();
         let instances = [Web::start(), Web::start()];
         let address_of = |web: &Web| web.url().replace("http://", "").replace('/', "").parse().expect("an address");
-        let places = Places {
+        let places = ProxyAddresses {
             address: free_address(),
             instances: [address_of(&instances[0]), address_of(&instances[1])],
             http: agent.plan().folder().join("a.http.sock"),
@@ -82,7 +82,7 @@ impl Ground {
         [&self.instances[0], &self.instances[1]].map(Web::requests)
     }
 
-    pub(crate) fn be(&self, mood: Mood) {
+    pub(crate) fn be(&self, mood: WebHealth) {
         self.instances.iter().for_each(|instance| instance.be(mood));
     }
 
@@ -156,7 +156,7 @@ pub(crate) fn a_service_is_refused_until_probes_succeed(ground: &Ground, refused
     let all = |ground: &Ground| ground.answered().iter().sum::<u64>();
     ground.wait_told();
 
-    ground.be(Mood::Failing);
+    ground.be(WebHealth::Failing);
     wait_for("the service to be refused", || (ground.call().status == refused).then_some(()));
     let before = all(ground);
     let answer = ground.call();
@@ -170,7 +170,7 @@ pub(crate) fn a_service_is_refused_until_probes_succeed(ground: &Ground, refused
     let probes = all(ground) - before;
     assert!((1..=3).contains(&probes), "{probes} calls in 3 s");
 
-    ground.be(Mood::Well);
+    ground.be(WebHealth::Well);
     wait_for("probes to succeed", || {
         ground.call();
         (ground.state() == State::Ramping).then_some(())

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Folder, Mood, PATIENCE, Web, free_address, policy, wait_for, wait_until};
+use breaker_tests::stage::{Agent, Folder, PATIENCE, Web, WebHealth, free_address, policy, wait_for, wait_until};
 use breaker_tests::tidy::root;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -153,7 +153,7 @@ fn address(web: &Web) -> String {
 fn a_service_that_dies_is_refused_within_one_check_and_comes_back_by_growing_weights() {
     let stage = Stage::start(&policy("recovery_timeout: 8s"));
     stage.call_until(200, PATIENCE);
-    stage.webs.iter().for_each(|web| web.be(Mood::Failing));
+    stage.webs.iter().for_each(|web| web.be(WebHealth::Failing));
     // Nobody but HAProxy tells the agent.
     wait_for("both instances to open", || {
         stage.call();
@@ -166,7 +166,7 @@ fn a_service_that_dies_is_refused_within_one_check_and_comes_back_by_growing_wei
     assert_eq!([(); 50].map(|()| stage.call()), [503; 50]);
     assert_eq!(stage.requests(), before, "the service is left alone");
 
-    stage.webs.iter().for_each(|web| web.be(Mood::Well));
+    stage.webs.iter().for_each(|web| web.be(WebHealth::Well));
     wait_for("the service to be held down", || (stage.shown_of_all("weight") == "10").then_some(()));
     let mut weights = vec![10];
     wait_until("all calls to go again", Duration::from_secs(90), || {
@@ -239,7 +239,7 @@ fn each_call_counts_once_whatever_it_met() {
     };
     // The two instances take turns.
     assert_eq!([(); 10].map(|()| stage.call()), [200; 10]);
-    stage.webs[0].be(Mood::Failing);
+    stage.webs[0].be(WebHealth::Failing);
     let mut ends = [(); 6].map(|()| stage.call());
     ends.sort_unstable();
     assert_eq!(ends, [200, 200, 200, 500, 500, 500]);

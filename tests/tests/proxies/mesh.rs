@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 use breaker_client::blocking::Client;
 use breaker_client::wire::State;
 use breaker_client::{Connector, Options};
-use breaker_tests::stage::{Folder, Hosts, Mood, Web, wait_for};
+use breaker_tests::stage::{Folder, Hosts, Web, WebHealth, wait_for};
 
-use crate::ground::{Places, end, printed};
+use crate::ground::{ProxyAddresses, end, printed};
 use crate::{envoy, nginx};
 
 /// A proxy on a host.
@@ -110,7 +110,7 @@ fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_bac
     let addresses = instances
         .each_ref()
         .map(|web| web.url().trim_start_matches("http://").trim_end_matches('/').parse().expect("an address"));
-    let places = |port| Places {
+    let places = |port| ProxyAddresses {
         address: door(port),
         instances: addresses,
         http: hosts.agents[3].plan().folder().join("a.http.sock"),
@@ -131,7 +131,7 @@ fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_bac
         }
         let _until = Until(&stop);
         warm_up(&instances);
-        instances.iter().for_each(|web| web.be(Mood::Failing));
+        instances.iter().for_each(|web| web.be(WebHealth::Failing));
         let refuses = |host: usize| hosts.agents[host].service("payments").state == State::Open;
         wait_for("the first host to refuse", || (refuses(0) || refuses(1)).then_some(()));
         let tripped = Instant::now();
@@ -141,7 +141,7 @@ fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_bac
             let reached = said.iter().filter(|said| **said == Some(500)).count();
             assert!(reached <= PROBES_MAX, "{} sent {reached} of 20 calls: {said:?}", proxy.name);
         }
-        instances.iter().for_each(|web| web.be(Mood::Well));
+        instances.iter().for_each(|web| web.be(WebHealth::Well));
         wait_for("the service to be back", || {
             let is_closed = |agent: &breaker_tests::stage::Agent| agent.service("payments").state == State::Closed;
             hosts.agents.iter().take(2).all(is_closed).then_some(())
@@ -178,11 +178,11 @@ fn dies_and_comes_back(hosts: &Hosts, proxies: &[Proxy], instances: &[Web; 2]) -
         }
         warm_up(instances);
         proxies.iter().for_each(|proxy| proxy.failed.store(0, Ordering::Relaxed));
-        instances.iter().for_each(|web| web.be(Mood::Failing));
+        instances.iter().for_each(|web| web.be(WebHealth::Failing));
         sleep(DEAD_FOR);
         let failed = proxies.iter().map(|proxy| proxy.failed.load(Ordering::Relaxed)).collect();
         proxies.iter().for_each(|proxy| *proxy.back() = (None, 0));
-        instances.iter().for_each(|web| web.be(Mood::Well));
+        instances.iter().for_each(|web| web.be(WebHealth::Well));
         for proxy in proxies {
             wait_for("the proxy to be back", || {
                 proxy.back().0.filter(|first| first.elapsed() > Duration::from_secs(1)).map(drop)
@@ -241,7 +241,7 @@ fn door(port: u16) -> SocketAddr {
 }
 
 /// HAProxy as its page has it.
-fn haproxy(places: &Places, statistics: &str) -> Command {
+fn haproxy(places: &ProxyAddresses, statistics: &str) -> Command {
     let [one, other] = places.instances.map(|address| address.to_string());
     let page = printed("haproxy.md").replace("/run/haproxy/breakerd.sock", statistics);
     let config = places.folder.join("haproxy.cfg");

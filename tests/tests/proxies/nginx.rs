@@ -6,13 +6,15 @@ use std::process::Command;
 use breaker_tests::stage::wait_for;
 use rustix::process::Signal;
 
-use crate::ground::{Ground, Places, a_service_is_refused_until_probes_succeed, printed, without_an_agent_calls_go};
+use crate::ground::{
+    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, printed, without_an_agent_calls_go,
+};
 
 /// What a refused caller gets.
 const REFUSED: u16 = 503;
 
-pub(crate) fn nginx(places: &Places) -> Command {
-    let Places { address, instances: [one, other], http, log, folder } = places;
+pub(crate) fn nginx(places: &ProxyAddresses) -> Command {
+    let ProxyAddresses { address, instances: [one, other], http, log, folder } = places;
     let folder = folder.display();
     let page = printed("nginx.md")
         .replace("listen 80;", &format!("listen {address};"))

@@ -131,8 +131,8 @@ fn in_opening(phase: Phase, evidence: Evidence) -> ServiceStatus {
     }
 }
 
-fn page(services: Vec<ServiceStatus>) -> Seen {
-    Seen {
+fn page(services: Vec<ServiceStatus>) -> FullStatus {
+    FullStatus {
         page: StatusPage { agent: web(), services, next: None },
         details: DetailsPage::default(),
         mesh: Mesh::default(),
@@ -462,7 +462,7 @@ proptest! {
         let details = services.iter().map(|service| any_details(&service.service, &node)).collect();
         let notices = vec![Reason { code: node.clone(), text: node.repeat(9) }];
         let page = StatusPage { agent: AgentStatus { node, zone, ..ill }, services, next: None };
-        let seen = Seen { page, details: DetailsPage { notices, services: details, next: None }, mesh: Mesh::default(), latency: Vec::new(), usual: Vec::new() };
+        let seen = FullStatus { page, details: DetailsPage { notices, services: details, next: None }, mesh: Mesh::default(), latency: Vec::new(), usual: Vec::new() };
         for columns in [20, 40, 80, 200] {
             let screen = Screen { width: Some(columns), ..PLAIN };
             let detail = status_detail::render(&seen, &seen.page.services[0], None, screen);

@@ -12,7 +12,7 @@ fn hosts(numbers: impl IntoIterator<Item = usize>) -> Vec<Endpoint> {
 fn network(link: Link) -> Network {
     let mut places = hosts(0..4);
     places.push(Endpoint::Service("db".to_owned()));
-    Network::new(link, places.into_iter().enumerate().map(|(seat, place)| (place, Seat(seat))).collect())
+    Network::new(link, places.into_iter().enumerate().map(|(seat, place)| (place, EndpointId(seat))).collect())
 }
 
 fn link(min_us: u64, max_us: u64, loss: f64) -> Link {
@@ -28,17 +28,17 @@ fn rng() -> StdRng {
 }
 
 fn gossip(from: usize, to: usize) -> Route {
-    Route { plane: Plane::Gossip, from: Seat(from), to: Seat(to) }
+    Route { plane: Plane::Gossip, from: EndpointId(from), to: EndpointId(to) }
 }
 
 fn call(from: usize, to: usize) -> Route {
-    Route { plane: Plane::Calls, from: Seat(from), to: Seat(to) }
+    Route { plane: Plane::Calls, from: EndpointId(from), to: EndpointId(to) }
 }
 
-const AT_ONCE: Passage = Passage::Once { held: Duration::ZERO };
+const AT_ONCE: Delivery = Delivery::Once { held: Duration::ZERO };
 
 /// Of a thousand datagrams, how many fared so.
-fn count(network: &mut Network, route: Route, fared: impl Fn(Passage) -> bool) -> usize {
+fn count(network: &mut Network, route: Route, fared: impl Fn(Delivery) -> bool) -> usize {
     let mut rng = rng();
     (0..1_000).filter(|_| fared(network.passage(route, &mut rng))).count()
 }
@@ -54,14 +54,14 @@ fn without_faults_everything_passes_and_nothing_is_drawn() {
 #[test]
 fn a_partition_cuts_both_planes_between_groups_and_the_unnamed_are_in_the_first() {
     let mut network = well();
-    assert!(network.begin(7, &What::Partition { groups: vec![hosts([0, 1]), hosts([2])] }));
+    assert!(network.begin(7, &FaultKind::Partition { groups: vec![hosts([0, 1]), hosts([2])] }));
     let mut rng = rng();
     for (from, to, passes) in [(0, 1, true), (0, 2, false), (2, 0, false), (3, 0, true), (3, 2, false)] {
         assert_eq!(network.passage(gossip(from, to), &mut rng) == AT_ONCE, passes, "{from} to {to}");
     }
     assert_eq!(network.passage(call(1, 4), &mut rng), AT_ONCE);
-    assert_eq!(network.passage(call(2, 4), &mut rng), Passage::Lost);
-    assert_eq!(network.passage(call(4, 2), &mut rng), Passage::Lost, "answers are cut off too");
+    assert_eq!(network.passage(call(2, 4), &mut rng), Delivery::Lost);
+    assert_eq!(network.passage(call(4, 2), &mut rng), Delivery::Lost, "answers are cut off too");
     assert_eq!(network.struck(7), 5);
     network.end(7);
     assert_eq!(network.passage(gossip(0, 2), &mut rng), AT_ONCE);
@@ -72,17 +72,17 @@ fn a_partition_cuts_both_planes_between_groups_and_the_unnamed_are_in_the_first(
 fn a_service_can_be_in_the_second_group() {
     let mut network = well();
     let groups = vec![hosts([0]), vec![Endpoint::Host(1), Endpoint::Service("db".to_owned())]];
-    network.begin(0, &What::Partition { groups });
-    assert_eq!(network.passage(call(0, 4), &mut rng()), Passage::Lost);
+    network.begin(0, &FaultKind::Partition { groups });
+    assert_eq!(network.passage(call(0, 4), &mut rng()), Delivery::Lost);
     assert_eq!(network.passage(call(1, 4), &mut rng()), AT_ONCE);
 }
 
 #[test]
 fn one_way_cuts_one_direction() {
     let mut network = well();
-    network.begin(0, &What::OneWay { from: hosts([3]), to: hosts([0, 1]) });
-    assert_eq!(network.passage(gossip(3, 0), &mut rng()), Passage::Lost);
-    assert_eq!(network.passage(call(3, 1), &mut rng()), Passage::Lost);
+    network.begin(0, &FaultKind::OneWay { from: hosts([3]), to: hosts([0, 1]) });
+    assert_eq!(network.passage(gossip(3, 0), &mut rng()), Delivery::Lost);
+    assert_eq!(network.passage(call(3, 1), &mut rng()), Delivery::Lost);
     assert_eq!(network.passage(gossip(0, 3), &mut rng()), AT_ONCE);
     assert_eq!(network.passage(gossip(3, 2), &mut rng()), AT_ONCE);
     assert_eq!(network.struck(0), 2);
@@ -92,9 +92,9 @@ fn one_way_cuts_one_direction() {
 fn shares_strike_about_as_often_as_asked_and_never_calls() {
     let share = 0.2;
     for (what, fared) in [
-        (What::Loss { share }, (|passage| passage == Passage::Lost) as fn(Passage) -> bool),
-        (What::Duplicate { share }, |passage| passage == Passage::Twice { held: Duration::ZERO }),
-        (What::Reorder { share }, |passage| matches!(passage, Passage::Once { held } if !held.is_zero())),
+        (FaultKind::Loss { share }, (|passage| passage == Delivery::Lost) as fn(Delivery) -> bool),
+        (FaultKind::Duplicate { share }, |passage| passage == Delivery::Twice { held: Duration::ZERO }),
+        (FaultKind::Reorder { share }, |passage| matches!(passage, Delivery::Once { held } if !held.is_zero())),
     ] {
         let mut network = well();
         network.begin(3, &what);
@@ -108,46 +108,46 @@ fn shares_strike_about_as_often_as_asked_and_never_calls() {
 #[test]
 fn a_link_that_loses_does_so_without_a_fault() {
     let mut network = network(link(1_000, 1_000, 0.05));
-    let lost = count(&mut network, gossip(0, 1), |passage| passage == Passage::Lost);
+    let lost = count(&mut network, gossip(0, 1), |passage| passage == Delivery::Lost);
     assert!((25..=80).contains(&lost), "{lost}");
-    assert_eq!(count(&mut network, call(0, 4), |passage| passage == Passage::Lost), 0);
+    assert_eq!(count(&mut network, call(0, 4), |passage| passage == Delivery::Lost), 0);
 }
 
 #[test]
 fn all_faults_that_strike_one_datagram_count() {
     let mut network = well();
-    network.begin(1, &What::Loss { share: 1.0 });
-    network.begin(2, &What::Partition { groups: vec![hosts([0]), hosts([1])] });
-    network.begin(3, &What::Delay { by: Duration::from_millis(200) });
-    assert_eq!(network.passage(gossip(0, 1), &mut rng()), Passage::Lost);
+    network.begin(1, &FaultKind::Loss { share: 1.0 });
+    network.begin(2, &FaultKind::Partition { groups: vec![hosts([0]), hosts([1])] });
+    network.begin(3, &FaultKind::Delay { by: Duration::from_millis(200) });
+    assert_eq!(network.passage(gossip(0, 1), &mut rng()), Delivery::Lost);
     assert_eq!([1, 2, 3].map(|index| network.struck(index)), [1, 1, 1]);
 }
 
 #[test]
 fn holds_add_up_and_both_copies_are_held() {
     let mut network = well();
-    network.begin(0, &What::Delay { by: Duration::from_millis(200) });
-    network.begin(1, &What::Delay { by: Duration::from_millis(10) });
-    network.begin(2, &What::Duplicate { share: 1.0 });
-    assert_eq!(network.passage(gossip(0, 1), &mut rng()), Passage::Twice { held: Duration::from_millis(210) });
+    network.begin(0, &FaultKind::Delay { by: Duration::from_millis(200) });
+    network.begin(1, &FaultKind::Delay { by: Duration::from_millis(10) });
+    network.begin(2, &FaultKind::Duplicate { share: 1.0 });
+    assert_eq!(network.passage(gossip(0, 1), &mut rng()), Delivery::Twice { held: Duration::from_millis(210) });
     assert_eq!(network.passage(call(0, 4), &mut rng()), AT_ONCE);
 }
 
 #[test]
 fn dead_gossip_is_that_of_the_named_hosts_and_ends() {
     let mut network = well();
-    network.begin(5, &What::GossipDead { hosts: vec![2] });
-    assert!(network.refuses_gossip(Seat(2)) && !network.refuses_gossip(Seat(1)));
+    network.begin(5, &FaultKind::GossipDead { hosts: vec![2] });
+    assert!(network.refuses_gossip(EndpointId(2)) && !network.refuses_gossip(EndpointId(1)));
     assert_eq!(network.struck(5), 1);
     network.end(5);
-    assert!(!network.refuses_gossip(Seat(2)));
+    assert!(!network.refuses_gossip(EndpointId(2)));
 }
 
 #[test]
 fn faults_of_others_are_not_the_networks() {
     let mut network = well();
-    assert!(!network.begin(0, &What::Crash { hosts: vec![0], restart_after: None }));
-    assert!(!network.begin(1, &What::Capacity { service: "db".to_owned(), to: 0.5 }));
+    assert!(!network.begin(0, &FaultKind::Crash { hosts: vec![0], restart_after: None }));
+    assert!(!network.begin(1, &FaultKind::Capacity { service: "db".to_owned(), to: 0.5 }));
     assert_eq!(network.passage(gossip(0, 1), &mut rng()), AT_ONCE);
 }
 

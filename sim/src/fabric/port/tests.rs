@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 
 use super::*;
 use crate::fabric::{Clocks, Fabric, FabricKind, Plan};
-use crate::plan::{Endpoint, Link, What};
+use crate::plan::{Endpoint, FaultKind, Link};
 
 fn fabric() -> Fabric {
     let link = Link { latency_min: Duration::from_millis(1), latency_max: Duration::from_millis(1), loss: 0.0 };
@@ -149,7 +149,7 @@ fn a_datagram_that_comes_twice_is_one() {
     let mut fabric = fabric();
     let (left, right) = ports(&fabric);
     let (from, to) = (left.bind_gossip().unwrap(), right.bind_gossip().unwrap());
-    fabric.begin_fault(0, &What::Duplicate { share: 1.0 });
+    fabric.begin_fault(0, &FaultKind::Duplicate { share: 1.0 });
     send(&from, b"x", right.gossip_address()).unwrap();
     deliver(&mut fabric);
     assert_eq!(heard(&to), [1, 1]);
@@ -167,7 +167,7 @@ fn dead_gossip_fails_to_send_and_to_receive_also_for_who_waits_and_calls_go_on()
     let mut other = [0; 8];
     let mut waiting = from.recv_from(&mut other);
     assert!(waiting.as_mut().now_or_never().is_none());
-    fabric.begin_fault(4, &What::GossipDead { hosts: vec![0, 1] });
+    fabric.begin_fault(4, &FaultKind::GossipDead { hosts: vec![0, 1] });
     assert!(waiting.now_or_never().unwrap().is_err(), "who waits is told");
     assert!(send(&from, b"x", right.gossip_address()).is_err());
     assert!(to.recv_from(&mut buffer).now_or_never().unwrap().is_err());

@@ -18,12 +18,12 @@ use breaker_client::text::visible;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioErrors {
     file: String,
-    faults: Vec<Fault>,
+    faults: Vec<LocatedError>,
 }
 
 /// A fault, with the line it stands in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Fault {
+struct LocatedError {
     error: ConfigError,
     line: Option<String>,
 }
@@ -35,21 +35,23 @@ impl ScenarioErrors {
             let index = usize::try_from(place.line).ok()?.checked_sub(1)?;
             text.lines().nth(index).map(str::to_owned)
         };
-        let faults =
-            errors.faults().iter().map(|error| Fault { error: error.clone(), line: error.place.and_then(line_of) });
+        let faults = errors
+            .faults()
+            .iter()
+            .map(|error| LocatedError { error: error.clone(), line: error.place.and_then(line_of) });
         Self { file: errors.file().to_owned(), faults: faults.collect() }
     }
 
     /// One fault of a file as a whole.
     pub(super) fn whole(file: &str, text: String) -> Self {
         let error = ConfigError { place: Some(Position { line: 1, column: 1 }), text };
-        Self { file: file.to_owned(), faults: vec![Fault { error, line: None }] }
+        Self { file: file.to_owned(), faults: vec![LocatedError { error, line: None }] }
     }
 
     /// One fault of what was given beside the file.
     pub(super) fn outside(text: String) -> Self {
         let error = ConfigError { place: None, text };
-        Self { file: String::new(), faults: vec![Fault { error, line: None }] }
+        Self { file: String::new(), faults: vec![LocatedError { error, line: None }] }
     }
 }
 

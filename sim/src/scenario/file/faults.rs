@@ -13,10 +13,10 @@ use breaker_agent::config::tree::Value;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::hosts::Places;
+use super::hosts::Endpoints;
 use super::services::required;
 use super::word::{duration, plain_duration, time, word};
-use crate::plan::{Fault, What};
+use crate::plan::{Fault, FaultKind};
 
 use self::kinds::{KINDS, Kind, Length};
 
@@ -25,7 +25,7 @@ mod kinds;
 /// What a fault is read within.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stage<'a> {
-    pub(super) places: &'a Places,
+    pub(super) places: &'a Endpoints,
     pub(super) duration: Duration,
     /// Draws lengths that are given as a range.
     pub(super) seed: u64,
@@ -150,11 +150,11 @@ impl<'a> Reader<'a, '_> {
     }
 
     /// Restarts have ends of their own.
-    fn ends_in_time(&mut self, times: Times, what: &[What], value: &Found<'_>) -> Option<()> {
+    fn ends_in_time(&mut self, times: Times, what: &[FaultKind], value: &Found<'_>) -> Option<()> {
         let hosts = u32::try_from(self.stage.places.hosts()).unwrap_or(u32::MAX);
         let latest = what.iter().filter_map(|what| match what {
-            What::Crash { restart_after, .. } => *restart_after,
-            What::RollingRestart { every } => Some(every.saturating_mul(hosts)),
+            FaultKind::Crash { restart_after, .. } => *restart_after,
+            FaultKind::RollingRestart { every } => Some(every.saturating_mul(hosts)),
             _ => None,
         });
         if latest.max().is_some_and(|takes| times.at.saturating_add(takes) > self.stage.duration) {

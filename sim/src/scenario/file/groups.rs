@@ -13,11 +13,11 @@ use breaker_agent::config::error::Findings;
 use breaker_agent::config::section::Found;
 use breaker_agent::config::tree::Value;
 
-use super::hosts::{Named, Places, items};
+use super::hosts::{Endpoints, Named, items};
 use crate::plan::Endpoint;
 
 /// Sides of a partition: at least two.
-pub(super) fn partition(places: &Places, found: &Found<'_>, findings: &mut Findings) -> Option<Vec<Vec<Endpoint>>> {
+pub(super) fn partition(places: &Endpoints, found: &Found<'_>, findings: &mut Findings) -> Option<Vec<Vec<Endpoint>>> {
     let Value::List(nodes) = &found.node.value else {
         found.refuse(findings, "groups such as [[h0..h4], rest] or [50%, 50%]");
         return None;
@@ -37,7 +37,7 @@ pub(super) fn partition(places: &Places, found: &Found<'_>, findings: &mut Findi
 }
 
 /// The two ends of a fault that goes one way.
-pub(super) fn ends(places: &Places, ends: &[Found<'_>; 2], findings: &mut Findings) -> Option<[Vec<Endpoint>; 2]> {
+pub(super) fn ends(places: &Endpoints, ends: &[Found<'_>; 2], findings: &mut Findings) -> Option<[Vec<Endpoint>; 2]> {
     Groups::read(places, ends.to_vec(), findings)?.fill(Dealt::FromTheEnd, findings)?.try_into().ok()
 }
 
@@ -55,7 +55,7 @@ struct Groups<'a> {
 }
 
 impl<'a> Groups<'a> {
-    fn read(places: &Places, written: Vec<Found<'a>>, findings: &mut Findings) -> Option<Self> {
+    fn read(places: &Endpoints, written: Vec<Found<'a>>, findings: &mut Findings) -> Option<Self> {
         let mut groups = Vec::new();
         for group in written {
             let named = items(&group).iter().map(|item| places.named(item, findings)).collect::<Option<Vec<_>>>()?;

@@ -17,7 +17,7 @@ use crate::plan::{Endpoint, Zone};
 
 /// The places there are.
 #[derive(Debug)]
-pub(super) struct Places {
+pub(super) struct Endpoints {
     hosts: usize,
     zones: BTreeMap<String, Range<usize>>,
     services: BTreeSet<String>,
@@ -27,14 +27,14 @@ pub(super) struct Places {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Named {
     /// These.
-    Places(Vec<Endpoint>),
+    Endpoints(Vec<Endpoint>),
     /// So many hosts.
     Some(usize),
     /// All hosts that nobody else names.
     Rest,
 }
 
-impl Places {
+impl Endpoints {
     pub(super) fn new<'n>(zones: &[Zone], services: impl Iterator<Item = &'n String>) -> Self {
         let mut first = 0;
         let mut ranges = BTreeMap::new();
@@ -62,7 +62,7 @@ impl Places {
         for (item, named) in items(found).iter().zip(named) {
             match named {
                 Named::Some(count) => hosts.extend(self.hosts - count..self.hosts),
-                Named::Places(places) => {
+                Named::Endpoints(places) => {
                     for place in places {
                         let Endpoint::Host(host) = place else {
                             item.refuse(findings, HOSTS_EXPECTED);
@@ -121,10 +121,10 @@ impl Places {
             return Some(Ok(Named::Rest));
         }
         if let Some(zone) = self.zones.get(text) {
-            return Some(Ok(Named::Places(zone.clone().map(Endpoint::Host).collect())));
+            return Some(Ok(Named::Endpoints(zone.clone().map(Endpoint::Host).collect())));
         }
         if self.services.contains(text) {
-            return Some(Ok(Named::Places(vec![Endpoint::Service(text.to_owned())])));
+            return Some(Ok(Named::Endpoints(vec![Endpoint::Service(text.to_owned())])));
         }
         let (first, last) = text.split_once("..").unwrap_or((text, text));
         let (first, last) = (host_number(first)?, host_number(last)?);
@@ -132,7 +132,7 @@ impl Places {
         Some(match beyond {
             Some(host) => Err(format!("there is no h{host}, the last of {} hosts is h{}", self.hosts, self.hosts - 1)),
             None if first > last => Err(format!("expected the lower number first, got {}", quoted(text))),
-            None => Ok(Named::Places((first..=last).map(Endpoint::Host).collect())),
+            None => Ok(Named::Endpoints((first..=last).map(Endpoint::Host).collect())),
         })
     }
 }
@@ -140,7 +140,7 @@ impl Places {
 impl Named {
     pub(super) fn places(&self) -> Option<&Vec<Endpoint>> {
         match self {
-            Self::Places(places) => Some(places),
+            Self::Endpoints(places) => Some(places),
             Self::Some(_) | Self::Rest => None,
         }
     }
@@ -148,7 +148,7 @@ impl Named {
     /// Whether it names no host by its number or zone, nor all that are left.
     pub(super) fn is_no_host(&self) -> bool {
         match self {
-            Self::Places(places) => places.iter().all(|place| matches!(place, Endpoint::Service(_))),
+            Self::Endpoints(places) => places.iter().all(|place| matches!(place, Endpoint::Service(_))),
             Self::Some(_) => true,
             Self::Rest => false,
         }
@@ -157,7 +157,7 @@ impl Named {
     pub(super) fn count(&self) -> Option<usize> {
         match self {
             Self::Some(count) => Some(*count),
-            Self::Places(_) | Self::Rest => None,
+            Self::Endpoints(_) | Self::Rest => None,
         }
     }
 }

@@ -15,7 +15,7 @@ use breaker_agent::config::section::{Found, Section};
 use breaker_agent::config::tree::{Value, quoted};
 use breaker_agent::core::name::ServiceName;
 
-use super::hosts::{Places, REST, host_number};
+use super::hosts::{Endpoints, REST, host_number};
 use super::word::{count, count_of, decimal, duration, duration_of, percentage_of, rate, rate_of, text, unknown, word};
 use crate::plan::{Callers, Service, Warmup};
 
@@ -109,7 +109,7 @@ fn warmup(found: &Found<'_>, demand: f64, findings: &mut Findings) -> Option<War
 }
 
 /// Who calls, each line expanded; `services` are the names there are.
-pub(super) fn callers(found: &Found<'_>, places: &Places, findings: &mut Findings) -> Vec<Callers> {
+pub(super) fn callers(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Vec<Callers> {
     let Value::List(nodes) = &found.node.value else {
         if found.node.value != Value::Nothing {
             found.refuse(findings, "a list of callers");
@@ -128,7 +128,7 @@ pub(super) fn callers(found: &Found<'_>, places: &Places, findings: &mut Finding
     callers
 }
 
-fn callers_of(found: &Found<'_>, places: &Places, findings: &mut Findings) -> Option<Vec<Callers>> {
+fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Callers>> {
     let section = found.section(&["service", "rate", "timeout", "retries", "hosts"], findings);
     let service = required(found, &section, "service", findings);
     let rate_found = required(found, &section, "rate", findings);
@@ -148,7 +148,7 @@ fn callers_of(found: &Found<'_>, places: &Places, findings: &mut Findings) -> Op
 }
 
 /// The services a word names: one, or a range.
-pub(super) fn service_named(found: &Found<'_>, places: &Places, findings: &mut Findings) -> Option<Vec<String>> {
+pub(super) fn service_named(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<String>> {
     let names = expanded(text(found, findings, "the name of a service")?);
     let known = places.service_names();
     if let Some(missing) = names.iter().find(|name| !known.contains(&name.as_str())) {

@@ -52,7 +52,7 @@ impl Set {
     pub(super) fn apply(&self, tree: &mut Node) -> Result<(), String> {
         let mut value = Node::parse(&self.value).map_err(|error| format!("{}: {}", self.path, error.text))?;
         forget_places(&mut value);
-        put(tree, Path { whole: &self.path, rest: &self.path }, value)
+        put(tree, KeyPath { whole: &self.path, rest: &self.path }, value)
     }
 }
 
@@ -63,12 +63,12 @@ fn below<'n>(node: &'n Node, key: &str) -> Option<&'n Node> {
 
 /// A path, and what of it is still to go.
 #[derive(Clone, Copy)]
-struct Path<'p> {
+struct KeyPath<'p> {
     whole: &'p str,
     rest: &'p str,
 }
 
-fn put(node: &mut Node, path: Path<'_>, value: Node) -> Result<(), String> {
+fn put(node: &mut Node, path: KeyPath<'_>, value: Node) -> Result<(), String> {
     if node.value == Value::Nothing {
         node.value = Value::Map(Vec::new());
     }
@@ -90,14 +90,14 @@ fn put(node: &mut Node, path: Path<'_>, value: Node) -> Result<(), String> {
                     (entries.len() - 1, rest)
                 }
             };
-            descend(&mut entries[at].1, Path { rest, ..path }, value)
+            descend(&mut entries[at].1, KeyPath { rest, ..path }, value)
         }
         Value::List(items) => {
             let (index, rest) = path.rest.split_once('.').unwrap_or((path.rest, ""));
             let count = items.len();
             let item = index.parse().ok().and_then(|index: usize| items.get_mut(index));
             let item = item.ok_or_else(|| format!("{}: {above} has {count} items, counted from 0", path.whole))?;
-            descend(item, Path { rest, ..path }, value)
+            descend(item, KeyPath { rest, ..path }, value)
         }
         Value::Nothing | Value::Scalar(_) => {
             Err(format!("{}: {above} is {}, it has no keys", path.whole, node.described()))
@@ -105,7 +105,7 @@ fn put(node: &mut Node, path: Path<'_>, value: Node) -> Result<(), String> {
     }
 }
 
-fn descend(node: &mut Node, path: Path<'_>, value: Node) -> Result<(), String> {
+fn descend(node: &mut Node, path: KeyPath<'_>, value: Node) -> Result<(), String> {
     if path.rest.is_empty() {
         *node = value;
         return Ok(());

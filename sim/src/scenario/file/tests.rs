@@ -7,7 +7,7 @@ mod sets;
 mod values;
 
 use super::{Changes, File, Set};
-use crate::plan::{Fault, Scenario, What};
+use crate::plan::{Fault, FaultKind, Scenario};
 use breaker_agent::core::guards::Guards;
 
 /// A scenario of four hosts and two services, with more lines below.
@@ -45,7 +45,7 @@ fn fault(text: &str) -> Fault {
     good(&around(&format!("faults:\n  - {{{text}}}\n"))).faults.into_iter().next().unwrap()
 }
 
-fn what(text: &str) -> What {
+fn what(text: &str) -> FaultKind {
     fault(&format!("at: 1s, {text}")).what
 }
 

@@ -11,7 +11,7 @@ use breaker_agent::config::section::{Found, Section};
 use breaker_agent::config::tree::{Node, Value, quoted};
 use breaker_agent::core::guards::Guards;
 
-use super::hosts::{Places, REST, host_number};
+use super::hosts::{Endpoints, REST, host_number};
 use super::services::{self, required};
 use super::word::{count, duration, plain_duration, share, word};
 use super::{Changes, agent, expect, faults};
@@ -48,10 +48,10 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
 }
 
 /// Callers are read first: what services are like may depend on what is asked of them.
-fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &mut Findings) -> Places {
+fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &mut Findings) -> Endpoints {
     let zones: Vec<_> = scenario.zones.iter().filter_map(|zone| zone.name.as_deref()).collect();
     let names = top.found("services").map(|found| services::names(&found, &zones, findings)).unwrap_or_default();
-    let places = Places::new(&scenario.zones, names.keys());
+    let places = Endpoints::new(&scenario.zones, names.keys());
     scenario.callers =
         top.found("callers").map(|found| services::callers(&found, &places, findings)).unwrap_or_default();
     let hosts = scenario.hosts();

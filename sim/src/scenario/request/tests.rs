@@ -52,8 +52,8 @@ fn less_than_three_in_ten_lie_or_are_sick_whatever_the_size() {
     for (scenario, hosts) in [("liars", 12), ("liars", 100), ("sick-host", 12), ("one-way", 12), ("one-way", 99)] {
         let run = Request { hosts: Some(hosts), ..request(scenario) }.run().unwrap();
         let touched = run.scenario.faults.iter().map(|fault| match &fault.what {
-            What::Liar { hosts, .. } | What::SickHost { hosts, .. } => hosts.len(),
-            What::OneWay { from, .. } => from.len(),
+            FaultKind::Liar { hosts, .. } | FaultKind::SickHost { hosts, .. } => hosts.len(),
+            FaultKind::OneWay { from, .. } => from.len(),
             _ => 0,
         });
         let most = touched.max().unwrap();
@@ -106,7 +106,7 @@ fn what_turmoil_cannot_do_is_refused() {
     assert!(said(&on_turmoil("pause", 10)).contains("cannot pause a host, expected --fabric memory"));
     for seed in 1..=100 {
         let run = Request { seed, ..on_turmoil("swarm", 10) }.run().unwrap();
-        assert!(!run.scenario.faults.iter().any(|fault| matches!(fault.what, What::Pause { .. })));
+        assert!(!run.scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Pause { .. })));
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::super::{Turn, World};
 use super::*;
-use crate::plan::{Down, FabricKind, Fault, Link, Mode, Run, Scenario, Service, What, Zone};
+use crate::plan::{Down, FabricKind, Fault, FaultKind, Link, Mode, Run, Scenario, Service, Zone};
 use crate::trace::Recorder;
 
 /// A wire with two ends; what enters one comes out at the other.
@@ -62,7 +62,7 @@ impl Datagrams for WireEnd {
     }
 }
 
-fn run(rate: f64, retries: u32, faults: Vec<What>) -> Run {
+fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
     let service = Service { capacity: 1_000.0, latency: Duration::from_millis(5), queue: 100, warmup: None };
     let callers = Callers {
         service: "payments".to_owned(),
@@ -118,7 +118,7 @@ async fn lived(run: &Run) -> (super::super::ledger::Bin, Vec<u64>, World) {
     (sum, findings.bit, world)
 }
 
-fn last_reports(world: &World) -> super::super::ledger::Last {
+fn last_reports(world: &World) -> super::super::ledger::LastCalls {
     let state = world.lock();
     state.facts.ledger.last(0, state.facts.roster.find("payments").unwrap())
 }
@@ -145,7 +145,7 @@ async fn arrivals_are_poisson() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_call_is_tried_again_as_often_as_it_may() {
     let (sum, bit, _) =
-        lived(&run(10.0, 2, vec![What::ServiceErrors { service: "payments".to_owned(), rate: 1.0 }])).await;
+        lived(&run(10.0, 2, vec![FaultKind::ServiceErrors { service: "payments".to_owned(), rate: 1.0 }])).await;
     assert_eq!(sum.served, 0);
     assert!(sum.granted.abs_diff(3 * sum.demand) < 10, "{sum:?}");
     assert!(sum.excused.abs_diff(sum.demand) < 10, "the scenario wanted it: {sum:?}");
@@ -155,7 +155,7 @@ async fn a_failed_call_is_tried_again_as_often_as_it_may() {
 #[tokio::test(start_paused = true)]
 async fn whoever_knows_everything_calls_nothing_that_is_down() {
     let (sum, bit, _) =
-        lived(&run(10.0, 2, vec![What::ServiceDown { service: "payments".to_owned(), mode: Down::Hang }])).await;
+        lived(&run(10.0, 2, vec![FaultKind::ServiceDown { service: "payments".to_owned(), mode: Down::Hang }])).await;
     assert_eq!((sum.granted, sum.served, bit[0]), (0, 0, 0));
     assert_eq!(sum.refused, sum.demand, "a refusal is honoured, not tried again");
 }
@@ -163,7 +163,8 @@ async fn whoever_knows_everything_calls_nothing_that_is_down() {
 #[tokio::test(start_paused = true)]
 async fn a_call_that_takes_too_long_is_given_up_and_still_served() {
     let by = Duration::from_millis(400);
-    let (sum, bit, world) = lived(&run(10.0, 0, vec![What::ServiceSlow { service: "payments".to_owned(), by }])).await;
+    let (sum, bit, world) =
+        lived(&run(10.0, 0, vec![FaultKind::ServiceSlow { service: "payments".to_owned(), by }])).await;
     assert_eq!((sum.served, sum.good), (0, 0));
     assert!(sum.failed > 900 && bit[0] > 900, "{sum:?}");
     assert!(last_reports(&world).failed.is_some());
@@ -172,7 +173,7 @@ async fn a_call_that_takes_too_long_is_given_up_and_still_served() {
 
 #[tokio::test(start_paused = true)]
 async fn calls_of_a_sick_host_never_leave_it() {
-    let (sum, bit, _) = lived(&run(10.0, 0, vec![What::SickHost { hosts: vec![0], fails: 0.5 }])).await;
+    let (sum, bit, _) = lived(&run(10.0, 0, vec![FaultKind::SickHost { hosts: vec![0], fails: 0.5 }])).await;
     let share = f64::from(sum.failed) / f64::from(sum.demand);
     assert!((0.45..0.55).contains(&share), "{share}");
     assert_eq!(sum.offered + sum.failed, sum.granted);
@@ -182,7 +183,7 @@ async fn calls_of_a_sick_host_never_leave_it() {
 #[tokio::test(start_paused = true)]
 async fn a_liar_is_served_and_reports_failures() {
     let (sum, bit, world) =
-        lived(&run(10.0, 0, vec![What::Liar { hosts: vec![0], service: "payments".to_owned() }])).await;
+        lived(&run(10.0, 0, vec![FaultKind::Liar { hosts: vec![0], service: "payments".to_owned() }])).await;
     assert!(sum.served > 900 && sum.failed == 0, "{sum:?}");
     assert_eq!(bit[0], u64::from(sum.good));
     let last = last_reports(&world);
@@ -192,7 +193,7 @@ async fn a_liar_is_served_and_reports_failures() {
 #[tokio::test(start_paused = true)]
 async fn what_a_stopped_host_would_have_called_is_not_made_up_for() {
     let callers = run(10.0, 0, vec![]).scenario.callers.remove(0);
-    let mut line = Line { service: PathId(0), callers, rng: StdRng::seed_from_u64(1), next: Instant::now() };
+    let mut line = CallStream { service: PathId(0), callers, rng: StdRng::seed_from_u64(1), next: Instant::now() };
     let woken = Instant::now() + Duration::from_secs(60);
     assert!(line.due(woken).is_empty());
     assert!(line.next > woken && line.next < woken + Duration::from_secs(3));

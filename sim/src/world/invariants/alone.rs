@@ -8,9 +8,9 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::Notice;
 
 use crate::plan::Mode;
-use crate::world::facts::{Facts, Happening};
+use crate::world::facts::{Facts, WorldEvent};
 
-use super::{Invariant, whose};
+use super::{Invariant, breaker_label};
 
 /// L9.
 pub(super) struct OwnBreakerOnly;
@@ -24,17 +24,17 @@ impl Invariant for OwnBreakerOnly {
         "one host, one caller or gossip off: the own breaker alone"
     }
 
-    fn see(&mut self, facts: &Facts, _at: Duration, what: &Happening<'_>) -> Option<String> {
-        let Happening::Notice { host, path, notice: Notice::Cluster(notice), .. } = what else { return None };
+    fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Notice { host, path, notice: Notice::Cluster(notice), .. } = what else { return None };
         let callers = facts.roster.callers(*path).len();
         let is_off = match facts.roster.mode {
             Mode::Local | Mode::Oracle | Mode::Unguarded => true,
             Mode::Gossip | Mode::Steps => false,
         };
         (is_off || callers <= 1).then(|| {
-            let whose = whose(facts, *host, *path);
+            let breaker_label = breaker_label(facts, *host, *path);
             let why = if is_off { "gossip is off".to_owned() } else { format!("{callers} hosts call it") };
-            format!("{whose} had an opening although {why}: {notice:?}")
+            format!("{breaker_label} had an opening although {why}: {notice:?}")
         })
     }
 }

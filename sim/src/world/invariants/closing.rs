@@ -14,23 +14,23 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
 use breaker_agent::core::breaker::state::StateKind;
 
-use crate::plan::What;
-use crate::world::Lives;
-use crate::world::facts::{Facts, Happening};
+use crate::plan::FaultKind;
+use crate::world::HostChange;
+use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
-use crate::world::truth::{Life, Window};
+use crate::world::truth::{HostStatus, Window};
 
-use super::{Invariant, whose};
+use super::{Invariant, breaker_label};
 
 /// L2, and L8 for hosts that were sick.
 pub(super) struct Closing {
-    of: Of,
-    ends: Ends,
+    of: JudgedHosts,
+    ends: OpenDeadlines,
 }
 
 /// Which hosts are judged.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Of {
+enum JudgedHosts {
     /// Those that never were sick.
     Well,
     /// Those that were.
@@ -39,11 +39,11 @@ enum Of {
 
 /// When the Open of each breaker ends at the latest.
 #[derive(Default)]
-struct Ends(BTreeMap<(usize, PathId), End>);
+struct OpenDeadlines(BTreeMap<(usize, PathId), OpenDeadline>);
 
 /// When an Open ends at the latest, as it was said when it last had a reason.
 #[derive(Clone, Copy)]
-struct End {
+struct OpenDeadline {
     until: Duration,
     /// When the breaker closed, if it has.
     closed: Option<Duration>,
@@ -51,62 +51,62 @@ struct End {
 
 impl Closing {
     pub(super) fn of_the_well() -> Self {
-        Self { of: Of::Well, ends: Ends::default() }
+        Self { of: JudgedHosts::Well, ends: OpenDeadlines::default() }
     }
 
     pub(super) fn of_the_cured() -> Self {
-        Self { of: Of::Cured, ends: Ends::default() }
+        Self { of: JudgedHosts::Cured, ends: OpenDeadlines::default() }
     }
 
     fn judges(&self, facts: &Facts, host: usize) -> bool {
         let was_sick = facts.truth.faults().any(|(fault, begun, _)| {
-            begun.is_some() && matches!(&fault.what, What::SickHost { hosts, .. } if hosts.contains(&host))
+            begun.is_some() && matches!(&fault.what, FaultKind::SickHost { hosts, .. } if hosts.contains(&host))
         });
-        was_sick == (self.of == Of::Cured)
+        was_sick == (self.of == JudgedHosts::Cured)
     }
 }
 
 impl Invariant for Closing {
     fn name(&self) -> &'static str {
         match self.of {
-            Of::Well => "L2",
-            Of::Cured => "L8",
+            JudgedHosts::Well => "L2",
+            JudgedHosts::Cured => "L8",
         }
     }
 
     fn says(&self) -> &'static str {
         match self.of {
-            Of::Well => {
+            JudgedHosts::Well => {
                 "well and connected: every breaker Closed within the Open time left, a probe wait and its probes"
             }
-            Of::Cured => "a sick host is told within 10 s and Closed again one Open time after its cure",
+            JudgedHosts::Cured => "a sick host is told within 10 s and Closed again one Open time after its cure",
         }
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         self.ends.see(facts, at, what);
-        let Happening::Sweep = what else { return None };
+        let WorldEvent::Sweep = what else { return None };
         let late = self.ends.0.keys().find(|(host, path)| {
             self.judges(facts, *host) && self.ends.bound(facts, *host, *path).is_some_and(|bound| at > bound)
         });
         late.map(|(host, path)| {
-            let (place, whose) = (facts.places.of(*host, *path), whose(facts, *host, *path));
-            let since = place.since.as_secs_f64();
+            let (breaker, breaker_label) = (facts.agents.of(*host, *path), breaker_label(facts, *host, *path));
+            let since = breaker.since.as_secs_f64();
             format!(
-                "{whose} is {} since {since:.3} s, although all has been well for long enough",
-                place.state.as_str()
+                "{breaker_label} is {} since {since:.3} s, although all has been well for long enough",
+                breaker.state.as_str()
             )
         })
     }
 }
 
-impl Ends {
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) {
+impl OpenDeadlines {
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         match what {
-            Happening::Notice { host, path, notice: Notice::Changed(changed), .. } => {
+            WorldEvent::Notice { host, path, notice: Notice::Changed(changed), .. } => {
                 let who = (*host, *path);
                 match changed.to {
-                    StateKind::Open => self.opens(facts, at, *host, *path, facts.places.of(*host, *path).open_until),
+                    StateKind::Open => self.opens(facts, at, *host, *path, facts.agents.of(*host, *path).open_until),
                     StateKind::HalfOpen => self.opens(facts, at, *host, *path, at),
                     StateKind::Closed | StateKind::Ramping => {
                         if let Some(end) = self.0.get_mut(&who) {
@@ -117,13 +117,13 @@ impl Ends {
                     StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => drop(self.0.remove(&who)),
                 }
             }
-            Happening::Notice { host, path, notice: Notice::Cluster(ClusterNotice::Entered { .. }), before }
+            WorldEvent::Notice { host, path, notice: Notice::Cluster(ClusterNotice::Entered { .. }), before }
                 if before.refuses() =>
             {
-                let until = facts.places.of(*host, *path).open_until;
+                let until = facts.agents.of(*host, *path).open_until;
                 self.opens(facts, at, *host, *path, until);
             }
-            Happening::Lives { host, lives: Lives::Started } => self.0.retain(|(of, _), _| of != host),
+            WorldEvent::HostChange { host, lives: HostChange::Started } => self.0.retain(|(of, _), _| of != host),
             _ => {}
         }
     }
@@ -135,7 +135,7 @@ impl Ends {
         let warranted =
             facts.truth.calm_since(&facts.roster, host, path).is_none() || has_failed(facts, at, host, path);
         let until = again.filter(|_| !warranted).map_or(until, |end| end.until);
-        self.0.insert(who, End { until, closed: None });
+        self.0.insert(who, OpenDeadline { until, closed: None });
     }
 
     /// When a breaker must have closed; `None` while something may keep it.
@@ -143,10 +143,10 @@ impl Ends {
         let end = self.0.get(&(host, path)).filter(|end| end.closed.is_none())?;
         let calm = facts.truth.calm_since(&facts.roster, host, path)?;
         let life = facts.truth.host(host);
-        if life.is != Life::Up {
+        if life.is != HostStatus::Up {
             return None;
         }
-        let in_opening = facts.places.number(host, path).is_some();
+        let in_opening = facts.agents.number(host, path).is_some();
         let callers = facts.roster.callers(path).iter().filter(|(of, _)| in_opening || **of == host);
         let rate: f64 = callers.filter(|(of, _)| facts.truth.is_live(**of)).map(|(_, rate)| rate).sum();
         let calls = Duration::try_from_secs_f64(PROBES * CALLS / rate).ok()?;
@@ -161,7 +161,7 @@ impl Ends {
 fn has_failed(facts: &Facts, at: Duration, host: usize, path: PathId) -> bool {
     let window = Window::before(at, HEARING);
     let failed = |of: usize, service: PathId| facts.ledger.last(of, service).failed.is_some_and(|at| window.has(at));
-    let is_pooled = facts.places.number(host, path).is_some();
+    let is_pooled = facts.agents.number(host, path).is_some();
     let rests_on =
         |of: &usize| *of == host || (is_pooled && !facts.truth.is_made_to_fail(&facts.roster, *of, path, window));
     let hosts = (0..facts.roster.hosts()).filter(rests_on);
@@ -171,7 +171,7 @@ fn has_failed(facts: &Facts, at: Duration, host: usize, path: PathId) -> bool {
 /// L5.
 #[derive(Default)]
 pub(super) struct OneNumber {
-    ends: Ends,
+    ends: OpenDeadlines,
     /// Since when hosts are in different openings.
     divided: BTreeMap<PathId, Duration>,
 }
@@ -185,9 +185,9 @@ impl Invariant for OneNumber {
         "after a heal: one number, or each Closed within the bound of L2"
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         self.ends.see(facts, at, what);
-        if let Happening::Notice { path, notice: Notice::Cluster(_), .. } = what {
+        if let WorldEvent::Notice { path, notice: Notice::Cluster(_), .. } = what {
             let divided = numbers(facts, *path).len() > 1;
             if divided {
                 self.divided.entry(*path).or_insert(at);
@@ -195,10 +195,10 @@ impl Invariant for OneNumber {
                 self.divided.remove(path);
             }
         }
-        let Happening::Sweep = what else { return None };
+        let WorldEvent::Sweep = what else { return None };
         self.divided.iter().find_map(|(path, since)| {
             let numbers = numbers(facts, *path);
-            let bounds = facts.truth.live().filter(|host| facts.places.number(*host, *path).is_some());
+            let bounds = facts.truth.live().filter(|host| facts.agents.number(*host, *path).is_some());
             let bounds: Option<Vec<_>> = bounds.map(|host| self.ends.bound(facts, host, *path)).collect();
             let bound = bounds?.into_iter().max()?.max(*since + AGREED);
             (numbers.len() > 1 && at > bound).then(|| {
@@ -210,7 +210,7 @@ impl Invariant for OneNumber {
 }
 
 fn numbers(facts: &Facts, path: PathId) -> BTreeSet<u64> {
-    facts.truth.live().filter_map(|host| facts.places.number(host, path)).collect()
+    facts.truth.live().filter_map(|host| facts.agents.number(host, path)).collect()
 }
 
 /// A host that was away or alone hears and is heard again after so long.

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
 
-use crate::world::facts::{Facts, Happening};
+use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
 
-use super::{Invariant, whose};
+use super::{Invariant, breaker_label};
 
 /// S1, of the host's own calls.
 pub(super) struct NotAgainstOwnCalls;
@@ -31,28 +31,30 @@ impl Invariant for NotAgainstOwnCalls {
         super::trips::WARRANTED
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
-        let Happening::Notice { host, path, notice: Notice::Cluster(notice), before } = what else { return None };
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Notice { host, path, notice: Notice::Cluster(notice), before } = what else { return None };
         let ClusterNotice::Entered { number, from: None, judged, .. } = notice else { return None };
-        let remembered = judged.span.mul_f64(FORGOTTEN) + TOLD;
+        let remembered = judged.span.mul_f64(FORGOTTEN) + REPORT_DELAY;
         let known_since = before.since.max(facts.truth.host(*host).since);
-        let is_sick = facts.places.host(*host).is_some_and(|place| place.sick_since.is_some());
+        let is_sick = facts.agents.host(*host).is_some_and(|breaker| breaker.sick_since.is_some());
         if is_sick || known_since + remembered > at || facts.roster.covers(*path) != [*path] {
             return None;
         }
         let good = good_calls(facts, *host, *path, Window::before(at, judged.span.mul_f64(COUNTED_WHOLE)));
         let failed = facts.ledger.last(*host, *path).failed.is_some_and(|failed| failed + remembered >= at);
         (good >= GOOD_MIN && !failed).then(|| {
-            let whose = whose(facts, *host, *path);
+            let breaker_label = breaker_label(facts, *host, *path);
             let span = judged.span.as_millis();
-            format!("{whose} entered opening {number}, but its own {good} calls of the last {span} ms all went well")
+            format!(
+                "{breaker_label} entered opening {number}, but its own {good} calls of the last {span} ms all went well"
+            )
         })
     }
 }
 
 /// Good calls in a window that the agent knows of by its end.
 fn good_calls(facts: &Facts, host: usize, path: PathId, window: Window) -> usize {
-    let told = Window { to: window.to.saturating_sub(TOLD), ..window };
+    let told = Window { to: window.to.saturating_sub(REPORT_DELAY), ..window };
     facts.ledger.good(host, path).filter(|at| told.has(*at)).count()
 }
 
@@ -66,4 +68,4 @@ const COUNTED_WHOLE: f64 = 0.75;
 const FORGOTTEN: f64 = 1.25;
 
 /// A report has reached the agent after so long.
-const TOLD: Duration = Duration::from_millis(10);
+const REPORT_DELAY: Duration = Duration::from_millis(10);

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::fabric::host_name;
-use crate::world::facts::{Facts, LifeFacts, NetworkFacts, Spent};
+use crate::world::facts::{Facts, IncarnationFacts, NetworkFacts, Spent};
 
 use super::Invariant;
 
@@ -25,7 +25,7 @@ impl Invariant for GenuineOnly {
 
     fn finish(&mut self, _: &Facts, _: Duration, network: &NetworkFacts) -> Option<String> {
         let replayed = network.lives.iter().find(|life| life.accepted > life.delivered_distinct)?;
-        let LifeFacts { host, incarnation, accepted, delivered_distinct, .. } = replayed;
+        let IncarnationFacts { host, incarnation, accepted, delivered_distinct, .. } = replayed;
         let host = host_name(*host);
         Some(format!("life {incarnation} of {host} accepted {accepted} datagrams of {delivered_distinct} genuine ones"))
     }

@@ -10,21 +10,21 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice, WayIn};
 
-use crate::world::Lives;
-use crate::world::facts::{Facts, Happening};
+use crate::world::HostChange;
+use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 
-use super::{Invariant, whose};
+use super::{Invariant, breaker_label};
 
 /// S8.
 #[derive(Default)]
 pub(super) struct Rising {
-    known: BTreeMap<(usize, PathId), Known>,
+    known: BTreeMap<(usize, PathId), KnownNumbers>,
 }
 
 /// What a host knows of the numbers of a path, in this life.
 #[derive(Clone, Copy, Default)]
-struct Known {
+struct KnownNumbers {
     entered: u64,
     heard: u64,
 }
@@ -38,9 +38,9 @@ impl Invariant for Rising {
         "no host re-enters a number, and whoever starts one starts above all it has heard of"
     }
 
-    fn see(&mut self, facts: &Facts, _at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
-            Happening::Notice {
+            WorldEvent::Notice {
                 host,
                 path,
                 notice: Notice::Cluster(ClusterNotice::Entered { number, how, .. }),
@@ -49,21 +49,21 @@ impl Invariant for Rising {
                 let known = self.known.entry((*host, *path)).or_default();
                 let before = *known;
                 known.entered = known.entered.max(*number);
-                let whose = whose(facts, *host, *path);
+                let breaker_label = breaker_label(facts, *host, *path);
                 if *number <= before.entered {
-                    return Some(format!("{whose} entered opening {number} after {}", before.entered));
+                    return Some(format!("{breaker_label} entered opening {number} after {}", before.entered));
                 }
                 let is_stale = *how == WayIn::Started && *number <= before.heard;
-                is_stale.then(|| format!("{whose} started opening {number} and had heard of {}", before.heard))
+                is_stale.then(|| format!("{breaker_label} started opening {number} and had heard of {}", before.heard))
             }
-            Happening::Heard { host, testimony } => {
+            WorldEvent::Heard { host, testimony } => {
                 let stay = testimony.digest.stay?;
                 let path = facts.roster.find(testimony.digest.service.as_str())?;
                 let known = self.known.entry((*host, path)).or_default();
                 known.heard = known.heard.max(stay.number);
                 None
             }
-            Happening::Lives { host, lives: Lives::Started } => {
+            WorldEvent::HostChange { host, lives: HostChange::Started } => {
                 self.known.retain(|(of, _), _| of != host);
                 None
             }
@@ -87,8 +87,9 @@ impl Invariant for NoEcho {
         "once calls have stopped and the spans have passed no number rises"
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
-        let Happening::Notice { host, path, notice: Notice::Cluster(ClusterNotice::Entered { number, .. }), .. } = what
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Notice { host, path, notice: Notice::Cluster(ClusterNotice::Entered { number, .. }), .. } =
+            what
         else {
             return None;
         };
@@ -100,8 +101,8 @@ impl Invariant for NoEcho {
         let last = facts.roster.covers(*path).iter().filter_map(asked).max().unwrap_or_default();
         let quiet = at.saturating_sub(last);
         (rises && quiet > REMEMBERED).then(|| {
-            let (whose, quiet) = (whose(facts, *host, *path), quiet.as_secs_f64());
-            format!("{whose} entered opening {number} when nobody had called for {quiet:.1} s")
+            let (breaker_label, quiet) = (breaker_label(facts, *host, *path), quiet.as_secs_f64());
+            format!("{breaker_label} entered opening {number} when nobody had called for {quiet:.1} s")
         })
     }
 }

@@ -9,11 +9,11 @@ use std::time::Duration;
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::digest::Phase;
 
-use crate::world::Lives;
-use crate::world::facts::{Facts, Happening};
+use crate::world::HostChange;
+use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 
-use super::{Invariant, whose};
+use super::{Invariant, breaker_label};
 
 /// S5.
 #[derive(Default)]
@@ -31,27 +31,30 @@ impl Invariant for OnlyClaimedProbes {
         SAYS
     }
 
-    fn see(&mut self, facts: &Facts, _at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let (host, path) = match what {
-            Happening::Granted { host, path } => (*host, *path),
-            Happening::Lives { host, lives: Lives::Started } => {
+            WorldEvent::Granted { host, path } => (*host, *path),
+            WorldEvent::HostChange { host, lives: HostChange::Started } => {
                 self.granted.retain(|(of, _), _| of != host);
                 return None;
             }
             _ => return None,
         };
-        let place = facts.places.of(host, path);
-        let halfway = place.stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
-        match place.state {
-            StateKind::Open | StateKind::ForcedOpen => {
-                Some(format!("{} let a call through while {}", whose(facts, host, path), place.state.as_str()))
-            }
+        let breaker = facts.agents.of(host, path);
+        let halfway = breaker.stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
+        match breaker.state {
+            StateKind::Open | StateKind::ForcedOpen => Some(format!(
+                "{} let a call through while {}",
+                breaker_label(facts, host, path),
+                breaker.state.as_str()
+            )),
             StateKind::HalfOpen if halfway => {
                 let granted = self.granted.entry((host, path)).or_default();
                 *granted += 1;
-                let (granted, claimed) = (*granted, place.claimed);
-                let whose = whose(facts, host, path);
-                (granted > claimed).then(|| format!("{whose} let {granted} calls through and claimed {claimed} probes"))
+                let (granted, claimed) = (*granted, breaker.claimed);
+                let breaker_label = breaker_label(facts, host, path);
+                (granted > claimed)
+                    .then(|| format!("{breaker_label} let {granted} calls through and claimed {claimed} probes"))
             }
             StateKind::HalfOpen | StateKind::Ramping | StateKind::Closed => None,
             StateKind::Disabled | StateKind::MetricsOnly => None,

@@ -12,7 +12,7 @@ use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
 use breaker_agent::core::digest::Phase;
 use breaker_agent::core::recovery::probes::{GAP_FIRST, GAP_MAX};
 
-use crate::world::facts::{Facts, Happening};
+use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
 
@@ -23,14 +23,14 @@ type Group = Vec<Option<usize>>;
 
 /// S6.
 #[derive(Default)]
-pub(super) struct Budget {
+pub(super) struct ProbeBudget {
     /// Probes of the last minute, with the group they came from.
     probes: BTreeMap<PathId, VecDeque<(Duration, Group)>>,
     /// Since when, and until when, a service is probed at the faster pace.
     fast: BTreeMap<PathId, Vec<(Duration, Option<Duration>)>>,
 }
 
-impl Invariant for Budget {
+impl Invariant for ProbeBudget {
     fn name(&self) -> &'static str {
         "S6"
     }
@@ -39,8 +39,8 @@ impl Invariant for Budget {
         "probes per service within a connected group <= 1.25 x budget over any 60 s"
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
-        let Happening::Notice { host, path, notice: Notice::Cluster(notice), .. } = what else { return None };
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Notice { host, path, notice: Notice::Cluster(notice), .. } = what else { return None };
         let fast = self.fast.entry(*path).or_default();
         match notice {
             ClusterNotice::Probed { good: true, .. } if fast.last().is_none_or(|(_, until)| until.is_some()) => {
@@ -52,7 +52,7 @@ impl Invariant for Budget {
                 }
             }
             ClusterNotice::Probe { .. } => {
-                let deaf = facts.places.host(*host).is_some_and(|place| place.deaf_since.is_some());
+                let deaf = facts.agents.host(*host).is_some_and(|breaker| breaker.deaf_since.is_some());
                 let alone = vec![Some(*host)];
                 let group = if deaf { alone } else { facts.truth.group(*host, Window::moment(at)) };
                 return self.probe(facts, at, *path, group);
@@ -63,7 +63,7 @@ impl Invariant for Budget {
     }
 }
 
-impl Budget {
+impl ProbeBudget {
     fn probe(&mut self, facts: &Facts, at: Duration, path: PathId, group: Group) -> Option<String> {
         let window = Window::before(at, MINUTE);
         let probes = self.probes.entry(path).or_default();
@@ -101,17 +101,17 @@ impl Invariant for InTime {
         "HalfOpen and calls arriving: a probe within 0.4 s + 100 ms x log2 N"
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
-            Happening::Notice { path, notice: Notice::Cluster(_), .. } => {
+            WorldEvent::Notice { path, notice: Notice::Cluster(_), .. } => {
                 self.moved.insert(*path, at);
                 None
             }
-            Happening::Fault | Happening::Lives { .. } => {
+            WorldEvent::Fault | WorldEvent::HostChange { .. } => {
                 self.moved.values_mut().for_each(|moved| *moved = at);
                 None
             }
-            Happening::Sweep => self.moved.iter_mut().find_map(|(path, moved)| look(facts, at, *path, moved)),
+            WorldEvent::Sweep => self.moved.iter_mut().find_map(|(path, moved)| look(facts, at, *path, moved)),
             _ => None,
         }
     }
@@ -119,8 +119,8 @@ impl Invariant for InTime {
 
 fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Option<String> {
     let fit =
-        |host: &usize| facts.places.host(*host).is_some_and(|it| it.deaf_since.is_none() && it.sick_since.is_none());
-    let halfway = |host: &usize| facts.places.of(*host, path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
+        |host: &usize| facts.agents.host(*host).is_some_and(|it| it.deaf_since.is_none() && it.sick_since.is_none());
+    let halfway = |host: &usize| facts.agents.of(*host, path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
     let callers: Vec<usize> = facts.truth.live().filter(|host| fit(host) && halfway(host)).collect();
     if callers.is_empty() || facts.truth.is_network_troubled(Window::before(at, SETTLING)) {
         *moved = at;

@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-use crate::plan::{Mode, What};
-use crate::world::facts::{Facts, Happening, NetworkFacts};
+use crate::plan::{FaultKind, Mode};
+use crate::world::facts::{Facts, NetworkFacts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
 
@@ -18,20 +18,20 @@ use super::Invariant;
 /// L1.
 #[derive(Default)]
 pub(super) struct Protected {
-    outages: Vec<Outage>,
+    outages: Vec<TotalOutage>,
 }
 
 /// A service that is dead for all.
-struct Outage {
+struct TotalOutage {
     fault: usize,
     service: PathId,
     from: Duration,
     in_flight: usize,
-    end: End,
+    end: OutageProgress,
 }
 
 /// How far it has come.
-enum End {
+enum OutageProgress {
     /// Too few refuse.
     Awaited,
     /// So many calls were on their way when 99 % refused.
@@ -51,11 +51,11 @@ impl Invariant for Protected {
         "dead for all callers: refused by 99 % of hosts within max(3 x minimum, 0.25 s x demand) failed calls"
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
-            Happening::Fault => self.turn(facts, at),
-            Happening::Lives { .. } => self.awaited().for_each(|outage| outage.end = End::Clouded),
-            Happening::Notice { .. } => self.awaited().for_each(|outage| outage.look(facts, at)),
+            WorldEvent::Fault => self.turn(facts, at),
+            WorldEvent::HostChange { .. } => self.awaited().for_each(|outage| outage.end = OutageProgress::Clouded),
+            WorldEvent::Notice { .. } => self.awaited().for_each(|outage| outage.look(facts, at)),
             _ => {}
         }
         None
@@ -67,42 +67,42 @@ impl Invariant for Protected {
 }
 
 impl Protected {
-    fn awaited(&mut self) -> impl Iterator<Item = &mut Outage> {
-        self.outages.iter_mut().filter(|outage| matches!(outage.end, End::Awaited))
+    fn awaited(&mut self) -> impl Iterator<Item = &mut TotalOutage> {
+        self.outages.iter_mut().filter(|outage| matches!(outage.end, OutageProgress::Awaited))
     }
 
     fn turn(&mut self, facts: &Facts, at: Duration) {
         for outage in self.awaited() {
             let (_, _, ended) = facts.truth.faults().nth(outage.fault).expect("invariant: it began");
             let in_flight = facts.ledger.in_flight(outage.service);
-            outage.end = if ended.is_some() { End::Over { at, in_flight } } else { End::Clouded };
+            outage.end = if ended.is_some() { OutageProgress::Over { at, in_flight } } else { OutageProgress::Clouded };
         }
         for (fault, (told, begun, _)) in facts.truth.faults().enumerate() {
-            let What::ServiceDown { service, .. } = &told.what else { continue };
+            let FaultKind::ServiceDown { service, .. } = &told.what else { continue };
             let Some(service) = facts.roster.find(service).filter(|_| begun == Some(at)) else { continue };
             if is_clear(facts, at, service) && !self.outages.iter().any(|outage| outage.fault == fault) {
                 let in_flight = facts.ledger.in_flight(service);
-                self.outages.push(Outage { fault, service, from: at, in_flight, end: End::Awaited });
+                self.outages.push(TotalOutage { fault, service, from: at, in_flight, end: OutageProgress::Awaited });
             }
         }
     }
 }
 
-impl Outage {
+impl TotalOutage {
     fn look(&mut self, facts: &Facts, at: Duration) {
         let levels = facts.roster.levels(self.service);
-        let refuses = |host: &&usize| levels.iter().any(|level| facts.places.refuses(**host, *level));
+        let refuses = |host: &&usize| levels.iter().any(|level| facts.agents.refuses(**host, *level));
         let callers = facts.roster.callers(self.service);
         if callers.keys().filter(refuses).count() * 100 >= callers.len() * 99 {
-            self.end = End::Refused { at, in_flight: facts.ledger.in_flight(self.service) };
+            self.end = OutageProgress::Refused { at, in_flight: facts.ledger.in_flight(self.service) };
         }
     }
 
     fn broken(&self, facts: &Facts, now: Duration) -> Option<String> {
         let (until, in_flight) = match self.end {
-            End::Refused { at, in_flight } | End::Over { at, in_flight } => (at, in_flight),
-            End::Awaited => (now, facts.ledger.in_flight(self.service)),
-            End::Clouded => return None,
+            OutageProgress::Refused { at, in_flight } | OutageProgress::Over { at, in_flight } => (at, in_flight),
+            OutageProgress::Awaited => (now, facts.ledger.in_flight(self.service)),
+            OutageProgress::Clouded => return None,
         };
         let failed = facts.ledger.failed(self.service);
         let failed = failed.iter().filter(|call| !call.is_made && call.to >= self.from && call.from <= until).count();
@@ -112,7 +112,8 @@ impl Outage {
         let most = (3.0 * minimum).max(DETECTION * rate) + (self.in_flight + in_flight) as f64;
         (failed as f64 > most).then(|| {
             let (name, from) = (facts.roster.name(self.service), self.from.as_secs_f64());
-            let end = if matches!(self.end, End::Refused { .. }) { "refused it" } else { "would have refused it" };
+            let end =
+                if matches!(self.end, OutageProgress::Refused { .. }) { "refused it" } else { "would have refused it" };
             format!(
                 "{name} died at {from:.3} s, and {failed} calls failed before 99 % of hosts {end}, at most {most:.0}"
             )
@@ -131,14 +132,14 @@ fn is_clear(facts: &Facts, at: Duration, service: PathId) -> bool {
         begun.is_some_and(|begun| begun < at) && ended.is_none_or(|ended| ended + REMEMBERED > at)
     });
     let acquainted = |host: &usize| facts.truth.is_live(*host) && facts.truth.host(*host).since + ACQUAINTED <= at;
-    let alone = facts.truth.in_force(Window::moment(at)).all(|what| matches!(what, What::ServiceDown { .. }));
+    let alone = facts.truth.in_force(Window::moment(at)).all(|what| matches!(what, FaultKind::ServiceDown { .. }));
     gossips
         && !facts.roster.bounded.contains("doomed_calls")
         && alone
         && others.count() == 0
         && callers.len() > 1
         && callers.keys().all(acquainted)
-        && callers.keys().all(|host| !facts.places.refuses(*host, service))
+        && callers.keys().all(|host| !facts.agents.refuses(*host, service))
 }
 
 /// Seconds of demand that may be lost until it is noticed.

@@ -10,20 +10,20 @@ use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::policy::Rate;
 use breaker_agent::core::recovery::ramp::{DWELL, STAY_MAX, STEP_MAX};
 
-use crate::world::Lives;
-use crate::world::facts::{Facts, Happening};
+use crate::world::HostChange;
+use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
-use crate::world::truth::Life;
+use crate::world::truth::HostStatus;
 
-use super::{Invariant, permission, whose};
+use super::{Invariant, breaker_label, permission};
 
 /// S5, beside what is Open or HalfOpen.
 #[derive(Default)]
-pub(super) struct WithinShare(BTreeMap<(usize, PathId), Account>);
+pub(super) struct WithinShare(BTreeMap<(usize, PathId), ShareAccount>);
 
 /// What a share has come to since its ramp began.
 #[derive(Clone, Copy, Default)]
-struct Account {
+struct ShareAccount {
     share: u64,
     /// Questions counted so far.
     asks: u64,
@@ -31,7 +31,7 @@ struct Account {
     left: i64,
 }
 
-impl Account {
+impl ShareAccount {
     fn settle(&mut self, asks: u64) {
         let more = i64::try_from(asks.saturating_sub(self.asks) * self.share).unwrap_or(i64::MAX);
         self.left = self.left.saturating_add(more);
@@ -48,29 +48,30 @@ impl Invariant for WithinShare {
         permission::SAYS
     }
 
-    fn see(&mut self, facts: &Facts, _at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let asks = |host: usize, path: PathId| {
             facts.roster.covers(path).iter().map(|service| facts.ledger.last(host, *service).asks).sum()
         };
         match what {
-            Happening::Notice { host, path, notice: Notice::Changed(_), .. } => {
+            WorldEvent::Notice { host, path, notice: Notice::Changed(_), .. } => {
                 self.0.remove(&(*host, *path));
             }
-            Happening::Notice { host, path, notice: Notice::Share { share, .. }, .. } => {
+            WorldEvent::Notice { host, path, notice: Notice::Share { share, .. }, .. } => {
                 let asks = asks(*host, *path);
-                let account = self.0.entry((*host, *path)).or_insert(Account { asks, left: 2 * CALL, share: 0 });
+                let account = self.0.entry((*host, *path)).or_insert(ShareAccount { asks, left: 2 * CALL, share: 0 });
                 account.settle(asks);
                 account.share = share.ppm().into();
             }
-            Happening::Granted { host, path } => {
+            WorldEvent::Granted { host, path } => {
                 let account = self.0.get_mut(&(*host, *path))?;
                 account.settle(asks(*host, *path));
                 account.left -= CALL;
                 let share = Rate::from_ppm(u32::try_from(account.share).unwrap_or(0)).unwrap_or_default();
-                let whose = whose(facts, *host, *path);
-                return (account.left < -CALL).then(|| format!("{whose} lets more than its share of {share} go"));
+                let breaker_label = breaker_label(facts, *host, *path);
+                return (account.left < -CALL)
+                    .then(|| format!("{breaker_label} lets more than its share of {share} go"));
             }
-            Happening::Lives { host, lives: Lives::Started } => self.0.retain(|(of, _), _| of != host),
+            WorldEvent::HostChange { host, lives: HostChange::Started } => self.0.retain(|(of, _), _| of != host),
             _ => {}
         }
         None
@@ -89,17 +90,17 @@ impl Invariant for StepByStep {
         "a ramp rises by a step in a dwell at most"
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
-        let Happening::Notice { host, path, notice: Notice::Share { share, .. }, before } = what else { return None };
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Notice { host, path, notice: Notice::Share { share, .. }, before } = what else { return None };
         let (old, since) = before.share?;
         if *share <= old {
             return None;
         }
-        let (whose, lasted) = (whose(facts, *host, *path), at.saturating_sub(since));
+        let (breaker_label, lasted) = (breaker_label(facts, *host, *path), at.saturating_sub(since));
         // Whoever was stopped does late what was due meanwhile, and the next thing in time.
         let is_on_time = at.saturating_sub(facts.truth.host(*host).since) > DWELL * 2;
         let is_wrong = *share > above(facts.roster.steps(*path), old) || is_on_time && lasted < DWELL * 9 / 10;
-        is_wrong.then(|| format!("{whose} rose from {old} to {share} after {} ms", lasted.as_millis()))
+        is_wrong.then(|| format!("{breaker_label} rose from {old} to {share} after {} ms", lasted.as_millis()))
     }
 }
 
@@ -115,17 +116,20 @@ impl Invariant for GoesOn {
         "no stage of a ramp lasts longer than 10 s"
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
-        let Happening::Sweep = what else { return None };
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Sweep = what else { return None };
         let late = |host: usize| {
             let life = facts.truth.host(host);
-            let ramps = facts.places.paths(host).filter(|(_, place)| place.state == StateKind::Ramping);
-            let mut stages = ramps.map(|(path, place)| (path, place.share.map_or(place.since, |(_, since)| since)));
+            let ramps = facts.agents.paths(host).filter(|(_, breaker)| breaker.state == StateKind::Ramping);
+            let mut stages =
+                ramps.map(|(path, breaker)| (path, breaker.share.map_or(breaker.since, |(_, since)| since)));
             let is_late = |since: Duration| at.saturating_sub(since.max(life.since)) > STAY_MAX + LOOKING;
-            stages.find(|(_, since)| life.is == Life::Up && is_late(*since)).map(|(path, since)| (host, path, since))
+            stages
+                .find(|(_, since)| life.is == HostStatus::Up && is_late(*since))
+                .map(|(path, since)| (host, path, since))
         };
         let (host, path, since) = facts.truth.live().find_map(late)?;
-        Some(format!("{} has one share since {:.3} s", whose(facts, host, path), since.as_secs_f64()))
+        Some(format!("{} has one share since {:.3} s", breaker_label(facts, host, path), since.as_secs_f64()))
     }
 }
 

@@ -9,23 +9,23 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::Notice;
 
-use crate::world::Lives;
-use crate::world::facts::{Facts, Happening};
+use crate::world::HostChange;
+use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
 
-use super::{Invariant, whose};
+use super::{Invariant, breaker_label};
 
 /// L6 and L7.
 pub(super) struct Returning {
-    from: From,
+    from: Absence,
     awaited: BTreeMap<(usize, PathId), Awaited>,
     stopped: BTreeMap<usize, Duration>,
 }
 
 /// What a host comes back from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum From {
+enum Absence {
     Restart,
     Stop,
 }
@@ -43,24 +43,24 @@ struct Awaited {
 
 impl Returning {
     pub(super) fn restarted() -> Self {
-        Self { from: From::Restart, awaited: BTreeMap::new(), stopped: BTreeMap::new() }
+        Self { from: Absence::Restart, awaited: BTreeMap::new(), stopped: BTreeMap::new() }
     }
 
     pub(super) fn resumed() -> Self {
-        Self { from: From::Stop, ..Self::restarted() }
+        Self { from: Absence::Stop, ..Self::restarted() }
     }
 
-    fn host_lives(&mut self, facts: &Facts, at: Duration, host: usize, lives: Lives) {
+    fn host_changed(&mut self, facts: &Facts, at: Duration, host: usize, lives: HostChange) {
         let stop = self.stopped.remove(&host).map(|since| at.saturating_sub(since));
         self.awaited.retain(|(of, _), _| *of != host);
         let returns = match (lives, self.from) {
-            (Lives::Paused, _) => {
+            (HostChange::Paused, _) => {
                 self.stopped.insert(host, at);
                 false
             }
-            (Lives::Started, From::Restart) => facts.truth.host(host).lives > 1,
-            (Lives::Resumed, From::Stop) => stop.is_some_and(|stop| stop >= STOP_MIN),
-            (Lives::Started | Lives::Resumed | Lives::Crashed, _) => false,
+            (HostChange::Started, Absence::Restart) => facts.truth.host(host).lives > 1,
+            (HostChange::Resumed, Absence::Stop) => stop.is_some_and(|stop| stop >= STOP_MIN),
+            (HostChange::Started | HostChange::Resumed | HostChange::Crashed, _) => false,
         };
         if returns {
             let called = facts.roster.paths().filter(|path| facts.roster.callers(*path).contains_key(&host));
@@ -72,34 +72,35 @@ impl Returning {
 impl Invariant for Returning {
     fn name(&self) -> &'static str {
         match self.from {
-            From::Restart => "L6",
-            From::Stop => "L7",
+            Absence::Restart => "L6",
+            Absence::Stop => "L7",
         }
     }
 
     fn says(&self) -> &'static str {
         match self.from {
-            From::Restart => "restarted while most are in an opening: adopted within 3 s + 2 intervals",
-            From::Stop => "stopped for long: on the cluster's place within 3 s + 2 intervals",
+            Absence::Restart => "restarted while most are in an opening: adopted within 3 s + 2 intervals",
+            Absence::Stop => "stopped for long: on the cluster's place within 3 s + 2 intervals",
         }
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
-            Happening::Lives { host, lives } => self.host_lives(facts, at, *host, *lives),
-            Happening::Notice { host, path, notice: Notice::Cluster(_), .. } if is_placed(facts, *host, *path) => {
+            WorldEvent::HostChange { host, lives } => self.host_changed(facts, at, *host, *lives),
+            WorldEvent::Notice { host, path, notice: Notice::Cluster(_), .. } if is_placed(facts, *host, *path) => {
                 self.awaited.remove(&(*host, *path));
             }
-            Happening::Sweep => {
+            WorldEvent::Sweep => {
                 let bound = HEARING + facts.roster.interval * 2 + SLACK;
                 let from = self.from;
                 self.awaited.retain(|(host, path), awaited| is_awaited(facts, at, from, *host, *path, awaited));
                 let late = self.awaited.iter().find(|(_, awaited)| at.saturating_sub(awaited.since) > bound)?;
                 let ((host, path), awaited) = late;
-                let (whose, since) = (whose(facts, *host, *path), at.saturating_sub(awaited.since).as_secs_f64());
+                let (breaker_label, since) =
+                    (breaker_label(facts, *host, *path), at.saturating_sub(awaited.since).as_secs_f64());
                 let number = awaited.number?;
                 return Some(format!(
-                    "{whose} is not in opening {number}, where most are, {since:.1} s after it came back"
+                    "{breaker_label} is not in opening {number}, where most are, {since:.1} s after it came back"
                 ));
             }
             _ => {}
@@ -109,23 +110,23 @@ impl Invariant for Returning {
 }
 
 /// Whether a host is still to take a place; brings up to date which.
-fn is_awaited(facts: &Facts, at: Duration, from: From, host: usize, path: PathId, awaited: &mut Awaited) -> bool {
+fn is_awaited(facts: &Facts, at: Duration, from: Absence, host: usize, path: PathId, awaited: &mut Awaited) -> bool {
     let window = Window::before(at, SETTLING);
-    let place = facts.places.of(host, path);
+    let breaker = facts.agents.of(host, path);
     let last = facts.roster.covers(path).iter().map(|service| facts.ledger.last(host, *service));
     let (asked, good) = last.fold((None, None), |(asked, good), last| (asked.max(last.asked), good.max(last.good)));
     let sick = facts.truth.in_force(window).any(|what| {
-        matches!(what, crate::plan::What::SickHost { hosts, .. } | crate::plan::What::Liar { hosts, .. } if hosts.contains(&host))
+        matches!(what, crate::plan::FaultKind::SickHost { hosts, .. } | crate::plan::FaultKind::Liar { hosts, .. } if hosts.contains(&host))
     });
     let knows_better = good.is_some_and(|good| good >= awaited.back);
     if facts.truth.is_network_troubled(window) || sick || knows_better {
         return false;
     }
     let Some(number) = most(facts, path) else { return at.saturating_sub(awaited.back) < SETTLING };
-    if place.number() == Some(number) {
+    if breaker.number() == Some(number) {
         return false;
     }
-    let not_asked = from == From::Restart && asked.is_none_or(|asked| asked < awaited.back);
+    let not_asked = from == Absence::Restart && asked.is_none_or(|asked| asked < awaited.back);
     if awaited.number != Some(number) || not_asked {
         (awaited.since, awaited.number) = (at, Some(number));
     }
@@ -134,7 +135,7 @@ fn is_awaited(facts: &Facts, at: Duration, from: From, host: usize, path: PathId
 
 /// Whether a host is in the opening that most are in.
 fn is_placed(facts: &Facts, host: usize, path: PathId) -> bool {
-    facts.places.number(host, path).is_some_and(|number| Some(number) == most(facts, path))
+    facts.agents.number(host, path).is_some_and(|number| Some(number) == most(facts, path))
 }
 
 /// The opening that more than half of the live callers are in.
@@ -142,7 +143,7 @@ fn most(facts: &Facts, path: PathId) -> Option<u64> {
     let callers: Vec<usize> =
         facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host)).collect();
     let mut counts: BTreeMap<u64, usize> = BTreeMap::new();
-    for number in callers.iter().filter_map(|host| facts.places.number(*host, path)) {
+    for number in callers.iter().filter_map(|host| facts.agents.number(*host, path)) {
         *counts.entry(number).or_default() += 1;
     }
     counts.into_iter().find(|(_, count)| count * 2 > callers.len()).map(|(number, _)| number)

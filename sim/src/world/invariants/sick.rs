@@ -10,8 +10,8 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::HostNotice;
 
 use crate::fabric::host_name;
-use crate::plan::{Mode, What};
-use crate::world::facts::{Facts, Happening};
+use crate::plan::{FaultKind, Mode};
+use crate::world::facts::{Facts, WorldEvent};
 use crate::world::truth::Window;
 
 use super::Invariant;
@@ -32,17 +32,17 @@ impl Invariant for SickReport {
         "a sick host is told within 10 s and Closed again one Open time after its cure"
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
-            Happening::Host { host, notice: HostNotice::Sick(true) } => drop(self.sick.remove(host)),
-            Happening::Lives { host, .. } => drop(self.sick.remove(host)),
-            Happening::Fault => {
+            WorldEvent::Host { host, notice: HostNotice::Sick(true) } => drop(self.sick.remove(host)),
+            WorldEvent::HostChange { host, .. } => drop(self.sick.remove(host)),
+            WorldEvent::Fault => {
                 self.sick.clear();
                 if is_plain(facts, at) {
                     self.sick.extend(sick(facts, at).filter(|host| is_told(facts, *host)).map(|host| (host, at)));
                 }
             }
-            Happening::Sweep => {
+            WorldEvent::Sweep => {
                 let (host, since) = self.sick.iter().find(|(_, since)| at.saturating_sub(**since) > WITHIN)?;
                 let since = since.as_secs_f64();
                 return Some(format!("{} is sick since {since:.3} s and was not told", host_name(*host)));
@@ -57,7 +57,7 @@ impl Invariant for SickReport {
 fn sick(facts: &Facts, at: Duration) -> impl Iterator<Item = usize> {
     let in_force = facts.truth.in_force(Window::moment(at));
     let plainly = in_force.filter_map(|what| match what {
-        What::SickHost { hosts, fails } if *fails >= FAILS_MIN => Some(hosts),
+        FaultKind::SickHost { hosts, fails } if *fails >= FAILS_MIN => Some(hosts),
         _ => None,
     });
     plainly.flatten().copied()
@@ -71,7 +71,7 @@ fn is_plain(facts: &Facts, at: Duration) -> bool {
     };
     let mut others = facts.truth.in_force(Window::before(at, REMEMBERED));
     gossips
-        && others.all(|what| matches!(what, What::SickHost { .. }))
+        && others.all(|what| matches!(what, FaultKind::SickHost { .. }))
         && sick(facts, at).count() * FEW <= facts.roster.hosts()
         && at >= ACQUAINTED
 }
@@ -81,7 +81,7 @@ fn is_told(facts: &Facts, host: usize) -> bool {
     let often =
         |path: &crate::world::roster::PathId| facts.roster.rate(host, *path) >= RATE_MIN && facts.roster.is_top(*path);
     let calls = facts.roster.paths().filter(often).count();
-    let knows = facts.places.host(host).is_some_and(|place| place.sick_since.is_some());
+    let knows = facts.agents.host(host).is_some_and(|breaker| breaker.sick_since.is_some());
     facts.truth.is_live(host) && !knows && calls >= SERVICES_MIN
 }
 

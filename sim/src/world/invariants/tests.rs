@@ -3,10 +3,10 @@
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice};
 use breaker_agent::core::breaker::state::StateKind;
 
-use crate::plan::{Callers, Down, Endpoint, Fault, Mode, Run, What, Zone};
-use crate::world::calls::Fate;
+use crate::plan::{Callers, Down, Endpoint, Fault, FaultKind, Mode, Run, Zone};
+use crate::world::calls::AttemptOutcome;
 use crate::world::tests::{Stand, adopted, fault, run, started};
-use crate::world::{LifeFacts, Lives, Spent, Turn};
+use crate::world::{HostChange, IncarnationFacts, Spent, Turn};
 
 mod first_hand;
 mod liveness;
@@ -17,13 +17,13 @@ fn stand(hosts: usize, faults: Vec<Fault>) -> Stand {
     Stand::of(&run(hosts, &["a", "b", "c", "d"], faults))
 }
 
-fn down() -> What {
-    What::ServiceDown { service: "a".to_owned(), mode: Down::Refuse }
+fn down() -> FaultKind {
+    FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse }
 }
 
 /// Two groups of hosts, the services with the first.
-fn partition(first: std::ops::Range<usize>, second: std::ops::Range<usize>) -> What {
-    What::Partition { groups: vec![first.map(Endpoint::Host).collect(), second.map(Endpoint::Host).collect()] }
+fn partition(first: std::ops::Range<usize>, second: std::ops::Range<usize>) -> FaultKind {
+    FaultKind::Partition { groups: vec![first.map(Endpoint::Host).collect(), second.map(Endpoint::Host).collect()] }
 }
 
 fn breaks(stand: &Stand, invariant: &str) -> bool {
@@ -35,7 +35,7 @@ fn opened(hosts: usize, faults: Vec<Fault>) -> Stand {
     let stand = stand(hosts, faults);
     stand.until(10_000).strains("a");
     for host in 0..hosts {
-        stand.call(host, "a", Fate::Failed);
+        stand.call(host, "a", AttemptOutcome::Failed);
     }
     for host in 0..hosts {
         stand.enters(host, "a", started(1));
@@ -60,7 +60,7 @@ fn every_invariant_is_in_the_result_once_and_says_what_it_is() {
 #[test]
 fn only_the_first_violation_is_kept() {
     let stand = opened(3, vec![]);
-    stand.until(20_000).call(0, "a", Fate::Good).until(30_000).call(1, "a", Fate::Good);
+    stand.until(20_000).call(0, "a", AttemptOutcome::Good).until(30_000).call(1, "a", AttemptOutcome::Good);
     let broken = stand.finish().invariants.into_iter().find(|it| it.name == "S5").unwrap();
     assert_eq!(broken.first_violation.unwrap(), "at 20.000 s: h0 (a) let a call through while open");
 }
@@ -70,7 +70,7 @@ fn an_honest_outage_breaks_nothing() {
     let stand = stand(10, vec![fault(10, 20, down())]);
     stand.until(10_000).fault(0, Turn::Begins);
     for host in 0..10 {
-        stand.call(host, "a", Fate::Failed);
+        stand.call(host, "a", AttemptOutcome::Failed);
     }
     stand.until(10_200);
     for host in 0..10 {
@@ -81,11 +81,11 @@ fn an_honest_outage_breaks_nothing() {
         stand.half_opens(host, "a");
     }
     for probe in 1..10 {
-        stand.until(12_000 + 1_000 * u64::from(probe)).probes(0, "a", probe).call(0, "a", Fate::Failed);
+        stand.until(12_000 + 1_000 * u64::from(probe)).probes(0, "a", probe).call(0, "a", AttemptOutcome::Failed);
     }
     stand.fault(0, Turn::Ends);
     for probe in 10..13 {
-        stand.until(12_000 + 1_000 * u64::from(probe)).probes(1, "a", probe).call(1, "a", Fate::Good);
+        stand.until(12_000 + 1_000 * u64::from(probe)).probes(1, "a", probe).call(1, "a", AttemptOutcome::Good);
     }
     for host in 0..10 {
         stand.closes(host, "a");

@@ -12,11 +12,11 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice, WayIn};
 use breaker_agent::core::breaker::state::StateKind;
 
-use crate::world::facts::{Facts, Happening};
+use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
-use crate::world::truth::{By, Seen, Window};
+use crate::world::truth::{JudgedBy, Viewpoint, Window};
 
-use super::{Invariant, whose};
+use super::{Invariant, breaker_label};
 
 /// S1.
 pub(super) struct Warranted;
@@ -30,8 +30,8 @@ impl Invariant for Warranted {
         WARRANTED
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
-        let Happening::Notice { host, path, notice: Notice::Cluster(notice), .. } = what else { return None };
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Notice { host, path, notice: Notice::Cluster(notice), .. } = what else { return None };
         let ClusterNotice::Entered { number, how: WayIn::Started | WayIn::Joined, judged, .. } = notice else {
             return None;
         };
@@ -39,8 +39,8 @@ impl Invariant for Warranted {
         let failing = (0..facts.roster.hosts()).filter(|caller| may_fail(facts, *caller, *path, window)).count();
         let needed = usize::try_from(judged.hosts_needed).unwrap_or(usize::MAX).max(FAILING_MIN);
         (failing < needed).then(|| {
-            let whose = whose(facts, *host, *path);
-            format!("{whose} entered opening {number}, but calls had failed on {failing} hosts of the {needed} needed")
+            let breaker_label = breaker_label(facts, *host, *path);
+            format!("{breaker_label} entered opening {number}, but calls had failed on {failing} hosts of the {needed} needed")
         })
     }
 }
@@ -49,7 +49,7 @@ impl Invariant for Warranted {
 fn may_fail(facts: &Facts, host: usize, path: PathId, window: Window) -> bool {
     let failed = |service: &PathId| facts.ledger.last(host, *service).failed.is_some_and(|at| window.has(at));
     facts.roster.covers(path).iter().any(failed)
-        || facts.places.at(host, path).is_some_and(|place| place.stood_since(window.from))
+        || facts.agents.at(host, path).is_some_and(|breaker| breaker.stood_since(window.from))
         || (facts.truth.host(host).lives > 1 && window.has(facts.truth.host(host).since))
 }
 
@@ -65,14 +65,14 @@ impl Invariant for OthersStayClosed {
         "with under 30 % sick or lying hosts and a well service no other host leaves Closed"
     }
 
-    fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) -> Option<String> {
-        let Happening::Notice { host, path, notice: Notice::Changed(changed), .. } = what else { return None };
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Notice { host, path, notice: Notice::Changed(changed), .. } = what else { return None };
         let leaves = changed.from == StateKind::Closed && matches!(changed.to, StateKind::Open | StateKind::HalfOpen);
         let window = Window::before(at, REMEMBERED);
-        let by = if facts.places.number(*host, *path).is_some() { By::Pooled } else { By::Itself };
+        let by = if facts.agents.number(*host, *path).is_some() { JudgedBy::Pooled } else { JudgedBy::Itself };
         let (truth, roster) = (&facts.truth, &facts.roster);
         if !leaves
-            || truth.is_unwell(roster, *path, Seen { by, window })
+            || truth.is_unwell(roster, *path, Viewpoint { by, window })
             || truth.is_network_troubled(window)
             || truth.is_made_to_fail(roster, *host, *path, window)
         {
@@ -86,9 +86,11 @@ impl Invariant for OthersStayClosed {
         if in_zone || is_quorum(bad.len(), callers.len()) {
             return None;
         }
-        let (whose, bad, callers) = (whose(facts, *host, *path), bad.len(), callers.len());
+        let (breaker_label, bad, callers) = (breaker_label(facts, *host, *path), bad.len(), callers.len());
         let reason = changed.reason.code();
-        Some(format!("{whose} left Closed ({reason}) while {bad} of {callers} callers were sick, lying or stopped"))
+        Some(format!(
+            "{breaker_label} left Closed ({reason}) while {bad} of {callers} callers were sick, lying or stopped"
+        ))
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::plan::What;
+use crate::plan::FaultKind;
 
 use super::super::facts::Facts;
 use super::super::roster::PathId;
@@ -43,9 +43,9 @@ impl Agreement {
 
 fn agree(facts: &Facts, path: PathId) -> bool {
     let callers = facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host));
-    let stands = callers.map(|host| match facts.places.number(host, path) {
+    let stands = callers.map(|host| match facts.agents.number(host, path) {
         Some(number) => Stand::Opening(number),
-        None if facts.places.refuses(host, path) => Stand::Alone,
+        None if facts.agents.refuses(host, path) => Stand::Alone,
         None => Stand::Closed,
     });
     stands.collect::<BTreeSet<_>>().len() <= 1
@@ -62,7 +62,7 @@ pub(super) struct Rest {
 
 impl Rest {
     pub(super) fn look(&mut self, facts: &Facts, at: Duration) {
-        let refuses = |host: usize| facts.places.paths(host).any(|(_, place)| place.refuses());
+        let refuses = |host: usize| facts.agents.paths(host).any(|(_, place)| place.refuses());
         if !is_done(facts) || facts.truth.live().any(refuses) {
             *self = Self::default();
             return;
@@ -90,7 +90,7 @@ fn is_done(facts: &Facts) -> bool {
     let no_faults = faults.peek().is_none();
     !no_faults
         && faults.all(|(fault, begun, ended)| match fault.what {
-            What::Crash { .. } | What::RollingRestart { .. } => begun.is_some(),
+            FaultKind::Crash { .. } | FaultKind::RollingRestart { .. } => begun.is_some(),
             _ => ended.is_some(),
         })
 }

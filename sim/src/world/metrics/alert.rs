@@ -12,7 +12,7 @@ use breaker_agent::core::digest::Testimony;
 
 use crate::fabric::host_name;
 
-use super::super::facts::{Facts, Happening};
+use super::super::facts::{Facts, WorldEvent};
 use super::{Part, nearly_all};
 
 /// How fast news travels.
@@ -34,10 +34,10 @@ struct Trip {
 }
 
 impl Alert {
-    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) {
+    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         match what {
-            Happening::Notice { host, path, notice, .. } if self.trip.is_none() => {
-                let is_alone = facts.places.number(*host, *path).is_none();
+            WorldEvent::Notice { host, path, notice, .. } if self.trip.is_none() => {
+                let is_alone = facts.agents.number(*host, *path).is_none();
                 let number = match notice {
                     Notice::Cluster(ClusterNotice::Entered { number, how: WayIn::Started, .. }) => Some(*number),
                     Notice::Changed(changed) if changed.to == StateKind::Open && is_alone => None,
@@ -47,19 +47,19 @@ impl Alert {
                 let heard = BTreeSet::new();
                 self.trip = Some(Trip { at, host: *host, node, service, number, heard, known: None });
             }
-            Happening::Heard { host, testimony } => {
+            WorldEvent::Heard { host, testimony } => {
                 if let Some(trip) = self.trip.as_mut().filter(|trip| trip.known.is_none() && trip.is_told_by(testimony))
                 {
                     trip.hear(facts, at, *host);
                 }
             }
-            Happening::Notice { .. }
-            | Happening::Host { .. }
-            | Happening::Granted { .. }
-            | Happening::Lives { .. }
-            | Happening::Fault
-            | Happening::Pinged { .. }
-            | Happening::Sweep => {}
+            WorldEvent::Notice { .. }
+            | WorldEvent::Host { .. }
+            | WorldEvent::Granted { .. }
+            | WorldEvent::HostChange { .. }
+            | WorldEvent::Fault
+            | WorldEvent::Pinged { .. }
+            | WorldEvent::Sweep => {}
         }
     }
 

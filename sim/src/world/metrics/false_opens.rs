@@ -7,10 +7,10 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::Notice;
 use breaker_agent::core::breaker::state::StateKind;
 
-use super::super::facts::{Facts, Happening};
-use super::super::places::BreakerState;
+use super::super::agents::BreakerState;
+use super::super::facts::{Facts, WorldEvent};
 use super::super::roster::PathId;
-use super::super::truth::{By, Seen, Window};
+use super::super::truth::{JudgedBy, Viewpoint, Window};
 
 /// Opens that nothing justified.
 #[derive(Default)]
@@ -21,30 +21,30 @@ pub(super) struct FalseOpens {
 }
 
 impl FalseOpens {
-    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) {
+    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         match what {
-            Happening::Notice { host, path, notice: Notice::Changed(changed), before } => {
-                let place = facts.places.of(*host, *path);
-                if !place.refuses() {
+            WorldEvent::Notice { host, path, notice: Notice::Changed(changed), before } => {
+                let breaker = facts.agents.of(*host, *path);
+                if !breaker.refuses() {
                     self.end(at, (*host, *path));
                 } else if !before.refuses()
                     && changed.to != StateKind::ForcedOpen
-                    && is_innocent(facts, at, *host, *path, &place)
+                    && is_innocent(facts, at, *host, *path, &breaker)
                 {
                     self.pending.insert((*host, *path), at);
                 }
             }
-            Happening::Lives { host, .. } => {
+            WorldEvent::HostChange { host, .. } => {
                 let of_host: Vec<_> = self.pending.keys().filter(|(of, _)| of == host).copied().collect();
-                of_host.into_iter().for_each(|place| self.end(at, place));
+                of_host.into_iter().for_each(|breaker| self.end(at, breaker));
             }
-            Happening::Notice { .. }
-            | Happening::Host { .. }
-            | Happening::Heard { .. }
-            | Happening::Granted { .. }
-            | Happening::Fault
-            | Happening::Pinged { .. }
-            | Happening::Sweep => {}
+            WorldEvent::Notice { .. }
+            | WorldEvent::Host { .. }
+            | WorldEvent::Heard { .. }
+            | WorldEvent::Granted { .. }
+            | WorldEvent::Fault
+            | WorldEvent::Pinged { .. }
+            | WorldEvent::Sweep => {}
         }
     }
 
@@ -53,8 +53,8 @@ impl FalseOpens {
         f64::from(self.counted) + long as f64
     }
 
-    fn end(&mut self, at: Duration, place: (usize, PathId)) {
-        if self.pending.remove(&place).is_some_and(|since| is_long(at, since)) {
+    fn end(&mut self, at: Duration, breaker: (usize, PathId)) {
+        if self.pending.remove(&breaker).is_some_and(|since| is_long(at, since)) {
             self.counted += 1;
         }
     }
@@ -64,11 +64,11 @@ fn is_long(now: Duration, since: Duration) -> bool {
     now.saturating_sub(since) > REFUSED_MIN
 }
 
-fn is_innocent(facts: &Facts, at: Duration, host: usize, path: PathId, place: &BreakerState) -> bool {
+fn is_innocent(facts: &Facts, at: Duration, host: usize, path: PathId, breaker: &BreakerState) -> bool {
     let window = Window::before(at, BEFORE);
-    let by = if place.stay.is_some() { By::Pooled } else { By::Itself };
+    let by = if breaker.stay.is_some() { JudgedBy::Pooled } else { JudgedBy::Itself };
     let truth = &facts.truth;
-    !truth.is_unwell(&facts.roster, path, Seen { by, window })
+    !truth.is_unwell(&facts.roster, path, Viewpoint { by, window })
         && !truth.is_cut(&facts.roster, host, path, window)
         && !truth.is_made_to_fail(&facts.roster, host, path, window)
 }

@@ -5,19 +5,19 @@
 
 use std::time::Duration;
 
-use crate::plan::{Fault, What};
+use crate::plan::{Fault, FaultKind};
 
-use super::super::facts::{Facts, Happening};
+use super::super::facts::{Facts, WorldEvent};
 use super::super::roster::{PathId, Roster};
 use super::{Part, nearly_all};
 
 /// The first outage of a run.
 pub(super) struct Outage {
-    down: Vec<Down>,
+    down: Vec<DownService>,
 }
 
 /// A service that goes down.
-struct Down {
+struct DownService {
     fault: usize,
     service: PathId,
     begun: Option<Duration>,
@@ -28,38 +28,43 @@ struct Down {
 impl Outage {
     pub(super) fn new(faults: &[Fault], roster: &Roster) -> Self {
         let down = faults.iter().enumerate().filter_map(|(index, fault)| match &fault.what {
-            What::ServiceDown { service, .. } => Some((index, fault.at, roster.find(service)?)),
+            FaultKind::ServiceDown { service, .. } => Some((index, fault.at, roster.find(service)?)),
             _ => None,
         });
         let down: Vec<_> = down.collect();
         let first = down.iter().map(|(_, at, _)| *at).min();
         let of_first = down.into_iter().filter(|(_, at, _)| Some(*at) == first);
-        let down =
-            of_first.map(|(fault, _, service)| Down { fault, service, begun: None, first_trip: None, protected: None });
+        let down = of_first.map(|(fault, _, service)| DownService {
+            fault,
+            service,
+            begun: None,
+            first_trip: None,
+            protected: None,
+        });
         Self { down: down.collect() }
     }
 
-    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) {
+    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         match what {
-            Happening::Fault => {
+            WorldEvent::Fault => {
                 for down in &mut self.down {
                     down.begun = facts.truth.faults().nth(down.fault).and_then(|(_, begun, _)| begun);
                     down.look(facts, at);
                 }
             }
-            Happening::Notice { path, .. } => {
+            WorldEvent::Notice { path, .. } => {
                 let of_path = facts.roster.covers(*path);
                 self.down
                     .iter_mut()
                     .filter(|down| of_path.contains(&down.service))
                     .for_each(|down| down.look(facts, at));
             }
-            Happening::Lives { .. } => self.down.iter_mut().for_each(|down| down.look(facts, at)),
-            Happening::Host { .. }
-            | Happening::Heard { .. }
-            | Happening::Granted { .. }
-            | Happening::Pinged { .. }
-            | Happening::Sweep => {}
+            WorldEvent::HostChange { .. } => self.down.iter_mut().for_each(|down| down.look(facts, at)),
+            WorldEvent::Host { .. }
+            | WorldEvent::Heard { .. }
+            | WorldEvent::Granted { .. }
+            | WorldEvent::Pinged { .. }
+            | WorldEvent::Sweep => {}
         }
     }
 
@@ -80,13 +85,13 @@ impl Outage {
     }
 }
 
-impl Down {
+impl DownService {
     fn look(&mut self, facts: &Facts, at: Duration) {
         if self.begun.is_none() || self.protected.is_some() {
             return;
         }
         let levels = facts.roster.levels(self.service);
-        let refuses = |host: &usize| levels.iter().any(|level| facts.places.refuses(*host, *level));
+        let refuses = |host: &usize| levels.iter().any(|level| facts.agents.refuses(*host, *level));
         let live: Vec<usize> =
             facts.roster.callers(self.service).keys().copied().filter(|host| facts.truth.is_live(*host)).collect();
         let of_them = live.iter().filter(|host| refuses(host)).count();

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::super::facts::{Facts, Happening};
+use super::super::facts::{Facts, WorldEvent};
 use super::super::roster::PathId;
 use super::super::truth::Window;
 
@@ -42,16 +42,16 @@ impl Pings {
         }
     }
 
-    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) {
+    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         match what {
-            Happening::Pinged { host, path } => {
+            WorldEvent::Pinged { host, path } => {
                 let group = facts.truth.group(*host, Window::moment(at));
                 self.last.insert(*path, at);
                 self.last_in.insert((*path, group), at);
                 let is_counted = self.intervals.get(path).is_some_and(|interval| at >= *interval);
                 self.count += f64::from(u8::from(is_counted));
             }
-            Happening::Sweep if !self.intervals.is_empty() => self.look(facts, at),
+            WorldEvent::Sweep if !self.intervals.is_empty() => self.look(facts, at),
             _ => {}
         }
     }

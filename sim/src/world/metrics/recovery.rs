@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::plan::What;
+use crate::plan::FaultKind;
 use crate::series::BIN;
 
 use super::super::facts::Facts;
@@ -39,22 +39,22 @@ impl<'a> Recovery<'a> {
         let mut services = BTreeSet::new();
         let (mut back, mut without_errors, mut goes_on, mut last_outage) = (None, None, false, None);
         for (fault, begun, ended) in facts.truth.faults() {
-            let (What::ServiceDown { service, .. }
-            | What::ServiceErrors { service, .. }
-            | What::ServiceSlow { service, .. }
-            | What::Capacity { service, .. }) = &fault.what
+            let (FaultKind::ServiceDown { service, .. }
+            | FaultKind::ServiceErrors { service, .. }
+            | FaultKind::ServiceSlow { service, .. }
+            | FaultKind::Capacity { service, .. }) = &fault.what
             else {
                 continue;
             };
             services.extend(facts.roster.find(service));
             // Errors beside another fault are what the service is like, and excused.
-            if matches!(fault.what, What::ServiceErrors { .. }) {
+            if matches!(fault.what, FaultKind::ServiceErrors { .. }) {
                 without_errors = without_errors.max(ended);
             } else {
                 goes_on |= begun.is_some() && ended.is_none();
                 back = back.max(ended);
             }
-            if matches!(fault.what, What::ServiceDown { .. }) {
+            if matches!(fault.what, FaultKind::ServiceDown { .. }) {
                 last_outage = last_outage.max(Some(ended.unwrap_or(Duration::MAX)));
             }
         }
@@ -143,7 +143,7 @@ impl<'a> Recovery<'a> {
     pub(super) fn brownout_goodput(&self) -> Option<f64> {
         let (mut good, mut possible) = (0.0, 0.0);
         for (fault, begun, ended) in self.facts.truth.faults() {
-            let What::Capacity { service, .. } = &fault.what else { continue };
+            let FaultKind::Capacity { service, .. } = &fault.what else { continue };
             let (Some(service), Some(begun)) = (self.facts.roster.find(service), begun) else { continue };
             let bins = self.facts.ledger.bins(service);
             let until = ended.map_or(bins.len(), |ended| whole_bins(ended).min(bins.len()));

@@ -3,15 +3,15 @@
 use breaker_agent::core::breaker::notice::HostNotice;
 use breaker_agent::core::breaker::state::StateKind;
 
-use super::super::calls::Fate;
+use super::super::calls::AttemptOutcome;
 use super::super::ledger::Bin;
 use super::super::tests::{Stand, adopted, fault, run, started};
-use super::super::{LifeFacts, Lives, NetworkFacts, Turn};
+use super::super::{HostChange, IncarnationFacts, NetworkFacts, Turn};
 use super::*;
-use crate::plan::{Down, Endpoint, Run, Warmup, What};
+use crate::plan::{Down, Endpoint, FaultKind, Run, Warmup};
 
-fn down() -> What {
-    What::ServiceDown { service: "a".to_owned(), mode: Down::Refuse }
+fn down() -> FaultKind {
+    FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse }
 }
 
 /// An outage from 10 s to 20 s of a service that 10 hosts call.
@@ -54,14 +54,18 @@ fn nothing_is_measured_where_nothing_was() {
 #[test]
 fn an_outage_is_told_from_its_begin_to_the_last_of_99_percent() {
     let stand = outage();
-    stand.call(0, "a", Fate::Failed).until(10_200).call(1, "a", Fate::Failed).enters(0, "a", started(1));
-    stand.until(10_300).call(9, "a", Fate::Failed);
+    stand.call(0, "a", AttemptOutcome::Failed).until(10_200).call(1, "a", AttemptOutcome::Failed).enters(
+        0,
+        "a",
+        started(1),
+    );
+    stand.until(10_300).call(9, "a", AttemptOutcome::Failed);
     (1..9).for_each(|host| {
         stand.enters(host, "a", adopted(1));
     });
     assert_eq!(stand.metric("all_protected_ms"), None, "nine of ten are not 99 %");
     stand.until(10_500).changes(9, "a", StateKind::Open);
-    stand.until(12_000).call(0, "a", Fate::Failed);
+    stand.until(12_000).call(0, "a", AttemptOutcome::Failed);
     let metrics = stand.finish().metrics;
     assert_eq!(metrics["first_trip_ms"], Some(200.0));
     assert_eq!(metrics["all_protected_ms"], Some(500.0));
@@ -71,14 +75,14 @@ fn an_outage_is_told_from_its_begin_to_the_last_of_99_percent() {
 #[test]
 fn calls_the_scenario_itself_made_to_fail_are_doomed_too() {
     let stand = outage();
-    stand.call(0, "a", Fate::Made).call(0, "a", Fate::Good).call(0, "a", Fate::Failed);
+    stand.call(0, "a", AttemptOutcome::Made).call(0, "a", AttemptOutcome::Good).call(0, "a", AttemptOutcome::Failed);
     assert_eq!(stand.until(15_000).metric("doomed_calls"), Some(2.0));
 }
 
 #[test]
 fn hosts_that_do_not_run_need_not_refuse() {
     let stand = outage();
-    stand.until(10_100).lives(9, Lives::Crashed);
+    stand.until(10_100).lives(9, HostChange::Crashed);
     (0..9).for_each(|host| {
         stand.changes(host, "a", StateKind::Open);
     });
@@ -112,15 +116,15 @@ fn an_open_that_nothing_justified_is_counted_after_a_second() {
 
 #[test]
 fn an_open_has_its_reason_for_three_seconds() {
-    let partition = What::Partition { groups: vec![vec![Endpoint::Host(1)], vec![Endpoint::Host(0)]] };
+    let partition = FaultKind::Partition { groups: vec![vec![Endpoint::Host(1)], vec![Endpoint::Host(0)]] };
     let faults = [
         down(),
         partition,
-        What::SickHost { hosts: vec![0], fails: 1.0 },
-        What::Liar { hosts: vec![0], service: "a".to_owned() },
-        What::ServiceErrors { service: "a".to_owned(), rate: 0.11 },
-        What::ServiceSlow { service: "a".to_owned(), by: Duration::from_millis(1) },
-        What::Capacity { service: "a".to_owned(), to: 0.9 },
+        FaultKind::SickHost { hosts: vec![0], fails: 1.0 },
+        FaultKind::Liar { hosts: vec![0], service: "a".to_owned() },
+        FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.11 },
+        FaultKind::ServiceSlow { service: "a".to_owned(), by: Duration::from_millis(1) },
+        FaultKind::Capacity { service: "a".to_owned(), to: 0.9 },
     ];
     for what in faults {
         for (at, expected) in [(22_999, 0.0), (23_000, 1.0)] {
@@ -135,10 +139,10 @@ fn an_open_has_its_reason_for_three_seconds() {
 #[test]
 fn trouble_of_others_is_no_reason() {
     let faults = [
-        What::SickHost { hosts: vec![1], fails: 1.0 },
-        What::Loss { share: 0.3 },
-        What::ServiceErrors { service: "a".to_owned(), rate: 0.10 },
-        What::ServiceDown { service: "b".to_owned(), mode: Down::Hang },
+        FaultKind::SickHost { hosts: vec![1], fails: 1.0 },
+        FaultKind::Loss { share: 0.3 },
+        FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.10 },
+        FaultKind::ServiceDown { service: "b".to_owned(), mode: Down::Hang },
     ];
     for what in faults {
         let stand = Stand::of(&run(2, &["a", "b"], vec![fault(10, 20, what.clone())]));
@@ -178,7 +182,7 @@ fn hosts_agree_when_all_are_in_one_opening_or_all_in_none() {
 fn probes_are_the_calls_let_through_half_open() {
     let stand = outage();
     stand.enters(0, "a", started(1)).until(12_000).half_opens(0, "a");
-    stand.probes(0, "a", 1).call(0, "a", Fate::Good).call(1, "a", Fate::Good);
+    stand.probes(0, "a", 1).call(0, "a", AttemptOutcome::Good).call(1, "a", AttemptOutcome::Good);
     assert_eq!(stand.metric("probes"), Some(1.0));
 }
 
@@ -229,7 +233,7 @@ fn recovered_is_the_start_of_the_first_five_full_seconds() {
 
 #[test]
 fn errors_the_scenario_injects_are_no_lost_demand_and_no_outage() {
-    let errors = What::ServiceErrors { service: "a".to_owned(), rate: 0.5 };
+    let errors = FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.5 };
     let stand = Stand::of(&run(10, &["a"], vec![fault(10, 20, down()), fault(5, 60, errors)]));
     stand.until(5_000).fault(1, Turn::Begins);
     stand.until(10_000).fault(0, Turn::Begins);
@@ -274,7 +278,7 @@ fn the_oracle_of_a_cold_service_needs_the_time_it_takes_to_warm_up() {
 
 #[test]
 fn goodput_of_a_brownout_is_the_share_of_the_possible() {
-    let what = What::Capacity { service: "a".to_owned(), to: 0.5 };
+    let what = FaultKind::Capacity { service: "a".to_owned(), to: 0.5 };
     let stand = Stand::of(&run(10, &["a"], vec![fault(10, 20, what)]));
     stand.until(10_000).fault(0, Turn::Begins);
     stand.until(20_000).fault(0, Turn::Ends);
@@ -288,7 +292,7 @@ fn what_the_network_counted_is_told_where_there_is_gossip() {
     let network = NetworkFacts {
         gossip_bytes_per_host_s: 25_000.0,
         digest_bytes_max: 70,
-        lives: vec![LifeFacts::default()],
+        lives: vec![IncarnationFacts::default()],
         ..NetworkFacts::default()
     };
     for (mode, expected) in [(Mode::Gossip, Some(25_000.0)), (Mode::Local, None)] {

@@ -12,7 +12,7 @@ fn call(id: u64, ms: u64) -> Call {
 }
 
 /// Runs it until nothing is left to do; every answer with the time it was due.
-fn drain(queue: &mut Queue) -> Vec<(Duration, Answer)> {
+fn drain(queue: &mut ServiceQueue) -> Vec<(Duration, Answer)> {
     let mut all = Vec::new();
     while let Some(next) = queue.next() {
         queue.advance(next);
@@ -27,7 +27,7 @@ fn down(mode: Down) -> Condition {
 
 #[test]
 fn beyond_its_limit_a_call_is_refused_at_once() {
-    let mut queue = Queue::new(spec(1.0, 3), 1);
+    let mut queue = ServiceQueue::new(spec(1.0, 3), 1);
     // One is served, three wait.
     for id in 0..4 {
         assert!(!queue.arrive(call(id, 0)).contains(&Note::Full), "{id}");
@@ -40,7 +40,7 @@ fn beyond_its_limit_a_call_is_refused_at_once() {
 
 #[test]
 fn without_room_to_wait_it_serves_one_at_a_time() {
-    let mut queue = Queue::new(spec(1.0, 0), 1);
+    let mut queue = ServiceQueue::new(spec(1.0, 0), 1);
     assert_eq!(queue.arrive(call(0, 0)).len(), 1);
     assert_eq!(queue.arrive(call(1, 0)), [Note::Full]);
 }
@@ -49,7 +49,7 @@ fn without_room_to_wait_it_serves_one_at_a_time() {
 #[test]
 fn its_throughput_is_its_capacity_whatever_the_timers() {
     for (seed, capacity) in [(1, 700.0), (2, 240.0), (3, 3_000.0)] {
-        let mut queue = Queue::new(spec(capacity, usize::MAX), seed);
+        let mut queue = ServiceQueue::new(spec(capacity, usize::MAX), seed);
         (0..20_000).for_each(|id| drop(queue.arrive(call(id, 0))));
         let mut last = Duration::ZERO;
         for ms in 0..200_000 {
@@ -65,7 +65,7 @@ fn its_throughput_is_its_capacity_whatever_the_timers() {
 
 #[test]
 fn a_call_whose_caller_has_given_up_still_takes_its_turn() {
-    let mut queue = Queue::new(spec(10.0, 100), 1);
+    let mut queue = ServiceQueue::new(spec(10.0, 100), 1);
     (0..50).for_each(|id| drop(queue.arrive(call(id, 0))));
     // All of them gave up long before the last one comes, which waits behind them all the same.
     let notes = queue.arrive(call(50, 1_000));
@@ -78,7 +78,7 @@ fn a_call_whose_caller_has_given_up_still_takes_its_turn() {
 
 #[test]
 fn calls_are_served_in_the_order_they_came() {
-    let mut queue = Queue::new(Service { latency: Duration::ZERO, ..spec(100.0, 1_000) }, 7);
+    let mut queue = ServiceQueue::new(Service { latency: Duration::ZERO, ..spec(100.0, 1_000) }, 7);
     (0..500).for_each(|id| drop(queue.arrive(call(id, id / 10))));
     let order: Vec<u64> = drain(&mut queue).into_iter().map(|(_, answer)| answer.id).collect();
     assert_eq!(order, (0..500).collect::<Vec<_>>());
@@ -86,7 +86,7 @@ fn calls_are_served_in_the_order_they_came() {
 
 #[test]
 fn latency_has_its_median_and_occupies_nobody() {
-    let mut queue = Queue::new(spec(1e6, usize::MAX), 3);
+    let mut queue = ServiceQueue::new(spec(1e6, usize::MAX), 3);
     (0..10_001).for_each(|id| drop(queue.arrive(call(id, 0))));
     let mut times: Vec<Duration> = drain(&mut queue).into_iter().map(|(at, _)| at).collect();
     times.sort_unstable();
@@ -98,7 +98,7 @@ fn latency_has_its_median_and_occupies_nobody() {
 #[test]
 fn while_down_it_refuses_or_hangs_and_loses_what_waits() {
     for (mode, answers) in [(Down::Refuse, 4), (Down::Hang, 0)] {
-        let mut queue = Queue::new(spec(1.0, 10), 1);
+        let mut queue = ServiceQueue::new(spec(1.0, 10), 1);
         (0..3).for_each(|id| drop(queue.arrive(call(id, 0))));
         queue.set(Duration::from_millis(1), down(mode));
         queue.arrive(call(3, 2));
@@ -113,7 +113,7 @@ fn while_down_it_refuses_or_hangs_and_loses_what_waits() {
 #[test]
 fn it_comes_back_empty_and_cold_and_warms_up_by_its_good_calls() {
     let warmup = Some(Warmup { from: 60.0, work: 100.0 });
-    let mut queue = Queue::new(Service { warmup, ..spec(240.0, 1_000) }, 1);
+    let mut queue = ServiceQueue::new(Service { warmup, ..spec(240.0, 1_000) }, 1);
     assert_eq!(queue.capacity(), 240.0, "it starts warm");
     queue.set(Duration::from_secs(1), down(Down::Hang));
     queue.set(Duration::from_secs(2), Condition { errors: 1.0, ..Condition::WELL });
@@ -132,7 +132,7 @@ fn it_comes_back_empty_and_cold_and_warms_up_by_its_good_calls() {
 
 #[test]
 fn errors_slowness_and_less_capacity_are_each_counted() {
-    let mut queue = Queue::new(spec(100.0, 10_000), 5);
+    let mut queue = ServiceQueue::new(spec(100.0, 10_000), 5);
     let slow = Duration::from_millis(300);
     queue.set(Duration::ZERO, Condition { down: None, errors: 0.2, slow, capacity: 0.5 });
     assert_eq!(queue.capacity(), 50.0);
@@ -140,14 +140,14 @@ fn errors_slowness_and_less_capacity_are_each_counted() {
     let answers = drain(&mut queue);
     let failed = answers.iter().filter(|(_, answer)| answer.verdict == Verdict::Error).count();
     assert!((150..250).contains(&failed), "{failed}");
-    assert_eq!(queue.bites, Bites { down: 0, errors: failed as u64, slow: 1_000, capacity: 1_000 });
+    assert_eq!(queue.bites, FaultHits { down: 0, errors: failed as u64, slow: 1_000, capacity: 1_000 });
     let last = answers.last().unwrap().0.as_secs_f64();
     assert!((19.0..21.5).contains(&last), "{last}");
 }
 
 #[test]
 fn without_any_capacity_calls_wait_until_there_is_some() {
-    let mut queue = Queue::new(spec(100.0, 10), 1);
+    let mut queue = ServiceQueue::new(spec(100.0, 10), 1);
     queue.set(Duration::ZERO, Condition { capacity: 0.0, ..Condition::WELL });
     assert!(queue.arrive(call(0, 0)).is_empty());
     assert_eq!(queue.next(), None);

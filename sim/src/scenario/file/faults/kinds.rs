@@ -9,7 +9,7 @@ use super::super::groups;
 use super::super::services::{required, service_named};
 use super::super::word::{duration, share, word};
 use super::Reader;
-use crate::plan::{Down, What};
+use crate::plan::{Down, FaultKind};
 
 /// A kind of fault.
 pub(super) struct Kind {
@@ -17,7 +17,7 @@ pub(super) struct Kind {
     /// A second key that only this kind knows.
     pub(super) beside: Option<&'static str>,
     pub(super) length: Length,
-    pub(super) read: for<'a, 'f> fn(&mut Reader<'a, 'f>, &Found<'a>, &Section<'a>) -> Option<Vec<What>>,
+    pub(super) read: for<'a, 'f> fn(&mut Reader<'a, 'f>, &Found<'a>, &Section<'a>) -> Option<Vec<FaultKind>>,
 }
 
 /// Whether a fault has a `for`.
@@ -54,7 +54,7 @@ const CRASH_INSTEAD: &str = "write restart_after if the host comes back";
 const PAUSE_NEEDS: &str = "a host that never goes on has crashed";
 const ROLLING_INSTEAD: &str = "it ends with the last host";
 
-fn service_down<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<What>> {
+fn service_down<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
     let services = service_named(value, reader.stage.places, reader.findings);
     let mode = section.found("mode").map_or(Some(Down::Refuse), |found| {
         word(&found, reader.findings, "refuse or hang", |scalar| match scalar.text.as_str() {
@@ -63,22 +63,22 @@ fn service_down<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Se
             _ => None,
         })
     })?;
-    Some(services?.into_iter().map(|service| What::ServiceDown { service, mode }).collect())
+    Some(services?.into_iter().map(|service| FaultKind::ServiceDown { service, mode }).collect())
 }
 
-fn service_errors<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
+fn service_errors<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
     let (services, rate) = of_service(reader, value, "rate", share)?;
-    Some(services.into_iter().map(|service| What::ServiceErrors { service, rate }).collect())
+    Some(services.into_iter().map(|service| FaultKind::ServiceErrors { service, rate }).collect())
 }
 
-fn service_slow<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
+fn service_slow<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
     let (services, by) = of_service(reader, value, "by", duration)?;
-    Some(services.into_iter().map(|service| What::ServiceSlow { service, by }).collect())
+    Some(services.into_iter().map(|service| FaultKind::ServiceSlow { service, by }).collect())
 }
 
-fn capacity<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
+fn capacity<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
     let (services, to) = of_service(reader, value, "to", share)?;
-    Some(services.into_iter().map(|service| What::Capacity { service, to }).collect())
+    Some(services.into_iter().map(|service| FaultKind::Capacity { service, to }).collect())
 }
 
 /// `{service: NAME, KEY: VALUE}`.
@@ -96,65 +96,65 @@ fn of_service<'a, T>(
     Some((services?, amount?))
 }
 
-fn partition<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
+fn partition<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
     let groups = groups::partition(reader.stage.places, value, reader.findings)?;
-    Some(vec![What::Partition { groups }])
+    Some(vec![FaultKind::Partition { groups }])
 }
 
-fn one_way<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
+fn one_way<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
     let section = value.section(&["from", "to"], reader.findings);
     let from = required(value, &section, "from", reader.findings);
     let to = required(value, &section, "to", reader.findings);
     let [from, to] = groups::ends(reader.stage.places, &[from?, to?], reader.findings)?;
-    Some(vec![What::OneWay { from, to }])
+    Some(vec![FaultKind::OneWay { from, to }])
 }
 
-fn sick_host<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<What>> {
+fn sick_host<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
     let hosts = reader.stage.places.set_of_hosts(value, reader.findings);
     let fails = section.found("fails").map_or(Some(1.0), |found| share(&found, reader.findings));
-    Some(vec![What::SickHost { hosts: hosts?, fails: fails? }])
+    Some(vec![FaultKind::SickHost { hosts: hosts?, fails: fails? }])
 }
 
-fn liar<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<What>> {
+fn liar<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
     let hosts = reader.stage.places.set_of_hosts(value, reader.findings);
     let service = required(&reader.line, section, "service", reader.findings)?;
     let services = service_named(&service, reader.stage.places, reader.findings)?;
     let hosts = hosts?;
-    Some(services.into_iter().map(|service| What::Liar { hosts: hosts.clone(), service }).collect())
+    Some(services.into_iter().map(|service| FaultKind::Liar { hosts: hosts.clone(), service }).collect())
 }
 
-fn loss<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
-    Some(vec![What::Loss { share: share(value, reader.findings)? }])
+fn loss<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
+    Some(vec![FaultKind::Loss { share: share(value, reader.findings)? }])
 }
 
-fn duplicate<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
-    Some(vec![What::Duplicate { share: share(value, reader.findings)? }])
+fn duplicate<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
+    Some(vec![FaultKind::Duplicate { share: share(value, reader.findings)? }])
 }
 
-fn reorder<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
-    Some(vec![What::Reorder { share: share(value, reader.findings)? }])
+fn reorder<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
+    Some(vec![FaultKind::Reorder { share: share(value, reader.findings)? }])
 }
 
-fn delay<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
-    Some(vec![What::Delay { by: only(reader, value, "by")? }])
+fn delay<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
+    Some(vec![FaultKind::Delay { by: only(reader, value, "by")? }])
 }
 
-fn crash<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<What>> {
+fn crash<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
     let hosts = reader.stage.places.set_of_hosts(value, reader.findings);
     let after = section.found("restart_after").map(|found| duration(&found, reader.findings));
-    Some(vec![What::Crash { hosts: hosts?, restart_after: after.map_or(Some(None), |after| after.map(Some))? }])
+    Some(vec![FaultKind::Crash { hosts: hosts?, restart_after: after.map_or(Some(None), |after| after.map(Some))? }])
 }
 
-fn pause<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
-    Some(vec![What::Pause { hosts: reader.stage.places.set_of_hosts(value, reader.findings)? }])
+fn pause<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
+    Some(vec![FaultKind::Pause { hosts: reader.stage.places.set_of_hosts(value, reader.findings)? }])
 }
 
-fn gossip_dead<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
-    Some(vec![What::GossipDead { hosts: reader.stage.places.set_of_hosts(value, reader.findings)? }])
+fn gossip_dead<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
+    Some(vec![FaultKind::GossipDead { hosts: reader.stage.places.set_of_hosts(value, reader.findings)? }])
 }
 
-fn rolling_restart<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<What>> {
-    Some(vec![What::RollingRestart { every: only(reader, value, "every")? }])
+fn rolling_restart<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
+    Some(vec![FaultKind::RollingRestart { every: only(reader, value, "every")? }])
 }
 
 /// `{KEY: DURATION}`.

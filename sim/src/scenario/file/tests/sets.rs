@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{around, with};
-use crate::plan::What;
+use crate::plan::FaultKind;
 
 fn zoned() -> &'static str {
     "name: a\nduration: 9s\nzones: {east: 1, west: 1}\nservices:\n  a/10.0.0.5:80: {capacity: 1/s}\n"
@@ -26,7 +26,7 @@ fn any_key_can_be_set() {
     assert_eq!(scenario.services["pay"].capacity, 7.0);
     assert_eq!((scenario.services["mail"].capacity, scenario.services["mail"].queue), (3.0, 4));
     assert_eq!(scenario.callers[0].rate, 2.0);
-    assert_eq!(scenario.faults[0].what, What::Loss { share: 0.5 });
+    assert_eq!(scenario.faults[0].what, FaultKind::Loss { share: 0.5 });
     assert_eq!(scenario.faults[0].lasts, Some(Duration::from_secs(3)));
     assert_eq!((scenario.link.loss, scenario.expect["overshoot"]), (0.01, 1.5));
     assert_eq!(scenario.duration, Duration::from_secs(90));

@@ -7,7 +7,7 @@ use breaker_agent::config::Config;
 use breaker_agent::core::name::ServiceName;
 
 use super::{around, at_size, fault, good, what};
-use crate::plan::{Callers, Down, Endpoint, Link, Service, Warmup, What};
+use crate::plan::{Callers, Down, Endpoint, FaultKind, Link, Service, Warmup};
 
 fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -80,8 +80,8 @@ fn what_is_left_out_has_a_default() {
     let service = Service { capacity: 1.0, latency: millis(20), queue: 1_000, warmup: None };
     assert_eq!(scenario.services["pay"], service);
     assert!(scenario.callers.is_empty() && scenario.faults.is_empty() && scenario.expect.is_empty());
-    assert_eq!(what("service_down: pay"), What::ServiceDown { service: "pay".to_owned(), mode: Down::Refuse });
-    assert_eq!(what("sick_host: h1"), What::SickHost { hosts: vec![1], fails: 1.0 });
+    assert_eq!(what("service_down: pay"), FaultKind::ServiceDown { service: "pay".to_owned(), mode: Down::Refuse });
+    assert_eq!(what("sick_host: h1"), FaultKind::SickHost { hosts: vec![1], fails: 1.0 });
     assert_eq!(fault("at: 1s, loss: 1%").lasts, None);
 }
 
@@ -116,7 +116,7 @@ fn sizes_relative_to_the_demand_follow_it() {
 #[test]
 fn hosts_are_chosen_by_number_zone_count_or_share() {
     let chosen = |text: &str| match what(&format!("crash: {text}")) {
-        What::Crash { hosts, .. } => hosts,
+        FaultKind::Crash { hosts, .. } => hosts,
         other => panic!("{other:?}"),
     };
     assert_eq!(chosen("h1"), [1]);
@@ -127,14 +127,14 @@ fn hosts_are_chosen_by_number_zone_count_or_share() {
     assert_eq!(chosen("74%"), [2, 3], "rounded down");
     assert_eq!(chosen("100%"), [0, 1, 2, 3]);
     let zones = "name: a\nduration: 2s\nzones: {east: 2, west: 3}\nfaults: [{at: 1s, crash: west}]\n";
-    assert_eq!(good(zones).faults[0].what, What::Crash { hosts: vec![2, 3, 4], restart_after: None });
+    assert_eq!(good(zones).faults[0].what, FaultKind::Crash { hosts: vec![2, 3, 4], restart_after: None });
 }
 
 #[test]
 fn a_share_of_hosts_is_the_largest_number_not_above_it() {
     let text = "name: a\nduration: 2s\nhosts: 1\nfaults: [{at: 1s, crash: 29%}]\n";
     for (hosts, expected) in [(4, 1), (10, 2), (12, 3), (20, 5), (100, 29), (1_000, 290)] {
-        let What::Crash { hosts: chosen, .. } = &at_size(text, hosts).unwrap().faults[0].what else { panic!() };
+        let FaultKind::Crash { hosts: chosen, .. } = &at_size(text, hosts).unwrap().faults[0].what else { panic!() };
         assert_eq!(chosen.len(), expected, "{hosts}");
     }
 }
@@ -142,7 +142,7 @@ fn a_share_of_hosts_is_the_largest_number_not_above_it() {
 #[test]
 fn partitions_are_dealt_from_the_start_and_leave_nobody_out() {
     let groups = |text: &str| match what(&format!("partition: {text}")) {
-        What::Partition { groups } => groups,
+        FaultKind::Partition { groups } => groups,
         other => panic!("{other:?}"),
     };
     assert_eq!(groups("[50%, 50%]"), [hosts([0, 1]), hosts([2, 3])]);
@@ -151,9 +151,9 @@ fn partitions_are_dealt_from_the_start_and_leave_nobody_out() {
     assert_eq!(groups("[[h2], [50%], rest]"), [hosts([2]), hosts([0, 1]), hosts([3])]);
     let with_service = [vec![Endpoint::Host(0), Endpoint::Service("pay".to_owned())], hosts([1, 2, 3])];
     assert_eq!(groups("[[h0, pay], [h1..h3]]"), with_service);
-    let What::OneWay { from, to } = what("one_way: {from: 1, to: rest}") else { panic!() };
+    let FaultKind::OneWay { from, to } = what("one_way: {from: 1, to: rest}") else { panic!() };
     assert_eq!((from, to), (hosts([3]), hosts([0, 1, 2])));
-    let What::OneWay { from, to } = what("one_way: {from: 1, to: 1}") else { panic!() };
+    let FaultKind::OneWay { from, to } = what("one_way: {from: 1, to: 1}") else { panic!() };
     assert_eq!((from, to), (hosts([3]), hosts([2])));
 }
 
@@ -165,7 +165,7 @@ fn a_range_of_names_is_many_services_callers_and_faults() {
     let names: Vec<_> = scenario.services.keys().collect();
     assert_eq!(names, ["b-10", "b-11", "b-8", "b-9"]);
     assert_eq!(scenario.callers.len(), 4);
-    let down = |service: &str| What::ServiceDown { service: service.to_owned(), mode: Down::Refuse };
+    let down = |service: &str| FaultKind::ServiceDown { service: service.to_owned(), mode: Down::Refuse };
     let faults: Vec<_> = scenario.faults.into_iter().map(|fault| fault.what).collect();
     assert_eq!(faults, [down("b-9"), down("b-10")]);
 }

@@ -5,14 +5,14 @@ use super::*;
 /// Two hosts have failed calls, which is reason enough; host 0 has made so many good ones since. All at 10 s.
 fn good_calls(count: usize) -> Stand {
     let stand = stand(10, vec![]);
-    stand.until(10_000).call(1, "a", Fate::Failed).call(2, "a", Fate::Failed);
+    stand.until(10_000).call(1, "a", AttemptOutcome::Failed).call(2, "a", AttemptOutcome::Failed);
     calls_well(&stand, 0, "a", count);
     stand
 }
 
 fn calls_well(stand: &Stand, host: usize, service: &str, count: usize) {
     for _ in 0..count {
-        stand.call(host, service, Fate::Good);
+        stand.call(host, service, AttemptOutcome::Good);
     }
 }
 
@@ -40,7 +40,7 @@ fn s1_good_calls_count_from_when_the_agent_was_told_to_the_end_of_the_whole_buck
 fn s1_a_failed_call_of_its_own_is_a_reason_until_it_is_forgotten() {
     for (at, expected) in [(10_330, false), (10_331, true)] {
         let stand = good_calls(0);
-        stand.call(0, "a", Fate::Failed).until(10_250);
+        stand.call(0, "a", AttemptOutcome::Failed).until(10_250);
         calls_well(&stand, 0, "a", 3);
         stand.until(at).enters(0, "a", started(1));
         assert_eq!(breaks(&stand, "S1"), expected, "at {at} ms");
@@ -52,8 +52,8 @@ fn s1_what_a_host_saw_before_it_closed_or_started_is_forgotten() {
     for (since, expected) in [(9_770, true), (9_771, false)] {
         for closes in [true, false] {
             let stand = stand(10, vec![]);
-            stand.until(9_000).enters(0, "a", adopted(1)).lives(1, Lives::Crashed).until(since);
-            stand.closes(0, "a").lives(1, Lives::Started).until(10_000);
+            stand.until(9_000).enters(0, "a", adopted(1)).lives(1, HostChange::Crashed).until(since);
+            stand.closes(0, "a").lives(1, HostChange::Started).until(10_000);
             let host = usize::from(!closes);
             calls_well(&stand, host, "a", 3);
             stand.until(10_100).enters(host, "a", adopted(2));

@@ -4,10 +4,10 @@ use super::*;
 
 /// A service that dies at 10 s for 10 hosts, and so many calls of theirs that fail.
 fn dying(failed: usize) -> Stand {
-    let stand = stand(10, vec![fault(10, 20, down()), fault(10, 20, What::Loss { share: 0.3 })]);
+    let stand = stand(10, vec![fault(10, 20, down()), fault(10, 20, FaultKind::Loss { share: 0.3 })]);
     stand.until(10_000).fault(0, Turn::Begins);
     for call in 0..failed {
-        stand.call(call % 10, "a", Fate::Failed);
+        stand.call(call % 10, "a", AttemptOutcome::Failed);
     }
     stand
 }
@@ -49,8 +49,8 @@ fn l1_calls_that_fail_after_a_short_outage_were_on_their_way() {
 fn l1_judges_no_outage_that_something_else_clouds() {
     let clouds: [fn(&Stand) -> &Stand; 3] = [
         |stand| stand.fault(1, Turn::Begins),
-        |stand| stand.lives(9, Lives::Crashed),
-        |stand| stand.lives(9, Lives::Paused),
+        |stand| stand.lives(9, HostChange::Crashed),
+        |stand| stand.lives(9, HostChange::Paused),
     ];
     for cloud in clouds {
         let stand = dying(100);
@@ -66,7 +66,7 @@ fn l1_leaves_it_to_a_scenario_that_says_itself_how_many_may_fail() {
     let stand = Stand::of(&generous);
     stand.until(10_000).fault(0, Turn::Begins);
     for call in 0..100 {
-        stand.call(call % 10, "a", Fate::Failed);
+        stand.call(call % 10, "a", AttemptOutcome::Failed);
     }
     stand.until(20_000).fault(0, Turn::Ends);
     assert_eq!(stand.broken(), [""; 0]);
@@ -92,7 +92,7 @@ fn l2_nothing_is_asked_while_a_fault_is_in_force_or_nobody_calls() {
     let mut seldom = run(10, &["a"], vec![]);
     seldom.scenario.callers[0].rate = 1.0 / 60.0;
     let stand = Stand::of(&seldom);
-    stand.until(10_000).call(0, "a", Fate::Failed).changes(0, "a", StateKind::Open).until(300_000);
+    stand.until(10_000).call(0, "a", AttemptOutcome::Failed).changes(0, "a", StateKind::Open).until(300_000);
     assert!(!breaks(&stand, "L2"));
 }
 
@@ -106,7 +106,7 @@ fn l2_a_reopening_takes_its_time_only_if_a_call_had_failed() {
         for round in 1..10 {
             stand.until(10_000 + round * 4_000);
             for _ in 0..failed {
-                stand.call(1, "a", Fate::Failed);
+                stand.call(1, "a", AttemptOutcome::Failed);
             }
             stand.changes(0, "a", StateKind::HalfOpen).changes(0, "a", StateKind::Open);
         }
@@ -160,7 +160,7 @@ fn l5_after_a_heal_there_is_one_number() {
     let stand = stand(10, vec![fault(10, 20, partition(0..5, 5..10))]);
     stand.until(10_000).fault(0, Turn::Begins);
     for host in 5..10 {
-        stand.call(host, "a", Fate::Failed).enters(host, "a", started(if host < 8 { 1 } else { 2 }));
+        stand.call(host, "a", AttemptOutcome::Failed).enters(host, "a", started(if host < 8 { 1 } else { 2 }));
     }
     stand.until(20_000).fault(0, Turn::Ends).until(60_000);
     assert!(breaks(&stand, "L5"), "{:?}", stand.broken());
@@ -179,7 +179,7 @@ fn l5_hosts_on_their_way_to_one_number_have_the_time_they_need() {
 /// One of ten restarts while the others are in an opening; what happens then is up to the test.
 fn restarted(then: impl Fn(&Stand)) -> Vec<String> {
     let stand = opened(10, vec![fault(5, 100, down())]);
-    stand.fault(0, Turn::Begins).lives(0, Lives::Crashed).until(11_000).lives(0, Lives::Started).asks(0, "a");
+    stand.fault(0, Turn::Begins).lives(0, HostChange::Crashed).until(11_000).lives(0, HostChange::Started).asks(0, "a");
     then(&stand);
     stand.until(16_300).broken()
 }
@@ -193,7 +193,7 @@ fn l6_who_restarts_adopts_where_most_are() {
 
 #[test]
 fn l6_good_calls_and_the_others_leaving_excuse_it() {
-    assert_eq!(restarted(|stand| drop(stand.call(0, "a", Fate::Good).broken())), [""; 0]);
+    assert_eq!(restarted(|stand| drop(stand.call(0, "a", AttemptOutcome::Good).broken())), [""; 0]);
     let most_leave = |stand: &Stand| {
         for host in 1..6 {
             stand.closes(host, "a");
@@ -205,11 +205,11 @@ fn l6_good_calls_and_the_others_leaving_excuse_it() {
 /// One of ten is stopped for 30 s, while the others move on to another opening; when it follows, if ever.
 fn stopped(follows_at: Option<u64>) -> Vec<String> {
     let stand = opened(10, vec![fault(5, 100, down())]);
-    stand.fault(0, Turn::Begins).lives(0, Lives::Paused).until(40_000);
+    stand.fault(0, Turn::Begins).lives(0, HostChange::Paused).until(40_000);
     for host in 1..10 {
         stand.enters(host, "a", adopted(2));
     }
-    stand.lives(0, Lives::Resumed);
+    stand.lives(0, HostChange::Resumed);
     if let Some(at) = follows_at {
         stand.until(at).enters(0, "a", adopted(2));
     }
@@ -224,7 +224,7 @@ fn l7_who_was_stopped_takes_the_place_of_the_others() {
 
 /// One of twenty is sick from 20 s on; when it is told, if ever.
 fn sick(told_at: Option<u64>) -> Vec<String> {
-    let stand = stand(20, vec![fault(20, 60, What::SickHost { hosts: vec![3], fails: 1.0 })]);
+    let stand = stand(20, vec![fault(20, 60, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
     stand.until(20_000).fault(0, Turn::Begins);
     if let Some(at) = told_at {
         stand.until(at).say(3, HostNotice::Sick(true));
@@ -242,7 +242,7 @@ fn l8_a_sick_host_is_told_within_ten_seconds() {
 #[test]
 fn l8_a_cured_host_closes() {
     for (closes_at, expected) in [(42_000, &[] as &[&str]), (100_000, &["L8"])] {
-        let stand = stand(20, vec![fault(20, 40, What::SickHost { hosts: vec![3], fails: 1.0 })]);
+        let stand = stand(20, vec![fault(20, 40, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
         stand.until(20_000).fault(0, Turn::Begins).until(21_000).say(3, HostNotice::Sick(true));
         stand.changes(3, "a", StateKind::Open).until(40_000).fault(0, Turn::Ends);
         stand.until(closes_at).changes(3, "a", StateKind::HalfOpen).changes(3, "a", StateKind::Closed);
@@ -252,7 +252,7 @@ fn l8_a_cured_host_closes() {
 
 #[test]
 fn l8_expects_nothing_of_a_host_that_calls_little() {
-    let mut run = run(20, &["a", "b", "c"], vec![fault(20, 60, What::SickHost { hosts: vec![3], fails: 1.0 })]);
+    let mut run = run(20, &["a", "b", "c"], vec![fault(20, 60, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
     run.scenario.callers[0] = Callers { rate: 4.9, ..run.scenario.callers[0].clone() };
     let stand = Stand::of(&run);
     stand.until(20_000).fault(0, Turn::Begins).until(40_000);

@@ -24,7 +24,7 @@ fn s5_a_ramp_permits_its_share_and_what_was_saved_up() {
     for (calls, expected) in [(6, false), (7, true)] {
         let stand = ramping(2, 50);
         for _ in 0..calls {
-            stand.call(0, "a", Fate::Good);
+            stand.call(0, "a", AttemptOutcome::Good);
         }
         assert_eq!(breaks(&stand, "S5"), expected, "{calls} calls for as many questions, at a half");
     }
@@ -33,9 +33,9 @@ fn s5_a_ramp_permits_its_share_and_what_was_saved_up() {
 #[test]
 fn s5_a_new_life_knows_nothing_of_a_share() {
     let stand = ramping(2, 10);
-    stand.lives(0, Lives::Crashed).lives(0, Lives::Started);
+    stand.lives(0, HostChange::Crashed).lives(0, HostChange::Started);
     for _ in 0..20 {
-        stand.call(0, "a", Fate::Good);
+        stand.call(0, "a", AttemptOutcome::Good);
     }
     assert!(!breaks(&stand, "S5"));
 }

@@ -10,7 +10,7 @@ use crate::world::NetworkFacts;
 #[test]
 fn s1_an_opening_needs_as_many_failing_hosts_as_it_says() {
     let stand = stand(10, vec![]);
-    stand.until(80_000).call(0, "a", Fate::Failed).until(81_000).enters(0, "a", started(1));
+    stand.until(80_000).call(0, "a", AttemptOutcome::Failed).until(81_000).enters(0, "a", started(1));
     assert!(breaks(&stand, "S1"));
 }
 
@@ -18,7 +18,7 @@ fn s1_an_opening_needs_as_many_failing_hosts_as_it_says() {
 fn s1_failures_count_for_the_span_the_three_quarters_it_is_heard_late_and_three_seconds() {
     for (at, expected) in [(13_448, false), (13_449, true)] {
         let stand = stand(10, vec![]);
-        stand.until(10_000).call(0, "a", Fate::Failed).call(1, "a", Fate::Failed).until(at);
+        stand.until(10_000).call(0, "a", AttemptOutcome::Failed).call(1, "a", AttemptOutcome::Failed).until(at);
         stand.enters(2, "a", started(1));
         assert_eq!(breaks(&stand, "S1"), expected, "at {at} ms");
     }
@@ -41,7 +41,7 @@ fn s1_who_stands_open_by_itself_is_failing_and_who_joined_is_not() {
 
 #[test]
 fn s2_nobody_else_trips_for_a_few_sick_hosts() {
-    let sick = |hosts: usize| vec![fault(5, 60, What::SickHost { hosts: (0..hosts).collect(), fails: 1.0 })];
+    let sick = |hosts: usize| vec![fault(5, 60, FaultKind::SickHost { hosts: (0..hosts).collect(), fails: 1.0 })];
     for (count, expected) in [(2, true), (3, false)] {
         let stand = stand(10, sick(count));
         stand.until(5_000).fault(0, Turn::Begins).until(10_000).changes(0, "a", StateKind::Open);
@@ -54,7 +54,7 @@ fn s2_nobody_else_trips_for_a_few_sick_hosts() {
 #[test]
 fn s2_liars_count_as_the_sick_do_but_only_of_their_service() {
     for (service, expected) in [("a", false), ("b", true)] {
-        let what = What::Liar { hosts: vec![0, 1, 2], service: service.to_owned() };
+        let what = FaultKind::Liar { hosts: vec![0, 1, 2], service: service.to_owned() };
         let stand = stand(10, vec![fault(5, 60, what)]);
         stand.until(5_000).fault(0, Turn::Begins).until(10_000).changes(9, "a", StateKind::Open);
         assert_eq!(breaks(&stand, "S2"), expected);
@@ -63,7 +63,7 @@ fn s2_liars_count_as_the_sick_do_but_only_of_their_service() {
 
 #[test]
 fn s2_a_zone_has_a_quorum_of_its_own() {
-    let mut run = run(12, &["a"], vec![fault(5, 60, What::SickHost { hosts: vec![0, 1], fails: 1.0 })]);
+    let mut run = run(12, &["a"], vec![fault(5, 60, FaultKind::SickHost { hosts: vec![0, 1], fails: 1.0 })]);
     let zone = |name: &str, hosts| Zone { name: Some(name.to_owned()), hosts };
     run.scenario.zones = vec![zone("east", 4), zone("west", 8)];
     for (host, expected) in [(3, false), (4, true)] {
@@ -87,7 +87,7 @@ fn s2_whatever_was_wrong_explains_a_trip_for_as_long_as_it_is_remembered() {
 fn s4_a_life_accepts_no_more_than_reached_it() {
     for (accepted, expected) in [(1_000, true), (1_001, false)] {
         let stand = stand(2, vec![]);
-        let life = LifeFacts { delivered_distinct: 1_000, accepted, ..LifeFacts::default() };
+        let life = IncarnationFacts { delivered_distinct: 1_000, accepted, ..IncarnationFacts::default() };
         let network = NetworkFacts { lives: vec![life], ..NetworkFacts::default() };
         let findings = stand.world.finish(stand.now(), &network);
         assert_eq!(findings.invariants.iter().all(|it| it.held), expected);
@@ -99,9 +99,9 @@ fn s5_open_permits_nothing_on_any_level() {
     let stand = Stand::of(&run(3, &["a/x", "a/y"], vec![]));
     stand.until(80_000);
     for host in 0..3 {
-        stand.call(host, "a/x", Fate::Failed).enters(host, "a", started(1));
+        stand.call(host, "a/x", AttemptOutcome::Failed).enters(host, "a", started(1));
     }
-    stand.call(0, "a/y", Fate::Good);
+    stand.call(0, "a/y", AttemptOutcome::Good);
     assert!(breaks(&stand, "S5"));
 }
 
@@ -118,9 +118,9 @@ fn s5_a_change_between_question_and_answer_excuses_the_answer() {
 #[test]
 fn s5_half_open_permits_what_was_claimed() {
     let stand = opened(3, vec![]);
-    stand.until(12_000).half_opens(0, "a").probes(0, "a", 1).call(0, "a", Fate::Good);
+    stand.until(12_000).half_opens(0, "a").probes(0, "a", 1).call(0, "a", AttemptOutcome::Good);
     assert_eq!(stand.broken(), [""; 0]);
-    stand.call(0, "a", Fate::Good);
+    stand.call(0, "a", AttemptOutcome::Good);
     assert_eq!(stand.broken(), ["S5"]);
 }
 
@@ -177,7 +177,7 @@ fn s8_a_number_is_entered_once_and_started_above_all_heard() {
 #[test]
 fn s8_a_new_life_may_enter_what_the_former_one_left() {
     let stand = opened(3, vec![]);
-    stand.lives(0, Lives::Crashed).lives(0, Lives::Started).enters(0, "a", adopted(1));
+    stand.lives(0, HostChange::Crashed).lives(0, HostChange::Started).enters(0, "a", adopted(1));
     assert_eq!(stand.broken(), [""; 0]);
 }
 
@@ -211,11 +211,11 @@ fn s13_alerts_and_writes_keep_to_their_budgets_and_at_rest_there_are_no_alerts()
     ] {
         let stand = stand(2, vec![]);
         for _ in 0..fails {
-            stand.call(0, "a", Fate::Failed);
+            stand.call(0, "a", AttemptOutcome::Failed);
         }
         let spent = [1, 10, 11].into_iter().zip(alerts.into_iter().zip(values));
         let spent = spent.map(|(by, (alerts, values))| Spent { by: Duration::from_secs(by), alerts, values });
-        let life = LifeFacts { spent: spent.collect(), ..LifeFacts::default() };
+        let life = IncarnationFacts { spent: spent.collect(), ..IncarnationFacts::default() };
         let network = NetworkFacts { lives: vec![life], ..NetworkFacts::default() };
         let findings = stand.world.finish(stand.now(), &network);
         assert_eq!(findings.invariants.iter().all(|it| it.held), expected, "{alerts:?} sent, {values:?} written");

@@ -8,7 +8,7 @@ use breaker_agent::core::judgement::{Judgement, Scope};
 use crate::fabric::host_name;
 use crate::trace::{Event, Recorder};
 
-use super::{Lives, Turn};
+use super::{HostChange, Turn};
 
 pub(super) fn notice(recorder: &Recorder, at: Duration, host: &str, service: &str, notice: &Notice) {
     match notice {
@@ -35,9 +35,9 @@ fn words(notice: &ClusterNotice) -> (&'static str, u64, String) {
                 WayIn::Joined => "joined",
                 WayIn::Adopted => "adopted",
             };
-            let whose = if *on_hearsay { "on hearsay" } else { "with own evidence" };
+            let breaker_label = if *on_hearsay { "on hearsay" } else { "with own evidence" };
             let from = from.map(|from| format!(" from {from}")).unwrap_or_default();
-            ("entered", *number, format!("{how}{from} {whose}: {}", judgement(judged)))
+            ("entered", *number, format!("{how}{from} {breaker_label}: {}", judgement(judged)))
         }
         ClusterNotice::HalfOpen { number } => ("half_open", *number, String::from("-")),
         ClusterNotice::Probe { number, probe } => ("probe", *number, probe.to_string()),
@@ -71,14 +71,14 @@ pub(super) fn host(recorder: &Recorder, at: Duration, host: usize, notice: HostN
     recorder.record(at, &host_name(host), Event::Host { condition });
 }
 
-pub(super) fn lives(recorder: &Recorder, at: Duration, host: usize, lives: Lives) {
+pub(super) fn lives(recorder: &Recorder, at: Duration, host: usize, lives: HostChange) {
     let turn = match lives {
-        Lives::Started => "started",
-        Lives::Crashed => "crashed",
-        Lives::Paused => "paused",
-        Lives::Resumed => "resumed",
+        HostChange::Started => "started",
+        HostChange::Crashed => "crashed",
+        HostChange::Paused => "paused",
+        HostChange::Resumed => "resumed",
     };
-    recorder.record(at, &host_name(host), Event::Lives { turn });
+    recorder.record(at, &host_name(host), Event::HostChange { turn });
 }
 
 pub(super) fn fault(recorder: &Recorder, at: Duration, index: usize, turn: Turn) {

@@ -16,13 +16,13 @@ use super::roster::PathId;
 
 /// Where all agents stand.
 #[derive(Default)]
-pub(crate) struct Places {
-    hosts: BTreeMap<usize, HostPlace>,
+pub(crate) struct AgentStates {
+    hosts: BTreeMap<usize, AgentState>,
 }
 
 /// Where one agent stands.
 #[derive(Default)]
-pub(crate) struct HostPlace {
+pub(crate) struct AgentState {
     /// The life that was last seen.
     pub(crate) incarnation: u64,
     /// Since when it says it is deaf.
@@ -41,7 +41,7 @@ pub(crate) struct BreakerState {
     /// The number of that change.
     pub(crate) changes: u64,
     /// The opening it is in.
-    pub(crate) stay: Option<Stayed>,
+    pub(crate) stay: Option<OpeningStay>,
     /// When Open ends at the latest, as it was said.
     pub(crate) open_until: Duration,
     /// How long Open was said to last.
@@ -56,7 +56,7 @@ pub(crate) struct BreakerState {
 
 /// A stay in an opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Stayed {
+pub(crate) struct OpeningStay {
     pub(crate) number: u64,
     /// How far it has come.
     pub(crate) phase: Phase,
@@ -130,7 +130,7 @@ impl BreakerState {
                 if from.is_some() {
                     self.open_until = at + self.open_for;
                 }
-                self.stay = Some(Stayed { number, phase: Phase::Open, since: at, entered: at, on_hearsay });
+                self.stay = Some(OpeningStay { number, phase: Phase::Open, since: at, entered: at, on_hearsay });
             }
             ClusterNotice::HalfOpen { .. } => {
                 if let Some(stay) = &mut self.stay {
@@ -144,13 +144,13 @@ impl BreakerState {
     }
 }
 
-impl Places {
+impl AgentStates {
     /// A host's agent begins anew: it is in no opening and knows nothing.
     pub(crate) fn begin(&mut self, host: usize) {
-        self.hosts.insert(host, HostPlace::default());
+        self.hosts.insert(host, AgentState::default());
     }
 
-    pub(crate) fn host(&self, host: usize) -> Option<&HostPlace> {
+    pub(crate) fn host(&self, host: usize) -> Option<&AgentState> {
         self.hosts.get(&host)
     }
 
@@ -173,7 +173,7 @@ impl Places {
 
     /// All breakers of a host that were ever heard of.
     pub(crate) fn paths(&self, host: usize) -> impl Iterator<Item = (PathId, &BreakerState)> {
-        self.host(host).into_iter().flat_map(|host| &host.paths).map(|(path, place)| (*path, place))
+        self.host(host).into_iter().flat_map(|host| &host.paths).map(|(path, breaker)| (*path, breaker))
     }
 
     pub(crate) fn seen(&mut self, host: usize, incarnation: u64) {
@@ -181,20 +181,20 @@ impl Places {
     }
 
     pub(crate) fn notice(&mut self, at: Duration, host: usize, path: PathId, notice: &Notice) {
-        let place = self.hosts.entry(host).or_default().paths.entry(path).or_default();
+        let breaker = self.hosts.entry(host).or_default().paths.entry(path).or_default();
         match notice {
-            Notice::Changed(transition) => place.changed(at, transition),
-            Notice::Cluster(notice) => place.stepped(at, notice),
-            Notice::Share { share, .. } => place.share = Some((*share, at)),
+            Notice::Changed(transition) => breaker.changed(at, transition),
+            Notice::Cluster(notice) => breaker.stepped(at, notice),
+            Notice::Share { share, .. } => breaker.share = Some((*share, at)),
             Notice::Exceeded(_) => {}
         }
     }
 
     pub(crate) fn host_notice(&mut self, at: Duration, host: usize, notice: HostNotice) {
-        let place = self.hosts.entry(host).or_default();
+        let breaker = self.hosts.entry(host).or_default();
         match notice {
-            HostNotice::Deaf(deaf) => place.deaf_since = deaf.then_some(at),
-            HostNotice::Sick(sick) => place.sick_since = sick.then_some(at),
+            HostNotice::Deaf(deaf) => breaker.deaf_since = deaf.then_some(at),
+            HostNotice::Sick(sick) => breaker.sick_since = sick.then_some(at),
         }
     }
 }

@@ -7,22 +7,23 @@ use breaker_agent::core::breaker::state::StateKind;
 
 use crate::series::{BIN, Series, ServiceSeries};
 
-use super::facts::{Facts, Happening};
+use super::facts::{Facts, WorldEvent};
 use super::ledger::Bin;
-use super::truth::Life;
+use super::truth::HostStatus;
 
 /// The letters of all hosts as they changed.
-pub(super) struct Pictures {
+pub(super) struct HostStates {
     hosts: Vec<Vec<(Duration, char)>>,
 }
 
-impl Pictures {
+impl HostStates {
     pub(super) fn new(hosts: usize) -> Self {
         Self { hosts: vec![Vec::new(); hosts] }
     }
 
-    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &Happening<'_>) {
-        let (Happening::Notice { host, .. } | Happening::Host { host, .. } | Happening::Lives { host, .. }) = what
+    pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
+        let (WorldEvent::Notice { host, .. } | WorldEvent::Host { host, .. } | WorldEvent::HostChange { host, .. }) =
+            what
         else {
             return;
         };
@@ -49,14 +50,14 @@ impl Pictures {
 /// Of the breakers of a host the one furthest from Closed counts.
 fn letter(facts: &Facts, host: usize) -> char {
     match facts.truth.host(host).is {
-        Life::Down => return 'X',
-        Life::Paused => return 'P',
-        Life::Up => {}
+        HostStatus::Down => return 'X',
+        HostStatus::Paused => return 'P',
+        HostStatus::Up => {}
     }
-    if facts.places.host(host).is_some_and(|place| place.deaf_since.is_some()) {
+    if facts.agents.host(host).is_some_and(|place| place.deaf_since.is_some()) {
         return 'D';
     }
-    let letters = facts.places.paths(host).map(|(_, place)| match place.state {
+    let letters = facts.agents.paths(host).map(|(_, place)| match place.state {
         StateKind::Open | StateKind::ForcedOpen => (3, 'O'),
         StateKind::HalfOpen => (2, 'H'),
         StateKind::Ramping => (1, 'R'),
