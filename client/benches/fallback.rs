@@ -1,7 +1,7 @@
-//! Who is asked instead of a service that is down: three alternatives that fare differently every few minutes, asked in a fixed
-//! order, by what was learned, and by somebody who knows how each fares. An hour of ten calls a second, in virtual time.
+//! Compares ways to choose among three alternative services whose quality changes every few minutes: a fixed order, the
+//! learned ranking, and an oracle. It runs an hour of ten calls a second, in virtual time.
 //!
-//! None of them is dead: that is a breaker's affair.
+//! None of them is dead, because a breaker would handle that.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints")]
 
@@ -14,7 +14,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 
-/// How the alternatives fare in each phase: how many calls of a hundred succeed, and how many milliseconds they take.
+/// Each alternative's success rate in percent and latency in milliseconds, per phase.
 const PHASES: [[(u32, u64); 3]; 6] = [
     [(99, 20), (99, 40), (99, 80)],
     [(50, 300), (99, 40), (99, 80)],
@@ -52,7 +52,7 @@ enum Order {
 
 /// How long each answer took, with what was tried before, and how many had none.
 async fn hour(order: Order) -> (Vec<Duration>, u32) {
-    // Without an agent all calls go, and it asks nobody.
+    // Without an agent all calls go ahead.
     let client = Client::connect("/nonexistent/breakerd.sock");
     let main = client.service("main");
     let (fixed, best) = (main.with_fallback().or_services(&NAMES), main.with_fallback().or_best_of(&NAMES));

@@ -1,6 +1,6 @@
-//! The names of users and groups, as `/etc/passwd` and `/etc/group` have them: for sentences about who may open a socket.
+//! Looks up user and group names in `/etc/passwd` and `/etc/group`, for messages about who may open a socket.
 
-/// The name in the line whose third field is the number; the number itself where there is none.
+/// Returns the name on the line whose third field is `number`, or the number itself if there is no such line.
 #[must_use]
 pub fn name(file: &str, number: u32) -> String {
     let name = file.lines().find_map(|line| {

@@ -1,8 +1,7 @@
-//! May a call go ahead? The answer to that, as a future that is mostly ready at once.
+//! The future that acquires a permit. It is usually ready on the first poll.
 //!
-//! Written by hand, because it is on the path of every call: where the page decides, the compiler turns it into some loads
-//! and two stores in the caller's own code. What the agent answers comes in a box, so that the answer of the page has no need
-//! of a place in memory.
+//! It is written by hand because it is on the hot path: when the page decides, it compiles to a few loads and two
+//! stores in the caller's code. The agent's answer is boxed so that the page's answer can stay in registers.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -26,14 +25,14 @@ use crate::wire::{Delayed, Hold, Pick, Request, Response};
 /// Waits for a permit. It asks when it is first polled.
 ///
 /// # Errors
-/// [`Rejected`] if the call is refused. Without an agent's word it is not: then the permit says
-/// [`crate::Standing::Unguarded`] and why.
+/// [`Rejected`] if the call is refused. If no agent answers, the call goes ahead by default, and the permit is
+/// [`crate::Standing::Unguarded`].
 #[must_use = "nothing is asked before it is awaited"]
 pub struct Acquire<'s> {
     client: &'s Client,
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
-    /// Who picks the calls, where the page has said already that the agent is to be asked.
+    /// Which side samples the call. Set if the page was already read and deferred to the agent.
     decided: Option<Pick>,
     asking: Option<AgentExchange<'s>>,
 }
@@ -47,21 +46,21 @@ impl<'s> Acquire<'s> {
         Self { client, entry, options, decided: None, asking: None }
     }
 
-    /// A permit without asking.
+    /// Returns an unguarded permit without asking the agent.
     pub(crate) fn unguarded(self, why: &str) -> Permit<'s> {
         self.client.tally().unguarded.one();
         Permit::unguarded(self.client, self.entry, AskError::NoAgent(why.into()))
     }
 
-    /// The page has been asked, and a call is drawn only once.
+    /// Records that the page was already read, so that the call is not sampled twice.
     pub(crate) fn decided(self, pick: Pick) -> Self {
         Self { decided: Some(pick), ..self }
     }
 
-    /// The answer, if nobody need be asked for it; otherwise the question.
+    /// Returns the answer if the page can give it.
     ///
     /// # Errors
-    /// Itself.
+    /// Returns `self` if the agent must be asked.
     #[inline(always)]
     pub(crate) fn at_once(self) -> Result<AcquireResult<'s>, Self> {
         match self.entry.decide(self.options.measured_by) {
@@ -127,7 +126,7 @@ async fn ask<'s>(
     }
 }
 
-/// What becomes of a call about which the agent has said nothing.
+/// Applies the agent-loss policy to a call that the agent did not answer.
 fn without_answer<'s>(client: &'s Client, entry: &'s Arc<ServiceEntry>, why: AskError) -> AcquireResult<'s> {
     let (tally, now) = (client.tally(), Instant::now());
     if let AskError::Late(_) = why {
@@ -148,8 +147,8 @@ fn without_answer<'s>(client: &'s Client, entry: &'s Arc<ServiceEntry>, why: Ask
     }
 }
 
-/// Asks again for as long as the caller waits for a place on the host. Nobody tells when one is free; so it asks less and less
-/// often, and not in step with others.
+/// Retries while the host is at `max_concurrent` and the caller is willing to wait. The agent does not signal free
+/// capacity, so this polls with backoff and jitter.
 async fn exchange_until_free<'s>(
     client: &'s Client,
     entry: &'s Arc<ServiceEntry>,
@@ -197,7 +196,7 @@ async fn exchange<'s>(
         Response::Rejected(rejection) => Ok(Err(Rejected::by_agent(rejection))),
         Response::Delayed(Delayed { wait_us, answer: told }) => {
             let wait = Duration::from_micros(wait_us);
-            // Who stops waiting meanwhile gives the permit back, or has waited too long, as with any call.
+            // Built before the sleep, so that dropping the future cancels or abandons the permit as usual.
             let told = told.map(|permit| Permit::granted(client, entry, answer.connection, &permit, wait));
             sleep(wait).await;
             Ok(told.map_err(Rejected::by_agent))
@@ -206,7 +205,7 @@ async fn exchange<'s>(
     }
 }
 
-/// Between two questions for a place on the host: some calls are over in a millisecond, and the agent answers a thousand who
-/// wait for longer ones fifty times a second each.
+/// Bounds of the pause between polls for free capacity. Some calls end within a millisecond, and the agent can answer a
+/// thousand waiting callers fifty times a second each.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(20);

@@ -1,8 +1,7 @@
-//! Everything a client can ask that is not on a call's path: for operators, dashboards and the command line.
+//! Requests outside the call path, for operators, dashboards and the command line.
 //!
-//! Here the caller wants to know why there is no answer, so nothing fails open: every question returns the agent's answer
-//! or an [`AskError`]. Status is gathered over as many pages as there are; an agent whose pages do not move on, or never
-//! end, is told from one that has many.
+//! Nothing fails open here: every request returns the agent's answer or an [`AskError`]. Paged answers are fetched in
+//! full. Pagination that does not advance, or never ends, is a protocol error.
 
 use std::time::Duration;
 
@@ -22,9 +21,9 @@ pub struct Operation {
     pub service: String,
     /// What to do.
     pub action: Action,
-    /// How long it holds; without it, until another action.
+    /// How long the action applies; `None` means until the next action.
     pub lasting: Option<Duration>,
-    /// Why, for whoever looks later.
+    /// The reason, for the record.
     pub reason: Option<String>,
 }
 
@@ -39,7 +38,7 @@ pub enum Reach {
 }
 
 impl Client {
-    /// Would a call be allowed? Changes nothing.
+    /// Returns whether a call would be allowed, without changing any state.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -50,8 +49,8 @@ impl Client {
         }
     }
 
-    /// Asks for a permit that outlives the connection: within its lease any connection of this user may report it with
-    /// [`Client::report_detached`]. Until then it is out, also if this client ends.
+    /// Acquires a permit that outlives the connection and this client. Any connection of the same user can report it
+    /// with [`Client::report_detached`] until its lease expires.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -82,7 +81,7 @@ impl Client {
         self.receipt(Request::ReportBatch { entries: vec![entry] }).await
     }
 
-    /// The agent and one service; no service if the agent tracks none of that name.
+    /// Returns the status of the agent and of one service, if the agent tracks it.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -91,7 +90,7 @@ impl Client {
         self.page(request).await
     }
 
-    /// The agent and all its services, asked for page by page. The agent's figures are those of the first page.
+    /// Returns the status of the agent and all its services. The agent's own figures come from the first page.
     ///
     /// # Errors
     /// [`AskError`] if any page has no answer.
@@ -102,7 +101,7 @@ impl Client {
         while let Some(after) = all.next.take() {
             let page = ask(Some(after.clone())).await?;
             pages += 1;
-            // A page that does not move on would be asked for forever.
+            // A cursor that does not advance would loop forever.
             if page.next.as_ref().is_some_and(|next| *next <= after) || pages > PAGES_MAX {
                 return Err(AskError::protocol("its pages of status have no end"));
             }
@@ -112,10 +111,10 @@ impl Client {
         Ok(all)
     }
 
-    /// What people should know beside the figures of a status: of one service, or of all.
+    /// Returns the details that accompany the status, for one service or all.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] also from an agent that is too old to know.
+    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn details(&self, service: Option<&str>) -> Result<DetailsPage, AskError> {
         let mut all = DetailsPage::default();
         for _ in 0..PAGES_MAX {
@@ -126,7 +125,7 @@ impl Client {
             all.notices = page.notices;
             match page.next {
                 None => return Ok(all),
-                // A page that does not move on would be asked for forever.
+                // A cursor that does not advance would loop forever.
                 Some(next) if after.is_some_and(|after| next <= after) => break,
                 next => all.next = next,
             }
@@ -134,10 +133,10 @@ impl Client {
         Err(AskError::protocol("its pages of details have no end"))
     }
 
-    /// The proxies of all hosts, and what health checks say: of one service, or of those in trouble.
+    /// Returns the proxies of all hosts, and the health checks of one service or of all unhealthy ones.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] also from an agent that is too old to know.
+    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn mesh(&self, service: Option<&str>) -> Result<Mesh, AskError> {
         match self.ask(Request::Mesh { service: service.map(str::to_owned) }).await? {
             Response::Mesh(mesh) => Ok(mesh),
@@ -145,10 +144,10 @@ impl Client {
         }
     }
 
-    /// How long this host's calls take, and which services are slower than usual: of one service, or of all.
+    /// Returns this host's latencies and warnings, for one service or all.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] also from an agent that is too old to know.
+    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn latency(&self, service: Option<&str>) -> Result<Vec<ServiceLatency>, AskError> {
         let ask = |after| Request::Latency { service: service.map(str::to_owned), after, limit: PAGE_LIMIT };
         let read = |answer| match answer {
@@ -158,10 +157,10 @@ impl Client {
         self.all_pages(ask, read, "its pages of latencies have no end").await
     }
 
-    /// What is usual of services, which are slower than their policies say, and which are being deployed: one service, or all.
+    /// Returns baselines, exceeded latency limits and deploys in progress, for one service or all.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] also from an agent that is too old to know.
+    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn usual(&self, service: Option<&str>) -> Result<Vec<ServiceUsual>, AskError> {
         let ask = |after| Request::Usual { service: service.map(str::to_owned), after, limit: PAGE_LIMIT };
         let read = |answer| match answer {
@@ -171,10 +170,10 @@ impl Client {
         self.all_pages(ask, read, "its pages of what is usual have no end").await
     }
 
-    /// What each host says that has had trouble with a service, this one included, in order of name.
+    /// Returns the failure digests of all hosts that had problems with a service, including this one, sorted by name.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] also from an agent that is too old to know.
+    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn hosts(&self, service: &str) -> Result<Vec<PeerDigest>, AskError> {
         match self.ask(Request::Hosts { service: service.to_owned() }).await? {
             Response::Hosts(hosts) => Ok(hosts),
@@ -182,10 +181,10 @@ impl Client {
         }
     }
 
-    /// What has happened, the oldest first: to one service or to all, in the last while or in all that the agent remembers.
+    /// Returns past events, oldest first, optionally limited to one service and to the period `within`.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] also from an agent that is too old to remember.
+    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn events(&self, service: Option<&str>, within: Option<Duration>) -> Result<EventsPage, AskError> {
         let within_ms = within.map(|within| u64::try_from(within.as_millis()).unwrap_or(u64::MAX));
         let mut all = EventsPage { more: true, ..EventsPage::default() };
@@ -193,7 +192,7 @@ impl Client {
         while all.more {
             let request = Request::Events { service: service.map(str::to_owned), after, within_ms, limit: PAGE_LIMIT };
             let Response::Events(page) = self.ask(request).await? else { return Err(not_an_answer()) };
-            // A page that does not move on would be asked for forever.
+            // A cursor that does not advance would loop forever.
             if page.more && after.is_some_and(|after| page.upto <= after) {
                 return Err(AskError::protocol("its pages of events have no end"));
             }
@@ -204,7 +203,7 @@ impl Client {
         Ok(all)
     }
 
-    /// The cluster as the agent knows it.
+    /// Returns the cluster members that the agent knows.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -223,7 +222,7 @@ impl Client {
         self.operate_on(operation, Reach::Host).await
     }
 
-    /// Carries out an operator's action on this host or on all. Only for whom [`Client::operate`] is.
+    /// Carries out an operator's action on this host or on all. Needs the same rights as [`Client::operate`].
     ///
     /// # Errors
     /// [`AskError`] if there is no answer, or the agent did not do it.
@@ -240,10 +239,10 @@ impl Client {
         }
     }
 
-    /// Has the agent read its configuration again; what that changed. Only for whom [`Client::operate`] is.
+    /// Reloads the agent's configuration and returns what changed. Needs the same rights as [`Client::operate`].
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer, or the configuration is wrong; then the one before holds on.
+    /// [`AskError`] if there is no answer or the configuration is invalid. The previous one then stays in force.
     pub async fn reload(&self) -> Result<Reloaded, AskError> {
         match self.ask(Request::Reload).await? {
             Response::Reloaded(reloaded) => Ok(reloaded),
@@ -251,10 +250,10 @@ impl Client {
         }
     }
 
-    /// Says how much the agent logs from now on, in the words of `RUST_LOG`. Only for whom [`Client::operate`] is.
+    /// Sets the agent's log filter, in `RUST_LOG` syntax. Needs the same rights as [`Client::operate`].
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer, or the words make no sense.
+    /// [`AskError`] if there is no answer or the filter is invalid.
     pub async fn log(&self, filter: &str) -> Result<(), AskError> {
         match self.ask(Request::Log { filter: filter.to_owned() }).await? {
             Response::Done => Ok(()),
@@ -262,7 +261,7 @@ impl Client {
         }
     }
 
-    /// Which hosts have which keys of gossip. Only for whom [`Client::operate`] is.
+    /// Returns which hosts have which gossip keys. Needs the same rights as [`Client::operate`].
     ///
     /// # Errors
     /// [`AskError`] if there is no answer, or the agent gossips without keys.
@@ -270,16 +269,16 @@ impl Client {
         self.keys_page(Request::Keys).await
     }
 
-    /// Changes the keys of gossip in the whole cluster; which hosts have which when this one has followed. Only for whom
-    /// [`Client::operate`] is.
+    /// Changes the cluster's gossip keys, and returns each host's keys once this host has applied the change. Needs the
+    /// same rights as [`Client::operate`].
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer, or nothing was changed: without `force` also because hosts would be locked out.
+    /// [`AskError`] if there is no answer or nothing changed. A change that would lock hosts out needs `force`.
     pub async fn change_keys(&self, change: KeyChange, force: bool) -> Result<KeysPage, AskError> {
         self.keys_page(Request::ChangeKeys { change, force }).await
     }
 
-    /// Says which fallbacks were tried: for programs that fall back by other means than this library's.
+    /// Reports fallback attempts, for programs that implement their own fallbacks.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -290,7 +289,7 @@ impl Client {
         }
     }
 
-    /// What a service, or all of them, have been through in the last five weeks: on all hosts together, or on this one.
+    /// Returns the last five weeks of history of one service or all, for the cluster or this host.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -302,10 +301,10 @@ impl Client {
         }
     }
 
-    /// The last times that calls to a service, or to any, were refused: on all hosts together, or on this one.
+    /// Returns the latest periods in which one service or any was refused, for the cluster or this host.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] also from an agent that is too old to know.
+    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn incidents(&self, service: Option<&str>, reach: Reach) -> Result<IncidentsPage, AskError> {
         let request = Request::Incidents { service: service.map(str::to_owned), cluster: reach == Reach::Cluster };
         match self.ask(request).await? {
@@ -314,8 +313,8 @@ impl Client {
         }
     }
 
-    /// Has calls fail on purpose, to see what the breakers do: it is the first of what is told. Only for whom [`Client::operate`]
-    /// is, and where the configuration allows it.
+    /// Starts a drill, which fails calls on purpose. The new drill is first in the returned list. The configuration
+    /// must allow drills. Needs the same rights as [`Client::operate`].
     ///
     /// # Errors
     /// [`AskError`] if there is no answer, or no drill has begun.
@@ -323,7 +322,7 @@ impl Client {
         self.drills_page(Request::Drill { service: service.to_owned(), faults }).await
     }
 
-    /// Ends the drill that is going on, on all hosts. Only for whom [`Client::operate`] is.
+    /// Ends the running drill on all hosts. Needs the same rights as [`Client::operate`].
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
@@ -331,16 +330,16 @@ impl Client {
         self.drills_page(Request::EndDrill).await
     }
 
-    /// The last drills, the newest first.
+    /// Returns recent drills, newest first.
     ///
     /// # Errors
-    /// [`AskError`] if there is no answer; [`AskError::Protocol`] also from an agent that is too old to know.
+    /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn drills(&self) -> Result<Vec<DrillReport>, AskError> {
         self.drills_page(Request::Drills).await
     }
 
-    /// Everything that happens from now on, on a connection of its own: dropping the [`Watch`] ends it, and a slow
-    /// watcher is in nobody's way.
+    /// Streams all future events until the [`Watch`] is dropped. It uses a separate connection, so a slow reader delays
+    /// nothing else.
     ///
     /// # Errors
     /// [`AskError`] if the watch cannot begin.
@@ -350,8 +349,7 @@ impl Client {
         began.unwrap_or(Err(AskError::Late(deadline)))
     }
 
-    /// All services of an answer that comes in pages; `endless` is what to say of pages that do not move on, and would be asked for
-    /// forever.
+    /// Collects the services of a paged answer. `endless` is the error message for a cursor that does not advance.
     async fn all_pages<T>(
         &self,
         ask: impl Fn(Option<String>) -> Request,
@@ -406,5 +404,5 @@ fn not_an_answer() -> AskError {
 /// Services asked for at a time; with the longest names and reasons some 130 fit in a frame.
 const PAGE_LIMIT: u32 = 100;
 
-/// Most pages of one status: a hundred times what an agent tracks by default.
+/// Page limit for one status: a hundred times what an agent tracks by default.
 const PAGES_MAX: u32 = 10_000;

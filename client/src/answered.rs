@@ -1,16 +1,16 @@
-//! Telling a caller who gave up from one who had his answer.
+//! Distinguishes abandoned calls from hedged ones.
 //!
-//! A call that its caller drops may say that the service hangs. It says nothing where the caller had hardly begun, or had
-//! *hedged*: sent the same question again, taken the answer that came first, and dropped the other. Nobody tells us which
-//! calls belong together. But the one that is dropped began earlier, and is dropped at once when the later one is answered.
-//! Each answer stands for one dropped call, so that a busy service does not excuse all that hang.
+//! A dropped call may mean that the service hangs. It means nothing if the call had barely started or was *hedged*: the
+//! caller sent the request twice, took the first response and dropped the other call. The library cannot see which
+//! calls belong together, but the loser started earlier and is dropped right after the later call is answered. Each
+//! response excuses only one dropped call, so that a busy service cannot hide calls that hang.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The last answer of a service that was timed.
+/// Remembers a service's latest timed response.
 #[derive(Debug, Default)]
 pub(crate) struct HedgeDetector(Mutex<Option<TimedResponse>>);
 
@@ -21,13 +21,13 @@ struct TimedResponse {
 }
 
 impl HedgeDetector {
-    /// A call was answered that took so long.
+    /// Records a response and its latency.
     pub(crate) fn note(&self, now: Instant, took: Duration) {
         let answer = now.checked_sub(took).map(|began| TimedResponse { began, came: now });
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = answer;
     }
 
-    /// Whether a call that is dropped after so long was given up. Otherwise it says nothing about the service.
+    /// Returns whether a call dropped after `took` was abandoned. If not, it says nothing about the service.
     pub(crate) fn was_abandoned(&self, now: Instant, took: Duration) -> bool {
         if took < ABANDONED_MIN {
             return false;
@@ -41,11 +41,11 @@ impl HedgeDetector {
     }
 }
 
-/// A call that is dropped so soon did not happen: nobody gives a service less time.
+/// A call dropped sooner than this counts as cancelled: no real timeout is this short.
 const ABANDONED_MIN: Duration = Duration::from_millis(5);
 
-/// From an answer to the end of the call it stands for: many times what dropping a future or aborting a task takes, and
-/// little beside the pause between calls.
+/// How soon after a response the hedged call must be dropped. Much longer than dropping a future or aborting a task
+/// takes, but short compared with the gap between calls.
 const HEDGE_WINDOW: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

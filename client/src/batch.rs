@@ -1,4 +1,4 @@
-//! Cutting a long list of outcomes into messages that fit.
+//! Splits a long list of outcomes into messages that fit in a frame.
 //!
 //! An application that reports now and then may hand over any number of entries, while a frame holds 64 KiB and a message
 //! 4,096 entries, a million successes and 16,384 other calls. Sizes are estimated from above instead of encoding twice: a
@@ -6,8 +6,8 @@
 
 use crate::wire::{BATCH_MAX, BatchEntry, FRAME_MAX, REPEAT_MAX, SUCCESSES_MAX};
 
-/// The entries in messages that each fit in a frame and stand for as many calls as they may, in order.
-/// An entry that is too long or stands for too many calls by itself makes a message of its own, which is refused.
+/// Splits the entries, in order, into messages within the size and call limits. An entry that exceeds a limit by itself
+/// gets its own message, which is refused.
 pub(crate) fn messages(entries: Vec<BatchEntry>) -> Vec<Vec<BatchEntry>> {
     let mut messages: Vec<Vec<BatchEntry>> = Vec::new();
     let (mut room, mut good_left, mut others_left) = (0, 0, 0);
@@ -33,8 +33,8 @@ pub(crate) fn messages(entries: Vec<BatchEntry>) -> Vec<Vec<BatchEntry>> {
     messages
 }
 
-/// Most bytes an entry can take: its words, and the widest form of everything else (two lengths of up to 9 bytes, a
-/// duration of 9, a count of 5, four tags).
+/// Returns an upper bound on an entry's encoded size: its strings, plus two lengths of up to 9 bytes, a duration of 9,
+/// a count of 5 and four tags.
 fn size_max(entry: &BatchEntry) -> usize {
     let kind = entry.call.kind.as_ref().map_or(0, String::len);
     entry.service.len().saturating_add(kind).saturating_add(ENTRY_OVERHEAD)
@@ -42,7 +42,7 @@ fn size_max(entry: &BatchEntry) -> usize {
 
 const ENTRY_OVERHEAD: usize = 36;
 
-/// What a frame leaves for entries: less the id, the request's tag, and the number of entries.
+/// Bytes left for entries in a frame after the id, the request's tag and the entry count.
 const MESSAGE_MAX: usize = FRAME_MAX - 16;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The same for threads without tokio.
+//! A blocking client for threads without tokio.
 //!
-//! What the page decides is decided in the calling thread; the rest is done by a thread of the client's own, which all its
-//! handles share and which ends with the last of them, when all reports are told. After a `fork` that thread is the parent's:
-//! the child needs a client of its own, and calls through the old one go unguarded where the agent would have to be asked.
+//! The calling thread reads decisions from the page. A background thread, shared by all handles, does the rest. It ends
+//! once the last handle is dropped and all reports are sent. The thread does not survive a `fork`, so the child needs
+//! its own client: calls through the inherited one go unguarded whenever they would need the agent.
 
 use std::convert::Infallible;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -23,7 +23,7 @@ use crate::wire::{CallReport, Outcome};
 /// A handle to the agent of this host.
 #[derive(Clone, Debug)]
 pub struct Client {
-    // Gone before the thread is waited for, which ends when nobody can ask it.
+    // Dropped before `thread`, which ends only when no client is left.
     client: crate::Client,
     thread: Arc<Thread>,
 }
@@ -35,12 +35,12 @@ pub struct Service {
     thread: Arc<Thread>,
 }
 
-/// The thread that does what the page does not decide. The last handle waits for what it has to tell: a program that ends
-/// with a failed call would else never tell it.
+/// The background thread. Dropping the last handle waits for pending reports; otherwise a program that exits after a
+/// failed call would never report it.
 #[derive(Debug)]
 struct Thread {
     runtime: Handle,
-    /// Nothing is said there but that it has ended.
+    /// Disconnects when the thread ends.
     ended: Mutex<Receiver<Infallible>>,
     process: u32,
 }
@@ -56,26 +56,26 @@ impl Drop for Thread {
         if !self.is_of_another_process()
             && let Ok(ended) = self.ended.get_mut()
         {
-            // It disconnects; or an owned permit is still about, or the agent does not listen.
+            // Times out if an owned permit is still alive or the agent does not respond.
             let _ = ended.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 }
 
 impl Client {
-    /// A client of the agent in one of the default places (see [`crate::socket_path`]).
+    /// Creates a client that looks for the agent in the default locations (see [`crate::socket_path`]).
     ///
     /// # Errors
-    /// If the system has no thread for it.
+    /// If the background thread cannot be started.
     pub fn connect_default() -> std::io::Result<Self> {
         let environment = crate::socket_path::Environment::of_process();
         Self::connect_with(Connector::default_places(&environment), &Options::default())
     }
 
-    /// A client with its own way to connect and its own options.
+    /// Creates a client with a custom connector and options.
     ///
     /// # Errors
-    /// If the system has no thread for it.
+    /// If the background thread cannot be started.
     pub fn connect_with(connector: Connector, options: &Options) -> std::io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
@@ -89,17 +89,17 @@ impl Client {
         Ok(Self { client, thread: Arc::new(thread) })
     }
 
-    /// A handle for the calls to one service.
+    /// Returns a handle for the calls to one service.
     #[must_use]
     pub fn service(&self, path: impl AsRef<str>) -> Service {
         Service { service: self.client.service(path), thread: Arc::clone(&self.thread) }
     }
 
-    /// Waits until the agent has taken all calls reported so far, 100 ms at most. Dropping the last handle does the same; a client
-    /// in a `static` is never dropped, and a program that ends by `std::process::exit` drops nothing.
+    /// Waits up to 100 ms until the agent has received all reports so far. Dropping the last handle does the same, but
+    /// a client in a `static` is never dropped, and `std::process::exit` drops nothing.
     ///
     /// # Errors
-    /// Why the agent may not have heard of all.
+    /// [`AskError`] if some reports may not have reached the agent.
     pub fn flush(&self) -> Result<(), AskError> {
         if self.thread.is_of_another_process() {
             return Err(AskError::NoAgent(FORKED.into()));
@@ -107,7 +107,7 @@ impl Client {
         self.thread.runtime.block_on(self.client.flush())
     }
 
-    /// The client itself, for everything that is not on a call's path.
+    /// Returns the async client, for requests outside the call path.
     #[must_use]
     pub fn client(&self) -> &crate::Client {
         &self.client
@@ -115,19 +115,20 @@ impl Client {
 }
 
 impl Service {
-    /// May a call go ahead? Without an agent's word it may. Waits for the agent at most as long as the client's deadline.
+    /// Acquires a permit, blocking for at most the client's deadline. By default the call goes ahead if no agent
+    /// answers.
     ///
     /// # Errors
     /// [`Rejected`] if the call is refused.
     ///
     /// # Panics
-    /// Within a task of tokio, which must not wait like this: use [`crate::Service`] there.
+    /// Inside a tokio task, which must not block. Use [`crate::Service`] there.
     #[inline]
     pub fn acquire(&self) -> Result<Permit<'_>, Rejected> {
         self.acquire_with(AcquireOptions::default())
     }
 
-    /// The same, with options for this call.
+    /// Like [`Self::acquire`], with options for this call.
     ///
     /// # Errors
     /// [`Rejected`] if the call is refused.
@@ -136,19 +137,19 @@ impl Service {
         let acquire: Acquire<'_> = self.service.acquire_with(options);
         match acquire.at_once() {
             Ok(Ok(permit)) => Ok(permit),
-            // Nobody here would notice that the page is no longer kept.
+            // After a fork no thread would notice that the page is stale.
             Ok(Err(_)) if self.thread.is_of_another_process() => {
                 Ok(self.service.acquire_with(options).unguarded(FORKED))
             }
             Ok(refused) => refused,
-            // Nobody would end the wait.
+            // After a fork no thread would end the wait.
             Err(acquire) if self.thread.is_of_another_process() => Ok(acquire.unguarded(FORKED)),
             Err(acquire) => self.thread.runtime.block_on(acquire),
         }
     }
 
-    /// Asks, runs `call`, and reports as `classify` says, with the time it took. Nothing can stop a call that runs in this
-    /// thread; one that took longer than the policy gives it is reported as a timeout.
+    /// Acquires a permit, runs `call`, and reports the result of `classify` with the latency. A blocking call cannot be
+    /// interrupted; if it exceeds the policy's timeout, it is reported as a timeout afterwards.
     ///
     /// # Errors
     /// [`CallError`] says whether the call was refused or failed.
@@ -169,7 +170,7 @@ impl Service {
         ended.map_err(CallError::Failed)
     }
 
-    /// Its path.
+    /// Returns the service's path.
     #[must_use]
     pub fn path(&self) -> &str {
         self.service.path()

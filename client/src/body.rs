@@ -1,9 +1,9 @@
-//! Answers whose calls end with their bodies.
+//! Response bodies that report their call when they end.
 //!
-//! A server that dies in the middle of its answer has sent a good status before, and gRPC says only behind the body how a call
-//! went. So a call that began well is over when its body has been read or has broken off. A reader who stops early had what he
-//! wanted, unless he was waiting for more: then he has given up. Only where silence is nothing unusual, as with a stream of
-//! events, it says nothing.
+//! A server that dies mid-response has already sent a good status, and gRPC sends its status in the trailers. So a call
+//! that starts well ends when its body is read or breaks off. Dropping the body early is a success, unless the reader
+//! was waiting for more: then the call was abandoned. That does not apply where silence is normal, as in an event
+//! stream.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -20,23 +20,23 @@ use crate::permit::HeldPermit;
 use crate::wire::{CallReport, Outcome};
 
 pin_project! {
-    /// The body of a guarded answer: the same, but the call is over when it is.
+    /// Wraps a response body and reports the call when the body ends.
     #[derive(Debug)]
     pub struct GuardedBody<B> {
         #[pin]
         body: B,
-        // Nothing if the call was over with the headers.
+        // `None` if the call ended with the headers.
         call: Option<StreamingCall>,
     }
 }
 
-/// A call that goes well so far.
+/// A call that has succeeded so far.
 #[derive(Debug)]
 struct StreamingCall {
-    /// Nothing once it has ended.
+    /// `None` once the call has ended.
     held: Option<HeldPermit>,
     content: BodyKind,
-    /// Whether something of the body has come.
+    /// Whether any of the body has arrived.
     has_begun: bool,
     /// Since when the reader has been waiting for more.
     waiting: Option<Instant>,
@@ -44,18 +44,18 @@ struct StreamingCall {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BodyKind {
-    /// Its end is not far.
+    /// An ordinary body, expected to end soon.
     Plain,
-    /// One message or a stream of them, and then how the call went.
+    /// One or more messages, followed by the status.
     Grpc,
-    /// Something now and then, for as long as somebody listens.
+    /// An open-ended stream of server-sent events.
     Events,
 }
 
-/// Hands on an answer of which the headers say this, and reports its call at the end.
+/// Wraps a response so that its call is reported when the body ends. `said` is the outcome according to the headers.
 pub(crate) fn guard<B>(answer: Response<B>, said: CallReport, held: HeldPermit) -> Response<GuardedBody<B>> {
     let headers = answer.headers();
-    // What is bad already gets no better, and a gRPC status in the headers is the last word.
+    // A failure is final, and so is a gRPC status in the headers.
     let is_over = said.outcome != Outcome::Success || grpc_status(headers).is_some();
     let content = BodyKind::of(headers);
     let call = if is_over {
@@ -68,7 +68,7 @@ pub(crate) fn guard<B>(answer: Response<B>, said: CallReport, held: HeldPermit) 
 }
 
 impl<B> GuardedBody<B> {
-    /// The body itself. The call is over, as if nobody read on.
+    /// Returns the inner body. The call ends as if the body had been dropped.
     pub fn into_inner(self) -> B {
         self.body
     }
@@ -82,14 +82,14 @@ impl<B> std::ops::Deref for GuardedBody<B> {
     }
 }
 
-/// Of no call.
+/// The default body belongs to no call.
 impl<B: Default> Default for GuardedBody<B> {
     fn default() -> Self {
         Self { body: B::default(), call: None }
     }
 }
 
-/// The same bytes; the call is that of the original.
+/// Clones the body only; the original still reports the call.
 impl<B: Clone> Clone for GuardedBody<B> {
     fn clone(&self) -> Self {
         Self { body: self.body.clone(), call: None }
@@ -112,7 +112,7 @@ impl<B: Body> Body for GuardedBody<B> {
             Poll::Ready(None) => Some(call.at_end(None)),
             Poll::Ready(Some(Err(_))) => Some(CallReport::failure(BROKEN_OFF)),
             Poll::Ready(Some(Ok(frame))) if frame.is_trailers() => Some(call.at_end(frame.trailers_ref())),
-            // Who knows that nothing more comes need not ask for it.
+            // A reader that sees the end of the stream may not poll again.
             Poll::Ready(Some(Ok(_))) if call.content != BodyKind::Grpc && this.body.is_end_stream() => {
                 Some(call.at_end(None))
             }
@@ -146,7 +146,7 @@ impl BodyKind {
 }
 
 impl StreamingCall {
-    /// What a body says that was read to its end.
+    /// Returns the outcome of a body that was read to its end.
     fn at_end(&self, trailers: Option<&HeaderMap>) -> CallReport {
         match trailers.and_then(grpc_status) {
             Some(code) => grpc_answer(code),
@@ -161,7 +161,7 @@ impl StreamingCall {
         }
     }
 
-    /// For how long the reader has waited in vain, where something should have come.
+    /// Returns how long the reader has been waiting, if data was expected.
     fn hung_for(&self) -> Option<Duration> {
         let is_expected = match self.content {
             BodyKind::Plain => true,
@@ -181,8 +181,8 @@ impl Drop for StreamingCall {
     }
 }
 
-/// The kind of failure of an answer that stops in the middle.
+/// The failure kind of a truncated response.
 const BROKEN_OFF: &str = "connection_closed";
 
-/// gRPC's status of a call whose server did not say how it went.
+/// The gRPC status assumed when the server sent none.
 const UNKNOWN: u16 = 2;

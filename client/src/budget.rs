@@ -1,8 +1,8 @@
-//! How often the calls to one service may be tried again: for a tenth of them, and a few times more at the beginning.
+//! The retry budget of one service: a tenth of its calls, plus a small initial allowance.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What a service may be asked again, in thousandths of an attempt.
+/// The retries left, in thousandths of an attempt.
 #[derive(Debug)]
 pub(crate) struct RetryBudget(AtomicU64);
 
@@ -13,14 +13,14 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
-    /// A call is made: a tenth of an attempt is saved for another.
+    /// Credits a tenth of a retry for one call.
     pub(crate) fn earn(&self) {
         let more = |left: u64| (left < BUDGET_MAX).then(|| (left + EARNED).min(BUDGET_MAX));
-        // Full is as good as more.
+        // Fails only if the budget is already full.
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).ok();
     }
 
-    /// Whether one more attempt is paid for.
+    /// Spends one retry, and returns whether the budget covered it.
     pub(crate) fn spend(&self) -> bool {
         self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(ATTEMPT)).is_ok()
     }
@@ -44,7 +44,7 @@ mod tests {
             budget.earn();
             budget.spend()
         });
-        // The budget is full at the first call, which so saves nothing.
+        // The budget starts full, so the first call earns nothing.
         assert_eq!(spent.count(), 10 + 99);
         assert!(!budget.spend());
     }

@@ -1,8 +1,8 @@
-//! At most so many calls at a time from this process: one slow service must not take all of an application's threads,
-//! connections and memory with it.
+//! Limits the concurrent calls of this process, so that one slow service cannot use up the application's threads,
+//! connections and memory.
 //!
-//! For the whole host there is `max_concurrent` in the agent's configuration. Here as there one more call is refused, and that
-//! says nothing about the service: it is counted nowhere.
+//! The host-wide limit is `max_concurrent` in the agent's configuration. Under either limit, an excess call is refused
+//! and does not count against the service.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::permit::Permit;
 use crate::service::Service;
 use crate::wire::CallReport;
 
-/// The calls to one service, at most so many at a time. Clones share the places.
+/// A service with a limit on concurrent calls. Clones share the limit.
 #[derive(Clone, Debug)]
 pub struct Bulkhead {
     service: Service,
@@ -26,21 +26,21 @@ pub struct Bulkhead {
     wait: Duration,
 }
 
-/// The receipts for a call that has a place.
+/// A call that both the bulkhead and the breaker admitted.
 #[derive(Debug)]
 pub struct Placed<'s> {
-    /// To report with.
+    /// The permit for reporting the outcome.
     pub permit: Permit<'s>,
-    /// To be kept until the call has ended.
+    /// Keep this until the call has ended.
     pub place: BulkheadSlot,
 }
 
-/// A place; dropped, it is free again.
+/// A slot in a [`Bulkhead`], released on drop. Also exported as `Place`.
 #[derive(Debug)]
 pub struct BulkheadSlot(#[expect(dead_code, reason = "held, not read")] OwnedSemaphorePermit);
 
 impl Service {
-    /// The same service with at most `most` calls at a time; who finds no place waits for at most `wait`.
+    /// Limits this service to `most` concurrent calls. A call waits up to `wait` for a free slot.
     #[must_use]
     pub fn at_most(&self, most: u32, wait: Duration) -> Bulkhead {
         let slots = Arc::new(Semaphore::new(usize::try_from(most).unwrap_or(Semaphore::MAX_PERMITS)));
@@ -49,16 +49,16 @@ impl Service {
 }
 
 impl Bulkhead {
-    /// The service behind it.
+    /// Returns the underlying service.
     #[must_use]
     pub fn service(&self) -> &Service {
         &self.service
     }
 
-    /// A place, then a permit: who waits for a place holds none of the breaker's probes.
+    /// Acquires a slot and then a permit, so that a waiting call holds none of the breaker's probes.
     ///
     /// # Errors
-    /// [`Rejected`] if there was no place in time, or the breaker refuses.
+    /// [`Rejected`] if no slot became free in time, or the breaker refuses.
     pub async fn acquire(&self) -> Result<Placed<'_>, Rejected> {
         let place = match Arc::clone(&self.slots).try_acquire_owned() {
             Ok(place) => place,

@@ -1,8 +1,8 @@
-//! What the answer of an HTTP or gRPC service says about its health.
+//! Classifies HTTP and gRPC responses as outcomes.
 //!
-//! Server errors speak against a service, and so does 429, softly: it is there and wants less. What else the caller did wrong
-//! says nothing about it. The status of a gRPC call goes before that of HTTP. It comes with the headers if the call fails at
-//! once, else behind the body (see `body`).
+//! Server errors count as failures. 429 counts as throttled: the service is up but wants less load. Other client errors
+//! are ignored. A gRPC status takes precedence over the HTTP status. It arrives in the headers if the call fails at
+//! once, and otherwise in the trailers (see `body`).
 
 use std::borrow::Cow;
 use std::error::Error;
@@ -16,7 +16,7 @@ use crate::wire::{CallReport, Outcome};
 /// Names the service that a request is for: its host, its route, a header.
 pub type KeyOf<R> = Arc<dyn for<'r> Fn(&'r R) -> Cow<'r, str> + Send + Sync>;
 
-/// The host of an address, with the port where it has one: a name and a password before it are nobody's business.
+/// Returns the host and optional port of an authority, without the user name and password.
 #[cfg(any(feature = "reqwest", feature = "tower", test))]
 pub(crate) fn host_of(authority: &str) -> &str {
     match authority.rsplit_once('@').map_or(authority, |(_, host)| host) {
@@ -25,11 +25,11 @@ pub(crate) fn host_of(authority: &str) -> &str {
     }
 }
 
-/// Whom a request is for: its host, or the gRPC service. Clients made by tonic name no host, since their channel has one.
+/// Returns the request's host, or else its gRPC service: tonic clients leave the host to their channel.
 #[cfg(feature = "tower")]
 pub(crate) fn service_of<B>(request: &http::Request<B>) -> &str {
     let authority = request.uri().authority().map_or("", http::uri::Authority::as_str);
-    // `/package.Service/Method`, perhaps with something before it.
+    // `/package.Service/Method`, possibly with a prefix.
     let grpc = || request.uri().path().rsplit('/').nth(1).filter(|service| !service.is_empty());
     match authority {
         "" if is_grpc(request.headers()) => grpc().unwrap_or(host_of(authority)),
@@ -37,28 +37,28 @@ pub(crate) fn service_of<B>(request: &http::Request<B>) -> &str {
     }
 }
 
-/// Whether the message is one of gRPC.
+/// Returns whether the content type is gRPC.
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     headers.get(http::header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// The status of a gRPC call, if it is here.
+/// Returns the gRPC status, if present.
 pub(crate) fn grpc_status(headers: &HeaderMap) -> Option<u16> {
     headers.get("grpc-status")?.to_str().ok()?.parse().ok()
 }
 
-/// What a call's error says. `How` tells apart the ways in which types do so, and is always found by the compiler.
+/// Classifies a call's error. `How` keeps the implementations from overlapping; the compiler always infers it.
 pub trait Judged<How> {
-    /// How the call went.
+    /// Returns the outcome to report.
     fn judge(&self) -> CallReport;
 }
 
-/// By what an error was made of.
+/// Marks errors that are classified by their chain of sources.
 #[derive(Debug)]
 pub enum BySources {}
 
-/// By that there is one.
+/// Marks error types that do not implement `Error`, such as strings and boxed errors.
 #[derive(Debug)]
 pub enum ByPresence {}
 
@@ -68,7 +68,7 @@ impl<E: Error + 'static> Judged<BySources> for E {
     }
 }
 
-/// As the layers of tower itself have it.
+/// The error type of tower's own layers.
 impl Judged<ByPresence> for Box<dyn Error + Send + Sync> {
     fn judge(&self) -> CallReport {
         fault::report(&**self, CONNECT)
@@ -93,10 +93,10 @@ macro_rules! judged_by_presence {
 
 judged_by_presence!((), String, &'static str);
 
-/// The kind of a call that had no answer.
+/// The failure kind of a call that got no response.
 const CONNECT: &str = "connect";
 
-/// How a call went that was answered so.
+/// Classifies an HTTP response.
 #[must_use]
 pub fn http_answer(status: StatusCode, headers: &HeaderMap) -> CallReport {
     if let Some(code) = grpc_status(headers) {
@@ -110,7 +110,7 @@ pub fn http_answer(status: StatusCode, headers: &HeaderMap) -> CallReport {
     }
 }
 
-/// How a call went that ended with this gRPC status.
+/// Classifies a gRPC status code.
 #[must_use]
 pub fn grpc_answer(code: u16) -> CallReport {
     match code {

@@ -1,5 +1,5 @@
-//! The command line, in four parts that do not know each other: `args` turns words into a value, `verbs` and `run` ask
-//! the agent and act, `view` and its tables turn answers into text, `exit` says what a status means.
+//! The command line has four independent parts: `args` parses the arguments, `verbs` and `run` ask the agent and act,
+//! `view` and its tables format the answers, and `exit` defines the exit statuses.
 //!
 //! Everything but `verbs`, `run`, `output` and this file is pure. Text goes to standard output through one place that
 //! takes a closed pipe quietly (`output`); errors are one line on standard error, and with `--format json` also one
@@ -37,12 +37,12 @@ use breaker_client::text::visible;
 use exit::Exit;
 use output::Output;
 
-/// Runs the command line given by `words`, the program's name first.
+/// Runs the command line; `words` begins with the program's name.
 pub(crate) fn main(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = words.into_iter().collect();
     let cli = match args::parse(words.iter().cloned()) {
         Ok(cli) => cli,
-        // The parser knows whether this is help (standard output, status 0) or a mistake; a failed write harms nobody.
+        // The parser knows whether this is help (standard output, status 0) or an error. A failed write is harmless.
         Err(error) => {
             let _ = say(&error, &words);
             return if error.use_stderr() { Exit::Usage.into() } else { Exit::Ok.into() };
@@ -57,7 +57,7 @@ pub(crate) fn main(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     .into()
 }
 
-/// Prints the parser's word. It may quote what was typed: then in plain text, if that would hide anything.
+/// Prints the parser's message. It may quote the arguments, so it is sanitized if they contain hidden characters.
 fn say(error: &clap::Error, words: &[OsString]) -> std::io::Result<()> {
     let is_plain = |word: &OsString| matches!(visible(&word.to_string_lossy()), Cow::Borrowed(_));
     if words.iter().all(is_plain) {

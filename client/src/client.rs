@@ -1,11 +1,11 @@
 //! The client: a cheap handle to one background task that speaks with the agent.
 //!
-//! Every question goes through [`Client::exchange`]: into the bounded queue or refused at once, then waited for under a
-//! deadline that covers everything, connecting included. Reports that nobody waits for go into the same queue and are
-//! dropped and counted when it is full. So nothing here can hang a call, whatever the agent does.
+//! Every request goes through [`Client::exchange`]. It enters the bounded queue or fails at once, then waits under one
+//! deadline that includes connecting. One-way reports use the same queue, and are dropped and counted when it is full.
+//! So nothing the agent does can hang a call.
 //!
-//! Applications keep a [`Service`] per dependency. Most calls through it ask nobody: the agent's decisions are in memory that
-//! this process can read (see `entry`).
+//! Applications keep one [`Service`] per dependency. Most calls need no request, because the agent publishes its
+//! decisions in shared memory (see `entry`).
 
 use std::future::Future;
 use std::path::Path;
@@ -48,35 +48,35 @@ struct ClientInner {
     names: ServiceTable,
     on_agent_loss: OnAgentLoss,
     alarm: Arc<LossAlarm>,
-    /// What chance is drawn from, and how often it was.
+    /// The seed, and the number of values drawn so far.
     random: (u64, AtomicU64),
 }
 
 impl Client {
-    /// A client of the agent at `path`. It connects when first asked, so this cannot fail.
+    /// Creates a client for the agent at `path`. It connects on first use, so this cannot fail.
     ///
     /// # Panics
-    /// Outside of a tokio runtime, as everything below that starts a client.
+    /// Outside a tokio runtime, like every constructor that spawns the background task.
     #[must_use]
     pub fn connect(path: impl AsRef<Path>) -> Self {
         Self::connect_with(Connector::path(path.as_ref()), &Options::default())
     }
 
-    /// A client of the agent in one of the default places (see [`crate::socket_path`]).
+    /// Creates a client that looks for the agent in the default locations (see [`crate::socket_path`]).
     #[must_use]
     pub fn connect_default() -> Self {
         Self::connect_with(Connector::default_places(&Environment::of_process()), &Options::default())
     }
 
-    /// A client of the agent at the other end of `stream`, for as long as that lives.
+    /// Creates a client that talks to the agent over `stream` and never reconnects.
     pub fn over<S: Stream + 'static>(stream: S) -> Self {
         Self::connect_with(Connector::once(stream), &Options::default())
     }
 
-    /// A client with its own way to connect and its own options.
+    /// Creates a client with a custom connector and options.
     ///
     /// # Panics
-    /// Also if the system has not a quarter of a megabyte of addresses left.
+    /// Outside a tokio runtime, or if a quarter of a megabyte of address space cannot be reserved.
     #[must_use]
     pub fn connect_with(connector: Connector, options: &Options) -> Self {
         let (client, link) = Self::unspawned(connector, options);
@@ -84,7 +84,7 @@ impl Client {
         client
     }
 
-    /// The same, but the background task is the caller's to run. It ends when the last client and permit are gone.
+    /// Like [`Self::connect_with`], but the caller runs the background task. It ends with the last client and permit.
     pub fn unspawned(connector: Connector, options: &Options) -> (Self, impl Future<Output = ()> + Send + use<>) {
         let (queue, requests) = mpsc::channel(options.queue_len());
         let tally = Arc::new(LiveCounters::default());
@@ -119,16 +119,16 @@ impl Client {
         }
     }
 
-    /// Waits until the agent has taken all calls reported so far, 100 ms at most: for a program that ends right after one,
-    /// and would else never tell it.
+    /// Waits up to 100 ms until the agent has received all reports so far. Call it before exiting, or the last reports
+    /// may be lost.
     ///
     /// # Errors
-    /// Why the agent may not have heard of all.
+    /// [`AskError`] if some reports may not have reached the agent.
     pub async fn flush(&self) -> Result<(), AskError> {
         self.exchange(QueuedRequest::flushing(), None, FLUSH_TIMEOUT).await.map(drop)
     }
 
-    /// What this client has counted.
+    /// Returns this client's counters.
     #[must_use]
     pub fn counters(&self) -> Counters {
         let counters = self.shared.tally.read();
@@ -149,7 +149,7 @@ impl Client {
         self.shared.names.find_or_add(path, || self.new_entry(path))
     }
 
-    /// What a handle keeps of a service that the client has no room to know.
+    /// Creates an entry for a service that does not fit in the service table.
     pub(crate) fn unlisted_entry(&self, path: &str) -> ServiceEntry {
         ServiceEntry::unlisted(path, self.shared.page.clone(), WeakClient::new(&self.shared))
     }
@@ -166,13 +166,13 @@ impl Client {
         &self.shared.alarm
     }
 
-    /// A number that nobody can foretell who does not know the seed.
+    /// Returns the next pseudo-random number derived from the seed.
     pub(crate) fn random(&self) -> u32 {
         let (seed, drawn) = &self.shared.random;
         StdRng::seed_from_u64(seed.wrapping_add(drawn.fetch_add(1, Ordering::Relaxed))).next_u32()
     }
 
-    /// How long a question may take where the caller does not say.
+    /// Returns the default deadline of a request.
     pub(crate) fn deadline(&self) -> Duration {
         self.shared.deadline
     }
@@ -185,7 +185,7 @@ impl Client {
         &self.shared.tally
     }
 
-    /// One question under the client's deadline. [`Response::Failed`] is an error here.
+    /// Sends one request under the default deadline. [`Response::Failed`] becomes an error.
     pub(crate) async fn ask(&self, request: Request) -> Result<Response, AskError> {
         self.exchange(request, None, self.deadline()).await.map(|answer| answer.response)
     }
@@ -219,14 +219,14 @@ impl Client {
 }
 
 impl ServiceEntry {
-    /// The client, if it still lives.
+    /// Returns the client, unless it has been dropped.
     pub(crate) fn client(&self) -> Option<Client> {
         Client::of(self.owner())
     }
 
-    /// Has the agent told of an outcome.
+    /// Queues an outcome for the agent.
     pub(crate) fn tell(&self, call: CallReport) {
-        // Whoever is the last to hold anything of a client has nobody left to tell.
+        // Once the client is dropped there is no connection to report on.
         if let Some(client) = self.client() {
             client.tell(QueuedRequest {
                 request: self.report(call),
@@ -237,7 +237,7 @@ impl ServiceEntry {
     }
 }
 
-/// How long the end of a program waits for reports to be told: as much as nobody notices.
+/// How long an exiting program waits for reports to be sent: too short to notice.
 pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
 fn unsendable(unsent: &mpsc::error::TrySendError<QueuedRequest>) -> AskError {

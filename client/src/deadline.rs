@@ -1,8 +1,8 @@
-//! A call made on behalf of another never outlives it.
+//! Deadline propagation: a call made on behalf of a request never outlives that request.
 //!
-//! Who serves a request within [`within`] hands its deadline on to every guarded call that is made meanwhile, in the same
-//! task. Without that, a service that waits for a dead one is given up by its own callers first, and their breakers open
-//! against it: the innocent one in the middle. So each gets a little less time than there is, and can still answer.
+//! A handler that runs in [`within`] passes its deadline to every guarded call in the same task. Otherwise a healthy
+//! service that waits for a dead one makes its own callers time out, and their breakers open against it. Each call gets
+//! slightly less than the remaining time, so that the handler can still respond.
 
 use std::future::Future;
 use std::time::Duration;
@@ -15,7 +15,7 @@ tokio::task_local! {
     static UNTIL: Instant;
 }
 
-/// Runs `future` as work that somebody waits for so long. Within another deadline the earlier one holds.
+/// Runs `future` with a deadline `time` from now. If deadlines are nested, the earlier one applies.
 pub async fn within<F: Future>(time: Duration, future: F) -> F::Output {
     let now = Instant::now();
     let until = now.checked_add(time).unwrap_or(now + FAR);
@@ -23,36 +23,35 @@ pub async fn within<F: Future>(time: Duration, future: F) -> F::Output {
     UNTIL.scope(until, future).await
 }
 
-/// How long whoever has asked for the work of this task still waits; `None` if nobody said. To be told to the services
-/// that are called, in the way of their protocol (`grpc-timeout` for example).
+/// Returns the time left until this task's deadline, if it has one. Pass it on to the services you call, for example as
+/// `grpc-timeout`.
 #[must_use]
 pub fn remaining() -> Option<Duration> {
     UNTIL.try_with(|until| until.saturating_duration_since(Instant::now())).ok()
 }
 
-/// Whether nobody waits for what would be done now.
+/// Returns whether the deadline has passed.
 pub(crate) fn is_over() -> bool {
     remaining().is_some_and(|time| time.is_zero())
 }
 
-/// How long a call may take that is made now and has so much time of its own: a tenth of what remains is for the answer.
+/// Returns a call's time limit: at most `own`, and leaving a tenth of the remaining time for the response.
 pub(crate) fn limit(own: Option<Duration>) -> Option<Duration> {
     let for_a_call = remaining().map(|time| time - time / 10);
     own.into_iter().chain(for_a_call).min()
 }
 
-/// What it says of a service that a call was ended after so long, which had so much time of its own. Where that was not
-/// the reason, it is a time-out only if the call had half of it, or was slow: a caller who comes with nothing left must
-/// not open the breaker of an innocent one.
+/// Classifies a call that was cut off after `limit`. It is a timeout only if the call had half of its `own` timeout or,
+/// without one, was slow. A caller with almost no time left must not trip a healthy service's breaker.
 pub(crate) fn cut_off(limit: Duration, own: Option<Duration>, slow_after: Option<Duration>) -> CallReport {
     let fair = own.map(|time| time / 2).or(slow_after).unwrap_or(FAIR);
     CallReport::of(if limit >= fair { Outcome::Timeout } else { Outcome::Ignored })
 }
 
-/// Enough for a call where nobody says how long it may take.
+/// The time that counts as enough for a call with no timeout and no slow-call threshold.
 const FAIR: Duration = Duration::from_millis(100);
 
-/// Farther than anybody waits.
+/// Stands in for a deadline that would overflow.
 const FAR: Duration = Duration::from_secs(365 * 86_400);
 
 #[cfg(test)]

@@ -169,7 +169,7 @@ pub struct EventDocument<'a> {
 }
 
 impl<'a> StatusDocument<'a> {
-    /// What a status and its details say together; with the refusal that a call would meet now, where that was asked for.
+    /// Combines a status with its details and, if requested, the rejection that a call would get now.
     #[must_use]
     pub fn new(page: &'a StatusPage, details: &'a DetailsPage, refusal: Option<&'a Rejection>) -> Self {
         let of = |status: &'a ServiceStatus| ServiceDocument {
@@ -192,20 +192,20 @@ impl<'a> StatusDocument<'a> {
         }
     }
 
-    /// The same with what stands beside the breakers.
+    /// Adds proxies and health checks.
     #[must_use]
     pub fn beside(self, mesh: &'a Mesh) -> Self {
         Self { proxies: &mesh.proxies, checks: &mesh.checks, ..self }
     }
 
-    /// The same with how long calls take, and warnings.
+    /// Adds latencies and warnings.
     #[must_use]
     pub fn with_latency(self, latency: &'a [ServiceLatency]) -> Self {
         let services = self.services.into_iter().map(|service| service.with_latency(latency)).collect();
         Self { services, ..self }
     }
 
-    /// The same with what is usual.
+    /// Adds baselines.
     #[must_use]
     pub fn with_usual(self, usual: &'a [ServiceUsual]) -> Self {
         let services = self.services.into_iter().map(|service| service.with_usual(usual)).collect();
@@ -228,7 +228,7 @@ impl<'a> ServiceDocument<'a> {
 }
 
 impl<'a> ExplainedDocument<'a> {
-    /// The service of a status that has only one; `now` is what the clock shows.
+    /// Explains the only service in `status`. `now` is the wall-clock time.
     #[must_use]
     pub fn new(
         status: StatusDocument<'a>,
@@ -245,7 +245,7 @@ impl<'a> ExplainedDocument<'a> {
 }
 
 impl<'a> EventsDocument<'a> {
-    /// What an agent tells of the past; `now` is what the clock shows.
+    /// Converts a page of past events. `now` is the wall-clock time.
     #[must_use]
     pub fn new(page: &'a EventsPage, now: SystemTime) -> Self {
         let events = page.events.iter().map(|past| EventDocument::past(past, now)).collect();
@@ -300,7 +300,7 @@ impl<'a> AnswerDocument<'a> {
 }
 
 impl<'a> NameDocument<'a> {
-    /// What the details say of the name.
+    /// Extracts how the name is known, and similar names.
     #[must_use]
     pub fn of(details: &'a ServiceDetails) -> Self {
         Self { known: details.known, similar: &details.similar }
@@ -310,21 +310,21 @@ impl<'a> NameDocument<'a> {
 /// Events of a service that are shown with it.
 const EVENTS_SHOWN: usize = 20;
 
-/// What is known of a service beside its figures.
+/// Finds the details of a service.
 #[must_use]
 pub fn details_of<'a>(details: &'a DetailsPage, service: &str) -> Option<&'a ServiceDetails> {
     let place = details.services.binary_search_by(|details| details.service.as_str().cmp(service));
     place.ok().and_then(|place| details.services.get(place))
 }
 
-/// How long calls to a service take, as far as an agent knows.
+/// Finds the latency of a service.
 #[must_use]
 pub fn latency_of<'a>(latency: &'a [ServiceLatency], service: &str) -> Option<&'a ServiceLatency> {
     let place = latency.binary_search_by(|latency| latency.service.as_str().cmp(service));
     place.ok().and_then(|place| latency.get(place))
 }
 
-/// What is usual of a service, as far as an agent knows.
+/// Finds the baseline of a service.
 #[must_use]
 pub fn usual_of<'a>(usual: &'a [ServiceUsual], service: &str) -> Option<&'a ServiceUsual> {
     let place = usual.binary_search_by(|usual| usual.service.as_str().cmp(service));

@@ -1,13 +1,13 @@
-//! How long something takes, as people write it: `250ms`, `1m 30s`, `2h`.
+//! Parses durations such as `250ms`, `1m 30s` and `2h`.
 //!
-//! `M` is refused. To the parser it is a month, and whoever types `5M` means five minutes.
+//! `M` is refused: the parser reads it as months, but a user who types `5M` means five minutes.
 
 use std::time::Duration;
 
 /// Reads a duration.
 ///
 /// # Errors
-/// What is wrong with it, for people.
+/// A message for the user if the text is not a duration.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let digit_before_month = |(at, _): (usize, &str)| text[..at].trim_end().ends_with(|c: char| c.is_ascii_digit());
     let is_unit = |(at, _): &(usize, &str)| !text[at + 1..].starts_with(char::is_alphabetic);

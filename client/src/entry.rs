@@ -1,15 +1,15 @@
-//! What a client keeps for one service: where its decisions stand on the page, and what its calls came to.
+//! The client's state for one service: its slot on the page, and its call counts.
 //!
-//! Calls of all threads go through here, so nothing waits and nothing is locked. The *ticket* names the place on the page and
-//! the number of the service; the background task alone sets it, after the agent has said so, and takes it back when the
-//! agent is gone, silent, or not needed. Without a ticket the agent is asked.
+//! Calls from all threads pass through here, so deciding never waits or locks. The *ticket* holds the slot and the
+//! service's tenant number. Only the background task sets it, once the agent has located the service, and it revokes
+//! the ticket when the agent is gone or silent or the service is idle. Without a ticket, calls ask the agent.
 //!
-//! How long calls take is judged by few policies, but the agent wants to know what is usual, and how long a call was out that
-//! its caller gave up. To look at a clock costs more than all the rest of a call, so only the first calls of every few
-//! milliseconds are timed. Those who call less than that have all of them timed, and where calls hang there are few.
+//! Few policies judge latency, but the agent needs a baseline, and the duration of abandoned calls. Reading a clock
+//! costs more than the rest of a call, so only the first calls of every few milliseconds are timed. At lower rates, as
+//! when calls hang, every call is timed.
 //!
-//! Where a share of the calls goes, exactly that share does: a sum grows by the share with each call, and whoever carries it
-//! past a whole one goes.
+//! A share of the calls is admitted exactly: each call adds the share to a sum, and a call is admitted when it carries
+//! the sum past a whole number.
 
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -29,50 +29,48 @@ use crate::stripes::{Stripes, Sums};
 use crate::ticks;
 use crate::wire::{BatchEntry, CALL_US_MAX, CallReport, Located, PLACES_MAX, Pick, Request, TENANT_MAX, Word};
 
-/// One service.
+/// The state shared by all handles of one service.
 #[derive(Debug)]
 pub(crate) struct ServiceEntry {
     page: MappedPage,
-    /// The number of the service, and in the bits below it its place.
+    /// The tenant number in the high bits, the slot in the low bits.
     ticket: AtomicU64,
-    /// After how many nanoseconds a call is slow; 0 where nobody wants to know now how long it takes, and [`NEVER_SLOW`] where
-    /// no policy does.
+    /// The slow-call threshold. 0 while calls are not timed; [`NEVER_SLOW`] while they are timed only as samples.
     slow_nanos: AtomicU64,
-    /// How many calls are still looked at closely before the counts are read again.
+    /// Calls left to sample until the counts are next read.
     samples_left: AtomicU32,
     /// By how many nanoseconds this process's clock is ahead of the agent's.
     ahead: AtomicI64,
-    /// How many microseconds the policy gives a call; 0 for any.
+    /// The policy's call timeout; 0 for none.
     timeout_us: AtomicU64,
-    /// The connection on which the agent was last asked for the place.
+    /// The connection on which the slot was last requested.
     asked_on: AtomicU64,
-    /// What the calls have saved up, in parts per million of one.
+    /// The running sum of shares, in parts per million.
     drawn: AtomicU64,
     stripes: Stripes,
-    /// What the agent knows of them.
+    /// The sums already reported to the agent.
     reported: Mutex<Sums>,
     budget: RetryBudget,
     answered: HedgeDetector,
-    /// How many nanoseconds one of the last good calls took; 0 if none was timed.
+    /// The latency of a recent success in nanoseconds; 0 if none was timed.
     sample: AtomicU64,
     last_rejection: LastRejection,
     path: Box<str>,
-    /// Whether the client knows it by name. One beyond the limit always asks.
+    /// Whether the entry is in the service table. If not, every call asks the agent.
     is_known: bool,
-    /// Whose it is. Not counted among those that keep the client alive.
     owner: WeakClient,
 }
 
-/// What the page says of a call.
+/// The page's decision on a call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PageDecision {
-    /// It goes.
+    /// The call may go ahead.
     Go(Pass),
-    /// It does not.
+    /// The call is refused.
     Refuse {
         /// The decision.
         word: Word,
-        /// When to ask again, in nanoseconds of the host's monotonic clock; 0 if nobody can tell.
+        /// When to retry, in nanoseconds of the host's monotonic clock; 0 if unknown.
         until: u64,
     },
     /// The agent has to be asked.
@@ -102,7 +100,7 @@ impl ServiceEntry {
         }
     }
 
-    /// One that nobody will find again by its name.
+    /// Creates an entry that is not in the service table.
     pub(crate) fn unlisted(path: &str, page: MappedPage, owner: WeakClient) -> Self {
         Self { is_known: false, ..Self::new(path, page, owner) }
     }
@@ -111,22 +109,19 @@ impl ServiceEntry {
         &self.path
     }
 
-    /// What it may be asked again.
     pub(crate) fn budget(&self) -> &RetryBudget {
         &self.budget
     }
 
-    /// What its calls were last told.
     pub(crate) fn last_rejection(&self) -> &LastRejection {
         &self.last_rejection
     }
 
-    /// Whose it is.
     pub(crate) fn owner(&self) -> &WeakClient {
         &self.owner
     }
 
-    /// What is done with a call that wants to go now. Counts it, unless the agent has to be asked.
+    /// Decides on a call and counts it, unless the agent has to be asked.
     #[inline(always)]
     pub(crate) fn decide(&self, measured_by: MeasuredBy) -> PageDecision {
         let ticket = self.ticket.load(Ordering::Acquire);
@@ -142,7 +137,7 @@ impl ServiceEntry {
         }
     }
 
-    /// The same, where some go, or the agent has to know of them.
+    /// Decides when only a share of the calls is admitted, or the agent must issue the permit.
     #[cold]
     fn weigh(&self, word: Word, ticket: u64, measured_by: MeasuredBy) -> PageDecision {
         if !self.draw(word.share_ppm()) {
@@ -164,23 +159,23 @@ impl ServiceEntry {
         Pass { word, began }
     }
 
-    /// One of the calls that are timed though no policy judges by that.
+    /// Starts timing a sampled call.
     #[cold]
     fn begin_timed(&self) -> Began {
         if !self.spend_sample() {
-            // It may be another limit by now: then the agent has just said so.
+            // Fails harmlessly if the agent has just set a real threshold.
             self.slow_nanos.compare_exchange(NEVER_SLOW, 0, Ordering::Relaxed, Ordering::Relaxed).ok();
         }
         Began::by_system()
     }
 
-    /// Whether some calls more may be looked at closely.
+    /// Uses up one sample, and returns whether any are left.
     fn spend_sample(&self) -> bool {
         let spend = |left: u32| left.checked_sub(1);
         self.samples_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok_and(|left| left > 1)
     }
 
-    /// From now on some more calls are looked at closely.
+    /// Allows the next calls to be sampled.
     pub(crate) fn refill_samples(&self) {
         if self.samples_left.load(Ordering::Relaxed) == SAMPLES_PER_READ {
             return;
@@ -193,11 +188,11 @@ impl ServiceEntry {
     fn refuse(&self, word: Word, ticket: u64) -> PageDecision {
         let here = self.stripes.here();
         here.add(&here.stripe.rejected, 1);
-        // Read after the decision it belongs to, so it is its time or that of a later one.
+        // The time is read after the decision, so it belongs to that decision or a later one.
         PageDecision::Refuse { word, until: self.until(ticket).1 }
     }
 
-    /// What is decided, and until when by this process's clock; 0 if nobody can tell.
+    /// Returns the decision and its end by this process's clock, or 0 if the end is unknown.
     #[inline(always)]
     fn until(&self, ticket: u64) -> (Word, u64) {
         let (word, until) = self.page.refusal(slot(ticket));
@@ -205,14 +200,14 @@ impl ServiceEntry {
         (word, if until == 0 { 0 } else { until.wrapping_add_signed(ahead) })
     }
 
-    /// Whether a call is among the share that goes: of n calls exactly the share of n, rounded down or up.
+    /// Returns whether the call falls in the admitted share. The share is exact, apart from rounding.
     fn draw(&self, share_ppm: u64) -> bool {
         let before = self.drawn.fetch_add(share_ppm, Ordering::Relaxed);
         before % ALL_PPM + share_ppm >= ALL_PPM
     }
 
-    /// A call is over and went well. `took` is how many nanoseconds that took, if the caller says so. Of a service that has left
-    /// the page meanwhile, as it does when the connection ends, the agent hears this when it is back there.
+    /// Counts a success. `took` is its latency in nanoseconds, if the caller measured it. If the service has left the
+    /// page meanwhile, as on a disconnect, the success is reported when it returns.
     #[inline(always)]
     pub(crate) fn succeeded(&self, pass: Pass, took: Option<u64>) {
         let here = self.stripes.here();
@@ -239,61 +234,61 @@ impl ServiceEntry {
     #[cold]
     fn note_answer(&self, nanos: u64) {
         if self.is_judged_by_time() {
-            // Here the beginning of a call costs no such look.
+            // Such a call did not use up a sample when it began.
             self.spend_sample();
         }
         self.sample.store(nanos, Ordering::Relaxed);
         self.answered(Duration::from_nanos(nanos));
     }
 
-    /// How long one of the good calls took that ended since this was last asked.
+    /// Takes the latency of one success since the last read.
     pub(crate) fn sample(&self) -> Option<u64> {
         Some(self.sample.swap(0, Ordering::Relaxed)).filter(|nanos| *nanos > 0)
     }
 
-    /// A call was answered that took so long.
+    /// Records a response for hedge detection.
     pub(crate) fn answered(&self, took: Duration) {
         self.answered.note(Instant::now(), took);
     }
 
-    /// Whether a call that is dropped after so long was given up, and not left at once or hedged.
+    /// Returns whether a call dropped after `took` was abandoned, rather than cancelled at once or hedged.
     pub(crate) fn was_abandoned(&self, took: Duration) -> bool {
-        // A caller who panics has not given up.
+        // A panic in the caller says nothing about the service.
         !std::thread::panicking() && self.answered.was_abandoned(Instant::now(), took)
     }
 
-    /// What tells the agent of a call that it was not asked for.
+    /// Builds the report for a call that the agent issued no permit for.
     pub(crate) fn report(&self, call: CallReport) -> Request {
         let entry = BatchEntry { service: self.path().to_owned(), call: call.fitting(), repeat: 1 };
         Request::ReportBatch { entries: vec![entry] }
     }
 
-    /// A call that went by the page is over, and did not go well.
+    /// Counts the end of a page-admitted call that is not counted as a success.
     #[inline(always)]
     pub(crate) fn ended(&self) {
         let here = self.stripes.here();
         here.add(&here.stripe.ended_otherwise, 1);
     }
 
-    /// Whether the state is still the one that let the call go; what was begun in another says nothing of this one.
+    /// Returns whether the breaker is still in the state that admitted the call. If not, the outcome is ignored.
     #[inline(always)]
     pub(crate) fn still_counts(&self, pass: Pass) -> bool {
         self.page.word(slot(self.ticket.load(Ordering::Acquire))).is_as(pass.word)
     }
 
-    /// How long the policy lets a call take, where it says so.
+    /// Returns the policy's call timeout, if any.
     pub(crate) fn timeout(&self) -> Option<Duration> {
         let timeout_us = self.timeout_us.load(Ordering::Relaxed);
         (timeout_us > 0).then(|| Duration::from_micros(timeout_us))
     }
 
-    /// After how long a call is slow, where anybody wants to know.
+    /// Returns the policy's slow-call threshold, if any.
     pub(crate) fn slow_after(&self) -> Option<Duration> {
         let slow_nanos = self.slow_nanos.load(Ordering::Relaxed);
         (slow_nanos > 0 && slow_nanos < NEVER_SLOW).then(|| Duration::from_nanos(slow_nanos))
     }
 
-    /// Whether a policy judges by how long calls take.
+    /// Returns whether the policy judges latency.
     pub(crate) fn is_judged_by_time(&self) -> bool {
         self.slow_after().is_some()
     }
@@ -302,30 +297,30 @@ impl ServiceEntry {
         self.stripes.sums()
     }
 
-    /// What has been counted since this was last asked, and in all. Only the background task asks.
+    /// Returns the counts since the last read, and the totals. Only the background task calls this.
     pub(crate) fn news(&self) -> (Sums, Sums) {
         let sums = self.stripes.sums();
         let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         (sums.since(std::mem::replace(&mut *reported, sums)), sums)
     }
 
-    /// What is decided now, if the place is still this service's.
+    /// Returns the current decision, if the slot still belongs to this service.
     pub(crate) fn word(&self) -> Option<Word> {
         let ticket = self.ticket.load(Ordering::Acquire);
         Some(self.page.word(slot(ticket))).filter(|word| word.is_of(tenant(ticket)))
     }
 
-    /// Whether the place is still this service's.
+    /// Returns whether the slot still belongs to this service.
     pub(crate) fn has_slot(&self) -> bool {
         self.word().is_some()
     }
 
-    /// Whether the agent should be asked for the place, on a connection that has shown its page: once for each.
+    /// Returns whether to request a slot: once per connection, and only if a page is attached.
     pub(crate) fn wants_slot(&self, connection: u64) -> bool {
         self.is_known && self.page.is_attached() && self.asked_on.swap(connection, Ordering::Relaxed) != connection
     }
 
-    /// The agent has said where the decisions stand. Whether calls go by the page from now on.
+    /// Stores the slot that the agent named. Returns whether the page decides from now on.
     pub(crate) fn assign_slot(&self, at: &Located) -> bool {
         let Located { place: slot, tenant, timeout_us, slow_us } = *at;
         let is_timed = slow_us.is_some_and(|limit| limit > 0);
@@ -345,10 +340,10 @@ impl ServiceEntry {
         true
     }
 
-    /// From now on the agent is asked.
+    /// Revokes the ticket, so that calls ask the agent.
     pub(crate) fn leave_page(&self) {
         let ticket = self.ticket.load(Ordering::Acquire);
-        // The place stays: calls that are under way still ask there whether they count.
+        // Keep the slot: calls in flight still read it to see whether they count.
         self.ticket.store(NO_TICKET | slot(ticket) as u64, Ordering::Release);
         let (word, until) = self.until(ticket);
         if word.is_of(tenant(ticket)) {
@@ -374,15 +369,15 @@ fn tenant(ticket: u64) -> u32 {
 
 const TENANT_AT: u32 = 40;
 
-/// The place of nobody: no decision bears this number.
+/// A ticket whose tenant number matches no decision.
 const NO_TICKET: u64 = (TENANT_MAX as u64 + 1) << TENANT_AT;
 
 const ALL_PPM: u64 = 1_000_000;
 
-/// The limit of a call that is timed though no policy judges by that.
+/// The slow-call threshold of calls that are timed only as samples.
 const NEVER_SLOW: u64 = u64::MAX;
 
-/// Calls timed between two readings of the counts, which are 5 ms apart where there are many: 10,000 a second, which take a
+/// Calls timed between two reads of the counts, which are 5 ms apart under load. That is 10,000 a second, and costs a
 /// thousandth of one core.
 const SAMPLES_PER_READ: u32 = 50;
 

@@ -1,4 +1,4 @@
-//! Why a question to the agent has no answer, and what a refused call is told.
+//! The errors of requests to the agent, and the rejection of a call.
 //!
 //! The two are kept apart because they mean opposite things: without an answer the call goes ahead (fail open), after a
 //! rejection it must not.
@@ -10,26 +10,26 @@ use crate::rare::ColdBox;
 use crate::reasons;
 use crate::wire::{DRILL, Evidence, Failure, Rejection, State, Word, page_nanos};
 
-/// Why a question was not answered. Only [`AskError::Late`] and [`AskError::NoAgent`] leave open whether the agent took
-/// the question in; after the others nothing has changed.
+/// Why a request to the agent failed. After [`AskError::Late`] and [`AskError::NoAgent`] the agent may have processed
+/// it; after the others nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
-    /// Nobody listens, or the connection ended before the answer.
+    /// No agent is listening, or the connection ended before the answer.
     #[error("no agent answers: {0}")]
     NoAgent(Arc<str>),
     /// No answer within the deadline, connecting included.
     #[error("the agent did not answer within {}", humantime::format_duration(*.0))]
     Late(Duration),
-    /// Too many questions of this process are waiting already.
+    /// This client's request queue is full.
     #[error("too many questions of this process wait for the agent already")]
     QueueFull,
     /// The agent has as many connections as it allows.
     #[error("the agent has as many connections as it allows")]
     AgentFull,
-    /// The agent's bytes are no answer to what was asked.
+    /// The agent's response is malformed or does not match the request.
     #[error("the agent does not speak this protocol: {0}")]
     Protocol(Arc<str>),
-    /// The question does not fit in a frame.
+    /// The request does not fit in a frame.
     #[error("cannot be asked: {0}")]
     TooLarge(Arc<str>),
     /// The agent did not carry out the request.
@@ -37,38 +37,38 @@ pub enum AskError {
     Failed(Failure),
 }
 
-/// A call may not go ahead. Small, and made without a system call: what costs more is found out when it is asked for.
+/// The rejection of a call. It is small and built without a system call; details are computed on demand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rejected {
-    /// What the page says.
+    /// The page's decision.
     word: Word,
-    /// In nanoseconds of the host's monotonic clock; 0 if nobody can tell.
+    /// In nanoseconds of the host's monotonic clock; 0 if unknown.
     until: u64,
-    /// Who refuses, if it is not the page.
+    /// Empty if the page refused the call.
     by: ColdBox<RejectedBy>,
 }
 
-/// Who refuses beside the agent's page.
+/// The source of a rejection other than the page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum RejectedBy {
     /// The agent itself.
     Agent(Rejection),
-    /// This client, because no agent answers and it was told to.
+    /// This client, which is configured to refuse calls while no agent answers.
     NoAgent(AskError),
-    /// This client: it has so many calls under way, and may have no more.
+    /// This client's bulkhead, which is at this limit.
     Saturated(u32),
 }
 
 /// Why a guarded call has no value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError<E> {
-    /// It did not happen.
+    /// The call was refused and not made.
     #[error(transparent)]
     Rejected(Rejected),
-    /// It was dropped after the time the policy, or the caller, gives it.
+    /// The call was dropped after the policy's or the caller's timeout.
     #[error("no answer within {}", humantime::format_duration(*.0))]
     Timeout(Duration),
-    /// It failed by itself.
+    /// The call returned an error.
     #[error("{0}")]
     Failed(E),
 }
@@ -81,8 +81,8 @@ impl AskError {
         Self::NoAgent(why.to_string().into())
     }
 
-    /// Whether there is a socket that this process may not open: an agent may run, but for other users. Its `socket.owner`,
-    /// which names a group, or `socket.mode` lets them in. Otherwise [`AskError::NoAgent`] says that nobody listens.
+    /// Returns whether a socket exists that this process may not open. A group in the agent's `socket.owner`, or
+    /// `socket.mode`, grants access. Any other [`AskError::NoAgent`] means that no agent is listening.
     #[must_use]
     pub fn may_not_connect(&self) -> bool {
         matches!(self, Self::NoAgent(why) if why.starts_with(MAY_NOT_CONNECT))
@@ -115,7 +115,7 @@ impl Rejected {
         Self { word: Word::NOBODY, until: 0, by: ColdBox::new(by) }
     }
 
-    /// Whether it is for the number of calls that are under way already, here or on the host. That says nothing about the
+    /// Returns whether a concurrency limit of this process or host refused the call. That says nothing about the
     /// service.
     #[must_use]
     pub fn is_saturated(&self) -> bool {
@@ -126,13 +126,13 @@ impl Rejected {
         }
     }
 
-    /// Whether the call was refused, or failed, by a drill: somebody wants to see what this program does then.
+    /// Returns whether a drill refused or failed the call, to test how this program reacts.
     #[must_use]
     pub fn is_drill(&self) -> bool {
         matches!(self.by.get(), Some(RejectedBy::Agent(rejection)) if rejection.reason.code == DRILL)
     }
 
-    /// When to ask again; `None` if nobody can tell.
+    /// Returns how long to wait before trying again, if known.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         match self.by.get() {
@@ -143,7 +143,7 @@ impl Rejected {
         }
     }
 
-    /// The state that refuses: that of the service, or of an ancestor. Closed if it is no state that refuses.
+    /// Returns the state of the refusing breaker, the service's or an ancestor's; Closed if no breaker refused.
     #[must_use]
     pub fn state(&self) -> State {
         match self.by.get() {
@@ -163,8 +163,8 @@ impl Rejected {
         }
     }
 
-    /// Everything about it, where the agent itself was asked. For a call that was refused by the page
-    /// [`crate::Client::query`] tells; why it was refused is in the text.
+    /// Returns the full rejection if the agent was asked. If the page refused the call, use [`crate::Client::query`];
+    /// the reason is also in the `Display` text.
     #[must_use]
     pub fn rejection(&self) -> Option<&Rejection> {
         match self.by.get() {
@@ -207,6 +207,5 @@ impl std::fmt::Display for Rejected {
 
 impl std::error::Error for Rejected {}
 
-/// How the reason begins where the system does not let this process connect. The error's variants are the same for every
-/// reason, so that what applications match on stays as it is.
+/// The message prefix for a denied connection. It is not a variant, so that applications' matches keep working.
 const MAY_NOT_CONNECT: &str = "this process may not open its socket: ";

@@ -1,8 +1,7 @@
-//! Why a service is as it is, in sentences: what is done with its calls, since when and why, on whose evidence, where the trouble
-//! began, and what happens next. Pure.
+//! Explains a service's state in sentences: what happens to its calls, since when and why, on whose evidence, where the
+//! outage began, and what comes next. All functions are pure.
 //!
-//! The state says what happens now; how it came to that is taken from what has happened, because a service that is probed no
-//! longer says why it was opened.
+//! The cause comes from past events, because a half-open breaker's status no longer says why it opened.
 
 use crate::text::brief;
 use crate::wire::{
@@ -10,8 +9,8 @@ use crate::wire::{
     ServiceStatus, ShareChange, State,
 };
 
-/// The sentences, the most important first. `events` are the last ones of the service, the oldest first; `refusal` is what a call
-/// would meet now.
+/// Returns the sentences, most important first. `events` are the service's recent events, oldest first; `refusal` is
+/// the rejection that a call would get now.
 #[must_use]
 pub fn explain(
     service: &ServiceStatus,
@@ -106,7 +105,7 @@ fn why(service: &ServiceStatus, events: &[PastEvent]) -> Option<String> {
         let closed = service.reason.as_ref().map(since).unwrap_or_default();
         return Some(format!("{calls}{closed}."));
     }
-    // The last time that calls which had gone were refused.
+    // Find the latest trip, ignoring failed probes.
     let opened = events.iter().rev().find_map(|past| match &past.event {
         Event::Transition {
             from: State::Closed | State::Ramping | State::MetricsOnly,
@@ -120,7 +119,7 @@ fn why(service: &ServiceStatus, events: &[PastEvent]) -> Option<String> {
     opened.or_else(now).map(|(ago, reason)| format!("It opened {} ago: {}.", brief(ago), plain(reason)))
 }
 
-/// What a host meets that has not called the service yet, while others refuse it.
+/// Warns that other hosts refuse a service that this host has not called yet.
 fn refused_elsewhere(service: &ServiceStatus) -> Option<String> {
     let refuses = |peer: &&PeerDigest| matches!(peer.state, State::Open | State::HalfOpen);
     let others = service.peers.iter().filter(refuses).count();
@@ -145,14 +144,14 @@ fn evidence(service: &ServiceStatus) -> Option<String> {
     })
 }
 
-/// Where the trouble began.
+/// Names the first known failure.
 fn first(details: Option<&ServiceDetails>) -> Option<String> {
     let first = details?.first_failure.as_ref()?;
     let kind = first.kind.as_ref().map(|kind| format!(" ({kind})")).unwrap_or_default();
     Some(format!("The first failure that this host knows of was {} ago on {}{kind}.", brief(first.ago_ms), first.node))
 }
 
-/// What has kept it from coming back, or let it.
+/// Describes the latest step or setback of the recovery.
 fn held_back(service: &ServiceStatus, events: &[PastEvent]) -> Option<String> {
     if !matches!(service.state, State::Open | State::HalfOpen | State::Ramping) {
         return None;

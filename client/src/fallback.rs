@@ -1,11 +1,11 @@
-//! What to do instead of a call that is refused or fails.
+//! Fallbacks for calls that are refused or fail.
 //!
-//! Five things are usual: the last good answer, a fixed one, doing with less, asking somebody else, or leaving the feature
-//! out. They are tried in the order in which they were added; an answer says where it comes from, because a stale price is
-//! another thing than a price. Every attempt is counted with its success.
+//! There are five kinds: a cached response, a default value, a degraded function, an alternative service, and turning
+//! the feature off. They are tried in the order they were added. Each answer names its source, so that the caller can
+//! tell a stale price from a fresh one. Attempts and successes are counted.
 //!
-//! The agent's configuration can say which holds for a service ([`Service::configured`]); what it cannot hold, a function of
-//! the application, is added in code.
+//! The agent's configuration can choose a service's fallback ([`Service::configured`]). A degraded function must be
+//! added in code.
 
 mod choice;
 mod counts;
@@ -27,7 +27,7 @@ use crate::service::Service;
 pub use crate::wire::FallbackKind;
 use crate::wire::{CallReport, FallbackRule, Outcome, Request, Response};
 
-/// A service with something to do instead of its calls. Clones share answers and counts.
+/// A service with fallbacks. Clones share the cache and the counts.
 #[derive(Clone)]
 pub struct WithFallback<T> {
     service: Service,
@@ -41,24 +41,24 @@ pub struct WithFallback<T> {
 pub enum Answer<T> {
     /// From the service.
     Fresh(T),
-    /// From the service, so long ago.
+    /// From the cache, with its age.
     Cached(T, Duration),
-    /// One that was fixed beforehand.
+    /// The default value.
     Default(T),
-    /// From a function that does with less.
+    /// From the degraded function.
     Degraded(T),
-    /// From another service, of this path.
+    /// From the alternative service with this path.
     Alternative(T, String),
-    /// None: the feature is to be left out.
+    /// No answer: turn the feature off.
     Off,
 }
 
-/// How often a kind of fallback was tried, and had an answer.
+/// How often a kind of fallback was tried, and how often it succeeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FallbackCount {
     /// Attempts.
     pub tried: u64,
-    /// Of these, with an answer.
+    /// Attempts that produced an answer.
     pub succeeded: u64,
 }
 
@@ -72,13 +72,13 @@ enum Strategy<T> {
     Off,
 }
 
-/// Good answers by the question they were given to.
+/// Successful responses by cache key.
 struct ResponseCache<T> {
     answers: Cache<String, (Instant, T), ResponseWeighter<T>>,
     max_age: Duration,
 }
 
-/// What an answer weighs: its bytes, and at least its part of all, so that there are never more than so many.
+/// Weighs a response by its bytes. A minimum weight enforces the limit on entries.
 #[derive(Clone)]
 struct ResponseWeighter<T> {
     bytes: fn(&T) -> usize,
@@ -86,7 +86,7 @@ struct ResponseWeighter<T> {
 }
 
 impl Service {
-    /// The same service, to which fallbacks can be added.
+    /// Wraps this service so that fallbacks can be added.
     #[must_use]
     pub fn with_fallback<T: Clone>(&self) -> WithFallback<T> {
         WithFallback {
@@ -97,11 +97,11 @@ impl Service {
         }
     }
 
-    /// The same service with the fallback that the agent's configuration names for it. A `degraded_function` is the
-    /// application's to add. `bytes` says how large an answer is in memory, for the cache.
+    /// Wraps this service with the fallback from the agent's configuration. The application must add a
+    /// `degraded_function` itself. `bytes` returns an answer's size in memory, for the cache.
     ///
     /// # Errors
-    /// [`AskError`] if the agent does not say, or names a default that is no `T`.
+    /// [`AskError`] if the agent does not answer, or the configured default is not a `T`.
     pub async fn configured<T: Clone + DeserializeOwned>(
         &self,
         bytes: fn(&T) -> usize,
@@ -134,12 +134,12 @@ impl Service {
 }
 
 impl<T: Clone> WithFallback<T> {
-    /// Then the last good answer to the same question, if it is no older than `max_age`. At most so many answers are
-    /// kept, and so many bytes by the measure given.
+    /// Falls back to the last good answer to the same question, if it is no older than `max_age`. The cache holds at
+    /// most `entries` answers and `bytes` bytes, as counted by `measure`.
     #[must_use]
     pub fn or_cached(mut self, max_age: Duration, entries: u64, (bytes, measure): (u64, fn(&T) -> usize)) -> Self {
         let (entries, bytes) = (entries.max(1), bytes.max(1));
-        // The cache takes nothing that would fill it.
+        // The cache rejects an item that would fill it alone.
         let least = (bytes / entries).min(bytes - bytes / 8).max(1);
         let weigh = ResponseWeighter { bytes: measure, least };
         let estimated = usize::try_from(entries).unwrap_or(usize::MAX).min(ESTIMATED_MAX);
@@ -147,13 +147,13 @@ impl<T: Clone> WithFallback<T> {
         self.then(Strategy::Cached)
     }
 
-    /// Then this answer.
+    /// Falls back to `value`.
     #[must_use]
     pub fn or_default(self, value: T) -> Self {
         self.then(Strategy::Default(value))
     }
 
-    /// Then what this function makes, if it makes something.
+    /// Falls back to the result of `make`, if that is `Some`.
     #[must_use]
     pub fn or_degraded<F: Future<Output = Option<T>> + Send + 'static>(
         self,
@@ -162,15 +162,15 @@ impl<T: Clone> WithFallback<T> {
         self.then(Strategy::Degraded(Arc::new(move || Box::pin(make()))))
     }
 
-    /// Then the same call to other services, in this order, each behind its own breaker.
+    /// Falls back to other services, in this order, each behind its own breaker.
     #[must_use]
     pub fn or_services<S: AsRef<str>>(self, paths: &[S]) -> Self {
         let services = paths.iter().map(|path| self.service.client().service(path)).collect();
         self.then(Strategy::Alternatives(services))
     }
 
-    /// Then the same call to other services, each behind its own breaker: first to the one that is likely to have an answer soonest,
-    /// by how it fared lately. Clones share what they learn.
+    /// Falls back to other services, each behind its own breaker. The one likely to answer soonest, judging by recent
+    /// calls, is tried first. Clones share these statistics.
     #[must_use]
     pub fn or_best_of<S: AsRef<str>>(self, paths: &[S]) -> Self {
         let client = self.service.client();
@@ -179,19 +179,18 @@ impl<T: Clone> WithFallback<T> {
         self.then(Strategy::Best(services, Arc::new(choice)))
     }
 
-    /// Then the word that the feature is to be left out.
+    /// Falls back to [`Answer::Off`].
     #[must_use]
     pub fn or_off(self) -> Self {
         self.then(Strategy::Off)
     }
 
-    /// Calls, and does what was added if that is refused, takes too long or fails by the word of `classify`. `make`
-    /// makes the call to the service it is given; `question` tells apart calls whose answers must not stand in for each
-    /// other.
+    /// Calls the service, and tries the fallbacks if the call is refused, times out or fails according to `classify`.
+    /// `make` builds the call for the service it is given. `question` is the cache key.
     ///
     /// # Errors
-    /// [`CallError`] of the service itself, if nothing has an answer. An answer that is a failure is given where there is no
-    /// better one.
+    /// The primary service's [`CallError`], if no fallback has an answer. An `Ok` response classified as a failure is
+    /// then returned as it is.
     pub async fn call<E, F: Future<Output = Result<T, E>>>(
         &self,
         question: &str,
@@ -239,8 +238,8 @@ impl<T: Clone> WithFallback<T> {
     }
 }
 
-/// Calls a service; with the answer, whether it is good by the word of `classify`: an error may be, such as a card that is
-/// declined, and need not be asked for again elsewhere.
+/// Calls a service, and also returns whether `classify` accepts the result. An error such as a declined card can be
+/// acceptable, and then needs no fallback.
 async fn judged<T, E, F: Future<Output = Result<T, E>>>(
     service: &Service,
     make: &impl Fn(&Service) -> F,
@@ -256,7 +255,7 @@ async fn judged<T, E, F: Future<Output = Result<T, E>>>(
     (ended, is_good)
 }
 
-/// Asks one after the other until one has a good answer; `note` is told how each that was called fared, by its place.
+/// Tries the services in order until one succeeds. `note` gets the index, latency and success of each call made.
 async fn ask_others<'a, T, E, F: Future<Output = Result<T, E>>>(
     services: impl Iterator<Item = &'a Service>,
     make: &impl Fn(&Service) -> F,
@@ -266,7 +265,7 @@ async fn ask_others<'a, T, E, F: Future<Output = Result<T, E>>>(
     for (index, service) in services.enumerate() {
         let began = Instant::now();
         let (ended, is_good) = judged(service, make, classify).await;
-        // What was refused did not happen, nor did what there was no time left for.
+        // No call was made if it was refused or no time was left.
         if !matches!(ended, Err(CallError::Rejected(_) | CallError::Timeout(Duration::ZERO))) {
             note(index, began.elapsed(), is_good);
         }
@@ -304,11 +303,11 @@ impl<T> Strategy<T> {
     }
 }
 
-/// Answers kept where the configuration does not say.
+/// The default limit on cached answers.
 const ENTRIES: u64 = 1_000;
 
-/// Bytes kept where the configuration does not say.
+/// The default limit on cached bytes.
 const BYTES: u64 = 16 << 20;
 
-/// Most answers that room is made for beforehand.
+/// The most cache entries to preallocate.
 const ESTIMATED_MAX: usize = 10_000;

@@ -1,8 +1,8 @@
-//! Whose fault a failed call is, by what its error was made of.
+//! Decides from an error's sources whether this host or the service caused a failure.
 //!
-//! A name that does not resolve, a missing route and a process without sockets say nothing about the service: another host
-//! may reach it. Such a failure trips this host's own breaker and is never told to peers. HTTP and gRPC libraries wrap what
-//! the system said, so the sources of an error are searched too.
+//! A DNS failure, a missing route or running out of sockets says nothing about the service: another host may reach it.
+//! Such a failure trips this host's breaker but is never sent to peers. HTTP and gRPC libraries wrap the system's
+//! error, so the whole chain of sources is searched.
 
 use std::error::Error;
 use std::io;
@@ -37,7 +37,7 @@ pub fn is_own_fault(error: &(dyn Error + 'static)) -> bool {
     })
 }
 
-/// How a call went that ended with an error of a library that makes calls.
+/// Classifies an error from an HTTP or gRPC library.
 #[cfg(any(feature = "http", test))]
 pub(crate) fn report(error: &(dyn Error + 'static), kind: &str) -> CallReport {
     let is_late = |cause: &(dyn Error + 'static)| match cause.downcast_ref::<io::Error>() {
@@ -53,24 +53,24 @@ pub(crate) fn report(error: &(dyn Error + 'static), kind: &str) -> CallReport {
     }
 }
 
-/// Whether it holds for an error, or for anything it was made of.
+/// Returns whether `holds` is true of the error or any of its sources.
 fn has_cause(error: &(dyn Error + 'static), holds: &dyn Fn(&(dyn Error + 'static)) -> bool) -> bool {
     let causes = std::iter::successors(Some(error), |&cause| {
-        // What an I/O error was made of is not its source, but that one's source is.
+        // `io::Error::source` skips the wrapped error, so unwrap it explicitly.
         let inner = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         inner.map(|inner| inner as &(dyn Error + 'static)).or_else(|| cause.source())
     });
     causes.take(CAUSES_MAX).any(holds)
 }
 
-/// The standard library has no kind for names that do not resolve, only these words; the others are hyper's.
+/// Recognizes DNS failures by the messages of std and hyper, since they have no error kind.
 fn is_without_address(text: &str) -> bool {
     ["failed to lookup address information", "could not resolve to any address", "dns error"]
         .iter()
         .any(|beginning| text.starts_with(beginning))
 }
 
-/// What the system says when this host cannot even begin a call.
+/// The errors that mean this host cannot even start a call.
 const OWN_FAULTS: [Errno; 7] = [
     Errno::MFILE,
     Errno::NFILE,
@@ -81,12 +81,12 @@ const OWN_FAULTS: [Errno; 7] = [
     Errno::NOBUFS,
 ];
 
-/// How tokio, tower, tonic, and hyper with reqwest say that there was no answer in time. Their types are not known here.
+/// The timeout messages of tokio, tower, tonic, hyper and reqwest, whose error types are not available here.
 #[cfg(any(feature = "http", test))]
 const LATE: [&str; 5] =
     ["deadline has elapsed", "request timed out", "Timeout expired", "operation timed out", "keep-alive timed out"];
 
-/// An error that is its own source must end too.
+/// Bounds the search, in case an error is its own source.
 const CAUSES_MAX: usize = 16;
 
 #[cfg(test)]
@@ -121,7 +121,7 @@ mod tests {
         assert!(!is_own_fault(&Wrapped("no dns error", None)));
     }
 
-    /// A label has 63 letters at most, so nobody is asked for this name.
+    /// A label has at most 63 characters, so no DNS query is sent for this name.
     #[test]
     fn a_name_that_does_not_resolve_is_our_fault() {
         let name = format!("{}.invalid", "a".repeat(64));

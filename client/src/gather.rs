@@ -1,16 +1,15 @@
-//! Outcomes of calls that went by the page, on their way to the agent: gathered, and told in batches.
+//! Batches the outcomes of page-admitted calls for the agent.
 //!
-//! Successes are only counted where they happen; here the counts are read every few milliseconds for as long as there are
-//! any. Everything else comes one by one and goes at once, with the successes so far between (see `weave`), so that a row
-//! of failures is one for the agent too, and no other is. A batch waits until the agent has taken the one before: alone
-//! it leaves at once, and when the agent is busy more calls share one.
+//! Calling threads only count successes; this module reads the counts every few milliseconds while there are calls.
+//! Other outcomes arrive one by one and are sent at once, interleaved with the successes (see `weave`), so that the
+//! agent sees consecutive failures only where there were some. A batch waits until the previous one is acknowledged, so
+//! batches grow when the agent is busy.
 //!
-//! Beside what calls came to, the agent is told how long one of them took now and then, so that it knows what is usual, and of
-//! calls that have been out for long, so that it knows what a killed process was waiting for.
+//! The agent also gets latency samples for its baseline, and the number of long-running calls, so that it knows what a
+//! killed process was waiting for.
 //!
-//! A service nobody calls for a while leaves the page once all its calls are over, so that an idle process never wakes
-//! up. So do all services when the agent's beat stops: then the agent is asked, and who asks learns that it does not
-//! answer.
+//! An idle service leaves the page once its calls have ended, so that an idle process never wakes up. All services
+//! leave it when the agent's heartbeat stops. Calls then ask the agent, and so detect that it does not answer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,40 +22,40 @@ use crate::stripes::Sums;
 use crate::weave::weave;
 use crate::wire::{BATCH_MAX, BatchEntry, CallReport, FRAME_MAX, Request, UNDER_WAY_MAX, Used, Waiting, Word};
 
-/// What waits to be told.
+/// The reports waiting to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct ReportBatcher {
     /// Outcomes that came one by one.
     outcomes_queued: Vec<BatchEntry>,
     watched: Vec<WatchedService>,
-    /// Messages the agent has not taken yet.
+    /// Messages that the agent has not acknowledged yet.
     out: usize,
     /// How long to wait before the counts are read again.
     pause: Duration,
     beat: Option<(u64, Instant)>,
 }
 
-/// A service whose calls go by the page.
+/// A service whose calls the page decides.
 #[derive(Debug)]
 struct WatchedService {
     entry: Arc<ServiceEntry>,
     called: Instant,
-    /// What the agent knows of calls that have not ended.
+    /// The number of calls in flight last reported to the agent.
     reported_under_way: u32,
     lasting: PendingCalls,
-    /// The last stay in a state that refuses of which the agent was asked why.
+    /// The latest stay in a refusing state whose reason was requested.
     asked_why: Option<u64>,
 }
 
 impl ReportBatcher {
-    /// From now on calls to this service go by the page.
+    /// Starts reading the counts of a service that now has a slot.
     pub(crate) fn watch(&mut self, now: Instant, entry: Arc<ServiceEntry>) {
         self.pause = PAUSE_MIN;
         let lasting = PendingCalls::default();
         self.watched.push(WatchedService { entry, called: now, reported_under_way: 0, lasting, asked_why: None });
     }
 
-    /// Takes in an outcome. Whether there was room.
+    /// Queues an outcome, and returns whether there was room.
     pub(crate) fn take(&mut self, entry: BatchEntry) -> bool {
         if let Some(last) =
             self.outcomes_queued.last_mut().filter(|last| last.service == entry.service && last.call == entry.call)
@@ -71,22 +70,22 @@ impl ReportBatcher {
         has_room
     }
 
-    /// Whether something waits that should go at once, and can.
+    /// Returns whether outcomes are queued and can be sent now.
     pub(crate) fn is_due(&self) -> bool {
         self.out == 0 && !self.outcomes_queued.is_empty()
     }
 
-    /// When to read the counts next; `None` if no calls go by the page.
+    /// Returns the time until the counts are next read; `None` if no service uses the page.
     pub(crate) fn pause(&self) -> Option<Duration> {
         (!self.watched.is_empty()).then_some(self.pause)
     }
 
-    /// A message was taken by the agent, or refused.
+    /// Records that the agent answered a message, or that it could not be sent.
     pub(crate) fn answered(&mut self) {
         self.out = self.out.saturating_sub(1);
     }
 
-    /// Some services that refuse calls now and did not before, with the words by which they do.
+    /// Returns up to [`WHY_MAX`] services that have started refusing calls, with their decisions.
     pub(crate) fn refusing(&mut self) -> Vec<(String, Word)> {
         let refusing = |watched: &mut WatchedService| {
             let word = watched.entry.word().filter(|word| word.lets_none_go())?;
@@ -96,7 +95,7 @@ impl ReportBatcher {
         self.watched.iter_mut().filter_map(refusing).take(WHY_MAX).collect()
     }
 
-    /// Looks at what was called, and whether the agent lives.
+    /// Checks the agent's heartbeat and returns the reports that are due.
     pub(crate) fn look(&mut self, now: Instant, beat: u64) -> Vec<Request> {
         match self.beat {
             Some((before, since)) if before == beat && now - since >= BEAT_MAX => self.leave_page(),
@@ -111,7 +110,7 @@ impl ReportBatcher {
         requests
     }
 
-    /// All there is to tell: what the page has decided, and what calls came to.
+    /// Builds all pending reports: page usage, long-running calls and outcomes.
     pub(crate) fn requests(&mut self, now: Instant) -> Vec<Request> {
         let (mut used, mut waiting, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
         self.watched.retain_mut(|watched| {
@@ -120,10 +119,10 @@ impl ReportBatcher {
                 watched.called = now;
                 watched.entry.refill_samples();
             }
-            // One that began and ended while they were read may be known by its end alone.
+            // A call that ran while the counts were read may be counted as ended but not as granted.
             let mut under_way = count(sums.granted.saturating_sub(sums.ended())).min(UNDER_WAY_MAX);
             let out = watched.lasting.look(now, sums.granted, sums.ended());
-            // A place can change hands; then the agent is asked for another.
+            // The slot may have been reassigned; the next call then requests a new one.
             let stays = (now - watched.called < IDLE_MAX || under_way > 0) && watched.entry.has_slot();
             if !stays {
                 watched.entry.leave_page();
@@ -146,7 +145,7 @@ impl ReportBatcher {
             outcomes.append(&mut weave(successes(&watched.entry, news).collect(), others));
             stays
         });
-        // Of services that have left the page since.
+        // The rest belong to services that have left the page.
         outcomes.append(&mut self.outcomes_queued);
         let used = used.chunks(USED_MAX).map(|services| Request::TellUsed { services: services.to_vec() });
         let waiting = waiting.chunks(USED_MAX).map(|services| Request::TellWaiting { services: services.to_vec() });
@@ -156,7 +155,7 @@ impl ReportBatcher {
         requests
     }
 
-    /// The connection has ended. How many outcomes the agent will never hear of.
+    /// Handles the end of the connection, and returns the number of outcomes lost.
     pub(crate) fn end(&mut self) -> u64 {
         let counted: u64 = self.watched.iter().map(|watched| watched.entry.news().0.successes()).sum();
         let outcomes_queued: u64 = self.outcomes_queued.iter().map(|entry| u64::from(entry.repeat)).sum();
@@ -170,15 +169,14 @@ impl ReportBatcher {
 }
 
 impl Drop for ReportBatcher {
-    /// Also where the task is cut off: a page that nobody watches must not decide.
+    /// Also runs if the task is aborted: a page whose heartbeat is not checked must not decide.
     fn drop(&mut self) {
         self.leave_page();
     }
 }
 
-/// Successes in up to four entries: those of which nobody wants to know how long they took; the fast and the slow ones with what
-/// they took on average, so that the agent's counts and sums come out as if each were told; and one with what it took itself,
-/// by which the agent knows what is usual.
+/// Returns the successes as up to four entries: untimed, fast, slow, and one latency sample for the baseline. Fast and
+/// slow calls carry their mean latency, so that the agent's counts and sums equal those of individual reports.
 fn successes(entry: &ServiceEntry, news: Sums) -> impl Iterator<Item = BatchEntry> + use<'_> {
     let mean = |calls: u64, nanos: u64| Duration::from_nanos(nanos.checked_div(calls).unwrap_or_default());
     let is_fast = |nanos: &u64| entry.slow_after().is_none_or(|limit| Duration::from_nanos(*nanos) <= limit);
@@ -199,23 +197,23 @@ fn count(calls: u64) -> u32 {
     u32::try_from(calls).unwrap_or(u32::MAX)
 }
 
-/// How long successes wait: nothing beside the spans that are judged, and 200 messages a second from the busiest client.
+/// How long successes wait. Negligible next to the judged spans, and at most 200 messages a second per client.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
 /// How long they may wait after a time without calls.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// A service that nobody has called for so long is asked for at the agent the next time.
+/// A service that is idle for this long leaves the page.
 const IDLE_MAX: Duration = Duration::from_secs(2);
 
-/// An agent's page stands still for so long when it is gone or stopped: three times the longest pause between its beats.
+/// The agent counts as gone or stopped after this long without a heartbeat: three times its longest interval.
 const BEAT_MAX: Duration = Duration::from_millis(1_500);
 
 /// Services in a message: as many as fit in a frame with the longest names.
 const USED_MAX: usize = FRAME_MAX / 256;
 
-/// Services of which the agent is asked at a time why they refuse: in a mass outage there is more to do.
+/// The most refusal reasons requested at a time, to spare the agent in a mass outage.
 const WHY_MAX: usize = 64;
 
-/// Most different outcomes that wait: some hundred kilobytes, and a hundred milliseconds of failures of the busiest client.
+/// The most distinct outcomes queued: a few hundred kilobytes, or 100 ms of failures from the busiest client.
 const QUEUED_MAX: usize = 2 * BATCH_MAX;

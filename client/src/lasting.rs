@@ -1,23 +1,23 @@
-//! How many calls have been out for a while, told from two sums.
+//! Derives the number of long-running calls from two counters.
 //!
-//! Nobody keeps a list of the calls that go by the page: there is how many have begun, and how many have ended. Of those that
-//! had begun at some moment, at least as many are still out as have not ended since. Where calls end all the time that finds
-//! none, and there is nothing to find: what matters is a process that is killed while its calls hang.
+//! Page-admitted calls are not listed; only their starts and ends are counted. The starts up to some moment, minus all
+//! ends so far, are a lower bound on the calls pending since then. The bound is zero while calls keep ending. That is
+//! fine: the case that matters is a process that is killed while its calls hang.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// What is known of the calls to one service.
+/// Tracks the pending calls to one service.
 #[derive(Debug, Default)]
 pub(crate) struct PendingCalls {
-    /// How many had begun, and since when at least; from the oldest that may still be out.
+    /// Snapshots of the start count, beginning with the oldest that may include a pending call.
     begun: VecDeque<(Instant, u64)>,
     reported: Option<LongRunning>,
 }
 
-/// So many calls have been out since then, at least.
+/// At least `calls` calls have been pending since `since`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LongRunning {
     pub(crate) calls: u64,
@@ -25,8 +25,8 @@ pub(crate) struct LongRunning {
 }
 
 impl PendingCalls {
-    /// Takes in how many calls have begun and ended by now. What is to be told, if it is news; no calls if all have ended that
-    /// were told of.
+    /// Takes the current totals and returns the estimate if it changed. Zero calls means that all reported calls have
+    /// ended.
     pub(crate) fn look(&mut self, now: Instant, begun: u64, ended: u64) -> Option<LongRunning> {
         while self.begun.front().is_some_and(|(_, begun)| *begun <= ended) {
             self.begun.pop_front();
@@ -34,7 +34,7 @@ impl PendingCalls {
         let is_new = self.begun.back().is_none_or(|(at, before)| begun > *before && now - *at >= APART);
         if begun > ended && is_new {
             if self.begun.len() >= MOMENTS_MAX {
-                // The oldest stays: it says for how long the service hangs.
+                // Keep the oldest: it shows how long the service has been hanging.
                 self.begun.remove(1);
             }
             self.begun.push_back((now, begun));
@@ -49,13 +49,13 @@ impl PendingCalls {
     }
 }
 
-/// Calls that have been out for so long are told of.
+/// Calls pending for this long are reported.
 const LONG: Duration = Duration::from_secs(1);
 
-/// Between two moments that are kept: what is told is as much too young.
+/// The interval between snapshots. A reported age can be too low by this much.
 const APART: Duration = Duration::from_millis(250);
 
-/// Most moments kept of a service.
+/// The most snapshots kept per service.
 const MOMENTS_MAX: usize = 16;
 
 #[cfg(test)]
@@ -89,7 +89,7 @@ mod tests {
     }
 
     proptest! {
-        /// Against a list of all calls, of which any may end first.
+        /// Compares with a full list of calls, which may end in any order.
         #[test]
         fn never_more_are_told_than_are_out_for_so_long(
             steps in prop::collection::vec(

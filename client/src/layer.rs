@@ -1,10 +1,10 @@
-//! The breaker as a layer of `tower`, for whatever makes calls that way: hyper, axum, tonic, reqwest.
+//! The breaker as a `tower` layer, for hyper, axum, tonic and reqwest.
 //!
-//! A key function names the service a request is for. A call that the page lets go costs the finding of that name and little
-//! more; only where the agent has to be asked does the request wait.
+//! A key function names a request's service. A call that the page admits costs little more than looking up that name. A
+//! request waits only when the agent has to be asked.
 //!
-//! A layer for HTTP hands on answers whose calls end with their bodies ([`WholeAnswer`]), so those have a type of their own.
-//! Any other hands on what it gets.
+//! The HTTP layer wraps response bodies, because the call ends with the body ([`WholeAnswer`]). Other layers return
+//! responses unchanged.
 
 use std::borrow::Cow;
 use std::future::Future;
@@ -29,10 +29,10 @@ use crate::error::{CallError, Rejected};
 use crate::permit::{HeldPermit, Permit};
 use crate::wire::CallReport;
 
-/// Says how a call went.
+/// Classifies the result of a call.
 pub type ClassifyBy<T, E> = fn(&Result<T, E>) -> CallReport;
 
-/// Puts a breaker before a service.
+/// Wraps a service in a breaker.
 pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
     client: Client,
     key: KeyOf<R>,
@@ -40,16 +40,16 @@ pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
     over: PhantomData<fn() -> O>,
 }
 
-/// When a call is over that was answered.
+/// Defines when an answered call ends.
 pub trait Over<T> {
-    /// The answer as it is handed on.
+    /// The response type that the caller gets.
     type Answer;
 
-    /// Hands on an answer that says this of its call.
+    /// Passes the response on, and reports `call` now or later.
     fn hand_on(answer: T, call: EndingCall) -> Self::Answer;
 }
 
-/// A call that was answered, and what the answer says of it.
+/// An answered call and its outcome so far.
 #[derive(Debug)]
 pub struct EndingCall {
     held: HeldPermit,
@@ -60,7 +60,7 @@ pub struct EndingCall {
 #[derive(Debug)]
 pub enum AnyAnswer {}
 
-/// A call is over when the body of its answer is: read, broken off, or not wanted any more.
+/// A call is over when its response body is read, breaks off or is dropped.
 #[derive(Debug)]
 pub enum WholeAnswer {}
 
@@ -82,14 +82,14 @@ impl<B> Over<Response<B>> for WholeAnswer {
     }
 }
 
-/// A service with a breaker before it. Its error is [`CallError`], which carries [`Rejected::retry_after`].
+/// A service behind a breaker. Its error is [`CallError`], which carries [`Rejected::retry_after`].
 pub struct Guarded<S, R, T, E, O = AnyAnswer> {
     inner: S,
     layer: BreakerLayer<R, T, E, O>,
 }
 
 impl<R, T, E> BreakerLayer<R, T, E> {
-    /// A layer with its own key and its own judgement of answers.
+    /// Creates a layer with a custom key and classifier.
     pub fn new(
         client: Client,
         key: impl for<'r> Fn(&'r R) -> Cow<'r, str> + Send + Sync + 'static,
@@ -100,8 +100,8 @@ impl<R, T, E> BreakerLayer<R, T, E> {
 }
 
 impl<B, A, E> BreakerLayer<Request<B>, Response<A>, E, WholeAnswer> {
-    /// A layer for HTTP with its own key, such as a route or a header; answers are judged by their status, and by whether they
-    /// come to their end.
+    /// Creates an HTTP layer with a custom key, such as a route or a header. Responses are classified by their status
+    /// and by whether the body completes.
     pub fn http<How>(
         client: Client,
         key: impl for<'r> Fn(&'r Request<B>) -> Cow<'r, str> + Send + Sync + 'static,
@@ -116,9 +116,8 @@ impl<B, A, E> BreakerLayer<Request<B>, Response<A>, E, WholeAnswer> {
         Self { client, key: Arc::new(key), classify, over: PhantomData }
     }
 
-    /// A layer for HTTP with a breaker for each host, and port where the address has one. gRPC clients that name no host, as
-    /// those of tonic, have one for each gRPC service. Where several hosts offer the same, `with_origin` of such a client names its
-    /// host.
+    /// Creates an HTTP layer with one breaker per host and port. gRPC clients that name no host, such as tonic's, get
+    /// one per gRPC service. If several hosts offer that service, name the host with the client's `with_origin`.
     pub fn by_host<How>(client: Client) -> Self
     where
         E: Judged<How>,
@@ -164,24 +163,24 @@ impl<S: Service<R, Response = T, Error = E> + Clone, R, T, E, O: Over<T>> Servic
         let state = match client.hold(&key(&request)) {
             Ok(Ok(held)) => calling(held, &mut self.inner, request),
             Ok(Err(rejected)) => State::Refused { rejected: Some(rejected) },
-            // The one that is ready goes along with the request.
+            // The request must use the instance that was polled ready.
             Err(asking) => State::Asking { asking, waiting: Some((renew(&mut self.inner), request)) },
         };
         if let State::Refused { .. } | State::Late = state {
-            // It may hold capacity that others wait for, and gives it back only when it is called or dropped.
+            // A ready service may reserve capacity, which it releases only when called or dropped.
             drop(renew(&mut self.inner));
         }
         Guarding { state, classify: *classify, over: *over, request: PhantomData }
     }
 }
 
-/// Takes the service that is ready, and puts another in its place.
+/// Takes the ready service and leaves a clone behind.
 fn renew<S: Clone>(inner: &mut S) -> S {
     let other = inner.clone();
     std::mem::replace(inner, other)
 }
 
-/// Makes a call that may go ahead, unless nobody waits for it any more.
+/// Starts a permitted call, unless its deadline has passed.
 fn calling<S: Service<R>, R>(held: HeldPermit, inner: &mut S, request: R) -> State<S, R, S::Future> {
     let limit = deadline::limit(held.call_timeout());
     if limit.is_some_and(|limit| limit.is_zero()) {
@@ -192,7 +191,7 @@ fn calling<S: Service<R>, R>(held: HeldPermit, inner: &mut S, request: R) -> Sta
 }
 
 pin_project! {
-    /// A call behind its breaker.
+    /// The future of a guarded call.
     pub struct Guarding<S: Service<R>, R, T, E, O = AnyAnswer> {
         #[pin]
         state: State<S, R, S::Future>,

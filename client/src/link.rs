@@ -1,8 +1,8 @@
-//! The client's background task: it owns the queue, opens connections when they are needed, and hands them orders.
+//! The client's background task: it owns the queue, connects on demand and passes requests to the session.
 //!
-//! It connects when somebody asks and the pause after the last failure is over (see `reconnect`). While it connects, orders
-//! wait in the queue, each under its own deadline; if it fails, all of them learn why at once. It ends when the last
-//! client and permit are gone.
+//! It connects when a request arrives and the backoff has elapsed (see `reconnect`). Meanwhile requests wait in the
+//! queue, each under its own deadline. If connecting fails, they all fail at once. The task ends when the last client
+//! and permit are dropped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +80,7 @@ impl ConnectionTask {
                     self.tally.protocol_errors.one();
                 }
                 self.note_failure(error.clone());
-                // Also where nobody waits for an answer, and would say so.
+                // Log here too, because a one-way report has no caller that would.
                 self.alarm.ring(Instant::now(), &error);
                 queued.fail(error, &self.tally);
                 self.fail_waiting();
@@ -98,7 +98,7 @@ impl ConnectionTask {
         self.alarm.end();
         self.connections += 1;
         let number = ConnectionNumber(self.connections);
-        // A page that cannot be shown is one that is not there: the agent is asked.
+        // An unreadable page is treated as absent: calls ask the agent.
         if self.page.attach(page.as_ref().filter(|_| self.uses_page)).is_err() {
             self.tally.pages_unread.one();
         }
@@ -123,7 +123,7 @@ impl ConnectionTask {
         self.last_failure = error;
     }
 
-    /// Everything that came while connecting. What comes from now on is answered by the loop.
+    /// Fails the requests that were queued while connecting. The main loop handles later ones.
     fn fail_waiting(&mut self) {
         for _ in 0..self.queue.len() {
             let Ok(queued) = self.queue.try_recv() else { return };

@@ -1,7 +1,7 @@
-//! What becomes of calls while no agent answers.
+//! The policy for calls while no agent answers.
 //!
-//! By default they go ahead: a breaker must not be the outage. Where a dependency has to be spared at any price, a client
-//! can go by what it last knew, or refuse.
+//! By default they go ahead, because a breaker must not cause an outage. To protect a dependency at any cost, a client
+//! can keep the last known decision or refuse all calls.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -12,34 +12,34 @@ use tokio::time::Instant;
 use crate::error::{AskError, Rejected};
 use crate::wire::FailureCode;
 
-/// What becomes of calls while no agent answers.
+/// What happens to calls while no agent answers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnAgentLoss {
     /// They go ahead, unguarded.
     #[default]
     Open,
-    /// For so long they are refused where they were when the agent was last heard; then, and elsewhere, they go ahead.
+    /// Services that were last known to be refused stay refused for this long. All other calls go ahead.
     LastKnown(Duration),
     /// They are refused.
     Closed,
 }
 
-/// What a service's calls were last told.
+/// A service's latest decision, if it was a rejection.
 #[derive(Debug, Default)]
 pub(crate) struct LastRejection(Mutex<Option<(Instant, Rejected)>>);
 
-/// Says in the log that calls go unguarded, once a minute at most, and where there is no agent once until there is one.
+/// Logs that calls go unguarded, at most once a minute. A missing agent is logged only once until one is found.
 #[derive(Debug, Default)]
 pub(crate) struct LossAlarm {
-    /// Seconds since the first word, and one; 0 before it.
+    /// The time of the last warning, in seconds since the first plus one; 0 before the first.
     last: AtomicU64,
     first: std::sync::OnceLock<Instant>,
-    /// Whether it was said that there is no agent, and none was found since.
+    /// Whether a missing agent was logged and none has been found since.
     knows: AtomicBool,
 }
 
 impl OnAgentLoss {
-    /// Whether a call is refused for want of an answer.
+    /// Returns the rejection, if any, for a call that the agent did not answer.
     pub(crate) fn refuses(self, now: Instant, why: &AskError, last: &LastRejection) -> Option<Rejected> {
         match self {
             _ if !is_loss(why) => None,
@@ -50,7 +50,7 @@ impl OnAgentLoss {
     }
 }
 
-/// Whether there was nobody to answer; otherwise the question was at fault.
+/// Returns whether the agent was unavailable, as opposed to the request being invalid.
 pub(crate) fn is_loss(why: &AskError) -> bool {
     match why {
         AskError::Failed(failure) => failure.code == FailureCode::Busy,

@@ -1,6 +1,6 @@
 //! `breakerctl`: the agent's command line.
 //!
-//! It reads the words it was called with and nothing else; what they mean and what is done about them is in `cli`.
+//! This file only passes the arguments to `cli`.
 
 mod cli;
 

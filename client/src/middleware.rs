@@ -1,4 +1,4 @@
-//! The breaker as a middleware of reqwest. A call is over when the body of its answer is (see `body`).
+//! The breaker as a reqwest middleware. A call ends with its response body (see `body`).
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::permit::HeldPermit;
 use crate::wire::{CallReport, Outcome};
 use crate::{body, deadline, fault};
 
-/// Guards every request: by the host it goes to, or by a key of the application's. A refused request ends in
-/// [`Error::Middleware`], out of which [`CallError`] can be had again with `downcast_ref`.
+/// Guards every request, keyed by its host or by a custom key. A refused request returns [`Error::Middleware`]; use
+/// `downcast_ref` to get the [`CallError`].
 #[derive(Clone)]
 pub struct BreakerMiddleware {
     client: Client,
@@ -25,13 +25,13 @@ pub struct BreakerMiddleware {
 }
 
 impl BreakerMiddleware {
-    /// One breaker for each host, and port where the address has one.
+    /// Creates a middleware with one breaker per host and port.
     #[must_use]
     pub fn by_host(client: Client) -> Self {
         Self::new(client, |request| Cow::Borrowed(host_of(request.url().authority())))
     }
 
-    /// A key of one's own, such as a route.
+    /// Creates a middleware with a custom key, such as a route.
     pub fn new(client: Client, key: impl for<'r> Fn(&'r Request) -> Cow<'r, str> + Send + Sync + 'static) -> Self {
         Self { client, key: Arc::new(key) }
     }
@@ -73,9 +73,9 @@ impl Middleware for BreakerMiddleware {
     }
 }
 
-/// The same answer, whose call is over when its body is.
+/// Wraps the response so that the call is reported when its body ends.
 fn guard(answer: Response, said: CallReport, held: HeldPermit) -> Response {
-    // What comes back from HTTP's own type has no address, unless it is put there in this way.
+    // The round trip through `http::Response` loses the URL unless it is stored as an extension.
     let address = http::Response::builder().url(answer.url().clone()).body(()).map(|empty| empty.into_parts().0);
     let mut answer = body::guard(http::Response::<Body>::from(answer), said, held);
     if let Ok(address) = address {
@@ -84,7 +84,7 @@ fn guard(answer: Response, said: CallReport, held: HeldPermit) -> Response {
     answer.map(Body::wrap).into()
 }
 
-/// The type of a failure that is not one of the breaker's own.
+/// The inner error type of this middleware's [`CallError`], which is only ever a rejection or a timeout.
 pub type Never = std::convert::Infallible;
 
 fn classify(ended: &Result<Response>) -> CallReport {
@@ -93,7 +93,7 @@ fn classify(ended: &Result<Response>) -> CallReport {
         Err(Error::Reqwest(error)) if error.is_timeout() => CallReport::of(Outcome::Timeout),
         Err(Error::Reqwest(error)) if error.is_builder() => CallReport::of(Outcome::Ignored),
         Err(Error::Reqwest(error)) => fault::report(error, if error.is_connect() { "connect" } else { "request" }),
-        // Another middleware's word says nothing about the service.
+        // Another middleware's error says nothing about the service.
         Err(Error::Middleware(_)) => CallReport::of(Outcome::Ignored),
     }
 }

@@ -1,7 +1,7 @@
-//! The services a client knows, found by name without a lock and without a count of who looks.
+//! The client's services, looked up by name without locks or reference counting.
 //!
-//! A name is never forgotten, so what is found may be borrowed for as long as the client lives. That bounds how many there
-//! can be: an application that makes up names goes on, but the agent is asked for those beyond.
+//! Entries are never removed, so they can be borrowed for the client's lifetime. The table therefore has a limit.
+//! Services beyond it still work, but every call to them asks the agent.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,7 +29,7 @@ impl ServiceTable {
         Self { lists, hasher: RandomState::new(), known: AtomicUsize::new(0) }
     }
 
-    /// The service of that name; `None` if it is new and there are too many.
+    /// Returns the entry for `path`; `None` if it is new and the table is full.
     #[inline]
     pub(crate) fn find_or_add(&self, path: &str, new: impl Fn() -> ServiceEntry) -> Option<&Arc<ServiceEntry>> {
         let mut link = &self.lists[self.hasher.hash_one(path) as usize % LISTS];
@@ -49,17 +49,16 @@ impl ServiceTable {
         }
     }
 
-    /// All that are known.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<ServiceEntry>> {
         let first = self.lists.iter().filter_map(OnceLock::get);
         first.flat_map(|node| std::iter::successors(Some(node), |node| node.next.get())).map(|node| &node.entry)
     }
 }
 
-/// Lists of names with equal remainders: 16 KB a client, and a handful of names in each where there are thousands.
+/// Hash buckets: 16 KB per client, with a handful of names in each when there are thousands.
 const LISTS: usize = 1_024;
 
-/// Most names: more than an agent tracks, and some ten megabytes.
+/// The table's limit: more than an agent tracks, and about ten megabytes.
 const NAMES_MAX: usize = 16_384;
 
 #[cfg(test)]

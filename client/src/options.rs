@@ -1,54 +1,52 @@
-//! What an application can choose about its client, with defaults that suit a service under load.
+//! Client options, with defaults that suit a service under load.
 //!
-//! A value out of its range is taken as the nearest that is in it: an application must not fail to start because of its
-//! breaker. The seed is here because randomness is always handed in; its default is different in every process, so that
-//! a host's processes do not come back to a restarted agent in step.
+//! Out-of-range values are clamped, because an application must not fail to start over its breaker. The seed is an
+//! option because randomness is always injected. Its default differs per process, so that a host's processes do not all
+//! reconnect to a restarted agent at once.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
 use crate::loss::OnAgentLoss;
 
-/// Choices for a client.
+/// Options for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// How long a question may take, connecting included, before the client goes on without an answer. 5 ms by default:
-    /// a hundred times what an agent at rest needs, and nothing beside the call it guards. More than
-    /// [`DEADLINE_MAX`] counts as that.
+    /// How long to wait for the agent, including connecting. The default of 5 ms is a hundred times what an idle agent
+    /// needs, and small next to the guarded call. Capped at [`DEADLINE_MAX`].
     pub deadline: Duration,
-    /// How many questions and reports may wait for the connection, 1 to 65,536, 1,024 by default: what a busy process
-    /// asks within one deadline. More costs memory and finds only stale answers; when it is full, calls go unguarded.
+    /// The length of the request queue, 1 to 65,536. The default of 1,024 is what a busy process sends within one
+    /// deadline. More costs memory and yields only late answers. When the queue is full, calls go unguarded.
     pub queue_max: usize,
-    /// Whether calls go by the agent's page where they can, on by default. Off, the agent is asked for every call, and every
-    /// refusal comes with all its reasons.
+    /// Whether to read decisions from the agent's shared page; on by default. If off, every call asks the agent, and
+    /// every rejection carries its full reasons.
     pub use_page: bool,
-    /// What becomes of calls while no agent answers; by default they go ahead.
+    /// What happens to calls while no agent answers; by default they go ahead.
     pub on_agent_loss: OnAgentLoss,
     /// Seed of the jitter between attempts to connect; by default different in every process.
     pub seed: u64,
 }
 
-/// Choices for one call.
+/// Options for one call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AcquireOptions {
-    /// How long the call may take at most, where the application knows better than the policy.
+    /// The call's timeout, which overrides the policy's.
     pub timeout: Option<Duration>,
     /// How long to wait for the agent, instead of [`Options::deadline`].
     pub deadline: Option<Duration>,
-    /// How long to wait for another call to end where the host has as many under way as it may (`max_concurrent`); nothing by
-    /// default.
+    /// How long to wait for another call to end when the host is at `max_concurrent`; zero by default.
     pub wait: Duration,
-    /// Who measures how long the call takes, where that is judged.
+    /// Which side measures the latency, if the policy judges it.
     pub measured_by: MeasuredBy,
 }
 
-/// Who measures how long a call takes.
+/// Which side measures a call's latency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MeasuredBy {
     /// The library, from the grant to the report.
     #[default]
     Library,
-    /// The caller, who says it with the report.
+    /// The caller, which includes it in the report.
     Caller,
 }
 
@@ -63,7 +61,7 @@ impl Options {
         self.queue_max.clamp(1, QUEUE_CEILING)
     }
 
-    /// How long a connection may stay silent while something is asked of it, hello included.
+    /// Returns how long a connection may stay silent while a request or the hello is pending.
     pub(crate) fn silence_timeout(&self) -> Duration {
         self.deadline.clamp(SILENCE_TIMEOUT_MIN, DEADLINE_MAX)
     }
@@ -81,14 +79,14 @@ impl Default for Options {
     }
 }
 
-/// Longest deadline: beyond an hour nobody waits for a breaker, and sums with it stay far from the clock's end.
+/// The longest deadline. An hour is more than any caller waits for a breaker, and cannot overflow the clock.
 pub const DEADLINE_MAX: Duration = Duration::from_secs(3_600);
 
-/// Longest queue: 65,536 waiting questions are some 20 MB.
+/// The longest queue: 65,536 requests take about 20 MB.
 const QUEUE_CEILING: usize = 65_536;
 
-/// An agent on this host that says nothing for a second is stopped or stuck; a new connection is worth more than
-/// waiting on, and 200 calls that each waited their 5 ms are enough.
+/// A local agent that is silent for a second is stopped or stuck, so reconnecting is better than waiting. By then 200
+/// calls in a row may each have waited 5 ms.
 const SILENCE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! Whose an entry is. Only the client knows what is behind it, so that what it owns need not know the client.
+//! An entry's reference to its client. The type is erased so that `entry` need not import `client`.
 
 use std::any::Any;
 use std::sync::{Arc, Weak};
 
-/// A client, for what belongs to it: it does not keep it alive.
+/// A reference that does not keep the client alive.
 #[derive(Clone, Debug)]
 pub(crate) struct WeakClient(Weak<dyn Any + Send + Sync>);
 
@@ -13,7 +13,7 @@ impl WeakClient {
         Self(weak)
     }
 
-    /// What is behind it, if it still lives.
+    /// Returns the client's state, unless it has been dropped.
     pub(crate) fn get<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
         self.0.upgrade()?.downcast().ok()
     }

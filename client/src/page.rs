@@ -1,14 +1,14 @@
-//! The agent's page in this process: read by every call, and replaced with the agent.
+//! This process's mapping of the agent's shared page, which every call reads.
 //!
-//! The addresses are taken once and stay this client's for its life; what stands there changes. At first that is nothing
-//! but zeros, which are nobody's decisions, then the memory that an agent hands over, then that of the next agent. So a call
-//! never finds the memory gone under its eyes, and nobody has to say which page he reads, or to wait for who does.
+//! The address range is reserved once for the client's lifetime; only its contents change. It starts as zeros, which
+//! match no service, and then maps the memory of each agent in turn. So the memory never disappears during a read, and
+//! readers need no registration or locking.
 //!
 //! This is the only file of the client with `unsafe` in it. **Why it is sound:** all access is by atomic loads within a
-//! mapping of [`PAGE_MAX`] bytes that begins at a page of memory, is readable from its making until the last [`MappedPage`] is
-//! dropped, and is never written through. Parts of it are replaced (`MAP_FIXED`) but never taken away: the system does
-//! that in one step for whoever reads meanwhile. Memory shared with another process can only fail a read if it shrinks, so
-//! a file that could shrink is not taken.
+//! mapping of [`PAGE_MAX`] bytes that begins at a page of memory, is readable from its making until the last
+//! [`MappedPage`] is dropped, and is never written through. Parts of it are replaced (`MAP_FIXED`) but never taken
+//! away: the system does that in one step for whoever reads meanwhile. Memory shared with another process can only fail
+//! a read if it shrinks, so a file that could shrink is not taken.
 
 #![expect(unsafe_code, reason = "memory shared with another process; the safety argument is above")]
 
@@ -27,10 +27,10 @@ use crate::wire::{
     page_nanos, read_place,
 };
 
-/// The page as this client sees it. Clones are the same.
+/// A read-only view of the page. Clones share the mapping.
 #[derive(Clone, Debug)]
 pub(crate) struct MappedPage {
-    /// The first word; beside the mapping itself, so that a call need not ask for it there.
+    /// The start of the mapping, copied here to save an indirection on every call.
     first: NonNull<AtomicU64>,
     _mapping: Arc<Mapping>,
 }
@@ -40,7 +40,7 @@ unsafe impl Send for MappedPage {}
 // SAFETY: as above.
 unsafe impl Sync for MappedPage {}
 
-/// The addresses, given back at the end.
+/// The address range, unmapped on drop.
 #[derive(Debug)]
 struct Mapping(NonNull<c_void>);
 
@@ -50,7 +50,7 @@ unsafe impl Send for Mapping {}
 unsafe impl Sync for Mapping {}
 
 impl MappedPage {
-    /// A page with nobody's decisions on it.
+    /// Reserves a page with no decisions.
     pub(crate) fn empty() -> io::Result<Self> {
         // SAFETY: a new mapping at an address of the system's choice touches no other memory.
         let start = unsafe { mmap_anonymous(std::ptr::null_mut(), PAGE_MAX, ProtFlags::READ, MapFlags::PRIVATE) }?;
@@ -58,10 +58,10 @@ impl MappedPage {
         Ok(Self { first: start.cast(), _mapping: Arc::new(Mapping(start)) })
     }
 
-    /// Shows what an agent has handed over, from now on; nobody's decisions if it is nothing.
+    /// Maps the memory that an agent passed, or clears the page if there is none.
     ///
     /// # Errors
-    /// If it is no page that we can read; then there are nobody's decisions.
+    /// If the memory is not a page that this client can read. The page is then left empty.
     pub(crate) fn attach(&self, memory: Option<&OwnedFd>) -> io::Result<()> {
         if self.is_attached() {
             self.clear()?;
@@ -72,7 +72,7 @@ impl MappedPage {
         if !seals.contains(SealFlags::SHRINK) || len < PAGE_HEADER * size_of::<u64>() || len > PAGE_MAX {
             return Err(io::Error::other("the agent's page can shrink, or has a size that none has"));
         }
-        // SAFETY: it replaces a part of our own mapping, which is at least so long.
+        // SAFETY: it replaces a part of our own mapping, which is at least `len` bytes long.
         unsafe {
             mmap(self.first.as_ptr().cast(), len, ProtFlags::READ, MapFlags::SHARED | MapFlags::FIXED, memory, 0)?;
         }
@@ -88,7 +88,7 @@ impl MappedPage {
         self.at(0) == PAGE_MAGIC
     }
 
-    /// What moves for as long as the agent lives.
+    /// Returns the heartbeat, which keeps changing while the agent runs.
     pub(crate) fn beat(&self) -> u64 {
         self.at(PAGE_BEAT)
     }
@@ -98,17 +98,17 @@ impl MappedPage {
     pub(crate) fn ahead(&self) -> i64 {
         let (ours, agents) = (page_nanos(), self.at(PAGE_CLOCK));
         let ahead = i64::try_from(ours).unwrap_or(i64::MAX) - i64::try_from(agents).unwrap_or(i64::MAX);
-        // An older agent does not say, and what one says is as old as its last beat.
+        // Older agents do not publish their clock, and the value is only as fresh as the last heartbeat.
         if agents == 0 || ahead.unsigned_abs() < SAME_CLOCK { 0 } else { ahead }
     }
 
-    /// The decision at a place below [`PLACES_MAX`].
+    /// Returns the decision in a slot below [`PLACES_MAX`].
     #[inline(always)]
     pub(crate) fn word(&self, slot: usize) -> Word {
         Word(self.at(PAGE_HEADER + slot % PLACES_MAX * PLACE_WORDS))
     }
 
-    /// The same, and when calls may be tried again, in nanoseconds of the host's monotonic clock; 0 if nobody can tell.
+    /// Returns the decision and its retry time, in nanoseconds of the host's monotonic clock; 0 if unknown.
     #[inline(always)]
     pub(crate) fn refusal(&self, slot: usize) -> (Word, u64) {
         let index = PAGE_HEADER + slot % PLACES_MAX * PLACE_WORDS;
@@ -138,12 +138,13 @@ impl MappedPage {
 
 impl Drop for Mapping {
     fn drop(&mut self) {
-        // SAFETY: the last `MappedPage` is gone, and with it the last reader. Should it fail, addresses are lost and nothing else.
+        // SAFETY: the last `MappedPage` is gone, and with it the last reader. Should it fail, addresses are lost and
+        // nothing else.
         unsafe { munmap(self.0.as_ptr(), PAGE_MAX) }.ok();
     }
 }
 
-/// Clocks that differ by less are the same one, in nanoseconds: four of the longest pauses between an agent's beats.
+/// Clocks closer than this many nanoseconds count as the same: four times the longest heartbeat interval.
 const SAME_CLOCK: u64 = 2_000_000_000;
 
 #[cfg(test)]
@@ -171,7 +172,7 @@ mod tests {
         (words[PAGE_HEADER + 6], words[PAGE_HEADER + 7]) = (11, 12);
         page.attach(Some(&memory(&words, PAGE_MAX, SealFlags::SHRINK))).unwrap();
         assert_eq!((page.is_attached(), page.beat(), page.refusal(3)), (true, 5, (Word(11), 12)));
-        // A smaller one, as another agent may have it.
+        // Another agent may have a smaller page.
         page.attach(Some(&memory(&words[..PAGE_HEADER], 4_096, SealFlags::SHRINK))).unwrap();
         assert_eq!((page.is_attached(), page.word(3), page.word(PLACES_MAX - 1)), (true, Word::NOBODY, Word::NOBODY));
         page.attach(None).unwrap();

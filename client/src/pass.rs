@@ -1,11 +1,11 @@
-//! What a call that goes by the page has to show in the end: the decision, and when it began.
+//! What a page-admitted call needs for its report: the decision and the start time.
 
 use std::time::Duration;
 
 use crate::ticks;
 use crate::wire::{Retry, State, Word, page_nanos};
 
-/// What a call that goes by the page has to show in the end.
+/// The decision that admitted a call, and when the call began.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pass {
     pub(crate) word: Word,
@@ -34,7 +34,7 @@ impl Pass {
 }
 
 impl Began {
-    /// Nobody has looked at a clock.
+    /// The call is not timed.
     pub(crate) const UNKNOWN: Self = Self(0);
 
     /// The call is over.
@@ -67,5 +67,5 @@ impl Began {
     }
 }
 
-/// Neither clock gets there within a century.
+/// Marks a reading of the system clock. Neither clock reaches this bit within a century.
 const BY_SYSTEM: u64 = 1 << 63;

@@ -1,4 +1,4 @@
-//! A call that went by the page, from its beginning to its end.
+//! Tracks a page-admitted call from its start to its report.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use crate::entry::ServiceEntry;
 use crate::pass::{Began, Pass};
 use crate::wire::{CallReport, Outcome, micros};
 
-/// A call that went by the page. It is under way until this is dropped; without a word about its end it was abandoned.
+/// A page-admitted call in flight. If dropped without a report, it was cancelled or abandoned.
 #[derive(Debug)]
 pub(crate) struct PageCall<E: Borrow<Arc<ServiceEntry>>> {
     entry: E,
@@ -37,7 +37,7 @@ impl<E: Borrow<Arc<ServiceEntry>>> PageCall<E> {
         self.pass.began = Began::OVER;
     }
 
-    /// The call is over, and this is what it came to.
+    /// Ends the call with this outcome.
     pub(crate) fn report(mut self, call: CallReport) {
         self.pass.report(self.entry(), call);
         self.pass.began = Began::OVER;
@@ -45,7 +45,7 @@ impl<E: Borrow<Arc<ServiceEntry>>> PageCall<E> {
 }
 
 impl<'s> PageCall<&'s Arc<ServiceEntry>> {
-    /// From now on somebody else says when the call is over.
+    /// Returns the parts without ending the call; the new owner must end it.
     pub(crate) fn hand_over(self) -> (&'s Arc<ServiceEntry>, Pass) {
         let parts = (self.entry, self.pass);
         std::mem::forget(self);
@@ -63,7 +63,7 @@ impl<E: Borrow<Arc<ServiceEntry>>> Drop for PageCall<E> {
 }
 
 impl Pass {
-    /// The call is over, and this is what it came to.
+    /// Ends the call with this outcome.
     pub(crate) fn report(self, entry: &ServiceEntry, call: CallReport) {
         if call.outcome == Outcome::Success {
             return entry.succeeded(self, call.duration_us.map(|us| us.saturating_mul(1_000)));
@@ -74,13 +74,13 @@ impl Pass {
         }
     }
 
-    /// What there is to tell the agent of an outcome, if it says anything.
+    /// Returns the report to send, or `None` if the outcome does not count.
     pub(crate) fn reportable(self, entry: &ServiceEntry, call: CallReport) -> Option<CallReport> {
         let says_something = !matches!(call.outcome, Outcome::Ignored | Outcome::Cancelled) && entry.still_counts(self);
         says_something.then(|| CallReport { duration_us: call.duration_us.or_else(|| self.took().map(micros)), ..call })
     }
 
-    /// The caller has gone without a word. What was not timed, or has hardly begun, did not happen.
+    /// Ends a call that was dropped without a report. An untimed or very short call counts as cancelled.
     #[cold]
     #[inline(never)]
     pub(crate) fn leave(self, entry: &ServiceEntry) {

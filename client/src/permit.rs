@@ -1,12 +1,12 @@
-//! The receipt for a call that may go ahead.
+//! The permit for a call, and the methods that report its outcome.
 //!
-//! Every verb uses the permit up and returns at once: a success by the page is counted where it happens, everything else
-//! goes into the client's queue or is dropped and counted. A permit that is dropped without a word is given back, so a call
-//! that panics or is cancelled never holds a place in a half-open breaker. Where its caller had waited for a while, the agent is
-//! told how long: a time limit outside of the call ends it in this way, and then the service hangs (see `answered`).
+//! Reporting consumes the permit and returns at once. A page-admitted success is counted in place; any other outcome is
+//! queued, or dropped and counted. A permit dropped without a report is returned, so a call that panics or is cancelled
+//! never blocks a half-open breaker's probe. If the caller had waited a while, the agent is told how long, because that
+//! is how an outer timeout ends a call to a hanging service (see `answered`).
 //!
-//! Most permits are by the page. They are three words, and all there is to clean up is a count; that is half of what makes
-//! them cheap. All others are kept on the heap.
+//! Most permits come from the page. They take three machine words and their cleanup is one counter update, which is
+//! half of why they are cheap. All others are boxed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,17 +22,17 @@ use crate::queue::{ConnectionNumber, QueuedRequest};
 use crate::rare::ColdBox;
 use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
 
-/// Says that a call may go ahead; wants to know how it went.
+/// Permission to make one call. Use it to report the outcome.
 ///
-/// It borrows the handle it was asked of, because counting who else has it costs more than the whole call;
-/// [`Permit::into_owned`] makes one that can go anywhere.
+/// It borrows the handle that issued it, because reference counting would cost more than the rest of the call.
+/// [`Permit::into_owned`] removes the borrow.
 #[must_use = "a permit dropped without a word says that the caller has given up"]
 #[derive(Debug)]
 pub struct Permit<'s>(PermitKind<'s>);
 
 #[derive(Debug)]
 enum PermitKind<'s> {
-    /// By the page.
+    /// Granted by the page.
     Passed(PageCall<&'s Arc<ServiceEntry>>),
     /// Any other, or one that is to outlive its handle.
     Boxed(ColdBox<BoxedPermit>),
@@ -47,18 +47,18 @@ struct BoxedPermit {
 
 #[derive(Debug)]
 enum GrantSource {
-    /// By the page.
+    /// Granted by the page.
     Passed(Pass),
-    /// By the agent, or for want of it.
+    /// Granted by the agent, or unguarded.
     Asked(AgentGrant),
-    /// It is over, and was told.
+    /// Already reported.
     Ended,
 }
 
-/// What is known of a call that was asked for.
+/// The terms of a call for which the agent was asked.
 #[derive(Debug)]
 struct AgentGrant {
-    /// What is needed to speak about it, if the agent keeps track of it.
+    /// Identifies the permit, if the agent tracks the call.
     ticket: Option<Ticket>,
     standing: Standing,
     call_timeout: Option<Duration>,
@@ -66,7 +66,7 @@ struct AgentGrant {
     slow_after: Option<Duration>,
     retry: Retry,
     granted_at: Instant,
-    /// How long a drill had the caller wait: that is part of the call.
+    /// The delay that a drill injected, which counts as part of the call.
     waited: Duration,
 }
 
@@ -79,7 +79,7 @@ pub enum Standing {
     WouldRefuse,
     /// The agent is at one of its limits and does not track this call.
     Untracked,
-    /// Without the agent's word, for this reason; reports go nowhere.
+    /// The agent did not answer, for this reason. Reports are discarded.
     Unguarded(AskError),
 }
 
@@ -119,7 +119,7 @@ impl<'s> Permit<'s> {
         Self::boxed(client, entry, GrantSource::Asked(asked))
     }
 
-    /// How much of the call's time has passed already.
+    /// Returns the delay that a drill injected.
     pub(crate) fn waited(&self) -> Duration {
         match self.parts() {
             (_, Err(asked)) => asked.waited,
@@ -131,7 +131,7 @@ impl<'s> Permit<'s> {
         let asked = AgentGrant {
             ticket: None,
             standing: Standing::Unguarded(why),
-            // As the agent said last: without it a call must not wait for ever.
+            // Use the last known timeout, so that calls do not hang while the agent is away.
             call_timeout: entry.timeout(),
             lease: None,
             slow_after: None,
@@ -146,7 +146,7 @@ impl<'s> Permit<'s> {
         Self(PermitKind::Boxed(ColdBox::new(BoxedPermit { client: client.clone(), entry: Arc::clone(entry), grant })))
     }
 
-    /// The same permit, for another task or a struct: it keeps the client itself.
+    /// Converts to a permit that holds its own client handle, and so can move into another task or a struct.
     pub fn into_owned(self) -> Permit<'static> {
         match self.0 {
             PermitKind::Passed(passage) => {
@@ -168,7 +168,7 @@ impl<'s> Permit<'s> {
         }
     }
 
-    /// How long the policy lets the call take at most from here on, where it says so.
+    /// Returns the policy's timeout for the rest of the call, if any.
     #[must_use]
     pub fn call_timeout(&self) -> Option<Duration> {
         match self.parts() {
@@ -177,13 +177,13 @@ impl<'s> Permit<'s> {
         }
     }
 
-    /// How long after the grant a report is still taken; `None` if nothing ends it.
+    /// Returns how long after the grant the agent accepts a report; `None` if there is no limit.
     #[must_use]
     pub fn lease(&self) -> Option<Duration> {
         self.parts().1.err().and_then(|asked| asked.lease)
     }
 
-    /// After how long the call counts as slow; `None` where nobody judges by that.
+    /// Returns the slow-call threshold; `None` if the policy does not judge latency.
     #[must_use]
     pub fn slow_after(&self) -> Option<Duration> {
         match self.parts() {
@@ -192,8 +192,8 @@ impl<'s> Permit<'s> {
         }
     }
 
-    /// Whether the call may be tried again if it fails. Not while the service comes back: it has no room for the same call
-    /// twice, and whoever tries again all the same keeps it down for all.
+    /// Returns whether the call may be retried if it fails. It may not while the service recovers, because retries
+    /// would overload it again.
     #[must_use]
     pub fn may_retry(&self) -> bool {
         match self.parts().1 {
@@ -202,7 +202,7 @@ impl<'s> Permit<'s> {
         }
     }
 
-    /// The call went well.
+    /// Reports a success.
     #[inline(always)]
     pub fn success(self) {
         match self.0 {
@@ -211,7 +211,7 @@ impl<'s> Permit<'s> {
         }
     }
 
-    /// The call went well, and took so long.
+    /// Reports a success with its latency.
     #[inline(always)]
     pub fn success_after(self, took: Duration) {
         match self.0 {
@@ -220,33 +220,34 @@ impl<'s> Permit<'s> {
         }
     }
 
-    /// The call failed, with the kind of failure in a word such as `connect` or `http_503`.
+    /// Reports a failure of a kind such as `connect` or `http_503`.
     pub fn failure(self, kind: &str) {
         self.report(CallReport::failure(kind));
     }
 
-    /// The call took too long.
+    /// Reports a timeout.
     pub fn timeout(self) {
         self.report(CallReport::of(Outcome::Timeout));
     }
 
-    /// The service refused the call for load (429).
+    /// Reports that the service shed the call (429).
     pub fn throttled(self) {
         self.report(CallReport::of(Outcome::Throttled));
     }
 
-    /// How the call went says nothing about the service.
+    /// Reports an outcome that says nothing about the service.
     pub fn ignored(self) {
         self.report(CallReport::of(Outcome::Ignored));
     }
 
-    /// The call did not happen. A permit that is dropped says the same within moments; later, that the caller has given up.
+    /// Reports that the call was not made. Dropping a permit at once does the same; dropping it later reports the call
+    /// as abandoned.
     pub fn cancel(self) {
         self.report(CallReport::of(Outcome::Cancelled));
     }
 
-    /// Everything that can be said about a call. A duration that is left out is measured from the grant, if anybody wants
-    /// to know it; a call that is said to be cancelled gives the permit back.
+    /// Reports any outcome. A missing duration is measured from the grant, if needed. A cancelled call returns the
+    /// permit.
     pub fn report(self, call: CallReport) {
         match self.0 {
             PermitKind::Passed(passage) => passage.report(call),
@@ -254,8 +255,7 @@ impl<'s> Permit<'s> {
         }
     }
 
-    /// The same, and waits for the agent's receipt under the client's deadline; `None` where there is nothing to report
-    /// to.
+    /// Reports and waits for the agent's receipt under the client's deadline. Returns `None` if nothing was sent.
     ///
     /// # Errors
     /// [`AskError`]; [`AskError::NoAgent`] also if the connection that held the permit has ended.
@@ -295,11 +295,11 @@ impl<'s> Permit<'s> {
     }
 }
 
-/// A permit without a borrow, for futures that go anywhere: dearer than one with it, cheaper than one of its own.
+/// A permit for `'static` futures. It costs more than a borrowed permit and less than an owned one.
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 #[derive(Debug)]
 pub(crate) enum HeldPermit {
-    /// By the page.
+    /// Granted by the page.
     Passed(PageCall<Arc<ServiceEntry>>),
     /// Any other.
     Boxed(Permit<'static>),
@@ -315,7 +315,7 @@ impl HeldPermit {
         }
     }
 
-    /// The caller stops here, of an answer that began well: he has had enough, or has waited so long for more.
+    /// Ends a call whose response body was dropped. `hung_for` is how long the reader had been waiting for more.
     pub(crate) fn stop(self, hung_for: Option<Duration>) {
         let entry = match &self {
             Self::Passed(passage) => passage.entry(),
@@ -349,7 +349,7 @@ impl From<Permit<'static>> for HeldPermit {
 }
 
 impl AgentGrant {
-    /// What tells of the call's end.
+    /// Builds the request that ends the call.
     fn ending(&self, entry: &ServiceEntry, permit: u64, call: CallReport) -> Request {
         let took = self.granted_at.elapsed();
         match call.outcome {
@@ -361,7 +361,7 @@ impl AgentGrant {
         Request::Report { permit, call: call.fitting() }
     }
 
-    /// What the end of a call says that nobody has said anything about.
+    /// Returns the outcome of a call that was dropped without a report.
     fn left(&self, entry: &ServiceEntry) -> CallReport {
         let is_abandoned = entry.was_abandoned(self.granted_at.elapsed());
         CallReport::of(if is_abandoned { Outcome::Abandoned } else { Outcome::Cancelled })
@@ -369,7 +369,7 @@ impl AgentGrant {
 }
 
 impl BoxedPermit {
-    /// The call is over. What it came to is said, or the permit was dropped.
+    /// Ends the call. `reported` is `None` if the permit was dropped.
     fn end(&mut self, reported: Option<CallReport>) {
         match std::mem::replace(&mut self.grant, GrantSource::Ended) {
             GrantSource::Passed(pass) => match reported {

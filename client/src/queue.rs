@@ -1,7 +1,7 @@
-//! What callers put into the queue of the connection's task, and how they wait for the answer.
+//! The requests that callers queue for the background task, and how they wait for replies.
 //!
-//! **Invariant:** a grant never gets lost between the task and its asker. A grant that finds its asker gone is given
-//! back by the task; one that was already handed over when the asker gives up is given back by [`PendingReply`]'s drop.
+//! **Invariant:** a grant is never lost between the task and the caller. If the caller is gone, the task returns the
+//! permit. If the caller gives up after the grant was delivered, dropping [`PendingReply`] returns it.
 
 use std::sync::Arc;
 
@@ -12,31 +12,31 @@ use crate::error::AskError;
 use crate::tally::LiveCounters;
 use crate::wire::{Delayed, Permit, Request, Response, Word};
 
-/// A connection's place in the order of this client's connections.
+/// The sequence number of one of this client's connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ConnectionNumber(pub(crate) u64);
 
-/// One request on its way.
+/// A request, and where its response goes.
 #[derive(Debug)]
 pub(crate) struct QueuedRequest {
     pub(crate) request: Request,
-    /// The only connection it may go to: a permit means nothing on another, or worse, something else.
+    /// The only connection it may use. On another, a permit id is unknown or names a different call.
     pub(crate) bound: Option<ConnectionNumber>,
     pub(crate) reply: ReplyTo,
 }
 
-/// Who is told the answer.
+/// The recipient of a response.
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
-    /// Somebody who waits.
+    /// A waiting caller.
     Caller(oneshot::Sender<Result<AgentReply, AskError>>),
-    /// Nobody: a report of so many calls.
+    /// None: the request is a one-way report of `calls` calls.
     Nobody { calls: u64 },
-    /// Nobody, and it may go together with others.
+    /// None, and the report may be batched.
     Gathered { calls: u64 },
-    /// The service whose place on the page was asked for.
+    /// The service whose slot was requested.
     Locating(Arc<ServiceEntry>),
-    /// Whoever prints a refusal by this word.
+    /// The cache of refusal reasons, under this decision.
     ReasonCache(Word),
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct AgentReply {
     pub(crate) response: Response,
 }
 
-/// The asker's end. Dropped with a grant in it, it gives the permit back.
+/// The caller's end of the reply channel. Dropping it returns any unread grant.
 #[derive(Debug)]
 pub(crate) struct PendingReply {
     pub(crate) receiver: oneshot::Receiver<Result<AgentReply, AskError>>,
@@ -56,50 +56,50 @@ pub(crate) struct PendingReply {
 }
 
 impl QueuedRequest {
-    /// A report that nobody waits for.
+    /// Creates a request whose response is not awaited.
     pub(crate) fn one_way(request: Request, bound: Option<ConnectionNumber>, calls: u64) -> Self {
         Self { request, bound, reply: ReplyTo::Nobody { calls } }
     }
 
-    /// One that is answered when all that was reported before is told: a report of nothing.
+    /// Returns an empty batch, which the agent answers after all earlier reports.
     pub(crate) fn flushing() -> Request {
         Request::ReportBatch { entries: Vec::new() }
     }
 
-    /// Whether what is gathered must go before it.
+    /// Returns whether batched reports must be sent first.
     pub(crate) fn is_flushing(&self) -> bool {
         matches!(&self.request, Request::ReportBatch { entries } if entries.is_empty())
     }
 
-    /// Whether its asker has given up, and nobody else is to know. How a call went is told all the same.
+    /// Returns whether the request can be skipped because its caller gave up. Reports are never skipped.
     pub(crate) fn is_abandoned(&self) -> bool {
         let tells =
             matches!(self.request, Request::Report { .. } | Request::ReportBatch { .. } | Request::Cancel { .. });
         !tells && matches!(&self.reply, ReplyTo::Caller(caller) if caller.is_closed())
     }
 
-    /// It was not sent.
+    /// Handles a request that could not be sent.
     pub(crate) fn fail(self, error: AskError, tally: &LiveCounters) {
         self.reply.fail(error, tally);
     }
 }
 
 impl ReplyTo {
-    /// What it is the reply to was not sent.
+    /// Handles a request that could not be sent.
     pub(crate) fn fail(self, error: AskError, tally: &LiveCounters) {
         match self {
-            // An asker who is gone needs no answer.
+            // The caller may have given up.
             Self::Caller(caller) => drop(caller.send(Err(error))),
             Self::Nobody { calls } | Self::Gathered { calls } => tally.reports_lost.add(calls),
             Self::Locating(entry) => entry.leave_page(),
-            // Then refusals have no reason.
+            // Rejections then print without a reason.
             Self::ReasonCache(_) => {}
         }
     }
 }
 
 impl AgentReply {
-    /// The request that gives back what this answer grants, if it grants anything.
+    /// Returns the request that cancels the permit in this reply, if there is one.
     pub(crate) fn giving_back(&self) -> Option<Request> {
         match self.response {
             Response::Granted(Permit { id: Some(permit), .. })

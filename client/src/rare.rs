@@ -1,8 +1,7 @@
-//! A value on the heap that is part of something small and mostly not there.
+//! An optional box for the rare case of a small, hot type.
 //!
-//! To clean up a box the compiler hands on the address of where it is kept, and whatever has an address lives in memory. Here
-//! the box itself is handed on. So what holds a `ColdBox` stays in registers for as long as nobody looks, which is most of what a
-//! refused call costs.
+//! Normal drop glue takes the address of the box's field, which forces its owner into memory. [`ColdBox`] passes the
+//! box by value instead, so its owner can stay in registers. That matters for the cost of a refused call.
 
 /// A box, or nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,7 +14,6 @@ impl<T> ColdBox<T> {
         Self(Some(Box::new(value)))
     }
 
-    /// What there is, to be used up.
     pub(crate) fn take(mut self) -> Option<Box<T>> {
         self.0.take()
     }

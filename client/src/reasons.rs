@@ -1,19 +1,19 @@
-//! Why services refuse, as the agent said it once.
+//! Caches the agent's reasons for refusing services.
 //!
-//! The page has a word for each service, and no room for reasons. A refusal by the page is made of that word and costs a few
-//! nanoseconds. So the background task asks the agent why, once for each stay of a service in a state, and keeps the answer here
-//! for whoever prints a refusal.
+//! The page has one decision word per service and no room for reasons, and a rejection built from it takes a few
+//! nanoseconds. So the background task requests the reason once per stay in a state, and stores it here for printing
+//! rejections.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::wire::{Rejection, Word};
 
-/// What is known, by the word's stay. For the whole process, since a refusal does not know its client; the numbers of two
-/// agents are alike only by a chance of one in millions.
+/// Reasons by stay. The cache is global because a rejection does not know its client. The stays of two agents collide
+/// with a chance of one in millions.
 static KNOWN: Mutex<VecDeque<(u64, Arc<str>)>> = Mutex::new(VecDeque::new());
 
-/// The agent has said why it refuses calls by this word.
+/// Stores the reason for a decision.
 pub(crate) fn learn(word: Word, rejection: &Rejection) {
     let text = rejection.to_string();
     let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
@@ -24,13 +24,13 @@ pub(crate) fn learn(word: Word, rejection: &Rejection) {
     known.push_back((word.stay(), text.into()));
 }
 
-/// Why calls are refused by this word, if it is known by now.
+/// Returns the reason for a decision, if it has arrived.
 pub(crate) fn of(word: Word) -> Option<Arc<str>> {
     let known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
     known.iter().rev().find(|(stay, _)| *stay == word.stay()).map(|(_, text)| Arc::clone(text))
 }
 
-/// Most reasons kept: more services than anybody sees refused at a time, and some hundred kilobytes.
+/// The cache's limit: more services than are ever refused at once, and a few hundred kilobytes.
 const KNOWN_MAX: usize = 1_024;
 
 #[cfg(test)]

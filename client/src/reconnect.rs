@@ -1,8 +1,8 @@
-//! When to try to connect again: at once after a connection that served, later and later after attempts that failed.
+//! Reconnect backoff: none after a working connection, exponential after failed attempts.
 //!
-//! There is no timer behind it. A client connects when somebody asks and the pause is over; until then it answers at
-//! once that there is no agent. So an idle process never wakes up for a missing agent, and a busy one pays for one
-//! attempt per pause. Equal jitter (half fixed, half drawn) keeps a host's processes from coming back in step.
+//! There is no timer. The client connects when a request arrives after the pause; earlier requests fail at once. So an
+//! idle process never wakes up for a missing agent, and a busy one makes one attempt per pause. Equal jitter (half
+//! fixed, half random) keeps a host's processes from reconnecting together.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ impl Reconnect {
         self.failures = self.failures.saturating_add(1);
     }
 
-    /// A connection has served.
+    /// Resets the backoff after a working connection.
     pub(crate) fn served(&mut self) {
         self.failures = 0;
         self.not_before = None;
@@ -49,14 +49,14 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 /// Longest pause: how long calls may stay unguarded after the agent is back.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// 50 ms doubled so often is past the longest pause.
+/// Enough doublings for 50 ms to exceed the longest pause.
 const DOUBLINGS_MAX: u32 = 7;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The pauses after so many failures in a row, in milliseconds.
+    /// Returns the pause after each of `attempts` consecutive failures, in milliseconds.
     fn pauses(seed: u64, attempts: usize) -> Vec<u128> {
         let now = Instant::now();
         let mut retry = Reconnect::new(seed);

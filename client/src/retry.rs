@@ -1,10 +1,9 @@
-//! Trying a call again, so that it helps and does not harm.
+//! Retries with a budget, backoff and jitter.
 //!
-//! Three attempts at every call are three times the load, just when a service can bear it least. So there is a
-//! *budget*: for each service a process may try again for a tenth of its calls, and a few times more at the beginning.
-//! Between attempts it waits for a time drawn from nothing to a limit that doubles (full jitter), so that callers who
-//! failed together do not come back together. And never against the word of a permit: while a service comes back it has
-//! no room for the same call twice.
+//! Three attempts per call triple the load just when a service is weakest. So each process has a *budget* per service:
+//! a tenth of its calls, plus a small initial allowance. The pause between attempts is random, up to a limit that
+//! doubles (full jitter), so that callers that failed together do not retry together. A permit can also forbid retries,
+//! as it does while a service recovers.
 
 use std::future::Future;
 use std::time::Duration;
@@ -19,11 +18,11 @@ use crate::wire::{CallReport, Outcome};
 /// How often a call is tried, and how long it waits in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Attempts {
-    /// Most attempts, the first included.
+    /// The maximum number of attempts, including the first.
     pub most: u32,
-    /// Longest wait before the second; it doubles with each.
+    /// The longest wait before the first retry. It doubles with each retry.
     pub pause: Duration,
-    /// Longest wait before any.
+    /// The cap on any wait.
     pub pause_max: Duration,
 }
 
@@ -34,7 +33,7 @@ impl Default for Attempts {
 }
 
 impl Attempts {
-    /// The wait before the attempt after this one, where chance is a number below 2^32.
+    /// Returns the wait after `attempt`. `random` is uniform over `u32`.
     fn wait(&self, attempt: u32, random: u32) -> Duration {
         let longest = self.pause.saturating_mul(1_u32.checked_shl(attempt).unwrap_or(u32::MAX)).min(self.pause_max);
         longest.mul_f64(f64::from(random) / f64::from(u32::MAX))
@@ -42,9 +41,8 @@ impl Attempts {
 }
 
 impl Service {
-    /// As [`Service::call`], and tries again what `classify` calls a failure or takes too long, within the budget of
-    /// this service and for as long as its permits allow. `make` makes the call anew each time. A refused call is not
-    /// tried again: that is the refusal's point.
+    /// Like [`Service::call`], but retries failed, throttled and timed-out calls while the budget and the permits allow
+    /// it. `make` builds each attempt. A refused call is never retried.
     ///
     /// # Errors
     /// [`CallError`] of the last attempt.

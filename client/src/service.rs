@@ -1,7 +1,7 @@
 //! A handle for the calls to one service: ask, or ask, run and report in one.
 //!
-//! Nobody is asked where the agent's page decides. Otherwise the agent is, and while it answers it is asked where on its page
-//! the service stands, so that the next call need not wait.
+//! If the page cannot decide, the call asks the agent. The client then also requests the service's slot on the page, so
+//! that later calls need not wait.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -42,27 +42,27 @@ impl Service {
         Self { client, entry }
     }
 
-    /// Its path.
+    /// Returns the service's path.
     #[must_use]
     pub fn path(&self) -> &str {
         self.entry.path()
     }
 
-    /// May a call go ahead? Without an agent's word it may: then the permit says [`crate::Standing::Unguarded`] and why.
+    /// Acquires a permit. By default, if no agent answers, the permit is [`crate::Standing::Unguarded`].
     #[inline(always)]
     pub fn acquire(&self) -> Acquire<'_> {
         self.acquire_with(AcquireOptions::default())
     }
 
-    /// The same, with options for this call.
+    /// Like [`Self::acquire`], with options for this call.
     #[inline(always)]
     pub fn acquire_with(&self, options: AcquireOptions) -> Acquire<'_> {
         Acquire::new(&self.client, &self.entry, options)
     }
 
-    /// Asks, runs `future`, and reports as `classify` says, with the time it took. If the policy gives the call a time,
-    /// it is dropped after that and reported as a timeout. Dropped itself, as by a time limit around it, it tells how long the
-    /// caller had waited.
+    /// Acquires a permit, runs `future`, and reports the result of `classify` with the latency. After the policy's
+    /// timeout, if any, the call is dropped and reported as a timeout. If this future is dropped, for example by an
+    /// outer timeout, it reports how long the caller waited.
     ///
     /// # Errors
     /// [`CallError`] says whether the call was refused, took too long, or failed.
@@ -74,7 +74,7 @@ impl Service {
         self.call_with(AcquireOptions::default(), future, classify).await
     }
 
-    /// The same, with options for this call; a timeout among them goes before the policy's.
+    /// Like [`Self::call`], with options. A timeout in them overrides the policy's.
     ///
     /// # Errors
     /// [`CallError`] says whether the call was refused, took too long, or failed.
@@ -91,8 +91,8 @@ impl Service {
         Self::run(permit, options.timeout, future, classify).await
     }
 
-    /// Runs a call that may go ahead, and reports it. It gets the least of what the caller, the policy and whoever waits for
-    /// it give it.
+    /// Runs and reports a permitted call. Its timeout is the caller's or else the policy's, capped by the task's
+    /// deadline.
     pub(crate) async fn run<T, E>(
         permit: Permit<'_>,
         given: Option<Duration>,
@@ -126,17 +126,16 @@ impl Service {
 }
 
 impl Client {
-    /// A handle for the calls to one service.
+    /// Returns a handle for the calls to one service.
     #[must_use]
     pub fn service(&self, path: impl AsRef<str>) -> Service {
         let path = path.as_ref();
-        // One beyond the limit is known to its handle alone.
+        // If the table is full, only this handle holds the entry.
         let entry = self.entry(path).cloned().unwrap_or_else(|| Arc::new(self.unlisted_entry(path)));
         Service::new(self.clone(), entry)
     }
 
-    /// May a call to `service` go ahead? Without an agent's word it may: then the permit says
-    /// [`crate::Standing::Unguarded`] and why.
+    /// Acquires a permit for `service`. By default, if no agent answers, the permit is [`crate::Standing::Unguarded`].
     ///
     /// # Errors
     /// [`Rejected`] if the agent refuses the call.
@@ -144,7 +143,7 @@ impl Client {
         self.acquire_with(service, AcquireOptions::default()).await
     }
 
-    /// The same, with options for this call.
+    /// Like [`Self::acquire`], with options for this call.
     ///
     /// # Errors
     /// [`Rejected`] if the agent refuses the call.
@@ -155,7 +154,7 @@ impl Client {
         }
     }
 
-    /// Asks, runs `future`, reports as `classify` says. See [`Service::call`].
+    /// Runs a guarded call to `service`. See [`Service::call`].
     ///
     /// # Errors
     /// [`CallError`] says whether the call was refused, took too long, or failed.
@@ -168,7 +167,7 @@ impl Client {
         self.service(service).call(future, classify).await
     }
 
-    /// A permit that borrows nothing, or the question for it.
+    /// Returns the page's decision without a borrow, or else a future that asks the agent.
     #[cfg(any(feature = "reqwest", feature = "tower"))]
     #[inline]
     pub(crate) fn hold(&self, path: &str) -> Result<Result<HeldPermit, Rejected>, BoxFuture<'static, Owned>> {
@@ -185,6 +184,6 @@ impl Client {
     }
 }
 
-/// The answer to an acquire, with a permit that can go anywhere.
+/// The result of an acquire, with an owned permit.
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 type Owned = Result<Permit<'static>, Rejected>;

@@ -1,16 +1,15 @@
-//! One connection: requests go out as they come, answers find their askers by id.
+//! One connection to the agent. Requests are pipelined, and responses are matched by id.
 //!
-//! One task does all of it, in a fixed order: answers first, since they set waiting calls free; then orders, until the
-//! queue is empty or a limit is reached; writing last, so that requests which came together leave together.
-//! At its limits it takes no more orders. Then the queue fills and callers see that at once; nothing piles up.
+//! One task works in a fixed order. It reads responses first, since they unblock calls. It then takes requests until
+//! the queue is empty or a limit is reached. It writes last, so that requests that arrived together leave together. At
+//! a limit it stops taking requests, so the queue fills and callers fail fast.
 //!
-//! What calls came to that went by the agent's page is gathered beside (see `gather`) and goes in between.
+//! Outcomes of page-admitted calls are batched separately (see `gather`) and sent in between.
 //!
-//! A program that ends stops its runtime, and this task with it, wherever it is. What was reported until then is still written
-//! ([`FlushOnDrop`]).
+//! An exiting program can stop this task at any await point. [`FlushOnDrop`] still writes the pending reports.
 //!
-//! A connection that stays silent with questions open is given up after the patience of the options: the agent is
-//! stopped or stuck, and a new connection tells which.
+//! A connection with pending requests is closed after the silence timeout. The agent is stopped or stuck, and
+//! reconnecting shows which.
 
 use std::collections::BTreeMap;
 use std::future::ready;
@@ -35,7 +34,7 @@ use crate::tally::LiveCounters;
 use crate::transport::AgentStream;
 use crate::wire::{ClientCodec, FRAME_MAX, Request, RequestFrame, Response, ResponseFrame, Verdict, WireError};
 
-/// A welcomed connection.
+/// A connection after the handshake.
 pub(crate) struct Session {
     answers: FramedRead<ReadHalf<AgentStream>, ClientCodec>,
     writer: WriteHalf<AgentStream>,
@@ -80,7 +79,7 @@ impl Session {
         }
     }
 
-    /// Says which service this process is. An agent that does not know the word, or the name, does without.
+    /// Sends this process's service name. An agent that does not understand the request or the name ignores it.
     pub(crate) fn introduce(&mut self, service: &str) {
         self.send(QueuedRequest::one_way(Request::Introduce { service: service.to_owned() }, None, 0));
     }
@@ -90,7 +89,7 @@ impl Session {
         self.has_served
     }
 
-    /// Serves the queue until the connection fails, or the queue has ended and everything was said.
+    /// Serves the queue until the connection fails, or the queue is closed and everything is sent.
     pub(crate) async fn run(
         &mut self,
         first: QueuedRequest,
@@ -115,7 +114,7 @@ impl Session {
                     Some(queued) => self.take(queued),
                     None => return timeout(self.silence_timeout, self.finish()).await.unwrap_or(Ok(())),
                 },
-                // After all that waits in the queue, so that it goes together.
+                // After the queue is drained, so that its outcomes share a batch.
                 () = ready(()), if has_room && self.gather.is_due() => {
                     let requests = self.gather.requests(Instant::now());
                     self.tell(requests);
@@ -139,7 +138,7 @@ impl Session {
         }
     }
 
-    /// Tells everybody who still waits that the connection has ended.
+    /// Fails all pending requests.
     pub(crate) fn end(mut self, why: &AskError) {
         self.tally.reports_lost.add(self.gather.end());
         for reply in self.pending.into_values() {
@@ -152,7 +151,7 @@ impl Session {
         }
     }
 
-    /// Asks why services refuse calls that did not before.
+    /// Requests the reasons of services that have started refusing calls.
     fn ask_why(&mut self) {
         for (service, word) in self.gather.refusing() {
             self.send(QueuedRequest {
@@ -163,7 +162,7 @@ impl Session {
         }
     }
 
-    /// Tells what was gathered.
+    /// Sends batched reports.
     fn tell(&mut self, requests: Vec<Request>) {
         for request in requests {
             let calls = match &request {
@@ -249,7 +248,7 @@ impl Session {
             ReplyTo::Gathered { calls } => {
                 self.gather.answered();
                 self.tally.reports_failed.add(if is_taken { 0 } else { calls });
-                // What was told may have opened a service, and who is refused next will want to know why.
+                // The report may have tripped a breaker, and the next rejection will need the reason.
                 self.ask_why();
             }
             ReplyTo::ReasonCache(word) => {
@@ -281,7 +280,7 @@ impl Session {
         }
     }
 
-    /// Sends what is left, and stays until the agent has answered and closed, so that it need not drop what it answers.
+    /// Sends what is left and reads all responses, so that the agent does not write to a closed connection.
     async fn finish(&mut self) -> Result<(), AskError> {
         let requests = self.gather.requests(Instant::now());
         self.tell(requests);
@@ -296,7 +295,7 @@ impl Session {
     }
 }
 
-/// A session that is being served. Dropped, it tells what is left, as far as that goes without waiting.
+/// Writes the remaining reports, without blocking, if a running session is dropped.
 struct FlushOnDrop<'s> {
     session: &'s mut Session,
     queue: &'s mut mpsc::Receiver<QueuedRequest>,
@@ -336,9 +335,9 @@ fn too_old(version: u16) -> AskError {
     AskError::protocol(format!("this agent is too old to be asked that, it speaks version {version}"))
 }
 
-/// Most questions open on one connection: as many as wait in the queue by default, and what an agent may reasonably be
-/// asked to remember of one client.
+/// The most pending requests per connection: the default queue length, and a reasonable amount for an agent to hold for
+/// one client.
 const PENDING_MAX: usize = 1_024;
 
-/// Bytes waiting to be written at which no more orders are taken: one frame of the largest kind.
+/// The write backlog at which no more requests are taken: one frame of maximum size.
 const OUT_MAX: usize = FRAME_MAX;

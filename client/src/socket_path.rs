@@ -5,15 +5,15 @@
 //! it can write, the client the first that answers. The list is a pure function of [`Environment`]; only
 //! [`Environment::of_process`] reads the real one.
 //!
-//! **Invariant:** a place where any user may put a socket is marked [`SocketLocation::Shared`]; a client that finds an agent
-//! there asks who runs it, since a stranger's agent could refuse every call.
+//! **Invariant:** a location that any user can write is marked [`SocketLocation::Shared`]. The client checks which user
+//! runs an agent there, since another user's agent could refuse every call.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
 
-/// What the list of places depends on.
+/// The inputs that determine the socket's locations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Environment {
     /// `$BREAKERD_SOCKET`.
@@ -26,12 +26,12 @@ pub struct Environment {
     pub uid: u32,
 }
 
-/// A place for the socket.
+/// A possible location of the socket. Also exported as [`Place`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SocketLocation {
     /// Named by the user, or in a directory that only its owner can write.
     Own(PathBuf),
-    /// Under the directory for temporary files, where any user can be first.
+    /// In the temporary directory, where any user could create it first.
     Shared(PathBuf),
 }
 
@@ -69,7 +69,7 @@ impl Environment {
 }
 
 impl SocketLocation {
-    /// Where it is.
+    /// Returns the socket's path.
     #[must_use]
     pub fn path(&self) -> &Path {
         match self {
@@ -78,13 +78,13 @@ impl SocketLocation {
     }
 }
 
-/// Whether a directory is this user's. Its owner's number alone does not say so: a user namespace shows all users it does not
-/// map as one, who may have our number. But only its real owner may open it with `O_NOATIME`.
+/// Returns whether this user owns a directory. The uid is not enough: a user namespace shows all unmapped users as one
+/// uid, which may equal ours. But only the real owner can open it with `O_NOATIME`.
 #[must_use]
 pub fn is_ours(directory: &Path) -> bool {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::NOATIME | OFlags::CLOEXEC;
     let found = rustix::fs::open(directory, flags, Mode::empty()).and_then(rustix::fs::fstat);
-    // Root may open every one so.
+    // Root can open any directory that way.
     found.is_ok_and(|found| found.st_uid == rustix::process::geteuid().as_raw())
 }
 

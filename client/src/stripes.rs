@@ -1,27 +1,26 @@
-//! Counting calls without two threads ever writing the same word.
+//! Per-thread call counters, which avoid contended writes.
 //!
-//! An atomic addition costs more than all the rest of a call, and much more where another core has just made one. So each
-//! thread has a *seat*, a small number that is its own for as long as it lives, and each service a stripe of counts for every
-//! seat that has called it: whoever sits there is the only one who writes, by a load and a store. Threads that find no seat
-//! free share the last stripe, by atomic additions. Whoever reads adds up all stripes; counts only grow, and what is read too
-//! early is read the next time.
+//! An atomic addition costs more than the rest of a call, and much more under contention. So each live thread has a
+//! small index, and each service has a stripe of counters per index in use. Only that thread writes the stripe, with a
+//! plain load and store. Threads that get no index share one stripe and use atomic additions. A reader sums all
+//! stripes. Counts only grow, so the next read picks up anything it missed.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What is counted of the calls to one service. A line of the processor's cache each.
+/// One thread's counters for one service, in one cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 pub(crate) struct Stripe {
-    /// Calls that went by the page.
+    /// Calls that the page admitted.
     pub(crate) granted: AtomicU64,
-    /// Those of them that are over and not among the successes below.
+    /// Admitted calls that ended and are not among the successes below.
     pub(crate) ended_otherwise: AtomicU64,
-    /// Calls that were refused by it.
+    /// Calls that the page refused.
     pub(crate) rejected: AtomicU64,
-    /// Successes of which nobody wants to know how long they took.
+    /// Successes that were not timed.
     pub(crate) untimed: AtomicU64,
-    /// Successes in good time, and how many nanoseconds they took together.
+    /// Successes that were not slow, and their total latency.
     pub(crate) fast: AtomicU64,
     pub(crate) fast_nanos: AtomicU64,
     /// Successes that were slow.
@@ -49,7 +48,7 @@ pub(crate) struct Stripes {
     shared: Stripe,
 }
 
-/// The stripe of the thread that asks.
+/// The current thread's stripe.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocalStripe<'s> {
     pub(crate) stripe: &'s Stripe,
@@ -99,7 +98,7 @@ impl Sums {
         }
     }
 
-    /// Calls by the page that are over.
+    /// Returns the number of admitted calls that have ended.
     pub(crate) fn ended(&self) -> u64 {
         self.successes() + self.ended_otherwise
     }
@@ -108,7 +107,7 @@ impl Sums {
         self.untimed + self.fast + self.slow
     }
 
-    /// What has come since `before`.
+    /// Returns the increase since `before`.
     pub(crate) fn since(self, before: Self) -> Self {
         Self {
             granted: self.granted.wrapping_sub(before.granted),
@@ -123,21 +122,21 @@ impl Sums {
     }
 }
 
-/// A thread's number among those that live; [`STRIPES`] if all were taken when it first called.
+/// A live thread's index; [`STRIPES`] if none was free at its first call.
 struct ThreadIndex(usize);
 
 thread_local! {
     static THREAD_INDEX: ThreadIndex = ThreadIndex::take();
 }
 
-/// A bit for each seat that is taken.
+/// One bit per index in use.
 static TAKEN: AtomicU64 = AtomicU64::new(0);
 
 impl ThreadIndex {
     fn take() -> Self {
         let free = |taken: u64| (taken.trailing_ones() as usize) < STRIPES;
         let claim = |taken: u64| free(taken).then(|| taken | (taken + 1));
-        // What the one before has counted here is seen before this one counts on.
+        // Acquire ordering makes the previous owner's counts visible to this thread.
         let before = TAKEN.try_update(Ordering::Acquire, Ordering::Relaxed, claim);
         Self(before.map_or(STRIPES, |taken| taken.trailing_ones() as usize))
     }
@@ -186,7 +185,7 @@ mod tests {
     #[test]
     fn a_seat_is_free_again_when_its_thread_has_ended() {
         let index = || thread::spawn(|| THREAD_INDEX.with(|index| index.0)).join().unwrap();
-        // Others sit down and get up meanwhile; far fewer than these.
+        // Other tests' threads take indices too, but far fewer.
         assert!((0..10 * STRIPES).all(|_| index() < STRIPES));
     }
 }

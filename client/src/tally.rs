@@ -15,23 +15,23 @@ pub struct Counters {
     pub rejected: u64,
     /// Of both, those decided by the page, without asking.
     pub by_page: u64,
-    /// Calls let through without the agent's word, for whatever reason (fail open).
+    /// Calls let through without an answer from the agent (fail open).
     pub unguarded: u64,
-    /// Of these, because the deadline passed.
+    /// Unguarded calls for which the deadline passed.
     pub late: u64,
-    /// Grants that came after their asker had gone, given back at once.
+    /// Grants that arrived after the caller gave up, and were returned.
     pub given_back: u64,
     /// Calls whose outcome was not sent: the queue was full, or their connection had ended.
     pub reports_lost: u64,
-    /// Calls whose outcome the agent did not take in, or did not say.
+    /// Calls whose outcome the agent rejected or did not acknowledge.
     pub reports_failed: u64,
-    /// Connections that were welcomed.
+    /// Connections that completed the handshake.
     pub connections: u64,
     /// Attempts to connect that failed.
     pub connects_failed: u64,
-    /// Connections ended because of bytes that are no answer.
+    /// Connections closed because of an invalid response.
     pub protocol_errors: u64,
-    /// Pages that agents have handed over and this client cannot read; then it asks.
+    /// Shared pages that this client could not read. Calls then ask the agent.
     pub pages_unread: u64,
 }
 
@@ -56,7 +56,7 @@ pub(crate) struct LiveCounters {
 pub(crate) struct RelaxedCounter(AtomicU64);
 
 impl LiveCounters {
-    /// All but what went by the page, which is counted elsewhere.
+    /// Returns the counts without the page's decisions, which are in the stripes.
     pub(crate) fn read(&self) -> Counters {
         Counters {
             granted: self.granted.read(),

@@ -1,4 +1,4 @@
-//! Text from elsewhere, made fit to be shown.
+//! Makes untrusted text safe to display.
 //!
 //! Names, reasons and kinds of failures come from other processes and other hosts. An escape sequence in them would drive the
 //! terminal of whoever looks, a direction mark would turn the line around, and an invisible character makes one name look like
@@ -8,7 +8,7 @@
 
 use std::borrow::Cow;
 
-/// The text with `?` for each character that is not seen itself and changes what else is seen.
+/// Replaces each invisible or control character with `?`.
 ///
 /// Joiners stay in the scripts that are written with them. Between the parts of an emoji they are left out: terminals do not
 /// agree on how wide a joined one is.
@@ -33,7 +33,7 @@ pub fn visible(text: &str) -> Cow<'_, str> {
 /// A JSON document with such characters escaped: it looks harmless and means the same.
 #[must_use]
 pub fn visible_json(document: &str) -> Cow<'_, str> {
-    // Below the first of these JSON has no raw characters in its strings, and line ends between them.
+    // JSON already escapes lower control characters in strings, and line ends outside strings must stay.
     let is_raw = |c: char| c >= '\u{7f}' && is_hidden(c);
     if !document.contains(is_raw) {
         return Cow::Borrowed(document);
@@ -65,7 +65,7 @@ pub fn brief(ms: u64) -> String {
     }
 }
 
-/// Microseconds as [`brief`] has milliseconds.
+/// Like [`brief`], for microseconds.
 #[must_use]
 pub fn brief_us(us: u64) -> String {
     if us < 1_000 { format!("{us}us") } else { brief(us / 1_000) }

@@ -1,21 +1,21 @@
-//! How long calls take, read from the processor's own counter where it is steady: half of what the system's clock costs.
+//! Times calls with the processor's counter where it is stable, at half the cost of the system clock.
 //!
-//! The counter has to be calibrated once in a process, which keeps a core busy for some 20 ms. So a thread of its own does
-//! it, when the first service is used whose policy judges by how long calls take; until it is done nobody may rely on it.
+//! The counter needs one calibration per process, which takes a core about 20 ms. A separate thread does it on the
+//! first use of a service whose policy judges latency. Until then the counter must not be used.
 
 use std::sync::OnceLock;
 use std::thread;
 
 use quanta::Clock;
 
-/// The counter, if it is calibrated. If not, that is begun.
+/// Returns the counter if it is calibrated, and otherwise starts the calibration.
 pub(crate) fn ready() -> Option<&'static Clock> {
     if let Some(clock) = CLOCK.get() {
         return Some(clock);
     }
     CALIBRATION.get_or_init(|| {
         let calibrate = || drop(CLOCK.set(Clock::new()));
-        // Without a thread to spare calls go on being timed as they are without the page.
+        // If the thread cannot start, calls that need timing keep asking the agent.
         thread::Builder::new().name("breaker-clock".into()).spawn(calibrate).is_ok()
     });
     None

@@ -31,9 +31,9 @@ type Connecting = Pin<Box<dyn Future<Output = io::Result<AgentStream>> + Send>>;
 
 /// A stream that was opened.
 pub(crate) enum AgentStream {
-    /// Our own connection: what is handed over on it is taken.
+    /// A Unix socket, which can also receive the page's file descriptor.
     Unix(UnixStream),
-    /// Anything else, which carries bytes.
+    /// Any other byte stream.
     Other(Box<dyn Stream>),
 }
 
@@ -75,8 +75,8 @@ impl Connector {
         Self { open, service: None }
     }
 
-    /// The same, for a process that is this service to those who call it. So agents learn who calls whom, and can name the one
-    /// that began a trouble. Over the agent's own socket it is `OTEL_SERVICE_NAME` by default.
+    /// Sets the service name by which this process's callers know it. Agents use it to learn the call graph and name
+    /// the first cause of an outage. On a Unix socket the default is `OTEL_SERVICE_NAME`.
     #[must_use]
     pub fn as_service(self, name: &str) -> Self {
         Self { service: Some(name.into()), ..self }
@@ -86,19 +86,19 @@ impl Connector {
         self.service.as_deref()
     }
 
-    /// The socket at one path.
+    /// Connects to the socket at `path`.
     #[must_use]
     pub fn path(path: &Path) -> Self {
         Self::places(vec![SocketLocation::Own(path.to_owned())], u32::MAX)
     }
 
-    /// The first of the places named by `environment` where an agent answers.
+    /// Connects to the first location in `environment` where an agent listens.
     #[must_use]
     pub fn default_places(environment: &Environment) -> Self {
         Self::places(environment.candidates(), environment.uid)
     }
 
-    /// One stream, for one connection; after it ends there is no agent.
+    /// Uses `stream` for one connection and never reconnects.
     pub fn once<S: Stream + 'static>(stream: S) -> Self {
         let left = Arc::new(Mutex::new(Some(stream)));
         Self::new(move || {
@@ -138,7 +138,7 @@ impl Connector {
     }
 }
 
-/// A full agent may have said so and closed before our hello got through, so a failed write alone ends nothing.
+/// A full agent may reply and close before our hello arrives, so this reads even if the write failed.
 async fn exchange_hellos(line: &mut AgentStream) -> io::Result<([u8; HELLO_LEN], Option<OwnedFd>)> {
     let written = line.write_all(&VERSIONS.to_hello()).await;
     let mut answer = [0; HELLO_LEN];
@@ -152,7 +152,7 @@ async fn exchange_hellos(line: &mut AgentStream) -> io::Result<([u8; HELLO_LEN],
     }
 }
 
-/// Fills `answer`, and takes what is handed over with it.
+/// Fills `answer`, and returns the file descriptor sent with it, if any.
 async fn read_with_page(stream: &UnixStream, answer: &mut [u8]) -> io::Result<Option<OwnedFd>> {
     let (mut read, mut page) = (0, None);
     while read < answer.len() {
@@ -235,7 +235,7 @@ async fn connect(place: &SocketLocation, uid: u32) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// A socket that may not be opened says more than others that are not there.
+/// Combines the errors. A denied permission takes precedence, because it says more than a missing socket.
 fn all_failed(failures: &[(PathBuf, io::Error)]) -> io::Error {
     let mut kinds = failures.iter().map(|(_, error)| error.kind());
     let first = kinds.clone().next().unwrap_or(io::ErrorKind::NotFound);

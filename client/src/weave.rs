@@ -1,12 +1,12 @@
-//! Putting successes that were only counted between failures that were told one by one.
+//! Interleaves counted successes with individually reported failures.
 //!
-//! Nobody knows any more in which order they came, but a breaker that trips on failures in a row needs one: told as two heaps,
-//! every fifth call that fails looks like an outage. So what came since the last batch is dealt out evenly, and it ends with a
-//! failure, because it was a failure that had it sent, or another comes next.
+//! The real order is lost, but a breaker that trips on consecutive failures needs one: sent as two blocks, a failure
+//! rate of 20 % would look like an outage. So the calls since the last batch are spread evenly. The batch ends with a
+//! failure, because a failure triggered it or another comes next.
 
 use crate::wire::{BatchEntry, SUCCESSES_MAX};
 
-/// The same calls, all to one service, in an order as it may have been.
+/// Returns the calls to one service in a plausible order.
 pub(crate) fn weave(successes: Vec<BatchEntry>, failures: Vec<BatchEntry>) -> Vec<BatchEntry> {
     let calls = |entries: &[BatchEntry]| entries.iter().map(|entry| u64::from(entry.repeat)).sum::<u64>();
     let (good, bad) = (calls(&successes), calls(&failures));
@@ -21,7 +21,7 @@ pub(crate) fn weave(successes: Vec<BatchEntry>, failures: Vec<BatchEntry>) -> Ve
     woven
 }
 
-/// Calls to be dealt out in their order.
+/// The calls not yet interleaved, in order.
 struct Remaining {
     entries: std::vec::IntoIter<BatchEntry>,
     top: Option<BatchEntry>,
@@ -32,7 +32,7 @@ impl Remaining {
         Self { entries: entries.into_iter(), top: None }
     }
 
-    /// Moves so many calls on, in entries that a message can hold.
+    /// Moves `calls` calls to `to`, in entries that fit a message.
     fn deal(&mut self, mut calls: u64, to: &mut Vec<BatchEntry>) {
         while calls > 0 {
             let Some(mut entry) = self.top.take().or_else(|| self.entries.next()) else { return };
@@ -49,7 +49,7 @@ impl Remaining {
     }
 }
 
-/// Most rows: as many as a message has room for. With more failures at once some come in a row, as they well may.
+/// The most alternations that fit in a message. Beyond that, some failures are consecutive, which is plausible.
 const ROWS_MAX: u64 = 2_000;
 
 #[cfg(test)]

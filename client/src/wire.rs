@@ -6,10 +6,10 @@
 //! integers). All integers outside bincode are little endian too. Requests carry an id chosen by the client and may be
 //! pipelined; every answer carries the id of its request.
 //!
-//! This module is the only place that names bincode, for the socket and for everything else the agent encodes.
-//! It always decodes with a limit, because a length prefix of a few bytes can otherwise ask for gigabytes of memory,
-//! and refuses trailing bytes, so that a message means one thing only. Enums are append-only: a variant's number is
-//! its place, and places never change; the golden files in `client/tests` hold them still.
+//! This module is the only place that names bincode, for the socket and for everything else the agent encodes. It
+//! always decodes with a limit, because a length prefix of a few bytes can otherwise ask for gigabytes of memory, and
+//! refuses trailing bytes, so that a message means one thing only. Enums are append-only: a variant's number is its
+//! position, which never changes; the golden files in `client/tests` enforce that.
 
 mod call;
 mod details;

@@ -1,4 +1,4 @@
-//! The agent writes a place of its page while a client reads it: every order in which that can happen, tried by `loom`.
+//! The agent writes a slot of its page while a client reads it: every order in which that can happen, tried by `loom`.
 
 use breaker_client::wire::{SharedWord, Word, read_place, write_place};
 use loom::sync::Arc;

@@ -1,7 +1,7 @@
-//! What advice is worth: the incidents of a month under each policy that agents may advise.
+//! Measures the value of advice by running a month's incidents under each policy that agents may advise.
 //!
-//! A month is lived through once with the usual policy. Then the first agent says what it would advise, and the same month is lived
-//! through with each of the policies. So the advised one stands beside the usual one, and beside the best that a search finds.
+//! The month first runs with the default policy, and the first agent gives its advice. The same month then runs with
+//! every policy, so that the advised one can be compared with the default and with the best.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +21,7 @@ use crate::scenario::request::{Request, Source};
 use crate::seeds::Seeds;
 use crate::table::Table;
 
-/// What a month came to.
+/// The results of one month.
 #[derive(Clone, Copy, Debug, Default)]
 struct Month {
     unserved: f64,
@@ -29,15 +29,15 @@ struct Month {
     false_opens: f64,
 }
 
-/// All months, summed up by what their policy was.
+/// The results of all months, summed by policy.
 #[derive(Debug, Default)]
 pub struct AdviceResults {
     rows: Vec<(Mode, &'static str, Month)>,
-    /// Runs that died, and of what.
+    /// Runs that crashed, with the error.
     pub died: Vec<(Request, String)>,
 }
 
-/// The policy that would have served best, as `breakerctl advise` finds it; nothing where no incident is remembered.
+/// Returns the policy that `breakerctl advise` would pick; `None` if the agent recorded no incident.
 pub fn advice(Remembered { service, past, incidents }: &Remembered) -> Option<&'static str> {
     let calls = ServiceCalls::remembered(service, past, &incidents.incidents, &[])?;
     let name = ServiceName::parse(service).ok()?;
@@ -45,7 +45,7 @@ pub fn advice(Remembered { service, past, incidents }: &Remembered) -> Option<&'
 }
 
 impl AdviceResults {
-    /// Lives through the months of these seeds.
+    /// Runs one month per seed.
     pub fn of(seeds: &Seeds, jobs: NonZeroUsize, runner: &Runner<'_>, progress: &mut dyn FnMut(usize, usize)) -> Self {
         let request = |(mode, seed, policy): (Mode, u64, &str)| Request {
             scenario: Source::BuiltIn(BuiltIn::named("month").expect("invariant: it is built in")),
@@ -113,7 +113,7 @@ impl fmt::Display for AdviceResults {
     }
 }
 
-/// Advice is about the breaker of one host; with others the cluster decides most.
+/// Advice concerns one host's breaker; with gossip the cluster makes most decisions.
 const MODES: [Mode; 2] = [Mode::Local, Mode::Gossip];
 
 #[cfg(test)]

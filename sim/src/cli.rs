@@ -1,4 +1,4 @@
-//! The words of the command line.
+//! The command-line arguments.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -185,14 +185,14 @@ enum Which {
 }
 
 impl RunArgs {
-    /// The run they name.
+    /// Returns the run that these arguments describe.
     pub(crate) fn request(&self) -> Request {
         self.cluster.request(self.scenario.clone(), self.mode.into(), self.seed)
     }
 }
 
 impl SweepArgs {
-    /// The runs they name: all seeds of one scenario after the other.
+    /// Returns all seeds of each scenario in turn.
     pub(crate) fn requests(&self) -> Vec<Request> {
         let sources = match &self.scenario {
             Which::All => BUILT_IN.iter().map(Source::BuiltIn).collect(),
@@ -206,7 +206,7 @@ impl SweepArgs {
 }
 
 impl CompareArgs {
-    /// A run a seed.
+    /// Returns one run per seed.
     pub(crate) fn requests(&self) -> Vec<Request> {
         let of = |seed| self.cluster.request(self.scenario.clone(), Mode::Gossip, seed);
         self.seeds.iter().map(of).collect()
@@ -283,7 +283,7 @@ fn jobs_or_cores(jobs: Option<NonZeroUsize>) -> NonZeroUsize {
 /// Most runs at a time: each is a process with a thread here that waits for it.
 const JOBS_MAX: usize = 1_024;
 
-/// Months lived through unless told otherwise.
+/// The default number of months.
 const MONTHS: u64 = 10;
 
 /// Seeds within which each mutant must be caught.

@@ -1,7 +1,7 @@
 //! The hosts and services of a run on one fabric, everything drawn from one seed.
 //!
-//! What each host draws is derived from the seed in the order of hosts, one generator per purpose and host, so that a
-//! draw more in one place changes nothing elsewhere.
+//! Each host has one generator per purpose, derived from the seed in host order, so that an extra draw in one place
+//! changes nothing elsewhere.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -27,15 +27,15 @@ pub struct Cluster {
     pub fabric: Fabric,
     /// The hosts, in order of number.
     pub hosts: Vec<Arc<Host>>,
-    /// Who times how news spread.
+    /// Measures how fast the first trip spreads.
     pub news: News,
 }
 
 impl Cluster {
-    /// Everything a run asks for, started from the first step on.
+    /// Builds the run's hosts and services, which start with the first step.
     ///
     /// # Errors
-    /// What is wrong with the agents' configuration.
+    /// If the agents' configuration is invalid.
     pub fn new(run: &Run, recorder: &Recorder, world: &World) -> Result<Self, Box<dyn Error>> {
         let scenario = &run.scenario;
         let mut rng = StdRng::seed_from_u64(run.seed);
@@ -88,19 +88,19 @@ impl Cluster {
         Ok(Self { fabric, hosts, news })
     }
 
-    /// What gossip has passed all ports so far.
+    /// Returns the gossip traffic of all ports so far.
     pub fn traffic(&self) -> Traffic {
         self.hosts.iter().map(|host| host.port().traffic()).fold(Traffic::default(), Traffic::plus)
     }
 }
 
-/// What a user would write and give for this host.
+/// Returns the configuration that a user would give this host.
 fn config_of(host: usize, config: &Config, mode: Mode, fabric: &Fabric) -> Result<Config, Box<dyn Error>> {
     let given = |text: String| Given { text, by: GivenBy::CommandLine };
     let address = |host| fabric.port(&Endpoint::Host(host)).gossip_address().to_string();
     let mut config = config.clone();
     let is_on = config.gossip.on.value && mode != Mode::Local;
-    // Its file is not read here: the agent is given the keys. Others reach it where it listens.
+    // The keyring file is not read: the agent gets its keys directly. Peers use its listen address.
     config.gossip.keyring.value = Some(PathBuf::from("in-memory"));
     config.gossip.advertise.value = None;
     let seeds = if is_on { SEEDS.min(fabric.hosts()) } else { 0 };
@@ -113,7 +113,7 @@ fn config_of(host: usize, config: &Config, mode: Mode, fabric: &Fabric) -> Resul
     })?)
 }
 
-/// All hosts, where they are too many to find each other.
+/// Returns a static peer list if there are too many hosts for discovery by gossip.
 fn given(scenario: &Scenario, fabric: &Fabric) -> Option<Arc<[GivenPeer]>> {
     let peer = |host| GivenPeer {
         node: host_name(host),
@@ -144,17 +144,17 @@ fn run_services(scenario: &Scenario, fabric: &mut Fabric, world: &World) {
     });
 }
 
-/// Hosts every agent knows of when it starts, as the first few are written into everybody's configuration.
+/// The number of seed hosts in every agent's configuration.
 const SEEDS: usize = 3;
 
-/// Hosts start within one gossip interval: those of a cluster are not in step.
+/// Starts are spread over one gossip interval, because real hosts are not synchronized.
 const START_SPREAD_MS: u64 = 500;
 
-/// Most hosts that get to know each other by gossip: the size of one pool. Beyond it they are given each other, and only
-/// alerts travel.
+/// The most hosts that discover each other by gossip: one pool. Larger clusters get a static peer list and exchange
+/// only alerts.
 const POOL_MAX: usize = 500;
 
-/// A run may ask its agents what they counted after its end.
+/// Extra time for reading the agents' counters after the run.
 const LONGER: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

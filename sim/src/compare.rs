@@ -1,12 +1,12 @@
 //! The same seeds in each mode, side by side in one table.
 //!
-//! Every seed runs in every mode, or only the first ones in all but the cluster's own; cells are medians and 95th percentiles over the seeds. The oracle, which knows the
-//! capacity, is the yardstick of recovery: how much longer a mode took than the oracle with the same seed is computed
-//! here for runs that do not know it themselves. A metric that some runs had nothing of (a cluster that never
-//! recovered) is marked, for its percentiles are then those of the lucky runs.
+//! Every seed runs in gossip mode; the other modes may get only the first seeds. Cells are medians and 95th percentiles
+//! over the seeds. The oracle, which knows the capacity, is the reference for recovery: a run's excess over the oracle
+//! with the same seed is computed here if the run lacks it. A metric that some runs lack, for example because they
+//! never recovered, is marked, since its percentiles cover only the lucky runs.
 //!
-//! What a lone breaker does wrong is what the table is for; only runs that died, and faults of the cluster's own mode,
-//! make a comparison fail.
+//! The table exists to show where a lone breaker does badly. So a comparison fails only if a run crashes or gossip mode
+//! misbehaves.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,15 +24,15 @@ use crate::table::{Indent, Spread, cut, short, wrapped};
 /// What is compared.
 #[derive(Debug)]
 pub struct Comparison {
-    /// A run a seed; its mode means nothing.
+    /// One run per seed; its mode is ignored.
     pub requests: Vec<Request>,
-    /// How many of them, from the first, the modes besides the cluster's own get.
+    /// How many of the first seeds also run in the other modes.
     pub others: usize,
-    /// As many at a time.
+    /// The number of parallel runs.
     pub jobs: NonZeroUsize,
 }
 
-/// What came of it.
+/// The results of a comparison.
 #[derive(Debug, Default)]
 pub struct Compared {
     title: String,
@@ -41,7 +41,7 @@ pub struct Compared {
 }
 
 impl Comparison {
-    /// The runs of it: each seed in each mode that gets it.
+    /// Returns every pair of seed and mode to run.
     pub fn planned(&self) -> Vec<Request> {
         let of = |mode: &'static Mode| {
             let seeds = if *mode == Mode::Gossip { self.requests.len() } else { self.others };
@@ -50,10 +50,10 @@ impl Comparison {
         MODES.iter().flat_map(of).collect()
     }
 
-    /// Does all of it.
+    /// Runs the comparison.
     ///
     /// # Errors
-    /// If finished runs cannot be written down.
+    /// If the journal cannot be written.
     pub fn run(
         self,
         runner: &Runner<'_>,
@@ -131,7 +131,7 @@ impl Compared {
         }
     }
 
-    /// A mode's part of the row of a metric, and whether some runs had no value of it while others did.
+    /// Returns a mode's cell for a metric, and whether only some runs had a value.
     fn cell(&self, mode: Mode, metric: &str) -> (String, bool) {
         let outcomes = self.ran.get(&mode).into_iter().flat_map(BTreeMap::values);
         let runs = outcomes.clone().count();
@@ -147,7 +147,7 @@ impl Compared {
     }
 }
 
-/// Whether it is a fault if a run of this mode does not keep what the scenario expects.
+/// Returns whether runs in this mode must meet the scenario's expectations.
 pub fn is_judged(mode: Mode) -> bool {
     match mode {
         Mode::Gossip => true,

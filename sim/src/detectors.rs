@@ -1,8 +1,8 @@
-//! How soon a dead or failing service is found, and how often a healthy one is taken for one: the agent's breaker beside the
-//! published defaults of others, on the same calls.
+//! Compares the agent's breaker with other breakers' published defaults on the same calls: how soon each detects a
+//! failing service, and how often it trips on a healthy one.
 //!
-//! Each service is first called in usual times, in which every trip is a false one, and then fails a few times over. Its calls
-//! come at random times. A false trip is over at once.
+//! Each service first runs normally, where every trip is false, and then fails several times. Calls arrive at random.
+//! After a false trip the breaker closes at once.
 
 mod rules;
 
@@ -16,32 +16,32 @@ use serde::Serialize;
 
 use rules::Rule;
 
-/// A service in usual times.
+/// A service in normal operation.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Service {
     /// Calls a second.
     pub rate: u32,
-    /// How many calls of a hundred usually fail.
+    /// The baseline failure rate, in percent.
     pub usual: u32,
-    /// What its usual times are like.
+    /// Its daily pattern.
     pub days: Days,
 }
 
-/// What befalls a service.
+/// How a service fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Degradation {
-    /// So many calls of a hundred fail.
+    /// This percentage of calls fails.
     Fails(u32),
     /// More and more fail, all of them after ten minutes.
     Creeps,
 }
 
-/// What usual times are like.
+/// The daily pattern of normal operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Days {
-    /// One call is like the other.
+    /// Load and failure rate are constant.
     Even,
     /// At night a tenth of the calls come, and twice an hour up to 12 calls in a row fail.
     Rhythm,
@@ -53,7 +53,7 @@ pub enum Days {
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
     pub service: Service,
-    /// What befell it.
+    /// How the service failed.
     pub trouble: Degradation,
     /// In the order of the titles.
     pub found: Vec<RuleScore>,
@@ -79,13 +79,13 @@ pub fn services() -> impl Iterator<Item = Service> {
 }
 
 impl Service {
-    /// A tenth of those that are judged, and two days if these have nights.
+    /// Returns the calls to learn from: a tenth of the judged calls, and two days if there is a daily pattern.
     fn calls_to_learn(self) -> u64 {
         let two_days = if self.days == Days::Even { 0 } else { u64::from(self.rate) * 2 * 24 * 3_600 };
         two_days.max(USUAL_CALLS / 10)
     }
 
-    /// Has every rule judge it, in all troubles that are clearly more than usual.
+    /// Scores every rule on each degradation that is clearly above the baseline.
     pub fn play(self) -> Vec<Row> {
         let troubles = [Degradation::Fails(20), Degradation::Fails(50), Degradation::Fails(100), Degradation::Creeps];
         let worst = if self.days == Days::BadNights { BAD_NIGHT } else { self.usual };
@@ -121,7 +121,7 @@ struct CallGenerator {
     service: Service,
     now: MonoTime,
     rng: StdRng,
-    /// Calls that fail in a row still, and when the next ones do.
+    /// The failures left in the current burst, and when the next burst starts.
     burst: u32,
     next_burst: MonoTime,
 }
@@ -142,7 +142,7 @@ impl CallGenerator {
         self.rng.random::<f64>() * 100.0 < percent
     }
 
-    /// Whether the next call of usual times fails.
+    /// Returns whether the next normal call fails.
     fn usual(&mut self) -> bool {
         self.pass();
         if self.service.days == Days::Rhythm && self.now > self.next_burst {
@@ -154,13 +154,13 @@ impl CallGenerator {
         is_burst || self.fails(self.usual_percent())
     }
 
-    /// How many calls of a hundred usually fail now.
+    /// Returns the current baseline failure rate, in percent.
     fn usual_percent(&self) -> f64 {
         let is_bad = self.service.days == Days::BadNights && self.is_night();
         f64::from(if is_bad { BAD_NIGHT } else { self.service.usual })
     }
 
-    /// How often a rule trips in so many calls of usual times.
+    /// Counts a rule's false trips in `calls` normal calls.
     fn usual_times(&mut self, rule: &mut Rule, calls: u64) -> u32 {
         let mut false_trips = 0;
         for _ in 0..calls {
@@ -178,7 +178,7 @@ impl CallGenerator {
         let (mut failed, mut lasted) = (Some(0), Duration::ZERO);
         for _ in 0..TROUBLES {
             let mut rule = rule.clone();
-            // Windows must be full of what is usual.
+            // Fill the windows with normal calls first.
             self.usual_times(&mut rule, u64::from(self.service.rate) * 40 + 200);
             let (found, took) = self.trouble(&mut rule, trouble);
             failed = failed.zip(found).map(|(sum, failed)| sum + failed);
@@ -238,19 +238,19 @@ impl fmt::Display for Row {
     }
 }
 
-/// So many usual calls are judged, after a tenth of them to learn from: ten months of one a second.
+/// Normal calls judged, after a tenth as many for learning: ten months at one call a second.
 const USUAL_CALLS: u64 = 26_000_000;
 
-/// So often a service fails.
+/// How many times each service fails.
 const TROUBLES: u32 = 20;
 
-/// So many calls of a hundred fail in a bad night.
+/// The failure rate in a bad night, in percent.
 const BAD_NIGHT: u32 = 15;
 
 /// A rule that has not tripped by then never does.
 const FAILED_MAX: u32 = 10_000;
 
-/// How long a trouble creeps up.
+/// How long a gradual failure takes to reach all calls.
 const CREEPS: Duration = Duration::from_secs(600);
 
 /// False trips a month.

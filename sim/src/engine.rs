@@ -1,8 +1,8 @@
-//! One run, from its plan to what it came to.
+//! Executes one run, from its plan to its outcome.
 //!
-//! The engine builds the cluster, moves the time, and does to hosts and network what the scenario says, when it says so;
-//! services, callers and everything that judges are the world's, which is told of every step and every fault. It asks
-//! agents what they have counted every second, before they die and in the end, and adds up what the network saw.
+//! The engine builds the cluster, advances time, and applies the scenario's faults to hosts and network. Services,
+//! callers and all checks belong to the world, which is notified of every step and fault. The engine reads the agents'
+//! counters every second, before a crash and at the end, and sums the network's traffic.
 //!
 //! The order within a step is fixed: what is due, then all machines, then the world.
 //!
@@ -21,13 +21,13 @@ use crate::scenario::{Broken, Failure};
 use crate::trace::Recorder;
 use crate::world::{Findings, HostChange, NetworkFacts, Turn, World};
 
-/// Makes a run. `progress` is told the simulated time after every step.
+/// Executes a run. `progress` gets the simulated time after every step.
 ///
-/// It repeats exactly only on a thread whose entropy is seeded (as the program does it), one run a process: tokio counts
-/// its runtimes.
+/// A run is reproducible only on a thread with seeded entropy, and with one run per process, because tokio counts its
+/// runtimes.
 ///
 /// # Errors
-/// [`Failure`] if it cannot be made, or if something ended that must not.
+/// [`Failure`] if the run cannot start, or a task ends unexpectedly.
 pub fn run(run: &Run, recorder: &Recorder, progress: &mut dyn FnMut(Duration)) -> Result<Outcome, Failure> {
     let mut engine = Engine::new(run, recorder, progress)?;
     engine.go_on()?;
@@ -38,29 +38,29 @@ pub fn run(run: &Run, recorder: &Recorder, progress: &mut dyn FnMut(Duration)) -
     Ok(engine.outcome(findings, &facts, counters, trace_hash))
 }
 
-/// A run that is being made.
+/// A run in progress.
 struct Engine<'a> {
     run: &'a Run,
     cluster: Cluster,
     world: World,
     timeline: Timeline,
-    /// How often each fault of hosts struck.
+    /// How often each host fault took effect.
     struck: Vec<u64>,
     meter: Meter,
-    /// When the run was over; asking agents what they counted is no part of it.
+    /// When the run ended, before the final read of the counters.
     ended: Duration,
     progress: &'a mut dyn FnMut(Duration),
 }
 
-/// What gossip has cost, read at some moments.
+/// Snapshots of the gossip traffic.
 #[derive(Clone, Copy, Debug, Default)]
 struct Meter {
     rest_ends: Duration,
-    /// When all had settled, and what had passed by then.
+    /// The time and the traffic when the cluster had settled.
     settled: Option<(Duration, Traffic)>,
     /// The same when the first fault was about to begin.
     rested: Option<(Duration, Traffic)>,
-    /// What had passed when news broke, and when it was known.
+    /// The traffic at the first trip, and once it had spread.
     told: Option<Traffic>,
     known: Option<Traffic>,
 }
@@ -85,7 +85,7 @@ impl<'a> Engine<'a> {
         })
     }
 
-    /// Step by step, until it is over.
+    /// Steps until the run is over.
     fn go_on(&mut self) -> Result<(), Failure> {
         while self.cluster.fabric.elapsed() < self.run.scenario.duration {
             let now = self.cluster.fabric.elapsed();
@@ -93,7 +93,7 @@ impl<'a> Engine<'a> {
             while let Some(act) = self.timeline.next(now) {
                 self.act(now, act);
             }
-            // Budgets hold in every second, not only over a life.
+            // Budgets apply to every second, not just to a whole incarnation.
             if now.as_nanos().is_multiple_of(ASKED_EVERY.as_nanos()) {
                 self.cluster.hosts.iter().for_each(|host| host.ask_counters());
             }
@@ -142,7 +142,7 @@ impl<'a> Engine<'a> {
         }
     }
 
-    /// Whether it is a stroke: what makes good again is none, nor what finds nobody.
+    /// Applies an act and returns whether it counts as a hit. Recoveries and acts with no effect do not.
     fn act_on_host(&mut self, now: Duration, number: usize, act: HostAct) -> bool {
         let Some(host) = self.cluster.hosts.get(number) else { return false };
         let (fabric, world) = (&mut self.cluster.fabric, &self.world);
@@ -161,7 +161,7 @@ impl<'a> Engine<'a> {
                 false
             }
             HostAct::Pause => {
-                // That it can be paused was looked at before anything began.
+                // That the fabric supports pauses was checked before the run.
                 let is_paused = fabric.is_up(number) && fabric.pause(number).is_ok();
                 if is_paused {
                     world.host_changed(number, now, HostChange::Paused);
@@ -201,7 +201,7 @@ impl<'a> Engine<'a> {
         }
     }
 
-    /// Has all agents tell what they have counted; that takes a step, and no time of theirs.
+    /// Reads all agents' counters. This takes one step but none of the agents' time.
     fn ask_all(&mut self) -> Result<(), Failure> {
         if let Some((host, caller)) = self.cluster.hosts.first().zip(self.run.scenario.callers.first()) {
             host.ask_what_it_remembers(&caller.service);
@@ -308,8 +308,8 @@ impl<'a> Engine<'a> {
 }
 
 impl Meter {
-    /// What gossip cost at rest, and in how many seconds: from when all had settled until the first fault, or if that was
-    /// too short to tell, in the whole run.
+    /// Returns the idle gossip traffic and the seconds it covers: from settling to the first fault, or the whole run if
+    /// that is too short.
     fn rest(&self, now: Duration, total: Traffic) -> (Traffic, f64) {
         let settled = self.settled.unwrap_or((now, total));
         let rested = self.rested.unwrap_or((now, total));
@@ -321,7 +321,7 @@ impl Meter {
     }
 }
 
-/// Whether no agent counted what only a bug can cause, whatever goes wrong around it.
+/// Checks that the counters that only a bug can raise are zero.
 fn no_bugs(counters: &BTreeMap<String, u64>) -> InvariantOutcome {
     let count = |name: &&str| counters.get(*name).copied().unwrap_or_default();
     let counted = NEVER.iter().find(|name| count(name) > 0);
@@ -333,7 +333,7 @@ fn no_bugs(counters: &BTreeMap<String, u64>) -> InvariantOutcome {
     }
 }
 
-/// What no agent may count whatever happens: nobody forges datagrams here, and nobody asks what cannot be answered.
+/// Counters that must stay zero, because the simulator forges no datagrams and sends no invalid requests.
 const NEVER: &[&str] = &[
     "answers_lost",
     "gossip_alerts_malformed",
@@ -348,13 +348,13 @@ const NEVER: &[&str] = &[
 /// How an agent counts the longest failure digest it wrote: a maximum, not a sum.
 const DIGEST_BYTES_MAX: &str = "gossip_digest_bytes_max";
 
-/// How often all agents are asked what they have counted.
+/// How often the agents' counters are read.
 const ASKED_EVERY: Duration = Duration::from_secs(1);
 
-/// When agents have got to know each other, and the cost of gossip is that of rest.
+/// By this time the agents know each other and gossip traffic is at its idle level.
 const SETTLES: Duration = Duration::from_secs(5);
 
-/// Some turns of everybody's gossip, so that its cost is no matter of luck.
+/// Several gossip rounds, so that the measured cost is stable.
 const REST_MIN: Duration = Duration::from_secs(3);
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! The operating system's entropy, replaced by a seed on the threads that ask for it.
 //!
-//! The agent takes all its chance from one seed, but what it is built on does not: hash maps draw their keys, and
-//! chitchat and tokio their generators, from the `getrandom` of the C library. The standard library and the `getrandom`
-//! crate both look that symbol up by name at run time, so that a definition in the program itself goes first. This one
-//! continues a sequence from a seed on a thread that has called [`seed`], and asks the kernel on all others.
+//! The agent derives all randomness from one seed, but its dependencies do not: hash maps, chitchat and tokio seed
+//! themselves from the C library's `getrandom`. The standard library and the `getrandom` crate both look that symbol up
+//! at run time, so a definition in the program takes precedence. This one returns a seeded sequence on threads that
+//! have called [`seed`], and asks the kernel on all others.
 //!
 //! It is part of the program `breaker-sim` and not of its library, so that nothing else is ever linked with it.
 //!
@@ -55,7 +55,7 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, len: usize, _flags: u32) -> isiz
     isize::try_from(len).unwrap_or(isize::MAX)
 }
 
-/// SplitMix64 (Steele, Lea, Flood 2014): every 64-bit number once, in an order that looks like chance.
+/// SplitMix64 (Steele, Lea, Flood 2014): every 64-bit number once, in pseudo-random order.
 fn next(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let mut mixed = *state;
@@ -64,7 +64,7 @@ fn next(state: &mut u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// Eight bytes of the kernel's; through its file, because the function is what is being replaced.
+/// Reads eight bytes from the kernel's device file, since `getrandom` itself is replaced.
 fn of_kernel() -> Option<[u8; 8]> {
     let mut bytes = [0; 8];
     File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes)).ok().map(|()| bytes)

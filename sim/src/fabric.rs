@@ -1,10 +1,9 @@
-//! The network hosts and services are joined by: one thread, time in steps of a millisecond, one of two carriers.
+//! The simulated network of hosts and services. It runs on one thread, in steps of a millisecond.
 //!
-//! Under turmoil datagrams cross the network of an independent library, for up to 50 hosts; in memory they cross a queue
-//! of our own, for a thousand. Everything else is the same: `network` is the one model of what goes wrong on the way,
-//! `medium` holds the sockets and what is between them, `port` is what a host or a service sees of it. What a machine runs
-//! is its software here and none of the network's business. There is a machine for each host and one more that all
-//! services share; every host and every service is a *place* with sockets of its own.
+//! There are two carriers: turmoil, an independent library, for up to 50 hosts, and our own in-memory queue for a
+//! thousand. The rest is shared: `network` models faults, `medium` holds the sockets and the datagrams in transit, and
+//! `port` is one endpoint's view. The fabric does not know what software a machine runs. Each host has a machine, and
+//! all services share one more. Every host and service is an *endpoint* with its own sockets.
 //!
 //! `under_turmoil` is the only file that names turmoil, `memory` the only one that makes runtimes.
 
@@ -39,18 +38,18 @@ pub use crate::plan::FabricKind;
 use crate::plan::{Endpoint, FaultKind, Link};
 use crate::trace::Recorder;
 
-/// What software of a machine ends with.
+/// The result of a machine's software.
 pub type Ended = Result<(), Box<dyn Error>>;
 
-/// Starts what runs on a machine, once for each of its lives.
+/// Starts a machine's software; called again on each restart.
 pub type Software = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Ended>>>>;
 
-/// What a fabric is made of.
+/// The parameters of a fabric.
 #[derive(Clone, Debug)]
 pub struct Plan<'a> {
-    /// Who carries datagrams.
+    /// The carrier of datagrams.
     pub kind: FabricKind,
-    /// Where all chance of the network comes from.
+    /// The network's random seed.
     pub seed: u64,
     pub link: Link,
     /// How many hosts there are.
@@ -59,20 +58,20 @@ pub struct Plan<'a> {
     pub services: Vec<&'a str>,
     /// How long it can run.
     pub longest: Duration,
-    /// Whose the time is.
+    /// Whether machines share a clock.
     pub clocks: Clocks,
 }
 
 /// Something that runs software.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Machine {
-    /// A host's, by number.
+    /// A host's machine, by number.
     Host(usize),
-    /// That of all services.
+    /// The machine that all services share.
     Services,
 }
 
-/// Why something cannot be done to a machine.
+/// This fabric cannot pause hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unpausable;
 
@@ -143,7 +142,7 @@ impl Fabric {
         self.clock().now()
     }
 
-    /// A place of this network.
+    /// Returns an endpoint's port.
     pub fn port(&self, place: &Endpoint) -> &Arc<Port> {
         self.ports.get(place).expect("invariant: places are named when the fabric is made")
     }
@@ -153,7 +152,7 @@ impl Fabric {
         self.hosts
     }
 
-    /// Has a machine run software from the next step on. Each machine once; hosts in order of number.
+    /// Runs software on a machine from the next step on. Call it once per machine, and for hosts in order.
     pub fn run_on<F, Fut>(&mut self, machine: Machine, software: F)
     where
         F: Fn() -> Fut + 'static,
@@ -181,7 +180,7 @@ impl Fabric {
         }
     }
 
-    /// Stops everything on a host, without a word.
+    /// Kills everything on a host, with no shutdown.
     pub fn crash(&mut self, host: usize) {
         let number = self.number(host);
         self.down.insert(host);
@@ -201,7 +200,7 @@ impl Fabric {
         }
     }
 
-    /// Stops a host so that it can go on.
+    /// Suspends a host.
     ///
     /// # Errors
     /// [`Unpausable`] where all hosts have one clock, as they have under turmoil.
@@ -213,7 +212,7 @@ impl Fabric {
         }
     }
 
-    /// Has a paused host go on: for its clock no time has passed, and then all of it at once. Whether it was paused.
+    /// Resumes a host, whose clock jumps forward by the pause. Returns whether it was paused.
     pub fn resume(&mut self, host: usize) -> bool {
         let number = self.number(host);
         match &mut self.carrier {
@@ -227,10 +226,10 @@ impl Fabric {
         !self.down.contains(&host)
     }
 
-    /// A fault of the network begins, under a number of its own; whether it is one of the network.
+    /// Starts the fault with this index, and returns whether it is a network fault.
     pub fn begin_fault(&self, index: usize, what: &FaultKind) -> bool {
         let is_ours = self.medium.network(|network| network.begin(index, what));
-        // Sockets that wait are to fail.
+        // Wake the waiting sockets, which may now have to fail.
         self.medium.wake_all();
         is_ours
     }
@@ -240,7 +239,7 @@ impl Fabric {
         self.medium.network(|network| network.end(index));
     }
 
-    /// How often a fault of the network struck.
+    /// Returns how often a network fault took effect.
     pub fn struck(&self, index: usize) -> u64 {
         self.medium.network(|network| network.struck(index))
     }
@@ -248,7 +247,7 @@ impl Fabric {
     /// Lets every machine run for one step.
     ///
     /// # Errors
-    /// What the software of a machine failed with, panics included.
+    /// If a machine's software fails or panics.
     pub fn step(&mut self) -> Ended {
         match &mut self.carrier {
             Carrier::Turmoil(turmoil) => turmoil.step(),
@@ -283,20 +282,19 @@ pub fn host_name(number: usize) -> String {
     format!("h{number}")
 }
 
-/// Simulated time goes on in steps of this: what tokio's timers can tell apart, and the links' shortest delay.
+/// The step of simulated time: the resolution of tokio's timers, and the shortest link delay.
 pub const STEP: Duration = Duration::from_millis(1);
 
 /// The machine of all services. No host has this name.
 const SERVICES: &str = "services";
 
-/// Where hosts begin in memory, as turmoil has them.
+/// The first host address in memory, the same as under turmoil.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 1);
 
-/// Where agents gossip unless told otherwise.
+/// The default gossip port.
 const GOSSIP_PORT: u16 = 7373;
 
-/// Where answers to calls arrive at hosts, and from where on calls arrive at services, one port each. Thousands of ports
-/// follow.
+/// The port where hosts receive responses, and the first of the services' ports, one each. Thousands may follow.
 const CALLS_PORT: u16 = 10_000;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! What goes wrong in a run, as single acts in order of time.
+//! Expands a scenario's faults into a timeline of single acts.
 //!
-//! A fault of the scenario becomes acts: it begins, it ends, and in between hosts stop and start. Before an agent dies it
-//! is asked what it has counted, because nobody can ask it afterwards; the answer takes a step.
+//! A fault begins and ends, and may stop and start hosts in between. An agent's counters are read one step before it
+//! dies, because they are lost afterwards.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,20 +12,20 @@ use crate::plan::{FabricKind, Fault, FaultKind, Run};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// A fault, by its place in the scenario, begins.
+    /// The fault with this index begins.
     Begin(usize),
     /// It ends.
     End(usize),
-    /// A host's agent is asked what it has counted.
+    /// A host's counters are read.
     Ask(usize),
-    /// Something happens to a host by a fault.
+    /// A fault acts on a host.
     Host { fault: usize, host: usize, act: HostAct },
 }
 
 /// What happens to a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostAct {
-    /// It stops without a word.
+    /// It dies without shutting down.
     Crash,
     /// It starts again.
     Start,
@@ -49,7 +49,7 @@ pub struct Timeline {
 pub enum Impossible {
     /// A pause, where hosts cannot be paused.
     PauseUnderTurmoil,
-    /// More hosts than the fabric bears.
+    /// More hosts than the fabric supports.
     TooManyHosts {
         /// How many there are.
         hosts: usize,
@@ -70,7 +70,7 @@ pub fn check(run: &Run) -> Result<(), Impossible> {
 }
 
 impl Timeline {
-    /// All acts of these faults, on so many hosts.
+    /// Builds the timeline of these faults for `hosts` hosts.
     pub fn of(faults: &[Fault], hosts: usize) -> Self {
         let mut timeline = Self::default();
         for (index, fault) in faults.iter().enumerate() {
@@ -93,7 +93,7 @@ impl Timeline {
         self.acts.keys().next().map(|(at, _)| *at)
     }
 
-    /// What happens to hosts by a fault; when it is over.
+    /// Adds a fault's acts on hosts, and returns when the fault ends.
     fn add_host_acts(&mut self, index: usize, fault: &Fault, hosts: usize) -> Option<Duration> {
         let act = |host, act| Act::Host { fault: index, host, act };
         let end = fault.lasts.map(|lasts| fault.at + lasts);
@@ -170,7 +170,7 @@ pub fn in_words(fault: &Fault) -> String {
     format!("{what} at {} s{lasting}", fault.at.as_secs_f64())
 }
 
-/// Most hosts a fabric bears.
+/// Returns the most hosts that a fabric supports.
 pub const fn hosts_max(fabric: FabricKind) -> usize {
     match fabric {
         // It looks at every pair of hosts in every millisecond: 50 hosts take a second of the real world for each

@@ -1,13 +1,12 @@
 //! One host: an agent, started through the agent's own `daemon::run`, and the applications beside it.
 //!
-//! Nothing of the agent is built here but what the daemon takes as arguments: a configuration that went through the
-//! same checks as a user's, a socket of the fabric, a listener in memory, who the agent is, and who looks on. The
-//! applications speak with it through the real client library.
+//! Only the daemon's arguments are built here: a configuration validated like a user's, a fabric socket, an in-memory
+//! listener, an identity and an observer. The applications use the real client library.
 //!
-//! An agent has many lives: after a crash of its host, and after a restart in place, where it is told to stop and its
-//! applications find the next one. Each life has the next incarnation, above any that gossip took meanwhile, and a seed
-//! of its own; a moment after it began it hears the recordings of the life before. Agent, client and applications are
-//! parts of one future, so that none can die, or panic, without the simulation hearing of it.
+//! An agent restarts after a host crash, or gracefully while its applications keep running. Each restart gets a new
+//! seed and an incarnation above any that gossip has used. Shortly afterwards it receives replays of the previous
+//! incarnation's datagrams. Agent, client and applications share one future, so the simulation notices if any of them
+//! ends or panics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -41,7 +40,7 @@ use crate::news::News;
 use crate::outcome::Remembered;
 use crate::world::{HostChange, IncarnationFacts, Spent, World};
 
-/// A host, through all lives of its agent.
+/// A host, across all restarts of its agent.
 pub struct Host {
     number: usize,
     port: Arc<Port>,
@@ -50,18 +49,18 @@ pub struct Host {
     state: Mutex<HostState>,
     /// The highest incarnation gossip took.
     highest: Arc<AtomicU64>,
-    /// Has the agent stop, to be started again.
+    /// Signals the agent to restart.
     stop: Notify,
-    /// Has the agent asked what it has counted.
+    /// Requests a read of the agent's counters.
     ask: Notify,
 }
 
-/// What a host is.
+/// A host's parameters.
 #[derive(Clone)]
 pub struct Setup {
-    /// The agent on it; `None` for applications that know everything themselves.
+    /// The host's agent; `None` in modes without agents.
     pub agent: Option<AgentSetup>,
-    /// Where all chance of the host comes from.
+    /// The host's random seed.
     pub chance: u64,
     /// How long after the simulation the host starts: hosts of a cluster do not start in one moment.
     pub starts_after: Duration,
@@ -75,7 +74,7 @@ pub struct AgentSetup {
     pub zone: Option<String>,
     /// The key gossip is sealed with.
     pub keyring: Keyring,
-    /// Everybody, itself included, where hosts are given each other; they find each other by gossip otherwise.
+    /// The static peer list, including this host; `None` for discovery by gossip.
     pub given: Option<Arc<[GivenPeer]>>,
     /// Which protections are on.
     pub guards: Guards,
@@ -85,9 +84,9 @@ pub struct AgentSetup {
 #[derive(Clone)]
 pub struct HostContext {
     pub clock: Clock,
-    /// Who calls, and who judges.
+    /// The callers and the checks.
     pub world: World,
-    /// Who times how news spread.
+    /// Measures how fast the first trip spreads.
     pub news: News,
     /// Where services are.
     pub services: Arc<BTreeMap<String, SocketAddr>>,
@@ -105,7 +104,7 @@ struct HostState {
     remembered: Option<Remembered>,
 }
 
-/// The present life of the agent.
+/// The agent's current incarnation.
 struct AgentRun {
     incarnation: u64,
     began: Duration,
@@ -113,10 +112,10 @@ struct AgentRun {
     spent: Vec<Spent>,
 }
 
-/// A life that is over, and all it counted.
+/// A finished incarnation and its counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PastIncarnation {
-    /// What it came to.
+    /// Its network statistics.
     pub facts: IncarnationFacts,
     /// What the agent counted, by name.
     pub counters: BTreeMap<String, u64>,
@@ -155,12 +154,12 @@ impl Host {
     /// Runs agent and applications until one of them fails: the software of a host.
     ///
     /// # Errors
-    /// What either failed with.
+    /// The error of whichever failed.
     pub async fn run(self: Arc<Self>) -> Ended {
         if self.begin_machine_life() == 1 {
             sleep(self.setup.starts_after).await;
         }
-        // What was asked of a former life is not for this one.
+        // Discard signals meant for the previous incarnation.
         let _ = (self.stop.notified().now_or_never(), self.ask.notified().now_or_never());
         let ended = match &self.setup.agent {
             None => {
@@ -172,22 +171,22 @@ impl Host {
         ended.map_err(|error| format!("{}: {error}", self.port.name()).into())
     }
 
-    /// Has the agent asked what it has counted; it answers within the next step.
+    /// Requests the agent's counters, which arrive within the next step.
     pub fn ask_counters(&self) {
         self.ask.notify_one();
     }
 
-    /// With the next counters the agent is also asked what it remembers of a service.
+    /// Also requests a service's history with the next counters.
     pub fn ask_what_it_remembers(&self, service: &str) {
         self.lock().asked_about = Some(service.to_owned());
     }
 
-    /// What it remembered.
+    /// Returns the history that the agent sent.
     pub fn remembered(&self) -> Option<Remembered> {
         self.lock().remembered.clone()
     }
 
-    /// Has the agent stop and start again, while applications go on.
+    /// Restarts the agent while the applications keep running.
     pub fn restart_agent(&self) {
         self.stop.notify_one();
     }
@@ -197,7 +196,7 @@ impl Host {
         self.lock().life.is_some()
     }
 
-    /// The life of the agent is over, by a crash or with the simulation.
+    /// Ends the current incarnation, on a crash or at the end of the run.
     pub fn end_incarnation(&self) {
         let mut state = self.lock();
         state.door = None;
@@ -212,7 +211,7 @@ impl Host {
         state.past.push(PastIncarnation { facts, counters: life.counters });
     }
 
-    /// All lives that are over, in order.
+    /// Returns all finished incarnations, in order.
     pub fn past_incarnations(&self) -> Vec<PastIncarnation> {
         self.lock().past.clone()
     }
@@ -239,7 +238,7 @@ impl Host {
         pending().await
     }
 
-    /// One life of the agent after the other.
+    /// Runs the agent, restarting it whenever it stops.
     async fn agents(&self, agent: &AgentSetup) -> Ended {
         loop {
             self.live(agent).await?;
@@ -249,7 +248,7 @@ impl Host {
         }
     }
 
-    /// One life of the agent, until it fails or is told to stop.
+    /// Runs one incarnation, until it fails or is told to stop.
     async fn live(&self, agent: &AgentSetup) -> Ended {
         let (listener, dialer) = listener::in_memory();
         let identity = self.begin_life(agent, dialer);
@@ -285,11 +284,11 @@ impl Host {
         }
     }
 
-    /// Asks the agent what it has counted, whenever somebody wants to know.
+    /// Reads the agent's counters on each request.
     async fn count(&self, client: &Client) -> Ended {
         loop {
             self.ask.notified().await;
-            // An agent that is not there keeps what it told before.
+            // If the agent is down, keep its last counters.
             let Ok(page) = client.status_of(ANY_SERVICE, WithPeers::No).await else { continue };
             let counters = page.agent.counters.into_iter().map(|counter| (counter.name, counter.count));
             let unguarded = ("client_unguarded".to_owned(), client.counters().unguarded);
@@ -382,7 +381,7 @@ impl Host {
 }
 
 impl AgentRun {
-    /// What the agent has counted by now.
+    /// Records the agent's current counters.
     fn take(&mut self, now: Duration, counters: BTreeMap<String, u64>) {
         self.spent.push(Spent {
             by: now.saturating_sub(self.began),
@@ -408,10 +407,10 @@ impl AgentSetup {
 /// The user applications run as: not root, and not the agent's, which has none.
 const APPLICATION_USER: u32 = 1_000;
 
-/// An agent answers what it has counted beside what it knows of a service; this one nobody calls.
+/// Counters come with the status of a service, so this names one that is never called.
 const ANY_SERVICE: &str = "simulator";
 
-/// When recordings are delivered to a new life: it hears by then, and has not made all its contacts.
+/// When a new incarnation gets the replays: it is listening by then, but has not contacted all its peers.
 const REPLAY_AFTER: Duration = Duration::from_millis(100);
 
 /// How long after its end an agent is started again in place, as a service manager does it.

@@ -111,7 +111,7 @@ fn tables(page: &mut String, outcome: &Outcome) {
     page.push_str("</table>\n");
 }
 
-/// A text that means nothing to a browser.
+/// Escapes text for HTML.
 fn escaped(text: &str) -> String {
     let mut escaped = String::new();
     for c in text.chars() {
@@ -127,7 +127,7 @@ fn escaped(text: &str) -> String {
     escaped
 }
 
-/// The colour of a state; that of what nobody foresaw is white.
+/// Returns a state's colour; white for an unknown state.
 fn colour(letter: char) -> &'static str {
     STATES.iter().find(|(known, _, _)| *known == letter).map_or("#ffffff", |(_, colour, _)| colour)
 }

@@ -1,9 +1,9 @@
-//! `--out FILE` and `--resume`: a line of JSON for each finished run, and going on from them.
+//! `--out FILE` and `--resume`: writes one JSON line per finished run, and resumes from such a file.
 //!
-//! Each line can be understood alone: the command that runs it, that command without its seed (`of`) and the seed, a
-//! hash of the scenario's text, and the outcome or what the run died of. A file is gone on from only if every line is of
-//! a run that is asked for now, seeds aside: more seeds can be added to a sweep, other hosts or another scenario cannot.
-//! A last line without its end was being written when the machine died; it is cut off and its run is done again.
+//! Each line is self-contained: the run's command, that command without the seed (`of`), the seed, a hash of the
+//! scenario's text, and the outcome or error. A file can be resumed only if every line matches a requested run apart
+//! from the seed. So a sweep can gain seeds, but cannot change hosts or scenario. An unterminated last line was
+//! interrupted by a crash; it is truncated and its run repeated.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -30,9 +30,9 @@ pub struct Journal {
 /// What to do with a file that has lines already.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Existing {
-    /// Go on from it.
+    /// Resume from it.
     Resume,
-    /// Leave it alone and say so.
+    /// Leave it unchanged and fail.
     Refuse,
 }
 
@@ -43,13 +43,13 @@ pub enum JournalError {
     Io(PathBuf, io::Error),
     /// A scenario cannot be read.
     Scenario(RequestError),
-    /// It has lines, and was not to be gone on from.
+    /// It is not empty, and `--resume` was not given.
     Exists(PathBuf),
-    /// A line is none of ours.
+    /// A line cannot be parsed.
     Torn(PathBuf, usize),
-    /// A line is of a run that is not asked for.
+    /// A line belongs to a run that was not requested.
     Other(PathBuf, usize, String),
-    /// A line is of another text of the scenario.
+    /// A line belongs to a different version of the scenario.
     Edited(PathBuf, usize, String),
 }
 
@@ -97,7 +97,7 @@ impl Journal {
         Ok(())
     }
 
-    /// What came of a run, if it is finished.
+    /// Returns a run's result, if it is finished.
     pub fn finished(&self, request: &Request) -> Option<&Ran> {
         self.done.get(&(request.but_for_the_seed(), request.seed))
     }
@@ -118,7 +118,7 @@ impl Journal {
             died: ran.as_ref().err().cloned(),
         };
         let written = serde_json::to_string(&line).map_err(io::Error::from);
-        // In one piece, so that a line is whole or the last.
+        // One write, so that only the last line can be incomplete.
         let written = written.and_then(|line| file.write_all(format!("{line}\n").as_bytes()));
         written.map_err(|error| JournalError::Io(path.clone(), error))
     }

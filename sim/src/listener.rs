@@ -28,7 +28,7 @@ pub fn in_memory() -> (MemoryListener, Dialer) {
 }
 
 impl Dialer {
-    /// Opens a connection for this user, or for nobody.
+    /// Opens a connection as this user, or as an unidentified one.
     ///
     /// # Errors
     /// If the agent is gone, or too many wait to be accepted.

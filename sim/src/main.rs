@@ -44,11 +44,11 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
-/// Why there is no good end.
+/// Why the command failed.
 enum CommandError {
-    /// What is asked for makes no sense.
+    /// The arguments or the scenario are invalid.
     Asked(String),
-    /// Runs did what they should not have, which has been said.
+    /// Runs failed, and have already been reported.
     Runs,
     /// Something else went wrong.
     Other(BoxError),
@@ -68,7 +68,7 @@ fn main() -> ExitCode {
         Verb::Advice(words) => advise(&words),
         Verb::Detectors { format } => compare_detectors(format),
     };
-    // Standard error may be gone; there is nobody else to tell.
+    // A failed write to standard error cannot be reported anywhere.
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(CommandError::Runs) => ExitCode::FAILURE,
@@ -129,7 +129,7 @@ fn simulate(run: Run, request: &Request, trace: Option<&Path>) -> Result<Outcome
         Ok(Ok(outcome)) => outcome,
         Ok(Err(Failure::Broken(broken))) => return Err(failed(request, &broken.to_string())),
         Ok(Err(Failure::Trace(error))) => return Err(CommandError::from(format!("cannot write the trace: {error}"))),
-        // The panic has said itself what it was.
+        // The panic hook has already printed the message.
         Err(_) => return Err(failed(request, "the simulation panicked")),
     };
     if is_judged {
@@ -197,7 +197,7 @@ fn compare_detectors(format: Format) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// What is wrong with the words of many runs is said before the first begins; seeds change nothing of it.
+/// Validates all requests before the first run starts. Validity does not depend on the seed.
 fn check(requests: &[Request]) -> Result<(), CommandError> {
     let mut checked = None;
     for request in requests {
@@ -209,7 +209,7 @@ fn check(requests: &[Request]) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// What a request names, with a word about what has no effect.
+/// Resolves a request, and warns about settings that have no effect.
 fn planned(request: &Request) -> Result<Run, CommandError> {
     let run = request.run().map_err(CommandError::asked)?;
     for guard in &run.scenario.gone_guards {
@@ -235,16 +235,16 @@ fn failed(request: &Request, what: &str) -> CommandError {
     CommandError::from(format!("{what}\n{}{request}", runner::AGAIN))
 }
 
-/// Help, or what is wrong with the words: in colour where that is wanted, unless they would steer the terminal.
+/// Prints help or a usage error. It uses colour if wanted, unless the arguments contain control characters.
 fn refused(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
     let printed = if shown(&text) == text { error.print() } else { write!(stderr(), "{}", shown(&text)) };
-    // Whoever has read enough is content.
+    // A reader that closes the pipe early is not an error.
     printed.ok();
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 
-/// Lines for people, in which names of scenarios and services are text and nothing else.
+/// Replaces control characters, which names of scenarios and services could contain.
 fn shown(text: &str) -> String {
     text.split('\n').map(visible).collect::<Vec<_>>().join("\n")
 }
@@ -256,7 +256,7 @@ fn print(text: &str) -> Result<(), CommandError> {
 fn write(text: &str) -> Result<(), CommandError> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        // Whoever has read enough is content.
+        // A reader that closes the pipe early is not an error.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
         written => Ok(written?),
     }

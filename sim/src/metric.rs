@@ -1,9 +1,8 @@
 //! What a run can measure: each metric's name, its unit, and which way is better.
 //!
-//! One table, so that a scenario's `expect`, the pages for people and the tables over many runs cannot disagree. A
-//! bound is written in the scenario without the metric's `_ms`, as a duration where the metric is a time. Most bounds
-//! are upper ones; a metric of which more is better has a lower one. A bound on what a run did not measure is not kept:
-//! whoever expects something wants to know.
+//! One table serves a scenario's `expect`, the reports and the summaries, so that they cannot disagree. A scenario
+//! names a metric without its `_ms` and writes times as durations. A bound is an upper one unless higher is better. A
+//! bound on a metric that the run did not measure counts as unmet.
 
 use std::collections::BTreeMap;
 
@@ -92,7 +91,7 @@ impl Metric {
     }
 }
 
-/// The bounds that were not kept, in words.
+/// Describes each bound that was not met.
 pub fn unmet(expect: &BTreeMap<String, f64>, measured: &BTreeMap<String, Option<f64>>) -> Vec<String> {
     let bounds = expect.iter().filter_map(|(key, bound)| Some((Metric::expected_by(key)?, *bound)));
     let complaint = |(metric, bound): (&Metric, f64)| {

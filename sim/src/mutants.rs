@@ -1,9 +1,9 @@
 //! Each guard off in turn: does the simulator catch the damage?
 //!
-//! A guard that can be switched off unnoticed is either useless or untested. For each there is a list of scenarios that
-//! should expose it; seeds are tried in order, all scenarios of the list with each, until a run breaks an invariant or a
-//! bound that the same run with the guard on keeps. A run that fails with the guard on too proves nothing about the
-//! guard: a mutant of which there is nothing else is unclear, which is a failure as well.
+//! A guard that can be switched off unnoticed is useless or untested. Each has a list of scenarios that should expose
+//! it. Seeds are tried in order, each with every scenario, until a run breaks an invariant or bound that holds with the
+//! guard on. A run that also fails with the guard on proves nothing. A mutant with only such runs is unclear, which
+//! also counts as a failure.
 
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -18,25 +18,24 @@ use crate::seeds::Seeds;
 use crate::sweep::Progress;
 use crate::table::{Indent, Table, wrapped};
 
-/// What is to be done.
+/// The plan of a mutation test.
 #[derive(Debug)]
 pub struct Mutants {
     /// Seeds to try, in order.
     pub seeds: Seeds,
-    /// As many runs at a time.
+    /// The number of parallel runs.
     pub jobs: NonZeroUsize,
 }
 
-/// What came of it.
+/// The results of all mutants.
 #[derive(Debug, Default)]
 pub struct MutantResults {
     fates: Vec<(&'static str, MutantResult)>,
 }
 
-/// What came of one mutant.
 #[derive(Debug)]
 enum MutantResult {
-    /// A run with it broke what the same run without it keeps.
+    /// A run fails with the guard off and passes with it on.
     Caught { request: Request, by: String },
     /// No seed showed it.
     Survived,
@@ -47,8 +46,7 @@ enum MutantResult {
 /// A scenario that should show what a guard is for, with values that make it likely.
 type Bait = (&'static str, &'static [(&'static str, &'static str)]);
 
-/// Which scenarios expose which guard. The swarm comes last everywhere: it knows of no guard, and finds what nobody
-/// thought of.
+/// The scenarios that expose each guard. The swarm comes last: it targets no guard, and finds unforeseen cases.
 const BAITS: [(&str, &[Bait]); 11] = [
     ("quorum", &[("sick-host", &[]), ("liars", &[]), SWARM]),
     ("margin", &[("errors", A_QUARTER_FAILS), SWARM]),
@@ -65,8 +63,8 @@ const BAITS: [(&str, &[Bait]); 11] = [
 
 const SWARM: Bait = ("swarm", &[]);
 
-/// Far below the threshold of a half. But of the twenty calls that suffice for a judgement ten fail by chance, once in a
-/// minute or two. Own breakers, which may trip by chance and stand for themselves, wait for longer.
+/// Far below the 50 % threshold, but every minute or two, ten of the twenty calls that a judgement needs fail by
+/// chance. The hosts' own breakers, which could also trip by chance, are set to wait longer.
 const A_QUARTER_FAILS: &[(&str, &str)] = &[
     ("hosts", "10"),
     ("callers.0.rate", "4/s"),
@@ -87,14 +85,14 @@ const A_QUARTER_IS_SICK: &[(&str, &str)] = &[
 const MOST_ARE_CUT_OFF: &[(&str, &str)] =
     &[("duration", "50s"), ("callers.0.rate", "100/s"), ("faults.0.one_way", "{from: 70%, to: [payments]}")];
 
-/// What one host hardly calls comes back late for it, unless it was refused and probed with the others.
+/// A host that rarely calls a service recovers late, unless it opened and probed along with the others.
 const KNOWS_BY_OTHERS_ALONE: &[(&str, &str)] = &[("expect", "{recovered_excess: 3s}")];
 
 /// Every host probes on its own, and each of these calls fails.
 const A_MINUTE_LONG: &[(&str, &str)] = &[("duration", "100s"), ("faults.0.for", "65s"), ("expect", "{probes: 1000}")];
 
 impl Mutants {
-    /// Does all of it.
+    /// Tests every mutant.
     pub fn run(self, runner: &Runner<'_>, progress: &mut dyn FnMut(Progress)) -> MutantResults {
         let mut hunted = MutantResults::default();
         let mut at = Progress { of: BAITS.len(), ..Progress::default() };
@@ -112,8 +110,7 @@ impl Mutants {
     fn hunt(&self, guard: &str, baits: &[Bait], runner: &Runner<'_>) -> MutantResult {
         let work: Vec<_> = self.seeds.iter().flat_map(|seed| baits.iter().map(move |bait| with(bait, seed))).collect();
         let mut unclear = Vec::new();
-        // As many at a time as there are jobs, each wave looked at in its order, so that the table does not depend on
-        // how fast a machine is.
+        // Run in waves of `jobs` and evaluate each in order, so that the table does not depend on machine speed.
         for wave in work.chunks(self.jobs.get()) {
             let mut found = Vec::new();
             let numbered: Vec<_> = wave.iter().enumerate().collect();
@@ -148,7 +145,7 @@ fn with((scenario, sets): &Bait, seed: u64) -> Request {
     Request { scenario, hosts: None, seed, mode: Mode::Gossip, fabric: Some(FabricKind::Memory), sets: sets.collect() }
 }
 
-/// What a run shows of a mutant: nothing, if it keeps all.
+/// Returns what a run shows about a mutant; `None` if the run passes.
 fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResult> {
     let mut mutant = bait.clone();
     mutant.sets.push(Set { path: format!("guards.{guard}"), value: "off".to_owned() });
@@ -159,7 +156,7 @@ fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResul
     };
     match runner(bait) {
         Err(died) => unclear(bait, died),
-        // What fails in any case is no damage of the mutant's.
+        // A failure that also occurs with the guard on is not the mutant's.
         Ok(outcome) => match damage(&outcome).next() {
             Some(also) => unclear(bait, format!("fails with the guard on as well: {also}")),
             None => Some(MutantResult::Caught { request: mutant, by }),
@@ -167,8 +164,8 @@ fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResul
     }
 }
 
-/// What users would feel of a run: well services refused, calls that fail, a service that comes back late, by name; and bounds,
-/// in words. An invariant that says what a guard says proves no more than that the guard does it.
+/// Lists the damage that users would notice: healthy services refused, failed calls, late recovery and unmet bounds.
+/// Invariants that merely restate a guard are left out, since they do not show that it is needed.
 fn damage(outcome: &Outcome) -> impl Iterator<Item = String> {
     let bound = |text: &String| text.split_whitespace().next().unwrap_or_default().to_owned();
     let felt = outcome.broken().filter(|invariant| FELT.contains(&invariant.name.as_str()));
@@ -212,7 +209,7 @@ impl fmt::Display for MutantResults {
 /// Invariants about what becomes of calls.
 const FELT: [&str; 3] = ["S2", "L1", "L2"];
 
-/// Runs that fail in any case until a hunt is given up: something else is to be repaired first.
+/// Give up after this many runs that fail even with the guard on: something else needs fixing first.
 const UNCLEAR_MAX: usize = 10;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! How news spread: from the moment the first breaker opens until the other agents have taken in its host's digest.
+//! Measures dissemination: the time from the first trip until other agents have that host's failure digest.
 //!
-//! It looks on as agents decide, through the same window as the judge, and takes times only: "known" is a digest of that
-//! service from that host, which says that its own breaker stands open, taken in by an agent, whichever way it came.
+//! It uses the same observer as the invariants and records only times. An agent "knows" once it has received, by any
+//! route, a failure digest in which that host says that its own breaker for the service is open.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,7 +16,7 @@ use breaker_agent::observe::Observed;
 
 use crate::fabric::host_name;
 
-/// How the first news of a run spread. Clones are the same.
+/// Tracks how the run's first trip spreads. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct News(Arc<Mutex<Option<Story>>>);
 
@@ -28,7 +28,7 @@ struct Story {
     known: BTreeMap<usize, Duration>,
 }
 
-/// What news came to.
+/// How fast and how far the trip spread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spread {
     /// From the trip until agents knew.
@@ -58,7 +58,7 @@ impl News {
         }
     }
 
-    /// How it spread among so many other hosts; `None` if it did not reach 99 % of them.
+    /// Returns the spread among `others` hosts; `None` if it did not reach 99 % of them.
     pub fn spread(&self, others: usize) -> Option<Spread> {
         let story = self.lock();
         let story = story.as_ref().filter(|story| story.known.len() * 100 >= others * 99 && others > 0)?;
@@ -67,7 +67,7 @@ impl News {
         Some(Spread { known_ms, hosts: story.known.len() })
     }
 
-    /// Whether there is news at all.
+    /// Returns whether any breaker has tripped.
     pub fn is_out(&self) -> bool {
         self.lock().is_some()
     }
@@ -80,15 +80,15 @@ impl News {
 /// A distribution in three numbers. Percentiles are by nearest rank, so each is a value that occurred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Percentiles {
-    /// Half are not above it.
+    /// The median.
     pub p50: u64,
-    /// 99 of a hundred are not above it.
+    /// The 99th percentile.
     pub p99: u64,
     pub max: u64,
 }
 
 impl Percentiles {
-    /// Of some values; all zero of none.
+    /// Computes the percentiles; all zero if there are no values.
     pub fn of(values: impl IntoIterator<Item = u64>) -> Self {
         let mut sorted: Vec<_> = values.into_iter().collect();
         sorted.sort_unstable();

@@ -1,4 +1,4 @@
-//! What a run came to, as one JSON document.
+//! The result of a run, as one JSON document.
 
 use std::collections::BTreeMap;
 
@@ -8,28 +8,28 @@ use serde::{Deserialize, Serialize};
 use crate::plan::Mode;
 use crate::series::Series;
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Outcome {
     pub scenario: String,
     pub mode: String,
     pub hosts: usize,
-    /// Where all chance came from.
+    /// The seed of all randomness.
     pub seed: u64,
-    /// Stands for everything that happened: 16 hex digits.
+    /// The hash of the trace: 16 hex digits.
     pub trace_hash: String,
     /// How long it was, in simulated seconds.
     pub sim_seconds: f64,
-    /// What went wrong, each with a count that shows it bit.
+    /// The faults, each with its hit count.
     pub faults: Vec<FaultOutcome>,
-    /// What must always hold.
+    /// The verdict on each invariant.
     pub invariants: Vec<InvariantOutcome>,
     /// Which breakers opened, and by what.
     #[serde(default)]
     pub openings: Vec<OpeningOutcome>,
     /// What was measured, by name; `None` where the run had nothing of the sort.
     pub metrics: BTreeMap<String, Option<f64>>,
-    /// Bounds of metrics that were not kept.
+    /// Bounds of metrics that were not met.
     pub unexpected: Vec<String>,
     /// What all agents counted themselves, by name, summed.
     pub counters: BTreeMap<String, u64>,
@@ -58,7 +58,7 @@ pub struct Remembered {
 pub struct FaultOutcome {
     /// What it was, in words: `partition at 30 s for 20 s`.
     pub fault: String,
-    /// How often it struck: datagrams dropped, calls refused. At zero a run with gossip has failed.
+    /// How often it took effect, such as datagrams dropped or calls refused. Zero fails a gossip run.
     pub bit: u64,
 }
 
@@ -102,18 +102,18 @@ pub enum OpenedBy {
 }
 
 impl Outcome {
-    /// Whether the run did what it should: every invariant held, every fault bit, every bound was kept.
+    /// Returns whether every invariant held, every fault took effect and every bound was met.
     pub fn is_good(&self) -> bool {
         self.complaints().is_empty()
     }
 
-    /// What it did that it should not have, a line each.
+    /// Returns one line per problem.
     pub fn complaints(&self) -> Vec<String> {
         let broken = self.broken().map(|invariant| {
             let first = invariant.first_violation.as_deref().unwrap_or("no more is known");
             format!("{} ({}) broken: {first}", invariant.name, invariant.says)
         });
-        // The other modes are yardsticks, and some faults pass them by: the oracle calls nothing that is down, and a lone
+        // The other modes are references, and some faults miss them: the oracle calls nothing that is down, and a lone
         // agent sends nothing that could be lost.
         let must_bite = self.mode == Mode::Gossip.as_str();
         let toothless = self.faults.iter().filter(|fault| must_bite && fault.bit == 0);

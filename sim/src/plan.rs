@@ -1,5 +1,4 @@
-//! A scenario as plain data: what there is, what goes wrong, what is expected. Read from YAML elsewhere; nothing here
-//! can be wrong in itself.
+//! A validated scenario as plain data: hosts, services, faults and expectations. `scenario::file` reads it from YAML.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,13 +16,13 @@ pub struct Scenario {
     pub zones: Vec<Zone>,
     /// The links between hosts, and between hosts and services.
     pub link: Link,
-    /// The agent's own configuration; who it is, where it listens and whom it calls, the simulator says.
+    /// The agent's configuration. The simulator overrides its identity, addresses and seeds.
     pub agent: Config,
     /// The services, by name.
     pub services: BTreeMap<String, Service>,
-    /// Who calls them.
+    /// The streams of calls to them.
     pub callers: Vec<Callers>,
-    /// What goes wrong, in order of time.
+    /// The faults, in order of time.
     pub faults: Vec<Fault>,
     /// Upper bounds of metrics by name (`brownout_goodput`: a lower one). Times in seconds.
     pub expect: BTreeMap<String, f64>,
@@ -76,9 +75,9 @@ pub struct Warmup {
 /// A stream of calls on each of some hosts; Poisson arrivals.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Callers {
-    /// Whom they call.
+    /// The service they call.
     pub service: String,
-    /// Calls a second and host.
+    /// Calls per second on each host.
     pub rate: f64,
     /// How long a call may take.
     pub timeout: Duration,
@@ -92,7 +91,7 @@ pub struct Callers {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fault {
     pub at: Duration,
-    /// For how long; `None` for good, or where it has no length.
+    /// Its duration; `None` if it is permanent or has none of its own.
     pub lasts: Option<Duration>,
     pub what: FaultKind,
 }
@@ -102,15 +101,15 @@ pub struct Fault {
 pub enum FaultKind {
     /// A service is down.
     ServiceDown { service: String, mode: Down },
-    /// Of its calls, this share fails.
+    /// This share of its calls fails.
     ServiceErrors { service: String, rate: f64 },
-    /// Its calls take so much longer.
+    /// Its calls take longer by `by`.
     ServiceSlow { service: String, by: Duration },
     /// Its capacity falls to this share.
     Capacity { service: String, to: f64 },
     /// Hosts and services reach only their own group. A service named in none is reached by the first group.
     Partition { groups: Vec<Vec<Endpoint>> },
-    /// What these send does not reach those.
+    /// Datagrams from `from` do not reach `to`.
     OneWay { from: Vec<Endpoint>, to: Vec<Endpoint> },
     /// Calls of these hosts fail, whatever the service.
     SickHost { hosts: Vec<usize>, fails: f64 },
@@ -122,11 +121,11 @@ pub enum FaultKind {
     Duplicate { share: f64 },
     /// Gossip's datagrams overtake each other: these are held for up to 50 ms.
     Reorder { share: f64 },
-    /// Gossip's datagrams take so much longer.
+    /// Gossip datagrams take longer by `by`.
     Delay { by: Duration },
     /// Agents and applications of these hosts die; they start again after a while.
     Crash { hosts: Vec<usize>, restart_after: Option<Duration> },
-    /// These hosts stop, then go on as if nothing had been.
+    /// These hosts are suspended, then resumed.
     Pause { hosts: Vec<usize> },
     /// Every agent is restarted, one after another.
     RollingRestart { every: Duration },
@@ -158,7 +157,7 @@ pub enum Mode {
     /// As shipped.
     #[default]
     Gossip,
-    /// As breakers are elsewhere: each agent alone, and after its probes all calls at once.
+    /// Like a conventional breaker: each agent decides alone, and admits all calls after its probes.
     Local,
     /// Together, with fixed steps of recovery: 10, 25, 50 and 100 %.
     Steps,
@@ -185,7 +184,7 @@ pub struct Run {
     pub mode: Mode,
     /// On which network.
     pub fabric: FabricKind,
-    /// Where all chance comes from.
+    /// The seed of all randomness.
     pub seed: u64,
 }
 

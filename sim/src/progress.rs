@@ -1,7 +1,6 @@
-//! How far it is, on a terminal: the simulated time of a run, a bar for many.
+//! Shows progress on a terminal: the simulated time of one run, or a bar for many.
 //!
-//! The only thing here that asks for the real time, and it answers nobody: no run depends on it. Where standard error is
-//! no terminal nothing is shown.
+//! This is the only use of real time, and no run depends on it. Nothing is shown unless standard error is a terminal.
 
 use std::io::{IsTerminal, Write, stderr};
 use std::time::{Duration, Instant};
@@ -37,7 +36,7 @@ impl Progress {
         if self.is_terminal && now >= self.next {
             self.next = now + EVERY;
             self.has_shown = true;
-            // Standard error may be gone; then nobody looks.
+            // A failed write to standard error cannot be reported anywhere.
             write!(stderr(), "\r\x1b[K{}", text(now - self.began)).ok();
         }
     }

@@ -1,7 +1,6 @@
-//! What a run came to, as a page of at most 80 columns. (As one JSON document it is [`Outcome`] itself.)
+//! Formats a run's result as text of at most 80 columns. The JSON form is [`Outcome`] itself.
 //!
-//! Nothing here depends on the process: the same run prints the same bytes. What held is said in one line, what did not
-//! in full.
+//! The same run always prints the same bytes. Passed checks share one line; failed ones are shown in full.
 
 use std::fmt;
 
@@ -61,7 +60,7 @@ impl Report<'_> {
 
     fn faults(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let faults = &self.0.faults;
-        // Those that did not bite first: they are the ones to look at.
+        // Faults with no effect come first, because they need attention.
         let mut shown: Vec<_> = faults.iter().collect();
         shown.sort_by_key(|fault| fault.bit > 0);
         if !faults.is_empty() {

@@ -1,7 +1,7 @@
 //! Runs requests: each in a process of its own, several at a time.
 //!
-//! A process a run, because two runs in one process can differ: tokio counts what it has started. The program starts
-//! itself with the command that names the run, the same a user would type, and reads the JSON it prints.
+//! Each run needs its own process, because tokio's global counters make two runs in one process differ. The program
+//! starts itself with the command that a user would type, and reads the JSON output.
 //!
 //! Threads only wait for processes; results come to the caller one by one, in the order in which runs end, and the
 //! caller can stop: what has begun is then waited for, nothing new begins.
@@ -16,13 +16,13 @@ use std::thread;
 use crate::outcome::Outcome;
 use crate::scenario::request::Request;
 
-/// What came of a run, or what it died of.
+/// A run's outcome, or the error it crashed with.
 pub type Ran = Result<Outcome, String>;
 
 /// Runs one request.
 pub type Runner<'r> = dyn Fn(&Request) -> Ran + Sync + 'r;
 
-/// Runs requests by starting this program, with these words beside the run's.
+/// Returns a runner that starts `program` with the run's arguments plus `also`.
 pub fn by_starting(program: PathBuf, also: &'static [&'static str]) -> impl Fn(&Request) -> Ran + Sync {
     move |request| {
         let mut command = Command::new(&program);
@@ -34,13 +34,13 @@ pub fn by_starting(program: PathBuf, also: &'static [&'static str]) -> impl Fn(&
     }
 }
 
-/// What a process left behind.
+/// Parses a finished process's output.
 fn read(output: &Output) -> Ran {
     if let Ok(outcome) = serde_json::from_slice(&output.stdout) {
         return Ok(outcome);
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    // Whoever reads this shows the command anyway.
+    // The caller prints the replay command anyway.
     let lines: Vec<_> = said.lines().filter(|line| !line.starts_with(AGAIN)).collect();
     let said = lines.join("\n");
     let said = said.trim().trim_start_matches("breaker-sim: ");
@@ -49,7 +49,7 @@ fn read(output: &Output) -> Ran {
     Err(if said.is_empty() { format!("no result, {}", output.status) } else { said.to_owned() })
 }
 
-/// Does all of the work, as many pieces at a time as there are jobs; `each` is told what came of every piece.
+/// Runs the work on `jobs` threads and passes every result to `each`.
 pub fn in_parallel<T: Send, R: Send>(
     jobs: NonZeroUsize,
     work: Vec<T>,
@@ -76,7 +76,7 @@ pub fn in_parallel<T: Send, R: Send>(
         drop(done);
         for (piece, result) in &results {
             if each(piece, result).is_break() {
-                // Whoever takes work next finds none.
+                // Drain the queue so that no new work starts.
                 waiting.lock().unwrap_or_else(PoisonError::into_inner).by_ref().for_each(drop);
                 return;
             }
@@ -84,10 +84,10 @@ pub fn in_parallel<T: Send, R: Send>(
     });
 }
 
-/// What stands before the command that replays a run.
+/// The prefix of the command that replays a run.
 pub const AGAIN: &str = "run it again: ";
 
-/// Longest text of a dead process that is kept: its last words.
+/// How much of the end of a crashed process's output is kept.
 const SAID_MAX: usize = 2_000;
 
 #[cfg(test)]

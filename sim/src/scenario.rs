@@ -1,7 +1,7 @@
 //! What can be simulated: scenarios as files, those built in, and one that is drawn from the seed.
 //!
-//! A [`Request`](request::Request) names a scenario as the command line does and is turned into the plain
-//! [`Run`](crate::plan::Run) that the engine understands; what is wrong with it is said then, and never later.
+//! A [`Request`](request::Request) names a scenario as the command line does. Turning it into the engine's plain
+//! [`Run`](crate::plan::Run) reports all its errors up front.
 
 pub mod builtin;
 pub mod file;

@@ -1,6 +1,6 @@
 //! What a run looked like over time, for plots: calls of each service in bins, the state of each host as it changed.
 //!
-//! Filled by whoever keeps the run's books, drawn by `html`. It is no part of the JSON result, which stays small.
+//! The world fills it and `html` draws it. It is not part of the JSON result, which stays small.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -17,15 +17,15 @@ use crate::runner::{Ran, Runner, in_parallel};
 use crate::scenario::request::Request;
 use crate::table::{Indent, Spread, Table, short, wrapped};
 
-/// What is to be done.
+/// The plan of a sweep.
 #[derive(Debug)]
 pub struct Sweep {
     pub requests: Vec<Request>,
-    /// As many at a time.
+    /// The number of parallel runs.
     pub jobs: NonZeroUsize,
 }
 
-/// What came of it.
+/// The results of a sweep.
 #[derive(Debug, Default)]
 pub struct Swept {
     ran: BTreeMap<String, Vec<Outcome>>,
@@ -35,7 +35,7 @@ pub struct Swept {
     remembered: usize,
 }
 
-/// How far many runs are.
+/// The progress of a batch of runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     pub done: usize,
@@ -58,10 +58,10 @@ struct Failed {
 }
 
 impl Sweep {
-    /// Does all of it.
+    /// Runs the sweep.
     ///
     /// # Errors
-    /// If finished runs cannot be written down.
+    /// If the journal cannot be written.
     pub fn run(
         self,
         runner: &Runner<'_>,
@@ -104,7 +104,7 @@ impl Sweep {
     }
 }
 
-/// The one result of two runs of one request.
+/// Returns the common result of two runs of one request, or an error if they differ.
 fn the_same(first: Ran, second: Ran) -> Ran {
     match (first, second) {
         (Ok(first), Ok(second)) if first == second => Ok(first),

@@ -12,12 +12,12 @@ pub struct Table {
     rows: Vec<Vec<String>>,
 }
 
-/// What many runs measured of one thing.
+/// The distribution of one metric over many runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Spread {
-    /// Half are not above it.
+    /// The median.
     pub median: f64,
-    /// 95 of a hundred are not above it.
+    /// The 95th percentile.
     pub p95: f64,
     pub max: f64,
 }
@@ -66,7 +66,7 @@ impl fmt::Display for Table {
 }
 
 impl Spread {
-    /// Of some values; nothing of none.
+    /// Returns `None` if there are no values.
     pub fn of(values: &[f64]) -> Option<Self> {
         let mut sorted = values.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -87,7 +87,7 @@ pub fn short(value: f64) -> String {
     }
 }
 
-/// A text of at most so many characters.
+/// Truncates a text to `width` characters.
 pub fn cut(text: &str, width: usize) -> String {
     if text.chars().count() <= width {
         return text.to_owned();
@@ -103,7 +103,7 @@ pub struct Indent {
 }
 
 impl Indent {
-    /// A line of its own that goes on further in.
+    /// A top-level line with a hanging indent.
     pub const LINE: Self = Self { first: 0, others: 4 };
 
     /// Something that belongs to the line above.
@@ -128,7 +128,7 @@ pub fn wrapped(text: &str, indent: Indent) -> String {
     lines.join("\n")
 }
 
-/// As wide as a terminal is when nobody has asked for more.
+/// The default width of a terminal.
 pub const PAGE: usize = 80;
 
 /// Between two columns.

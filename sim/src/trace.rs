@@ -1,4 +1,4 @@
-//! What happened, in order, as text; and one number that stands for all of it.
+//! The trace: a run's events as text, and a hash of that text.
 //!
 //! A trace is lines of tab-separated columns, the first line naming them:
 //!
@@ -48,7 +48,7 @@ pub enum Event<'a> {
         to: &'a str,
         reason: &'a str,
     },
-    /// A service that comes back is let have another share of its calls.
+    /// A ramping service's share changed.
     Share {
         service: &'a str,
         /// The share, in parts per million.
@@ -69,7 +69,7 @@ pub enum Event<'a> {
     Host { condition: &'a str },
     /// The host started, crashed, was paused or resumed.
     HostChange { turn: &'a str },
-    /// A fault of the scenario turns.
+    /// A fault begins or ends.
     Fault {
         /// Its number, from 0.
         index: usize,
@@ -97,7 +97,7 @@ struct Trace {
     failed: Option<io::Error>,
 }
 
-/// What a trace came to.
+/// A trace's hash and length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// The hash of all lines.
@@ -133,7 +133,7 @@ impl Recorder {
         trace.finish_line();
     }
 
-    /// What it has come to so far; everything is in the file then.
+    /// Flushes the file and returns the summary so far.
     ///
     /// # Errors
     /// The first error of the file.

@@ -1,10 +1,9 @@
-//! The world agents live in: services that serve, applications that call, and a judge who knows what is really wrong.
+//! The agents' environment: services, calling applications, and a judge that knows the ground truth.
 //!
-//! The engine moves the network, the hosts and the time; it tells the world what it does, and what agents decide as they
-//! decide it. The world keeps the books (`world::ledger`), the ground truth (`world::truth`) and where agents stand
-//! (`world::places`); the judge (`invariants`) holds every decision against these at the moment it is made, and the
-//! metrics are told from the books in the end. `world::service` and `world::callers` are the software at the two ends of
-//! a call; all that goes between them are datagrams of the simulated network, so that whatever ails the network ails them.
+//! The engine drives the network, the hosts and time, and passes its actions and the agents' decisions to the world.
+//! The world records calls (`ledger`), the ground truth (`truth`) and the agents' states (`agents`). The judge
+//! (`invariants`) checks each decision against these as it is made, and the metrics are computed at the end. `service`
+//! and `callers` are the two ends of a call. They talk only over the simulated network, so network faults affect them.
 //!
 //! One lock around everything, on one thread: it is never waited for, and never held across an await.
 //!
@@ -101,8 +100,7 @@ impl World {
         }
     }
 
-    /// All applications of a host: they call until they are dropped. Without a client, whoever knows everything
-    /// decides for them.
+    /// Runs a host's applications until dropped. Without a client, the oracle decides on their calls.
     pub fn callers(
         &self,
         host: usize,
@@ -131,8 +129,8 @@ impl World {
         }
     }
 
-    /// A fault of the scenario begins or ends. Those of services, sick hosts and liars are done here; of the others the
-    /// ground truth is told.
+    /// Begins or ends a fault. Service faults, sick hosts and liars are applied here; the others only update the ground
+    /// truth.
     pub fn fault(&self, at: Duration, index: usize, turn: Turn) {
         let mut state = self.lock();
         trace_events::fault(&state.recorder, at, index, turn);
@@ -172,7 +170,7 @@ impl World {
         self.lock().watch.is_over(at)
     }
 
-    /// What the run came to.
+    /// The results of the run.
     pub fn finish(&self, at: Duration, network: &NetworkFacts) -> Findings {
         let mut state = self.lock();
         let state = &mut *state;

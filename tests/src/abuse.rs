@@ -41,7 +41,7 @@ pub struct Size {
     pub within: Duration,
 }
 
-/// What came of it.
+/// The measured results.
 #[derive(Clone, Debug)]
 pub struct Figures {
     /// What was done.
@@ -70,7 +70,7 @@ pub fn random_bytes(agent: &Agent, size: Size) -> Figures {
     measure(agent, "random bytes", size, |run| bytes::send(agent, run))
 }
 
-/// Frames that are none, each on a connection of its own that said hello.
+/// Sends malformed frames, each on its own connection after a valid hello.
 ///
 /// # Panics
 /// If one of them is answered, or the witness is not.
@@ -106,7 +106,7 @@ pub fn malformed_datagrams(agent: &Agent, ring: Option<&Keyring>, size: Size) ->
     figures
 }
 
-/// Datagrams an agent has refused, whyever.
+/// Returns the datagrams that an agent refused, for any reason.
 pub fn refused(page: &StatusPage) -> u64 {
     let counters = page.agent.counters.iter();
     counters.filter(|counter| REFUSALS.contains(&counter.name.as_str())).map(|counter| counter.count).sum()
@@ -185,5 +185,5 @@ const REFUSALS: [&str; 9] = [
     "seal_wrong_key",
 ];
 
-/// A little is such a part of all: enough to fill every buffer once in the sizes that are used.
+/// The warm-up is one part in this many: enough to fill every buffer once.
 const LITTLE: u64 = 8;

@@ -1,9 +1,7 @@
-//! The stage on which the tests play: real agents in processes of their own, a real service, a real client of it, and
-//! what can be done to them from outside.
+//! The test harness: real agent processes, a real service and its client, and ways to disturb them from outside.
 //!
-//! Nothing here reaches into an agent. Whatever a test learns it learns as a user would: from the socket, the command
-//! line, the log, the exit status, the file system. Whatever is started ends with the value that stands for it, and
-//! every process sees an environment of ours, with none of the variables of whoever runs the tests.
+//! Tests observe an agent only as a user would: through the socket, the command line, the log, the exit status and
+//! files. Every process ends when its handle is dropped, and runs in a clean environment.
 //!
 //! **Invariant:** nothing waits for a fixed time; everything waits for a condition, with a deadline that fails the test
 //! and says what was waited for.

@@ -1,6 +1,6 @@
-//! What is the matter with a socket on which no agent answers: who may open it, or that nobody listens there.
+//! Diagnoses a socket on which no agent answers: missing permissions, or no listener.
 //!
-//! The agent cannot say it, since it is not reached; the file can. Its group is named as `/etc/group` has it.
+//! The agent is unreachable, so the diagnosis comes from the socket file. Group names come from `/etc/group`.
 
 use std::ffi::OsStr;
 use std::io::ErrorKind;
@@ -15,22 +15,22 @@ use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, connec
 
 use super::exit::{CliError, Exit};
 
-/// What a file says that should be a socket.
+/// What was found at a socket's path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum SocketDiagnosis {
     /// A folder on the way to it may not be entered.
     Closed(PathBuf),
     /// A socket that this user may not open.
     Denied { mode: u32, group: String },
-    /// A socket that may be opened, and nobody listens.
+    /// An accessible socket with no listener.
     Deserted,
-    /// Something else.
+    /// A file that is not a socket.
     NoSocket,
-    /// Nothing that says more.
+    /// Nothing that helps.
     Nothing,
 }
 
-/// The trouble with what its socket says about it, where that is the matter.
+/// Adds the socket's diagnosis to an error about reaching the agent.
 pub(crate) fn explained(trouble: CliError, socket: Option<&Path>) -> CliError {
     if !trouble.is_about_socket {
         return trouble;
@@ -78,7 +78,7 @@ fn look_at(path: &Path) -> SocketDiagnosis {
     }
 }
 
-/// Whether nobody listens on a socket. Does not wait for whoever does.
+/// Returns whether a socket has no listener, without blocking.
 fn is_deserted(path: &Path) -> bool {
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let connected = SocketAddrUnix::new(path)
@@ -96,7 +96,7 @@ impl SocketDiagnosis {
                     "this user may not enter {folder}: have it opened, or `socket.path` moved, in the agent's configuration"
                 )
             }
-            // Nobody should join the group of root for this.
+            // Never advise joining the root group.
             Self::Denied { mode, group } if mode & GROUP_MAY == GROUP_MAY && group != "root" => {
                 format!("members of the group {group} may: join it")
             }

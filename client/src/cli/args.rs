@@ -1,8 +1,7 @@
-//! The words of the command line as a value.
+//! Parses the command-line arguments.
 //!
-//! Pure: what is wrong with the words is said before anything is asked, and the tests need no agent. Limits that are the
-//! agent's to judge (names, kinds, reasons) are left to it, so that there is one answer to what is allowed; limits of our
-//! own (deadlines, durations, permits) are checked here. The only file that names clap.
+//! Parsing is pure, so errors appear before any request and the tests need no agent. The agent alone validates names,
+//! kinds and reasons, so that there is one set of rules. Deadlines, durations and permits are checked here.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -276,7 +275,7 @@ pub(crate) struct Done {
     pub(crate) cluster: bool,
 }
 
-/// What a shell needs to complete words.
+/// Returns a shell's completion script.
 pub(crate) fn completions(shell: Shell) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "breakerctl", &mut script);
@@ -288,7 +287,7 @@ pub(crate) fn man(folder: &Path) -> std::io::Result<()> {
     clap_mangen::generate_to(Cli::command(), folder)
 }
 
-/// Reads the words, the program's name first.
+/// Parses the arguments, which begin with the program's name.
 pub(crate) fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     Cli::try_parse_from(words)
 }
@@ -400,7 +399,7 @@ fn part(text: &str) -> Result<Part, String> {
         .ok_or_else(|| "more than 0% and 100% at most".to_owned())
 }
 
-/// How far back figures go.
+/// Parses the period that a report covers.
 fn summed_up(text: &str) -> Result<Duration, String> {
     let since = positive(text)?;
     if since > SUMMED_UP_MAX { Err("35d at most".to_owned()) } else { Ok(since) }
@@ -409,7 +408,7 @@ fn summed_up(text: &str) -> Result<Duration, String> {
 /// An amount, with a point or a comma.
 fn money(text: &str) -> Result<Money, String> {
     let amount: Result<f64, _> = text.trim().replace(',', ".").parse();
-    // To some it is a thousand, to others one.
+    // `1,000` is a thousand in some locales and one in others.
     let is_unclear = text.split_once(',').is_some_and(|(whole, rest)| rest.len() == 3 && whole.trim() != "0");
     if is_unclear {
         return Err("a comma before three digits could mean thousands: write 1000 or 1.0".to_owned());

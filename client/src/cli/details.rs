@@ -1,7 +1,6 @@
-//! What the agent knows beside the figures of a status, in words: names that nobody knows, shadow mode, failures by kind, and
-//! where a trouble began. Pure.
+//! Formats a status's details: unknown names, shadow mode, failures by kind and the first failure. Pure.
 //!
-//! An agent that is too old to say any of it leaves everything here empty, and what is shown is what it always was.
+//! An agent that is too old to send details leaves them empty, and only the plain status is shown.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +12,7 @@ use breaker_client::wire::{
 use super::text::{brief, count, percent, state};
 use super::view;
 
-/// A status with all that is known beside it.
+/// A status with its details, latencies and baselines.
 #[derive(Debug)]
 pub(crate) struct FullStatus {
     pub(crate) page: StatusPage,
@@ -24,7 +23,7 @@ pub(crate) struct FullStatus {
 }
 
 impl FullStatus {
-    /// What is known of a service beside its figures.
+    /// Returns a service's details.
     pub(crate) fn beside(&self, service: &str) -> Option<&ServiceDetails> {
         details_of(&self.details, service)
     }
@@ -34,12 +33,12 @@ impl FullStatus {
         latency_of(&self.latency, service)
     }
 
-    /// What is usual of a service.
+    /// Returns a service's baseline.
     pub(crate) fn usual(&self, service: &str) -> Option<&ServiceUsual> {
         usual_of(&self.usual, service)
     }
 
-    /// What is unusual of a service, if anything is.
+    /// Returns a service's warning, if any.
     pub(crate) fn warning(&self, service: &str) -> Option<String> {
         let warning = self.latency(service)?.warning.as_ref()?;
         let exceeded = self.usual(service).and_then(|usual| usual.exceeded).filter(|_| !warning.failing);
@@ -57,7 +56,7 @@ impl FullStatus {
             .with_usual(&self.usual)
     }
 
-    /// The nearest service above one that keeps calls to it from going, if an operator has not said otherwise of itself.
+    /// Returns the nearest ancestor that refuses calls, unless the service has its own override.
     pub(crate) fn refusing_above(&self, service: &ServiceStatus) -> Option<&ServiceStatus> {
         if matches!(service.state, State::Disabled | State::MetricsOnly | State::ForcedOpen) {
             return None;
@@ -73,7 +72,7 @@ impl FullStatus {
             })
     }
 
-    /// Kinds that policies name and that never came while others did, with whose policy it is: a sentence for each list.
+    /// Describes the failure kinds that policies name but that never occurred while others did, one sentence per list.
     pub(crate) fn unseen(&self) -> Vec<String> {
         let mut by_kinds: BTreeMap<&[String], Vec<&str>> = BTreeMap::new();
         for details in self.details.services.iter().filter(|details| !details.unseen.is_empty()) {
@@ -91,7 +90,7 @@ impl FullStatus {
     }
 }
 
-/// That nobody knows the name, and which ones are much like it; `None` if somebody does.
+/// Describes an unknown name and suggests similar ones; `None` if the name is known.
 pub(crate) fn unknown(details: &ServiceDetails) -> Option<String> {
     let nobody = "nobody has called it through this agent, and no policy names it";
     (details.known == Known::Unknown).then(|| format!("{nobody}{}", meant(details)))
@@ -106,7 +105,7 @@ pub(crate) fn meant(details: &ServiceDetails) -> String {
     }
 }
 
-/// That refusals are enforced for a part of the calls or for none; `None` if they all are.
+/// Describes partial enforcement or shadow mode; `None` if fully enforced.
 pub(crate) fn enforcement(details: &ServiceDetails) -> Option<String> {
     match details.enforced_ppm {
         0 => Some("shadow mode, refuses nothing (enforce: 0%)".to_owned()),
@@ -115,7 +114,7 @@ pub(crate) fn enforcement(details: &ServiceDetails) -> Option<String> {
     }
 }
 
-/// What is known beside the figures, each fact with its title.
+/// Returns the details as titled facts.
 pub(crate) fn facts(details: &ServiceDetails) -> Vec<(&'static str, String)> {
     let kinds: Vec<String> = details
         .failures

@@ -1,4 +1,5 @@
-//! `breakerctl drill` and `drills`: has calls fail on purpose, follows what the breakers do, and says whether they did their part.
+//! `breakerctl drill` and `drills`: fail calls on purpose, follow the breakers, and report whether they reacted
+//! correctly.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
@@ -15,7 +16,7 @@ use super::signals::{Signals, asks_to_end};
 use super::table::{Cell, Column, Table};
 use super::text::{brief, count, percent, time_ago};
 
-/// Starts a drill and stays with it to its end. Whoever ends this program ends the drill.
+/// Starts a drill and follows it to its end. Interrupting the program ends the drill.
 pub(crate) async fn drill(client: &Client, wanted: &Drill, output: &Output) -> Result<Exit, CliError> {
     let Some(service) = &wanted.service else {
         client.end_drill().await?;
@@ -44,7 +45,7 @@ pub(crate) async fn drill(client: &Client, wanted: &Drill, output: &Output) -> R
                 output.note(&news);
             }
         }
-        // Others tell a moment later what it came to there.
+        // The other hosts' results arrive a moment later.
         left -= u32::from(matches!(report.state, DrillState::Over | DrillState::Broken { .. }));
         if report.has_passed() == Some(true) && report.drilled == drilled(&report).count() as u64 {
             break;
@@ -92,7 +93,7 @@ fn drilled(report: &DrillReport) -> impl Iterator<Item = &DrillHost> {
     report.hosts.iter().filter(|host| host.is_drilled)
 }
 
-/// What came of it, in a sentence.
+/// Returns the result as a sentence.
 fn verdict(report: &DrillReport) -> String {
     let service = &report.service;
     match (&report.state, report.has_passed()) {
@@ -125,7 +126,7 @@ fn table(drills: &[DrillReport], screen: Screen) -> String {
     table.render(screen)
 }
 
-/// One for each host; a drill of which no host told has one too.
+/// Returns one row per host, or a single row if no host reported.
 fn rows(report: &DrillReport) -> Vec<Vec<Cell>> {
     let at = time_ago(SystemTime::now(), report.ago_ms);
     let nobody = [DrillHost { node: "-".to_owned(), is_drilled: true, ..DrillHost::default() }];
@@ -151,10 +152,10 @@ fn rows(report: &DrillReport) -> Vec<Vec<Cell>> {
     hosts.iter().map(row).collect()
 }
 
-/// How often the drill is looked at.
+/// How often the drill is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How often it is looked at when it is over: agents tell each other within a second or two.
+/// Polls after the drill's end: agents exchange results within a second or two.
 const LATE_LOOKS: u32 = 12;
 
 #[cfg(test)]

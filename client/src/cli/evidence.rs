@@ -1,9 +1,8 @@
-//! What decisions rest on, in words: the cluster's place, what was judged, and the table of what each peer says. Pure.
+//! Formats the evidence for decisions: the cluster's opening, the judgement, and each peer's report. Pure.
 //!
-//! Whoever is refused on the word of others asks three things: since when and until when, on how many calls and hosts,
-//! and who says so. The sentences answer the first two with what was there and what was needed side by side; the table
-//! answers the third, over the span that was judged, so that its figures add up to those of the sentence but for silent
-//! callers.
+//! A user whose calls the cluster refuses has three questions: for how long, based on how many calls and hosts, and
+//! reported by whom. The sentences answer the first two, with observed and required values side by side. The table
+//! answers the third over the judged span, so its figures add up to the sentence's, except for silent callers.
 
 use breaker_client::wire::{
     DigestFlags, Entry, Evidence, JudgementStatus, OpeningStatus, OpeningStep, PeerDigest, Phase, Rejection, SPANS_MS,
@@ -14,7 +13,7 @@ use super::screen::{Ink, Screen};
 use super::table::{Cell, Column, Table};
 use super::text::{brief, count, state};
 
-/// The cluster's place: `cluster, opening 3`; nothing if the cluster has no hand in the state.
+/// Names the opening, as in `cluster, opening 3`; `None` if the state is not the cluster's decision.
 pub(crate) fn place(service: &ServiceStatus) -> Option<String> {
     let opening = service.cluster.as_ref()?.opening.as_ref()?;
     if opening.phase == Phase::Closed {
@@ -24,7 +23,7 @@ pub(crate) fn place(service: &ServiceStatus) -> Option<String> {
     Some(format!("cluster{hearsay}, opening {}", opening.number))
 }
 
-/// What the cluster knows of the service beside its place, each fact with its title.
+/// Returns the cluster's other knowledge of the service as titled facts.
 pub(crate) fn facts(service: &ServiceStatus) -> Vec<(&'static str, String)> {
     let Some(cluster) = &service.cluster else { return Vec::new() };
     let mut facts = Vec::new();
@@ -118,7 +117,7 @@ fn entry(how: Entry) -> &'static str {
     }
 }
 
-/// What was there and what was needed.
+/// Describes the observed and the required values.
 fn judgement(judged: &JudgementStatus) -> String {
     let over = match judged.scope {
         Scope::Zone => "this zone",

@@ -44,7 +44,7 @@ pub(crate) struct CliError {
     pub(crate) exit: Exit,
     /// One line: what was wrong and what to try next.
     pub(crate) text: String,
-    /// Whether no agent was reached on its socket, which may say more.
+    /// Whether the agent was unreachable, so that its socket is worth diagnosing.
     pub(crate) is_about_socket: bool,
 }
 

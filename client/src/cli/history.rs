@@ -1,4 +1,4 @@
-//! `breakerctl history`: what services have been through lately: in the last hour, day, week and five weeks.
+//! `breakerctl history`: each service's figures for the last hour, day, week and five weeks.
 
 use std::time::SystemTime;
 

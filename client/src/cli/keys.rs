@@ -39,7 +39,7 @@ impl Keys {
     }
 }
 
-/// Does it, and waits a while for all hosts to follow.
+/// Lists or changes the keys, and waits a while for all hosts to follow.
 pub(crate) async fn keys(client: &Client, keys: &Keys, output: &Output) -> Result<Exit, CliError> {
     let change = keys.change()?;
     let given = match &change {

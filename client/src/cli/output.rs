@@ -1,8 +1,8 @@
 //! The one place that writes to the terminal.
 //!
-//! Its rules: a reader who has gone is no error, since `breakerctl watch | head` is a fine thing to do; what is coloured
-//! and how wide it may be depends on who reads (`screen`); a document is one line; an error is one
-//! line on standard error whatever the format, so that a person sees it also when a program reads the rest.
+//! A closed pipe is not an error, so `breakerctl watch | head` works. Colour and width depend on the destination
+//! (`screen`). A JSON document is one line. An error is one line on standard error in any format, so that a person sees
+//! it even when a program reads the output.
 
 use std::io::{ErrorKind, IsTerminal, Write};
 
@@ -20,7 +20,7 @@ pub(crate) struct Output {
     screen: Screen,
 }
 
-/// Whether anybody still reads.
+/// Whether standard output still has a reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reader {
     Reads,
@@ -68,7 +68,7 @@ impl Output {
     /// A note on standard error. The faults of a configuration have a line each.
     pub(crate) fn note(&self, text: &str) {
         let lines: Vec<_> = text.lines().map(visible).collect();
-        // Where standard error is closed there is nobody to tell.
+        // A failed write cannot be reported anywhere.
         let _ = writeln!(std::io::stderr().lock(), "breakerctl: {}", lines.join("\n  "));
     }
 
@@ -88,7 +88,7 @@ fn screen() -> Screen {
     }
     let variable = |name| std::env::var_os(name);
     let (told, kind, no_color) = (variable("COLUMNS"), variable("TERM"), variable("NO_COLOR"));
-    // A terminal that does not say has none.
+    // 0 if the terminal does not report its width.
     let columns = rustix::termios::tcgetwinsize(&stdout).map_or(0, |size| size.ws_col.into());
     Screen::terminal(Terminal { columns, told: told.as_deref(), kind: kind.as_deref() }, no_color.as_deref())
 }

@@ -3,9 +3,9 @@
 //! The command is the application here, so nothing the agent does keeps it from running except a refusal. It is never
 //! killed: a command that takes longer than the policy gives a call is reported as a timeout when it ends.
 //!
-//! Signals are passed on to the command (see `signals`). A command that ended after one asked it to was given up by its
-//! caller: a time limit outside, a service manager, somebody at the keyboard. That is told with the time it had been out, and
-//! the agent finds a timeout in it if that is far longer than usual.
+//! Signals are forwarded to the command (see `signals`). A command that ends after a termination signal, from an outer
+//! timeout, a service manager or the keyboard, is reported as abandoned, with its running time. The agent counts that
+//! as a timeout if it is far above the baseline.
 //!
 //! Standard output is the command's; warnings and the document of `--format json` go to standard error.
 
@@ -44,7 +44,7 @@ pub(crate) async fn run(cli: &Cli, run: &Run, output: &Output) -> Result<Exit, C
     match client.acquire(&run.service).await {
         Err(rejected) => Ok(refused(&client, run, &rejected, output).await),
         Ok(permit) => match permit.standing() {
-            // A name that is none will never be guarded: that is a mistake to mend, not an agent to do without.
+            // An invalid name would never be guarded, so report the mistake instead of failing open.
             Standing::Unguarded(AskError::Failed(failure)) if failure.code == FailureCode::InvalidName => {
                 Err(CliError::from(AskError::Failed(failure.clone())))
             }
@@ -71,7 +71,7 @@ async fn refused(client: &Client, run: &Run, rejected: &Rejected, output: &Outpu
             };
             let (kind, answered) = (FallbackKind::Degraded, u64::from(exit.code() == 0));
             let used = FallbackUse { service: run.service.clone(), kind, tried: 1, answered };
-            // An agent that does not hear of it knows one fallback less.
+            // A lost report only leaves one fallback uncounted.
             let _ = client.tell_fallbacks(vec![used]).await;
             exit
         }
@@ -97,7 +97,7 @@ async fn guarded(cli: &Cli, client: &Client, run: &Run, permit: Permit<'_>, outp
     let limit = permit.call_timeout();
     match supervise(&run.command).await {
         Err(error) => {
-            // Whether it is heard does not matter: the permit is lost with the connection of this process anyway.
+            // Errors do not matter: the permit is cancelled anyway when the connection closes.
             let _ = permit.report_and_wait(CallReport::of(Outcome::Cancelled)).await;
             let exit = not_started(&run.command[0], &error, output);
             output.side_document(&json!({
@@ -177,9 +177,9 @@ impl CommandResult {
         Exit::Command(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX))
     }
 
-    /// What it says of the service, if a call may take `limit` at most.
+    /// Returns the call's outcome, given its timeout `limit`.
     fn call(&self, limit: Option<Duration>) -> CallReport {
-        // Whoever ended the command may have told it alone, or just stopped reading.
+        // The caller may have signalled only the command, or closed its pipe.
         let gives_up = |signal| asks_to_end(signal) || signal == Signal::PIPE;
         let by_signal = self.status.signal().and_then(Signal::from_named_raw).filter(|signal| gives_up(*signal));
         let given_up = self.asked_after.or(by_signal.map(|_| self.took)).filter(|_| !self.status.success());

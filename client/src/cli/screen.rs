@@ -91,7 +91,7 @@ impl Screen {
         lines.iter().zip(titles).map(|(line, title)| format!("  {title:<9}{line}\n")).collect()
     }
 
-    /// Columns beside so many that are taken.
+    /// Returns the columns left after `taken`.
     pub(crate) fn room(self, taken: usize) -> usize {
         self.width.map_or(usize::MAX, |width| width.saturating_sub(taken))
     }
@@ -100,7 +100,7 @@ impl Screen {
 /// Two spaces, and the longest title with its gap.
 const INDENT: usize = 2 + 9;
 
-/// What a terminal has that nobody made wider.
+/// A terminal's default width.
 const COLUMNS_USUAL: usize = 80;
 
 /// Narrower ones break the lines themselves: no word of ours would be whole.

@@ -1,8 +1,8 @@
 //! Signals that are meant for the command of `run`.
 //!
-//! Whoever ends `breakerctl`, or tells it something, means the command: `timeout`, a service manager, a script. So signals
-//! are passed on, but for those that were ignored when `breakerctl` started. `nohup` ignores SIGHUP, and shells ignore SIGINT
-//! and SIGQUIT for the background jobs of scripts; a handler of ours would undo that in the command, too.
+//! A signal from `timeout`, a service manager or a script is meant for the command. So signals are passed on, but for
+//! those that were ignored when `breakerctl` started. `nohup` ignores SIGHUP, and shells ignore SIGINT and SIGQUIT for
+//! the background jobs of scripts; a handler of ours would undo that in the command, too.
 //!
 //! A terminal sends SIGINT and SIGQUIT to the command itself. They are not passed on where one is attached, since twice means
 //! "at once" to many.
@@ -40,14 +40,14 @@ impl Signals {
         .await
     }
 
-    /// Sends one to the command, if nobody else has.
+    /// Forwards a signal, unless the terminal has already sent it to the command.
     pub(crate) fn pass_on(&self, child: &Child, signal: Signal) {
         if [Signal::INT, Signal::QUIT].contains(&signal) && has_terminal() {
             return;
         }
         let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // It can only fail if the child has just ended, and then there is nobody to tell.
+            // This fails only if the child has just exited.
             let _ = kill_process(pid, signal);
         }
     }

@@ -1,8 +1,8 @@
 //! The status of an agent as text: a line about the agent, then a table of its services. Pure.
 //!
-//! Rates are `-` where they are undefined, never `0%`: below the minimum throughput nobody knows. The reason is the
-//! column people came for, so it wraps and the others are cut. What peers say follows the table rather than widening it,
-//! for a service may have a hundred of them.
+//! Rates are `-` where they are undefined, never `0%`: they are unknown below the minimum throughput. The reason is the
+//! column people came for, so it wraps and the others are cut. What peers say follows the table rather than widening
+//! it, for a service may have a hundred of them.
 
 use breaker_client::wire::{
     AgentStatus, Authority, GossipHealth, HostProxy, ProxyKind, ProxyState, Reason, Recovery, ServiceStatus,
@@ -85,7 +85,7 @@ fn proxies(proxies: &[HostProxy], screen: Screen) -> String {
     text
 }
 
-/// What is wrong with the agent, loudly: its answers mean less than they seem to.
+/// Highlights problems of the agent that make its answers less reliable.
 fn alarms(agent: &AgentStatus, notices: &[Reason], screen: Screen) -> String {
     let alarms = [
         (agent.gossip == GossipHealth::Degraded, "DEGRADED: gossip has died and is being started again"),
@@ -124,7 +124,7 @@ fn services(seen: &FullStatus) -> Table {
     table
 }
 
-/// What keeps it from refusing, or refuses above it; how it comes back; then the cluster's place, if it has one, and the reason.
+/// Builds the reason column: enforcement or a refusing ancestor, recovery, the cluster's opening, and the reason.
 fn why(seen: &FullStatus, service: &ServiceStatus, above: Option<&ServiceStatus>) -> String {
     let reason = service.reason.as_ref().map(|reason| reason.text.clone());
     let because: Vec<String> = evidence::place(service).into_iter().chain(reason).collect();

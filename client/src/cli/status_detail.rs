@@ -58,7 +58,7 @@ fn latency(quantiles: Quantiles) -> (&'static str, String) {
     ("latency", format!("p50 {half}, p95 {most}, p99 {nearly_all}, of the last minute or two"))
 }
 
-/// What is usual of it, and whether it is being deployed.
+/// Describes the baseline and any deploy.
 fn usual(usual: &ServiceUsual) -> Vec<(&'static str, String)> {
     let failing = usual.failing_ppm.map(|ppm| ("usual", format!("{} of the calls fail, at most", percent(Some(ppm)))));
     let deploy = usual.deploy.as_ref().map(|deploy| ("deployed", view::deploy(deploy)));

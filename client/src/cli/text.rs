@@ -105,7 +105,7 @@ pub(crate) fn percent(ppm: Option<u32>) -> String {
     }
 }
 
-/// The time so many milliseconds ago, to the second.
+/// Formats the time `ago_ms` before `now`, to the second.
 pub(crate) fn time_ago(now: SystemTime, ago_ms: u64) -> String {
     let at = now.checked_sub(Duration::from_millis(ago_ms)).unwrap_or(SystemTime::UNIX_EPOCH);
     humantime::format_rfc3339_seconds(at).to_string()

@@ -1,5 +1,5 @@
-//! `top`: the services of an agent as they fare, those in trouble first, drawn anew every other second. The frame is pure; the terminal
-//! is put back as it was, however this ends.
+//! `top`: a live view of the services, unhealthy ones first, redrawn every two seconds. Building a frame is pure. The
+//! terminal is restored on any exit.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write, stdout};
@@ -25,7 +25,7 @@ pub(crate) struct CountSnapshot {
     counts: BTreeMap<String, (u64, u64)>,
 }
 
-/// Draws until `q` is pressed or a signal comes; once, where nobody looks on.
+/// Draws until `q` or a signal; only once if the output is not a terminal.
 pub(crate) async fn top(client: &Client, screen: Screen) -> Result<Exit, CliError> {
     let failed = |error: std::io::Error| CliError::new(Exit::Other, format!("cannot draw on the terminal: {error}"));
     let (mut before, first) = (None, read(client).await?);
@@ -164,12 +164,12 @@ impl CountSnapshot {
     }
 }
 
-/// The terminal in our hands; given back with the value.
+/// Takes over the terminal and restores it on drop.
 struct TerminalGuard(Option<Termios>);
 
 impl TerminalGuard {
     fn take() -> std::io::Result<Self> {
-        // Whoever gives no keys can still watch.
+        // The view also works without keyboard input.
         let before = tcgetattr(std::io::stdin()).ok();
         if let Some(mut modes) = before.clone() {
             modes.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
@@ -182,7 +182,7 @@ impl TerminalGuard {
 
 impl Drop for TerminalGuard {
     fn drop(&mut self) {
-        // There is nobody else to tell.
+        // A failed write cannot be reported anywhere.
         let _ = stdout().write_all(b"\x1b[?25h\x1b[?1049l").and_then(|()| stdout().flush());
         if let Some(before) = &self.0 {
             let _ = tcsetattr(std::io::stdin().as_fd(), OptionalActions::Now, before);

@@ -1,8 +1,7 @@
 //! The verbs that ask one question and print the answer.
 //!
-//! Each asks, prints, and says how it ended. What the answer looks like is in `view` and `status`, what an error
-//! means is in `exit`. They use the questions of the library that do not fail open: whoever types a command wants to know
-//! that there is no agent.
+//! Each sends its request, prints the answer and returns an exit status. `view` and `status` format answers, and `exit`
+//! maps errors. These requests do not fail open, because the user needs to know that there is no agent.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -24,13 +23,13 @@ use super::exit::{CliError, Exit};
 use super::output::{Output, Reader};
 use super::{details, drill, history, incidents, keys, status, status_detail, top, view, worth};
 
-/// A client as the flags want it.
+/// Creates a client from the flags.
 pub(crate) fn client(cli: &Cli) -> Client {
     let connector = match &cli.socket {
         Some(path) => Connector::path(path),
         None => Connector::default_places(&Environment::of_process()),
     };
-    // One call and all its reasons.
+    // Skip the page: there is only one call, and it needs the full reasons.
     let options = Options { use_page: false, ..Options::with_deadline(cli.deadline) };
     Client::connect_with(connector, &options)
 }
@@ -47,7 +46,7 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
         Verb::History { service, here } => history::history(&client, service.as_deref(), *here, output).await,
         Verb::Incidents { service, here } => incidents::incidents(&client, service.as_deref(), *here, output).await,
         Verb::Advise { service, flags } => {
-            // Who is not there is missed in the same way as by the other verbs.
+            // Report a missing agent in the same way as the other verbs.
             client.members().await?;
             Err(advise(cli, service, flags))
         }
@@ -83,7 +82,7 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
 
 async fn show_all(client: &Client, peers: bool, output: &Output) -> Result<Exit, CliError> {
     let page = client.status(args::with_peers(peers)).await?;
-    // An agent that is too old to know more has told all it can.
+    // Older agents have no details.
     let details = client.details(None).await.unwrap_or_default();
     let mesh = client.mesh(None).await.unwrap_or_default();
     let latency = client.latency(None).await.unwrap_or_default();
@@ -104,7 +103,7 @@ async fn show_one(client: &Client, service: &str, peers: bool, output: &Output) 
 
 async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
     let (seen, refusal) = look_at(client, service, true).await?;
-    // An agent that is too old to remember explains what is.
+    // Older agents keep no events; then only the current state is explained.
     let past = client.events(Some(service), None).await.unwrap_or_default();
     let hosts = client.hosts(service).await.unwrap_or_default();
     let details = seen.beside(service);
@@ -148,9 +147,9 @@ async fn events(
     Ok(Exit::Ok)
 }
 
-/// Becomes the agent's program, which knows policies and their file. Comes back only if it is not there.
+/// Execs `breakerd`, which knows the policies and their file. Returns only if that fails.
 fn advise(cli: &Cli, service: &str, flags: &[OsString]) -> CliError {
-    // Installed together, they lie together.
+    // The two programs are normally installed side by side.
     let beside = std::env::current_exe().ok().map(|program| program.with_file_name("breakerd"));
     let program = beside.filter(|program| program.exists()).unwrap_or_else(|| "breakerd".into());
     let mut command = Command::new(program);
@@ -189,7 +188,7 @@ async fn knowing<T>(client: &Client, service: &str, question: impl Future<Output
     (details.unwrap_or_default(), answer)
 }
 
-/// Says so if nobody knows the name: it is usually misspelt.
+/// Warns about an unknown name, which is usually a typo.
 fn note_unknown(service: &str, details: &DetailsPage, output: &Output) {
     if let Some(unknown) = details.services.first().and_then(details::unknown) {
         output.note(&format!("{service}: {unknown}"));

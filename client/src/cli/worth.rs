@@ -1,7 +1,7 @@
-//! `breakerctl report`: how calls fared, and how they would have fared without breakers.
+//! `breakerctl report`: call outcomes, compared with an estimate without breakers.
 //!
-//! Without breakers every refused call would have gone: those that are spared would have failed, and the others gone well. What
-//! a service would have suffered from them is not in it: an overload that breakers prevent costs more than this shows.
+//! Without breakers every refused call would have been made: the spared ones would have failed, and the others
+//! succeeded. Their load on the service is ignored, so the benefit of a prevented overload is understated.
 
 mod page;
 
@@ -39,7 +39,7 @@ struct Document {
 /// One service, or all.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Row {
-    /// Nothing for all.
+    /// `None` for the total.
     service: Option<String>,
     /// Calls that were wanted.
     calls: u64,
@@ -105,7 +105,7 @@ struct Span {
 }
 
 impl Span {
-    /// The shortest stretches that agents keep for so long.
+    /// Picks the finest resolution that agents keep for this period.
     fn of(since: Duration) -> Self {
         let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
         let is_enough = |(lasting_ms, most): &(u64, u64)| lasting_ms * most >= since_ms;
@@ -128,7 +128,7 @@ impl Row {
         let stretches = page.stretches.iter().filter(is_in);
         let stretches: Vec<Figures> = stretches.map(|stretch| stretch.figures).collect();
         let sum = stretches.iter().fold(Figures::default(), |sum, figures| sum.and(*figures));
-        // Each at the pace of its time: calls to a service that hangs take longer.
+        // Use each period's own latency: calls to a hanging service take longer.
         let waiting_us = |of: &Figures| (of.took_us / of.timed.max(1)).saturating_mul(of.spared_ppm / 1_000_000);
         let (calls, spared) = (sum.calls + sum.refused, sum.spared_ppm / 1_000_000);
         let well = sum.calls.saturating_sub(sum.failed);
@@ -224,7 +224,7 @@ const TITLES: [&str; 9] =
 const METHOD: &str = "WITHOUT and SPARED are estimates: refused calls would have failed like those that went then. \
                       In simulated outages their sum is within 10 % of the truth. An overload that breakers prevent is not in them.";
 
-/// Questions at a time.
+/// Concurrent requests.
 const AT_ONCE: usize = 8;
 
 const WEEK: Duration = Duration::from_secs(7 * 86_400);

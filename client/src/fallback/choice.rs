@@ -1,9 +1,8 @@
-//! Which of several alternatives to ask first: who is likely to have an answer, for the time that it takes.
+//! Ranks alternative services by their chance of success per unit of latency.
 //!
-//! Asked one after the other, they cost the least time in the order of success per time. How likely each is to succeed is not
-//! known, so it is drawn from what is possible after its last answers (Thompson sampling): who is known to be worse is hardly
-//! asked, and who is little known has a chance. What was seen counts the less the older it is, in answers and in time, so one
-//! that was down is found again.
+//! That order minimizes the expected time when they are tried in sequence. The chance of success is unknown, so it is
+//! sampled from recent outcomes (Thompson sampling): a clearly worse service is rarely tried first, and a little-known
+//! one gets a chance. Outcomes decay with each call and with time, so a service that was down is tried again.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -12,28 +11,28 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
-/// What is known of each alternative, and where chance comes from.
+/// The statistics of each alternative, and the random generator.
 pub(super) struct Ranking(Mutex<(Vec<AlternativeStats>, StdRng)>);
 
 #[derive(Clone, Copy, Default)]
 struct AlternativeStats {
     good: f64,
     bad: f64,
-    /// How long an answer took lately, in seconds.
+    /// Recent latency, in seconds.
     took: f64,
     at: Option<Instant>,
 }
 
 impl Ranking {
-    /// Among so many, of which nothing is known.
+    /// Creates a ranking with no history.
     pub(super) fn among(alternatives: usize, seed: u64) -> Self {
         Self(Mutex::new((vec![AlternativeStats::default(); alternatives], StdRng::seed_from_u64(seed))))
     }
 
-    /// All of them, in the order in which they are to be asked.
+    /// Returns the indices of all alternatives, best first.
     pub(super) fn order(&self, now: Instant) -> Vec<usize> {
         let (known, rng) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Who is not known yet, or was slow a while ago, may be as fast as the fastest.
+        // Assume that an untried service, or one that was slow long ago, is as fast as the fastest.
         let timed = known.iter().map(|known| known.took).filter(|took| *took > 0.0);
         let fastest = timed.min_by(f64::total_cmp).unwrap_or(LEAST);
         let worth = known.iter().map(|known| {
@@ -45,7 +44,7 @@ impl Ranking {
         order.into_iter().map(|(index, _)| index).collect()
     }
 
-    /// One was asked, and had an answer or none.
+    /// Records the outcome of a call to one alternative.
     pub(super) fn note(&self, index: usize, now: Instant, took: Duration, is_good: bool) {
         let (known, _) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(known) = known.get_mut(index) else { return };
@@ -54,10 +53,10 @@ impl Ranking {
         *(if is_good { &mut known.good } else { &mut known.bad }) += 1.0;
         let took = took.as_secs_f64().max(LEAST);
         known.took = match known.took {
-            // To fail at once is no speed.
+            // Failing fast must not improve the latency.
             before if !is_good && took < before.max(LEAST_FAILED) => before,
             0.0 => took,
-            // One that hangs once says little.
+            // Cap the effect of a single hung call.
             before => before * DECAY + took.min(before * 10.0) * (1.0 - DECAY),
         };
         known.at = Some(now);
@@ -65,14 +64,14 @@ impl Ranking {
 }
 
 impl AlternativeStats {
-    /// What is left of what was seen.
+    /// Returns the weight that past outcomes still have, from 0 to 1.
     fn left(&self, now: Instant) -> f64 {
         let idle = self.at.map_or(0.0, |at| now.saturating_duration_since(at).as_secs_f64());
         0.5_f64.powf(idle / HALF_LIFE.as_secs_f64())
     }
 
-    /// A chance of success that is possible after what was seen: of so many numbers drawn evenly, the one in the place of the
-    /// successes has just the distribution of it (Beta).
+    /// Samples a chance of success. Of `good + bad + 1` sorted uniform numbers, the one at index `good` has the
+    /// required Beta distribution.
     fn drawn(&self, now: Instant, rng: &mut StdRng) -> f64 {
         let left = self.left(now);
         let (good, bad) = ((self.good * left).round() as usize, (self.bad * left).round() as usize);
@@ -81,23 +80,23 @@ impl AlternativeStats {
     }
 }
 
-/// With each answer so much counts of those before: the last twenty or so decide.
+/// Each outcome multiplies the weight of earlier ones by this, so the last twenty or so decide.
 const DECAY: f64 = 0.95;
 
-/// Of one that is not asked, half is forgotten in this time.
+/// The half-life of an unused alternative's history.
 const HALF_LIFE: Duration = Duration::from_secs(30);
 
-/// No answer takes less, in seconds: what is as fast as that is as good.
+/// The latency floor in seconds: anything faster ranks the same.
 const LEAST: f64 = 1e-4;
 
-/// A failure that takes longer, in seconds, costs time.
+/// A failure faster than this, in seconds, does not affect the latency estimate.
 const LEAST_FAILED: f64 = 0.1;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Asks the first of each order a thousand times, ten times a second, and counts who that was in the last half.
+    /// Calls the top-ranked alternative 1,000 times, ten times a second, and counts the picks of the second half.
     fn asked(answers: impl Fn(usize, u64) -> (bool, u64)) -> Vec<u64> {
         let (choice, mut now) = (Ranking::among(3, 7), Instant::now());
         let mut asked = vec![0; 3];

@@ -1,4 +1,4 @@
-//! How often fallbacks were tried, and that the agent knows: it shows which help and which do not.
+//! Counts fallback attempts and reports them to the agent, which shows which fallbacks help.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -24,7 +24,7 @@ struct KindCounters {
     succeeded: AtomicU64,
 }
 
-/// What the agent has been told, and when.
+/// The counts last sent to the agent, and when.
 #[derive(Default)]
 struct LastReport {
     at: Option<Instant>,
@@ -36,12 +36,12 @@ impl FallbackCounters {
         Self { service, kinds: Default::default(), reported: Mutex::default() }
     }
 
-    /// Notes an attempt. The agent is told of the first at once, then once a second.
+    /// Counts an attempt. The first is reported at once, later ones at most once a second.
     pub(super) fn note(&self, kind: FallbackKind, succeeded: bool) {
         let counted = &self.kinds[kind as usize];
         counted.tried.fetch_add(1, Ordering::Relaxed);
         counted.succeeded.fetch_add(succeeded.into(), Ordering::Relaxed);
-        // Whoever holds it tells of this attempt too, or the next one does.
+        // If another thread holds the lock, its report or the next one includes this attempt.
         if let Ok(mut reported) = self.reported.try_lock()
             && reported.at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
         {
@@ -78,7 +78,7 @@ impl FallbackCounters {
 }
 
 impl Drop for FallbackCounters {
-    /// The last attempts are told with the last handle.
+    /// Reports the remaining attempts.
     fn drop(&mut self) {
         let mut reported = std::mem::take(self.reported.get_mut().unwrap_or_else(PoisonError::into_inner));
         self.tell(&mut reported);

@@ -1,4 +1,4 @@
-//! How a call went, as clients tell it: one by one, or many that were alike.
+//! Reports of call outcomes, single or batched.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub struct CallReport {
 }
 
 impl BatchEntry {
-    /// How many of its calls are successes, which are taken in together, and how many are taken in one by one.
+    /// Returns the number of successes, which the agent applies in bulk, and of other calls, applied one by one.
     #[must_use]
     pub fn calls(&self) -> (u64, u64) {
         let calls = u64::from(self.repeat);
@@ -27,31 +27,31 @@ impl BatchEntry {
 }
 
 impl CallReport {
-    /// A call that ended so, of which nothing else is known.
+    /// Creates a report with only an outcome.
     #[must_use]
     pub fn of(outcome: Outcome) -> Self {
         Self { outcome, duration_us: None, kind: None, origin: Origin::Service }
     }
 
-    /// A call that went well.
+    /// Creates a report of a success.
     #[must_use]
     pub fn success() -> Self {
         Self::of(Outcome::Success)
     }
 
-    /// A call that failed, with the kind of failure in a word of the application's.
+    /// Creates a report of a failure, with a kind that the application chooses.
     #[must_use]
     pub fn failure(kind: impl Into<String>) -> Self {
         Self { kind: Some(kind.into()), ..Self::of(Outcome::Failure) }
     }
 
-    /// The same, with the time it took.
+    /// Adds the call's latency.
     #[must_use]
     pub fn took(self, duration: Duration) -> Self {
         Self { duration_us: Some(micros(duration)), ..self }
     }
 
-    /// The same, with what the agent would refuse made to fit: an odd word must not cost an outcome, nor those it travels with.
+    /// Adjusts values that the agent would refuse, so that one bad value cannot lose a whole batch.
     #[must_use]
     pub(crate) fn fitting(self) -> Self {
         let kind = self.kind.map(|kind| {
@@ -63,7 +63,7 @@ impl CallReport {
         Self { duration_us, kind: kind.filter(|word| !word.is_empty()), ..self }
     }
 
-    /// The same, as the fault of this host: name resolution, no route, out of sockets.
+    /// Marks the failure as this host's fault: name resolution, no route, out of sockets.
     #[must_use]
     pub fn own_fault(self) -> Self {
         Self { origin: Origin::Host, ..self }
@@ -82,7 +82,7 @@ pub struct BatchEntry {
     pub service: String,
     /// How each of the calls went.
     pub call: CallReport,
-    /// How many calls; all entries of a batch that are no successes together at most [`REPEAT_MAX`].
+    /// The number of calls. A batch may hold at most [`REPEAT_MAX`] that are not successes.
     pub repeat: u32,
 }
 
@@ -125,8 +125,8 @@ pub(crate) const CALL_US_MAX: u64 = 24 * 60 * 60 * 1_000_000;
 /// Most entries in one batch: what fits in a frame with names of the longest kind is less.
 pub const BATCH_MAX: usize = 4096;
 
-/// Most calls one batch may stand for beside its successes, which are taken in together: the others are taken in one by one,
-/// at 0.2 us each, and meanwhile everybody else on the host waits. So 3 ms of the 5 ms that clients give the agent.
+/// The most calls other than successes in a batch. The agent applies them one by one, at 0.2 us each, while all other
+/// clients wait. That is 3 ms of their 5 ms deadline.
 pub const REPEAT_MAX: u32 = 16_384;
 
 /// Most successes one batch may stand for: what a process can make of the fastest calls while the batch before is on its way.

@@ -1,5 +1,4 @@
-//! What people should know beside the figures of a status, and what clients tell of calls that have not ended. All of it
-//! came with version 7 of the protocol.
+//! The details that accompany a status, and clients' reports of long-running calls. Since version 7 of the protocol.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +7,7 @@ use super::{Action, Outcome, Reason, Request};
 /// A page of details.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetailsPage {
-    /// What is amiss with the agent itself, such as a cluster that never formed: a stable word and a sentence each.
+    /// Problems of the agent itself, such as a cluster that never formed, each with a stable code and a sentence.
     pub notices: Vec<Reason>,
     /// Services in order of name.
     pub services: Vec<ServiceDetails>,
@@ -29,7 +28,7 @@ pub struct ServiceDetails {
     pub enforced_ppm: u32,
     /// The failures of this host's calls by kind, most frequent first.
     pub failures: Vec<KindCount>,
-    /// The first failure of the present trouble; `None` while there is none.
+    /// The first failure of the current outage, if any.
     pub first_failure: Option<FirstFailure>,
     /// Kinds that the policy counts as failures, or ignores, and that never came, while others did.
     pub unseen: Vec<String>,
@@ -76,7 +75,7 @@ pub struct FirstFailure {
     pub ago_ms: u64,
 }
 
-/// Calls to one service that have been out for a while.
+/// Long-running calls to one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waiting {
     /// Path of the service.
@@ -88,8 +87,7 @@ pub struct Waiting {
 }
 
 impl Request {
-    /// The request as a connection of this version can carry it. What an older agent does not know is told in the old words,
-    /// where there are any; `None` where there are not.
+    /// Translates the request for this protocol version; `None` if that version cannot express it.
     #[must_use]
     pub fn spoken_in(self, version: u16) -> Option<Self> {
         if version < EVENTS_SINCE
@@ -140,7 +138,7 @@ impl Request {
 /// The version of the protocol that brought what this file has, and [`Outcome::Abandoned`].
 const DETAILS_SINCE: u16 = 7;
 
-/// The version of the protocol that brought what has happened.
+/// The protocol version that added past events.
 const EVENTS_SINCE: u16 = 8;
 
 /// The version of the protocol that brought proxies and health checks.
@@ -149,7 +147,7 @@ const MESH_SINCE: u16 = 9;
 /// The version of the protocol that brought latencies, warnings, and names of callers.
 const LATENCY_SINCE: u16 = 10;
 
-/// The version of the protocol that brought what is usual, and deploys.
+/// The protocol version that added baselines and deploys.
 const USUAL_SINCE: u16 = 11;
 
 /// The version of the protocol that brought drills.

@@ -91,8 +91,8 @@ pub struct DrillHost {
 }
 
 impl DrillReport {
-    /// Whether the breakers did what they are there for: on each drilled host with calls they opened, and let all calls in again.
-    /// `None` while nobody can tell, and of a drill that was ended early or met no calls.
+    /// Returns whether the breakers opened and fully recovered on each drilled host with calls. `None` while that is
+    /// undecided, or if the drill ended early or saw no calls.
     #[must_use]
     pub fn has_passed(&self) -> Option<bool> {
         let met = || self.hosts.iter().filter(|host| host.is_drilled && host.calls + host.refused > 0);
@@ -101,7 +101,7 @@ impl DrillReport {
     }
 }
 
-/// The word by which programs know that a call was refused by a drill.
+/// The reason code of a call that a drill refused.
 pub const DRILL: &str = "drill";
 
 /// Most hosts that take part in a drill.

@@ -1,8 +1,8 @@
-//! What a watcher is told: every change of a breaker, and every step of an opening, as plain data.
+//! The events that a watcher receives: every breaker transition and every step of an opening.
 //!
-//! An opening is told step by step on each host, as that host takes part in it: probes are those of this host, and the
-//! numbers are the cluster's, so that what several watchers saw can be put together. What was judged on entering comes
-//! along whole, because it is gone when somebody asks.
+//! Each host reports its own part in an opening. Probes are the host's, but opening numbers are the cluster's, so that
+//! the streams of several hosts can be merged. The entry event carries the full judgement, which is not available
+//! later.
 
 use serde::{Deserialize, Serialize};
 

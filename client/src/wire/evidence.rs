@@ -1,8 +1,7 @@
 //! What decisions rest on, as plain data: whose evidence, what was judged, and what each peer says.
 //!
-//! Everything is a count or an age. Calls are told over seven trailing spans ([`SPANS_MS`]), nested: a longer one holds
-//! at least as many. The words are those of the agent's core, and the numbers are those it decided by, so that whoever
-//! reads an answer can do the judging over again.
+//! Every value is a count or an age. Calls are counted over seven nested trailing spans ([`SPANS_MS`]). Terms and
+//! numbers are those that the agent's core decided by, so a reader can recompute the judgement.
 
 use serde::{Deserialize, Serialize};
 

@@ -22,7 +22,7 @@ pub enum FallbackRule {
         /// As JSON.
         json: String,
     },
-    /// Do with less.
+    /// Run the application's degraded function.
     DegradedFunction,
     /// Ask others, in this order.
     AlternativeServices {

@@ -8,19 +8,19 @@ use serde::{Deserialize, Serialize};
 
 use super::Event;
 
-/// The place of an event in all that an agent tells. Written `LIFE-NUMBER`.
+/// The position of an event in an agent's history. Written `LIFE-NUMBER`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EventId {
-    /// The life of the agent: its incarnation when it started.
+    /// The agent's incarnation when it started.
     pub life: u64,
-    /// The number of the event in that life, from 1.
+    /// The event's number since that start, from 1.
     pub number: u64,
 }
 
 /// Something that has happened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PastEvent {
-    /// Its place.
+    /// Its id.
     pub id: EventId,
     /// Milliseconds since then.
     pub ago_ms: u64,
@@ -35,7 +35,7 @@ pub struct EventsPage {
     pub events: Vec<PastEvent>,
     /// Events that were asked for and are no longer kept.
     pub missed: u64,
-    /// Up to which event the agent has looked: where to go on.
+    /// The last event examined: the cursor for the next page.
     pub upto: EventId,
     /// Whether there are more to read at once.
     pub more: bool,

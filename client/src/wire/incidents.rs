@@ -41,7 +41,7 @@ pub struct Cost {
 }
 
 impl Cost {
-    /// Both together.
+    /// Returns the sum of both.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {

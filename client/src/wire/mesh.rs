@@ -1,5 +1,4 @@
-//! What stands beside the breakers: proxies that act on what agents know, and services that agents ping. Since version 9 of
-//! the protocol.
+//! Proxies that follow the agents' decisions, and health checks. Since version 9 of the protocol.
 
 use serde::{Deserialize, Serialize};
 

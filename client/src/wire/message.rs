@@ -40,7 +40,7 @@ pub enum Request {
         timeout_us: Option<u64>,
         /// Whether the permit outlives this connection.
         hold: Hold,
-        /// Who picks the calls that go where only a share of them may.
+        /// Which side samples the calls when only a share is admitted.
         pick: Pick,
     },
     /// How a permitted call went. Answered by [`Response::Reported`].
@@ -71,7 +71,7 @@ pub enum Request {
         service: Option<String>,
         /// Only services whose name sorts after this one: the `next` of the page before.
         after: Option<String>,
-        /// At most so many services; the agent may send fewer, to stay within a frame.
+        /// The most services to return; the agent may send fewer, to stay within a frame.
         limit: u32,
         /// Whether to add what peers say of each service.
         peers: WithPeers,
@@ -86,18 +86,18 @@ pub enum Request {
         service: String,
         /// What to do.
         action: Action,
-        /// How long it holds, in milliseconds; without it, until another action. Not for those that are over at once.
+        /// How long it applies, in milliseconds; `None` means until the next action. Not for one-off actions.
         for_ms: Option<u64>,
-        /// Why, for whoever looks later.
+        /// The reason, for the record.
         reason: Option<String>,
     },
-    /// Where on the page the decisions about a service stand. Answered by [`Response::Located`], which holds for as long as
-    /// the connection that brought the page.
+    /// Find a service's slot on the page. Answered by [`Response::Located`], which is valid for the connection that
+    /// passed the page.
     Locate {
         /// Path of the service.
         service: String,
     },
-    /// How many calls the page has decided about since this was last told. Answered by [`Response::Done`].
+    /// The calls that the page decided since the last report. Answered by [`Response::Done`].
     TellUsed {
         /// At most [`super::BATCH_MAX`] services.
         services: Vec<Used>,
@@ -107,17 +107,17 @@ pub enum Request {
         /// Path of the service.
         service: String,
     },
-    /// What people should know beside the figures of a status. Answered by [`Response::Details`]. Since version 7.
+    /// The details that accompany a status. Answered by [`Response::Details`]. Since version 7.
     Details {
         /// Only this service, without paging.
         service: Option<String>,
         /// Only services whose name sorts after this one: the `next` of the page before.
         after: Option<String>,
-        /// At most so many services; the agent may send fewer, to stay within a frame.
+        /// The most services to return; the agent may send fewer, to stay within a frame.
         limit: u32,
     },
-    /// The calls without a permit that have been out for a while; replaces what was told before of the same services. If the
-    /// connection ends without an end of these calls, they were abandoned. Answered by [`Response::Done`]. Since version 7.
+    /// Long-running calls without a permit; replaces the previous report for these services. If the connection ends
+    /// before they do, they count as abandoned. Answered by [`Response::Done`]. Since version 7.
     TellWaiting {
         /// At most [`super::BATCH_MAX`] services.
         services: Vec<Waiting>,
@@ -126,11 +126,11 @@ pub enum Request {
     Events {
         /// Only to this service.
         service: Option<String>,
-        /// Only after this event: the `upto` of the page before. All of an agent's life is after an event of another one.
+        /// Only after this event: the previous page's `upto`. An id from another incarnation selects all events.
         after: Option<EventId>,
-        /// Only in the last so many milliseconds.
+        /// Only events at most this many milliseconds old.
         within_ms: Option<u64>,
-        /// At most so many events; the agent may send fewer, to stay within a frame.
+        /// The most events to return; the agent may send fewer, to stay within a frame.
         limit: u32,
     },
     /// What each host says of a service, this one included. Answered by [`Response::Hosts`]. Since version 8.
@@ -138,30 +138,32 @@ pub enum Request {
         /// Path of the service.
         service: String,
     },
-    /// An operator's action on every host of the cluster, those that start later included. Answered by [`Response::Done`] when this
-    /// host has followed it. For whom [`Request::Operate`] is. Since version 8.
+    /// An operator's action on every host of the cluster, those that start later included. Answered by
+    /// [`Response::Done`] when this host has followed it. Needs the rights of [`Request::Operate`]. Since version 8.
     Order {
         /// Path of the service.
         service: String,
         /// What to do.
         action: Action,
-        /// How long it holds, in milliseconds; without it, until another action. Not for those that are over at once.
+        /// How long it applies, in milliseconds; `None` means until the next action. Not for one-off actions.
         for_ms: Option<u64>,
-        /// Why, for whoever looks later.
+        /// The reason, for the record.
         reason: Option<String>,
     },
-    /// Read the configuration again. Answered by [`Response::Reloaded`] when it holds. For whom [`Request::Operate`] is. Since version 8.
+    /// Read the configuration again. Answered by [`Response::Reloaded`] when it holds. Needs the rights of
+    /// [`Request::Operate`]. Since version 8.
     Reload,
-    /// How much the agent logs from now on, in the words of `RUST_LOG`. Answered by [`Response::Done`]. For whom
-    /// [`Request::Operate`] is. Since version 8.
+    /// How much the agent logs from now on, in the words of `RUST_LOG`. Answered by [`Response::Done`]. Needs the
+    /// rights of [`Request::Operate`]. Since version 8.
     Log {
         /// Such as `debug`.
         filter: String,
     },
-    /// Which hosts have which keys of gossip. Answered by [`Response::Keys`]. For whom [`Request::Operate`] is. Since version 8.
+    /// Which hosts have which keys of gossip. Answered by [`Response::Keys`]. Needs the rights of [`Request::Operate`].
+    /// Since version 8.
     Keys,
     /// Change the keys of gossip in the whole cluster. Answered by [`Response::Keys`], as things are when this host has
-    /// followed. For whom [`Request::Operate`] is. Since version 8.
+    /// followed. Needs the rights of [`Request::Operate`]. Since version 8.
     ChangeKeys {
         /// How.
         change: KeyChange,
@@ -175,7 +177,7 @@ pub enum Request {
         /// On all hosts together, or on this one.
         cluster: bool,
     },
-    /// Which fallbacks were tried since that was last told. Answered by [`Response::Done`]. Since version 8.
+    /// Which fallbacks were tried since the last report. Answered by [`Response::Done`]. Since version 8.
     TellFallbacks {
         /// At most [`super::BATCH_MAX`].
         uses: Vec<FallbackUse>,
@@ -197,17 +199,16 @@ pub enum Request {
         service: Option<String>,
         /// Only services whose name sorts after this one: the `next` of the page before.
         after: Option<String>,
-        /// At most so many services; the agent may send fewer, to stay within a frame.
+        /// The most services to return; the agent may send fewer, to stay within a frame.
         limit: u32,
     },
-    /// What is usual of services, which are slower than they may be, and which are being deployed. Answered by [`Response::Usual`].
-    /// Since version 11.
+    /// Baselines, exceeded latency limits and deploys in progress. Answered by [`Response::Usual`]. Since version 11.
     Usual {
         /// Only this service, without paging.
         service: Option<String>,
         /// Only services whose name sorts after this one: the `next` of the page before.
         after: Option<String>,
-        /// At most so many services; the agent may send fewer, to stay within a frame.
+        /// The most services to return; the agent may send fewer, to stay within a frame.
         limit: u32,
     },
     /// The last times that calls to a service, or to any, were refused. Answered by [`Response::Incidents`]. Since version 11.
@@ -217,15 +218,16 @@ pub enum Request {
         /// On all hosts together, or on this one.
         cluster: bool,
     },
-    /// Have calls fail on purpose. Answered by [`Response::Drills`] when it has begun. For whom [`Request::Operate`] is. Since
-    /// version 13.
+    /// Have calls fail on purpose. Answered by [`Response::Drills`] when it has begun. Needs the rights of
+    /// [`Request::Operate`]. Since version 13.
     Drill {
         /// Path of the service.
         service: String,
         /// How.
         faults: Faults,
     },
-    /// End the drill that is going on. Answered by [`Response::Drills`]. For whom [`Request::Operate`] is. Since version 13.
+    /// End the drill that is going on. Answered by [`Response::Drills`]. Needs the rights of [`Request::Operate`].
+    /// Since version 13.
     EndDrill,
     /// The last drills, the newest first. Answered by [`Response::Drills`]. Since version 13.
     Drills,
@@ -313,17 +315,17 @@ pub enum Response {
     Members(Vec<Member>),
     /// The watch has begun.
     Watching,
-    /// Something happened that a watcher asked to be told.
+    /// An event for a watcher.
     Event(Event),
     /// The action was carried out.
     Done,
     /// The request was not carried out; nothing changed.
     Failed(Failure),
-    /// Where on the page the service's decisions stand.
+    /// The service's slot on the page.
     Located(Located),
     /// What to do instead of a call.
     Fallback(FallbackRule),
-    /// What people should know beside the figures. Since version 7.
+    /// The details that accompany a status. Since version 7.
     Details(DetailsPage),
     /// What has happened. Since version 8.
     Events(EventsPage),
@@ -339,7 +341,7 @@ pub enum Response {
     Mesh(Mesh),
     /// How long calls take. Since version 10.
     Latency(LatencyPage),
-    /// What is usual. Since version 11.
+    /// Baselines. Since version 11.
     Usual(UsualPage),
     /// Times in which calls were refused. Since version 11.
     Incidents(IncidentsPage),

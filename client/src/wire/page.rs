@@ -1,10 +1,10 @@
 //! The page: what the agent has decided about each service, in memory that every client can read and only the agent writes.
 //!
-//! Words of 64 bits, as the machine keeps them. A header of eight: a magic word, the version of the layout, the number of
-//! places, a beat that moves at least twice a second for as long as the agent lives, and what the agent's monotonic clock
-//! showed then; the rest is 0. Then for each place two: the decision ([`Word`]), and when calls may be tried again, in nanoseconds of the host's monotonic clock, or 0 if
-//! nobody can tell. The agent says which place a service has ([`Located`]); a place may change hands, so a decision names
-//! its service by a number ([`Decision::tenant`]) that readers compare.
+//! The page consists of native-endian 64-bit words. The header has eight: a magic word, the layout version, the number
+//! of slots, a heartbeat that changes at least twice a second, and the agent's monotonic clock at that beat; the rest
+//! are 0. Each slot (`place` in the API) has two: the decision ([`Word`]), and the retry time in nanoseconds of the
+//! host's monotonic clock, or 0 if unknown. The agent assigns slots ([`Located`]) and may reuse them, so each decision
+//! carries its service's number ([`Decision::tenant`]) for readers to check.
 //!
 //! | bits of a decision | meaning |
 //! |---|---|
@@ -29,56 +29,55 @@ pub const PAGE_MAGIC: u64 = u64::from_le_bytes(*b"BRKDPAGE");
 /// The version of the layout, in the second word.
 pub const PAGE_VERSION: u64 = 1;
 
-/// Words before those of the first place.
+/// Words before those of the first slot.
 pub const PAGE_HEADER: usize = 8;
 
 /// Which word of the header is the beat.
 pub const PAGE_BEAT: usize = 3;
 
-/// Which word of the header is the agent's clock at the last beat ([`page_nanos`]); 0 in the pages of older agents. Who reads
-/// the page in another time namespace has another clock.
+/// The header word with the agent's clock at the last beat ([`page_nanos`]); 0 for older agents. A reader in another
+/// time namespace needs it, because its own clock differs.
 pub const PAGE_CLOCK: usize = 4;
 
-/// Words of a place: the decision, and when calls may be tried again.
+/// Words of a slot: the decision, and when calls may be tried again.
 pub const PLACE_WORDS: usize = 2;
 
-/// Most places a page has. Services beyond are asked for over the socket.
+/// Most slots a page has. Services beyond are asked for over the socket.
 pub const PLACES_MAX: usize = 16_384;
 
 /// Bytes of the largest page.
 pub const PAGE_MAX: usize = (PAGE_HEADER + PLACES_MAX * PLACE_WORDS) * size_of::<u64>();
 
-/// Where a service stands on the page, and what holds for its calls whatever is decided.
+/// A service's slot on the page, and the limits that apply to all its calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Located {
-    /// Its place.
+    /// Its slot.
     pub place: u32,
     /// The number its decisions bear.
     pub tenant: u32,
     /// How long the policy lets a call take at most, in microseconds, where it says so.
     pub timeout_us: Option<u64>,
-    /// After how long a call counts as slow, in microseconds; `None` where nothing is judged by how long calls take, so that
-    /// nobody need measure it.
+    /// The slow-call threshold in microseconds; `None` if the policy does not judge latency.
     pub slow_us: Option<u64>,
 }
 
-/// Calls to one service that a client decided about by the page, since it last said so.
+/// Calls to one service that the page decided since the client's last report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Used {
     /// Path of the service.
     pub service: String,
-    /// Calls that went.
+    /// Calls that were admitted.
     pub granted: u32,
     /// Calls that were refused.
     pub rejected: u32,
-    /// Calls that went, now or earlier, and have not ended; at most [`UNDER_WAY_MAX`].
+    /// All admitted calls still in flight; at most [`UNDER_WAY_MAX`].
     pub under_way: u32,
 }
 
-/// More than any process has under way at a time: what is beyond would only spoil the sum for people who read it.
+/// More calls than any process has in flight. A larger value would only distort the displayed sum.
 pub const UNDER_WAY_MAX: u32 = 1 << 20;
 
-/// Who picks the calls that go while a service comes back and only a share of them may.
+/// Which side samples the calls when only a share is admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Pick {
@@ -116,12 +115,12 @@ pub enum Permits {
     Needed,
 }
 
-/// A decision as it stands on the page. Changed as a whole.
+/// A decision as encoded on the page. It changes atomically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Word(pub u64);
 
 impl Word {
-    /// What stands at a place that no service has.
+    /// The content of an unused slot.
     pub const NOBODY: Self = Self(0);
 
     /// The word of a decision. What is too large for its bits is cut.
@@ -141,7 +140,7 @@ impl Word {
         )
     }
 
-    /// What it says; `None` if no service has the place, or a later agent means something we do not know.
+    /// What it says; `None` if no service has the slot, or a later agent means something we do not know.
     #[must_use]
     pub fn decision(self) -> Option<Decision> {
         let bits = |at: u32, mask: u64| self.0 >> at & mask;
@@ -185,7 +184,8 @@ impl Word {
         self.0 & PERMIT != 0
     }
 
-    /// Whether both were said of one service in one state: a call granted by the one may be judged by the other.
+    /// Returns whether both belong to the same service and generation, so that a call granted by one counts in the
+    /// other.
     #[inline]
     #[must_use]
     pub fn is_as(self, other: Self) -> bool {
@@ -198,7 +198,7 @@ impl Word {
         self.0 >> GENERATION_AT
     }
 
-    /// Whether it is said of the service of this number.
+    /// Returns whether the decision belongs to this tenant.
     #[inline]
     #[must_use]
     pub fn is_of(self, tenant: u32) -> bool {
@@ -206,11 +206,11 @@ impl Word {
     }
 }
 
-/// A word of shared memory. That it is not always the same type lets every order of reads and writes be tried.
+/// A word of shared memory. It is a trait so that `loom` can test every order of reads and writes.
 pub trait SharedWord {
-    /// Reads it, and sees what was written before it was.
+    /// Loads the word with acquire ordering.
     fn read(&self) -> u64;
-    /// Writes it, after all that was written before.
+    /// Stores the word with release ordering.
     fn write(&self, value: u64);
 }
 
@@ -226,13 +226,13 @@ impl SharedWord for AtomicU64 {
     }
 }
 
-/// Writes both words of a place: who reads the decision also finds its time, or that of a later one.
+/// Writes a slot so that a reader of the decision also sees its time, or that of a later one.
 pub fn write_place<S: SharedWord>([decision, time]: [&S; PLACE_WORDS], word: Word, until: u64) {
     time.write(until);
     decision.write(word.0);
 }
 
-/// Reads both words of a place.
+/// Reads both words of a slot.
 #[inline(always)]
 #[must_use]
 pub fn read_place<S: SharedWord>([decision, time]: [&S; PLACE_WORDS]) -> (Word, u64) {
@@ -240,7 +240,7 @@ pub fn read_place<S: SharedWord>([decision, time]: [&S; PLACE_WORDS]) -> (Word, 
     (word, time.read())
 }
 
-/// What the clock shows that the page's times are told in: the host's monotonic one, in nanoseconds.
+/// Reads the page's clock: the host's monotonic clock, in nanoseconds.
 #[must_use]
 pub fn page_nanos() -> u64 {
     let now = clock_gettime(ClockId::Monotonic);
@@ -251,13 +251,13 @@ pub fn page_nanos() -> u64 {
 /// All calls, in parts per million.
 const ALL: u32 = 1_000_000;
 
-/// The number of a tenant that comes after this one: 1 to [`TENANT_MAX`], and from the beginning.
+/// Returns the next tenant number, wrapping from [`TENANT_MAX`] to 1.
 #[must_use]
 pub fn next_tenant(tenant: u32) -> u32 {
     if tenant >= TENANT_MAX { 1 } else { tenant + 1 }
 }
 
-/// The largest number of a tenant. The one beyond it fits too and is nobody's, so that a reader can wait for it in vain.
+/// The largest tenant number. The next one also fits but is never assigned, so readers can use it to match nothing.
 pub const TENANT_MAX: u32 = (1 << (u64::BITS - TENANT_AT)) - 2;
 
 const SHARE: u64 = (1 << 20) - 1;

@@ -1,5 +1,4 @@
-//! What services have been through in the last five weeks, and what was done instead of their calls. All of it came with version 8 of
-//! the protocol.
+//! Five weeks of service history, and fallback counts. Since version 8 of the protocol.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +17,7 @@ pub struct PastPage {
     pub incidents: Vec<Incident>,
 }
 
-/// How long the stretches of each row are, in milliseconds, and how many there are. Since agents keep weeks there are four rows.
+/// For each row of history: the length of a period in milliseconds, and the number of periods.
 pub const STRETCHES: [(u64, u64); 4] = [(300_000, 12), (3_600_000, 24), (86_400_000, 7), (7 * 86_400_000, 5)];
 
 /// A stretch of time.
@@ -94,7 +93,7 @@ pub enum FallbackKind {
     Off,
 }
 
-/// How often fallbacks of one kind were tried since that was last told.
+/// How often fallbacks of one kind were tried since the last report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FallbackUse {
     /// Path of the service that they stood in for.
@@ -136,7 +135,7 @@ impl Figures {
         }
     }
 
-    /// Both together.
+    /// Returns the sum of both.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         let mut sums = self.numbers();

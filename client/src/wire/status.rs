@@ -108,7 +108,7 @@ pub struct ServiceStatus {
 }
 
 impl ServiceStatus {
-    /// Of a service that nobody has called yet.
+    /// Returns the status of a service that has never been called.
     #[must_use]
     pub fn uncalled(service: impl Into<String>) -> Self {
         Self {
@@ -130,7 +130,7 @@ impl ServiceStatus {
         }
     }
 
-    /// Whether no call has opened it, but its health checks.
+    /// Returns whether health checks, rather than calls, opened the breaker.
     #[must_use]
     pub fn is_refused_for_its_checks(&self) -> bool {
         self.state == State::Open && self.reason.as_ref().is_some_and(|reason| reason.code == "health_check")

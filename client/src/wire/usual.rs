@@ -1,4 +1,4 @@
-//! What the agent has learned of the calls to services, and what goes on with them just now. Since version 11 of the protocol.
+//! The baselines that the agent has learned, and current deviations from them. Since version 11 of the protocol.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::brief_us;
 
-/// A page of what is usual.
+/// A page of baselines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsualPage {
     /// Services of which there is something to say, in order of name.

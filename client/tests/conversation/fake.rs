@@ -1,8 +1,8 @@
 //! A fake agent: a closure answers each request, and every request it heard can be waited for.
 //!
 //! It uses the agent's side of the real codec, over an in-memory stream (for paused time) or a real socket (for real
-//! processes). It has no breaker: what it says is the test's decision, one [`Reaction`] per request, and what it says first on
-//! a connection is a [`Hello`].
+//! processes). It has no breaker: what it says is the test's decision, one [`Reaction`] per request, and what it says
+//! first on a connection is a [`Hello`].
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -23,7 +23,7 @@ use tokio_util::codec::Framed;
 /// What the fake does with a request.
 pub(crate) enum Reaction {
     Answer(Response),
-    /// Answers so many times and closes.
+    /// Sends these responses and closes.
     ManyThenHangUp(Vec<Response>),
     /// Answers after that long.
     Later(Duration, Response),
@@ -42,7 +42,7 @@ pub(crate) enum Hello {
 
 pub(crate) const WELCOME: Hello = Hello::Greeting(Greeting::Welcome { version: VERSIONS.max });
 
-/// Hears what a fake was asked.
+/// Receives the requests that a fake got.
 pub(crate) struct RequestLog(mpsc::UnboundedReceiver<Request>);
 
 impl RequestLog {

@@ -89,7 +89,7 @@ async fn a_caller_who_gives_up_says_how_long_he_waited() {
     assert_eq!(ear.next().await, Request::Cancel { permit: 7 }, "it is said that it did not happen");
 }
 
-/// The same question twice, the second time when the first answer is late; whoever is last is dropped.
+/// The request is sent again when the first response is late, and the slower call is dropped.
 #[tokio::test(start_paused = true)]
 async fn a_hedged_call_says_nothing_of_the_one_that_lost() {
     let (client, mut ear) = in_memory(&patient(), WELCOME, friendly);

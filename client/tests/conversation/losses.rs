@@ -39,7 +39,7 @@ async fn without_an_agent_calls_go_ahead_and_are_counted() {
     assert_eq!(counters.connects_failed, 1, "the pause after a failed attempt is kept");
 }
 
-/// An agent of another user is told from none: what helps is another thing.
+/// A denied socket and a missing agent need different remedies.
 #[tokio::test]
 async fn a_socket_that_may_not_be_opened_is_told_from_none() {
     let connecting = |kind: std::io::ErrorKind| {

@@ -109,7 +109,7 @@ fn pid(child: &Child) -> Pid {
     pid.expect("it runs")
 }
 
-/// Whoever ends a run has waited for it so long: the agent judges whether that was too long.
+/// A signalled run reports how long it ran, and the agent judges whether that was too long.
 #[tokio::test]
 async fn a_signal_reaches_the_command_and_the_call_was_given_up() {
     // The shell waits in a way that a signal ends at once.

@@ -12,18 +12,17 @@ use breaker_agent::core::policy::{Policy, Sensitivity};
 use breaker_agent::core::time::MonoTime;
 use rand::rngs::StdRng;
 
-/// What says that a service fails.
+/// A rule for tripping.
 #[derive(Clone, Debug)]
 pub(super) enum Rule {
     /// The agent's breaker.
     Ours(Box<Breaker>),
-    /// A failed share of the last calls, or of those of the last while.
+    /// A failure rate over a count-based or time-based window.
     Share { window: VecDeque<(MonoTime, bool)>, failed: usize, kept: WindowSize, least: usize, percent: usize },
-    /// So many failures in a row.
+    /// Consecutive failures.
     Row { failures: u32, most: u32 },
 }
 
-/// What a window holds.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum WindowSize {
     Calls(usize),
@@ -87,7 +86,7 @@ impl Rule {
         }
     }
 
-    /// That was a false alarm: calls go again.
+    /// Closes the breaker after a false trip.
     pub(super) fn close(&mut self, now: MonoTime) {
         match self {
             Self::Ours(breaker) => drop(breaker.operate(now, Action::ForceClose(None))),

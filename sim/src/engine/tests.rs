@@ -70,7 +70,7 @@ fn a_local_cluster_has_no_gossip_and_an_oracle_no_agents() {
     }
 }
 
-/// What refusing has spared is what fails where nobody refuses.
+/// The calls counted as spared should match those that fail without breakers.
 #[test]
 fn agents_know_how_many_failed_calls_they_spared() {
     let outage = |mode| {

@@ -1,7 +1,7 @@
-//! What time it is in a simulation.
+//! The simulation's clock.
 //!
-//! Hosts have clocks of their own (tokio's, one per runtime), which stop with a paused host; this is the one time all of
-//! them are looked at from outside. The fabric moves it, once a step; everybody else may only read it.
+//! Hosts use tokio's clocks, one per runtime, which stop while a host is paused. This is the global time by which they
+//! are observed. Only the fabric advances it, once per step.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,7 @@ impl Clock {
         Duration::from_nanos(self.nanos.load(Ordering::Relaxed))
     }
 
-    /// The same as a closure, for whoever does not know fabrics.
+    /// Returns the clock as a closure, for code that does not depend on the fabric.
     pub fn reader(&self) -> Arc<dyn Fn() -> Duration + Send + Sync> {
         let clock = self.clone();
         Arc::new(move || clock.now())

@@ -1,14 +1,14 @@
-//! What all places of a fabric share: their sockets, the network between them, and what is on its way.
+//! The state that all endpoints share: their sockets, the network model and the datagrams in transit.
 //!
-//! Every place has two sockets, one for gossip and one for calls. A sent datagram goes through the network model first;
-//! what survives it is handed to a carrier: the memory fabric's queue, ordered by the step of arrival and then by the
-//! order of sending, or the hands of turmoil, which has delays of its own, so that only what faults add is waited for
-//! here. Whatever carried it, it ends in the same bounded queue of the receiving socket.
+//! Every endpoint has one socket for gossip and one for calls. A datagram first passes the network model. If it
+//! survives, a carrier takes it: either the in-memory queue, ordered by arrival step and then send order, or turmoil.
+//! turmoil adds link delays itself, so only a fault's extra delay is spent here. Either way the datagram ends in the
+//! receiving socket's bounded queue.
 //!
 //! One lock guards it all; it is never held across an await, and there is only one thread.
 //!
-//! **Invariant:** a datagram is in the queue of a socket only while somebody has it bound: a host that starts again hears
-//! nothing of what reached its former life.
+//! **Invariant:** a socket queues datagrams only while it is bound, so a restarted host receives nothing that reached
+//! its previous incarnation.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -24,22 +24,22 @@ use super::clock::Clock;
 use super::network::{Delivery, EndpointId, Network, Plane, Route};
 use super::{FabricKind, STEP};
 
-/// A socket: a place and what it is for.
+/// Identifies a socket by its endpoint and plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SocketId {
     pub(super) seat: EndpointId,
     pub(super) plane: Plane,
 }
 
-/// What all places share.
+/// The state that all endpoints share.
 pub(super) struct Medium {
     kind: FabricKind,
     clock: Clock,
     addresses: BTreeMap<SocketId, SocketAddr>,
     socket_ids: BTreeMap<SocketAddr, SocketId>,
-    /// Rings when something is in a socket's queue, or its fate has changed.
+    /// Notified when a datagram arrives at a socket, or a fault affects it.
     arrivals: BTreeMap<SocketId, Notify>,
-    /// Rings when something waits for turmoil to take it.
+    /// Notified when a datagram is waiting for turmoil.
     departures: BTreeMap<SocketId, Notify>,
     state: Mutex<MediumState>,
 }
@@ -55,7 +55,7 @@ struct MediumState {
     sent: u64,
 }
 
-/// A socket's queue; `None` while nobody has it bound.
+/// A socket's queue; `None` while the socket is not bound.
 #[derive(Default)]
 struct SocketQueue {
     waiting: Option<VecDeque<Packet>>,
@@ -92,7 +92,7 @@ pub(super) enum Sent {
 }
 
 impl Medium {
-    /// Sockets at these addresses, on this network; places draw from these seeds.
+    /// Creates sockets at these addresses, with one seed per endpoint.
     pub(super) fn new(
         kind: FabricKind,
         clock: Clock,
@@ -128,12 +128,12 @@ impl Medium {
         *self.addresses.get(&socket_id).expect("invariant: sockets are made with the medium")
     }
 
-    /// Asks the network model, or tells it something.
+    /// Runs `ask` on the network model.
     pub(super) fn network<R>(&self, ask: impl FnOnce(&mut Network) -> R) -> R {
         ask(&mut self.lock().network)
     }
 
-    /// Has every socket look at its fate again.
+    /// Wakes every socket so that it checks for faults again.
     pub(super) fn wake_all(&self) {
         self.arrivals.values().for_each(Notify::notify_one);
     }
@@ -163,7 +163,7 @@ impl Medium {
         if from.plane == Plane::Gossip && state.network.refuses_gossip(from.seat) {
             return Err(dead());
         }
-        // Nobody is there, and nobody says so: it is UDP.
+        // As in UDP, a datagram to an unknown address is lost silently.
         let Some(socket_id) = self.socket_ids.get(&to).filter(|socket_id| socket_id.plane == from.plane) else {
             return Ok(Sent::Lost);
         };
@@ -305,9 +305,9 @@ impl MediumState {
 }
 
 impl Plane {
-    /// Datagrams that wait at a socket. Gossip: what the default buffer of Linux (208 KiB) holds of our largest, 1,200
-    /// bytes each with the kernel's overhead. Calls stand for streams, which lose nothing: more than a thousand hosts
-    /// with a thousand calls each have under way.
+    /// Returns a socket queue's limit. For gossip it is how many 1,200-byte datagrams fit in Linux's default buffer
+    /// (208 KiB), with kernel overhead. Calls model lossless streams, so theirs exceeds a thousand hosts with a
+    /// thousand calls in flight each.
     pub(super) const fn queue_max(self) -> usize {
         match self {
             Self::Gossip => 90,

@@ -1,15 +1,13 @@
-//! The fabric in memory: machines are software on a paused clock, stepped together, datagrams cross by hand.
+//! The in-memory fabric: machines run on paused tokio clocks and are stepped together.
 //!
-//! A tokio runtime of one thread with a paused clock and no I/O driver runs for one millisecond of its time: it does all
-//! there is to do, then its timers go on, and at the end of the step it stops. A datagram takes one step at least, so that
-//! within a step no machine can notice another one, and the order in which they go is only a matter of names.
+//! Each step runs a single-threaded runtime, without an I/O driver, for one millisecond of its time. A datagram takes
+//! at least one step, so machines cannot affect each other within a step and their order does not matter.
 //!
-//! All machines share one runtime, in which one that has nothing to do costs nothing. Where hosts are to be paused each
-//! has one of its own, and with it a clock: a paused machine is not stepped; when it goes on its clock jumps by as much, so
-//! that all its timers come late at once, as those of a stopped process do. A hundred runtimes cost a fifth of a run.
+//! All machines normally share one runtime, where an idle one costs nothing. If the scenario pauses hosts, each gets
+//! its own runtime and clock. A paused machine is not stepped, and on resume its clock jumps, so that all its timers
+//! fire late at once, as in a stopped process. A hundred runtimes cost a fifth of a run's time.
 //!
-//! A crash drops a machine's software at once, which ends all its tasks before any of them does another thing: none may be
-//! left to itself.
+//! A crash drops a machine's software, which must end all its tasks before any runs again. So no task may be detached.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -36,7 +34,7 @@ pub(super) struct Memory {
     medium: Arc<Medium>,
 }
 
-/// Whose the time is.
+/// Whether machines share a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clocks {
     /// One for all machines.
@@ -52,10 +50,10 @@ struct Machine {
     life: Option<RunningSoftware>,
 }
 
-/// What runs on a machine: whoever drops it ends it.
+/// A machine's running software. Dropping it ends it.
 type RunningSoftware = Rc<RefCell<Pin<Box<dyn Future<Output = Ended>>>>>;
 
-/// Where software runs.
+/// A runtime and the software on it.
 struct Executor {
     /// In a set because that polls only what was woken.
     software: FuturesUnordered<Pin<Box<dyn Future<Output = Ended>>>>,
@@ -135,13 +133,13 @@ impl Executor {
         Self { software: FuturesUnordered::new(), runtime, paused_for: None }
     }
 
-    /// Has a machine live here from the next step on.
+    /// Starts a machine's software with the next step.
     fn run(&self, name: &str, software: &Software) -> RunningSoftware {
         let (name, life) = (name.to_owned(), Rc::new(RefCell::new(self.within(software))));
         let present = Rc::downgrade(&life);
         self.software.push(Box::pin(poll_fn(move |context| {
             let Some(life) = present.upgrade() else { return Poll::Ready(Ok(())) };
-            // What panicked is not run again: the run ends with it.
+            // A future that panicked is not polled again, because the run ends.
             let polled = catch_unwind(AssertUnwindSafe(|| life.borrow_mut().as_mut().poll(context)));
             match polled {
                 Ok(polled) => polled.map(|ended| ended.and(Err(format!("the software of {name} has ended").into()))),
@@ -151,7 +149,7 @@ impl Executor {
         life
     }
 
-    /// Does something where tokio can tell whose runtime it is: what starts tasks, or ends them.
+    /// Runs `act` in the runtime's context, which spawning and dropping tasks need.
     fn within<T>(&self, act: impl FnOnce() -> T) -> T {
         let _entered = self.runtime.enter();
         act()
@@ -166,12 +164,12 @@ impl Executor {
         runtime.block_on(async {
             let mut end = std::pin::pin!(tokio::time::sleep(STEP));
             poll_fn(|context| {
-                // The end first: what a timer wakes at that moment belongs to the next step.
+                // Check the end first: a timer that fires at that moment belongs to the next step.
                 if end.as_mut().poll(context).is_ready() {
                     return Poll::Ready(Ok(()));
                 }
                 while let Poll::Ready(Some(ended)) = software.poll_next_unpin(context) {
-                    // Only one that has crashed ends well.
+                    // Only a crashed machine ends with `Ok`.
                     if ended.is_err() {
                         return Poll::Ready(ended);
                     }

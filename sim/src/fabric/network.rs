@@ -1,8 +1,8 @@
 //! What the network does to a datagram: one model, whichever fabric carries it.
 //!
-//! A pure value: it is told which faults hold, is asked about one datagram at a time, and counts for each fault how often
-//! it struck, because a fault that did not bite says nothing. Gossip's datagrams can be lost, doubled, held back; calls
-//! stand for streams, which lose nothing, so of all faults only partitions concern them.
+//! The model is a pure value. It knows the active faults, decides on one datagram at a time, and counts each fault's
+//! hits, because a fault with no effect tests nothing. Gossip datagrams can be lost, duplicated or delayed. Calls model
+//! lossless streams, so only partitions affect them.
 //!
 //! A delay is uniform between the link's bounds plus what faults add, and is rounded to the fabric's step by chance (up
 //! with the probability of the fraction), so that the mean stays right; it is one step at least.
@@ -19,11 +19,11 @@ use rand::rngs::StdRng;
 use super::STEP;
 use crate::plan::{Endpoint, FaultKind, Link};
 
-/// A place by number: hosts first, then services in order of their names.
+/// An endpoint's number: hosts first, then services in order of name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct EndpointId(pub(super) usize);
 
-/// What a datagram is about.
+/// The kind of traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Plane {
     /// Between agents.
@@ -32,7 +32,7 @@ pub(super) enum Plane {
     Calls,
 }
 
-/// Where a datagram goes, and what about.
+/// A datagram's sender, receiver and plane.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Route {
     pub(super) plane: Plane,
@@ -40,7 +40,7 @@ pub(super) struct Route {
     pub(super) to: EndpointId,
 }
 
-/// What becomes of a datagram; if it arrives, how much later than the link makes it.
+/// Whether a datagram arrives, and with how much extra delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Delivery {
     Lost,
@@ -48,7 +48,7 @@ pub(super) enum Delivery {
     Twice { held: Duration },
 }
 
-/// The network and what is wrong with it at present.
+/// The network and its active faults.
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     link: Link,
@@ -57,10 +57,10 @@ pub(super) struct Network {
     struck: BTreeMap<usize, u64>,
 }
 
-/// A fault that holds.
+/// An active fault.
 #[derive(Clone, Debug)]
 enum NetworkFault {
-    /// The group of each seat; who is named in none is in the first.
+    /// The group of each endpoint. Unlisted endpoints are in the first.
     Partition(Vec<usize>),
     OneWay {
         from: BTreeSet<EndpointId>,
@@ -86,7 +86,7 @@ impl Network {
         Self { link, endpoint_ids, faults: BTreeMap::new(), struck: BTreeMap::new() }
     }
 
-    /// From now on this holds; whether it is a fault of the network at all.
+    /// Activates a fault, and returns whether it is a network fault.
     pub(super) fn begin(&mut self, index: usize, what: &FaultKind) -> bool {
         let fault = match what {
             FaultKind::Partition { groups } => NetworkFault::Partition(self.group_of_each(groups)),
@@ -112,12 +112,12 @@ impl Network {
         true
     }
 
-    /// It holds no longer.
+    /// Deactivates a fault.
     pub(super) fn end(&mut self, index: usize) {
         self.faults.remove(&index);
     }
 
-    /// How often a fault struck so far.
+    /// Returns how often a network fault took effect.
     pub(super) fn struck(&self, index: usize) -> u64 {
         self.struck.get(&index).copied().unwrap_or_default()
     }
@@ -142,7 +142,7 @@ impl Network {
         }
     }
 
-    /// Whether a host's gossip is dead; if so, that struck.
+    /// Returns whether a host's gossip is dead, and counts a hit if so.
     pub(super) fn refuses_gossip(&mut self, of: EndpointId) -> bool {
         let is_dead = |fault: &NetworkFault| matches!(fault, NetworkFault::GossipDead(hosts) if hosts.contains(&of));
         let dead: Vec<_> = self.faults.iter().filter(|(_, fault)| is_dead(fault)).map(|(index, _)| *index).collect();
@@ -152,7 +152,7 @@ impl Network {
         !dead.is_empty()
     }
 
-    /// How many steps a datagram is on its way that is held for so long.
+    /// Returns a datagram's transit time in steps, including the extra delay `held`.
     pub(super) fn steps(&self, held: Duration, rng: &mut StdRng) -> u64 {
         let Link { latency_min, latency_max, .. } = self.link;
         let spread = latency_max.saturating_sub(latency_min);
@@ -194,7 +194,7 @@ impl NetworkFault {
                 (is_gossip && strikes(*share, rng)).then(|| Effect::Hold(REORDER_MAX.mul_f64(rng.random())))
             }
             Self::Delay(by) => is_gossip.then_some(Effect::Hold(*by)),
-            // It strikes at the sockets.
+            // This fault acts on the sockets instead.
             Self::GossipDead(_) => None,
         }
     }
@@ -204,8 +204,8 @@ fn strikes(share: f64, rng: &mut StdRng) -> bool {
     share > 0.0 && rng.random::<f64>() < share
 }
 
-/// How long a datagram that is to be overtaken is held, at most: so many others overtake it, and it is still far from
-/// the 3 s after which its sender counts as silent.
+/// The longest delay of a reordered datagram. Many others overtake it, yet it is far below the 3 s after which its
+/// sender counts as silent.
 const REORDER_MAX: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
-//! A place on the network, and the sockets that are bound there: one for gossip, one for calls.
+//! A network endpoint and its two sockets: one for gossip, one for calls.
 //!
-//! The port outlives the lives of the agent at it. It counts gossip's datagrams, writes them into the trace, and keeps
-//! what replay protection is tested with: recordings of the last datagrams that reached a life, to be delivered again to
-//! the next one, and how many different genuine ones reached this life, which is the most the agent may accept. Both
-//! sockets are the agent's [`Datagrams`]; gossip's carries the real bytes of the wire.
+//! The port survives agent restarts. It counts gossip datagrams and writes them to the trace. To test replay
+//! protection, it records the last datagrams of one incarnation and redelivers them to the next. It also counts the
+//! distinct genuine datagrams per incarnation, which is the most that the agent may accept. Both sockets implement the
+//! agent's [`Datagrams`], and gossip carries the real wire bytes.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -18,7 +18,7 @@ use super::medium::{Medium, Origin, Packet, Sent, SocketId};
 use super::network::{EndpointId, Plane};
 use crate::trace::{Datagram, Event, Recorder};
 
-/// A place on the network.
+/// An endpoint's attachment to the network.
 pub struct Port {
     name: String,
     seat: EndpointId,
@@ -27,19 +27,19 @@ pub struct Port {
     log: Mutex<GossipLog>,
 }
 
-/// What a port knows of gossip.
+/// A port's record of gossip traffic.
 #[derive(Default)]
 struct GossipLog {
     traffic: Traffic,
-    /// The last datagrams that reached this life, oldest first.
+    /// The last datagrams that reached this incarnation, oldest first.
     recent: VecDeque<Packet>,
-    /// Those of the life before.
+    /// Those of the previous incarnation.
     recorded: VecDeque<Packet>,
-    /// Hashes of the datagrams that reached this life, recordings aside.
+    /// Hashes of the datagrams that reached this incarnation, excluding replays.
     distinct: BTreeSet<u64>,
 }
 
-/// What has passed a port, of gossip. Only ever growing.
+/// A port's cumulative gossip counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Datagrams that agents sent, lost ones included.
@@ -86,7 +86,7 @@ impl Port {
         self.medium.address(self.socket_id(Plane::Calls))
     }
 
-    /// Binds the gossip socket for a new life of the agent. What reached the life before are recordings now.
+    /// Binds the gossip socket for a new incarnation, and keeps the previous one's datagrams for replay.
     ///
     /// # Errors
     /// If it is bound already.
@@ -108,7 +108,7 @@ impl Port {
         Ok(Arc::new(CallSocket { medium: Arc::clone(&self.medium), socket_id }))
     }
 
-    /// Delivers the recordings of the former life again.
+    /// Redelivers the previous incarnation's datagrams.
     pub fn replay(&self) {
         let recordings = std::mem::take(&mut self.lock().recorded);
         self.lock().traffic.replayed += recordings.len() as u64;
@@ -117,13 +117,13 @@ impl Port {
         }
     }
 
-    /// What has passed so far.
+    /// Returns the traffic so far.
     pub fn traffic(&self) -> Traffic {
         let overflowed = self.medium.overflowed(self.socket_id(Plane::Gossip));
         Traffic { overflowed, ..self.lock().traffic }
     }
 
-    /// How many different datagrams reached this life of the agent, recordings aside: the most it may accept.
+    /// Returns how many distinct datagrams reached this incarnation, excluding replays: the most it may accept.
     pub fn delivered_distinct(&self) -> u64 {
         self.lock().distinct.len() as u64
     }
@@ -225,12 +225,12 @@ impl Drop for CallSocket {
 }
 
 impl Traffic {
-    /// What passed since an earlier count.
+    /// Returns the traffic since an earlier snapshot.
     pub fn since(self, earlier: Self) -> Self {
         self.each(earlier, u64::saturating_sub)
     }
 
-    /// What passed two ports together.
+    /// Adds two ports' traffic.
     pub fn plus(self, other: Self) -> Self {
         self.each(other, u64::saturating_add)
     }
@@ -247,21 +247,21 @@ impl Traffic {
     }
 }
 
-/// As much of a datagram as fits; how much that was.
+/// Copies as much of a datagram as fits, and returns the length.
 fn fill(buffer: &mut [u8], bytes: &[u8]) -> usize {
     let len = bytes.len().min(buffer.len());
     buffer[..len].copy_from_slice(&bytes[..len]);
     len
 }
 
-/// Tells datagrams of one life apart; their nonces make them all different.
+/// Identifies a datagram within an incarnation; nonces make them all different.
 fn hash(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     bytes.hash(&mut hasher);
     hasher.finish()
 }
 
-/// Recordings kept of each life: some seconds of gossip, and fewer than a socket's queue holds.
+/// Datagrams recorded per incarnation: a few seconds of gossip, and fewer than a socket's queue holds.
 pub const RECORDINGS_MAX: usize = 64;
 
 #[cfg(test)]

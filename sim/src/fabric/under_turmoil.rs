@@ -1,9 +1,8 @@
 //! The fabric of turmoil: hosts of its simulation, and datagrams that cross its network.
 //!
-//! Links have turmoil's own delays, and nothing is lost there: what is to be lost, doubled or held has been so before
-//! turmoil sees it, because turmoil's own faults break links instead of losing datagrams. Everything turmoil would take
-//! from the real world or guess is set here: its generator's seed, the wall clock it begins at, how long it may run, how
-//! many datagrams wait at a socket.
+//! turmoil only adds link delays. Loss, duplication and extra delay are applied earlier, because turmoil's own faults
+//! break links instead of dropping datagrams. Everything that turmoil would guess or take from the real world is set
+//! here: its seed, the initial wall clock, the run's length and the socket capacity.
 //!
 //! Each machine runs a relay beside its software, which carries datagrams between turmoil's sockets and the queues of
 //! the medium. All services share one machine: turmoil looks at every pair of machines in every step.

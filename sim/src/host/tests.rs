@@ -1,4 +1,4 @@
-//! Lives of an agent: their numbers, seeds, and what is kept of them.
+//! An agent's restarts: incarnations, seeds, and what is kept of each.
 
 use super::*;
 use crate::fabric::{Clocks, Fabric, FabricKind, Plan};

@@ -1,4 +1,4 @@
-//! Hunts with a function for a runner: nothing is simulated.
+//! Mutation tests with a function as the runner: nothing is simulated.
 
 use breaker_agent::core::guards::Guards;
 

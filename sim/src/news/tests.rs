@@ -1,4 +1,4 @@
-//! Whose news it is, who counts as knowing, and when it is told.
+//! Which trip is tracked, which hosts count as informed, and when a spread is reported.
 
 use breaker_agent::core::breaker::notice::Transition;
 use breaker_agent::core::digest::FailureDigest;

@@ -37,7 +37,7 @@ impl BuiltIn {
         }
     }
 
-    /// Whether it is another with each seed.
+    /// Returns whether the scenario is generated from the seed.
     pub fn is_drawn(&self) -> bool {
         matches!(self.content, Content::Swarm | Content::Month)
     }

@@ -16,9 +16,9 @@
 //! guards: {alerts: off}            # what the agents do without; no agent's own configuration has this key
 //! ```
 //!
-//! The file becomes a tree (the agent's own: `config::tree`), `--set` and `--hosts` change the tree, and plain functions
-//! walk it: every fault is said, with its line and a caret, and a key nobody knows is one. The kinds of faults are in
-//! `faults`, sizes relative to the demand in `services`, ways to name hosts in `hosts` and `groups`.
+//! The file is parsed into the agent's `config::tree`, `--set` and `--hosts` modify the tree, and plain functions walk
+//! it. Every error, including an unknown key, is reported with its line and a caret. See `faults` for the kinds of
+//! faults, `services` for sizes relative to demand, and `hosts` and `groups` for ways to name hosts.
 
 mod agent;
 mod error;
@@ -56,11 +56,11 @@ pub struct File<'t> {
 /// What the command line changes of a scenario.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// As many hosts, zones in proportion.
+    /// Overrides the number of hosts, keeping the zones' proportions.
     pub hosts: Option<usize>,
-    /// Other values, in order.
+    /// Overridden values, in order.
     pub sets: Vec<Set>,
-    /// How calls come back in the policy of all services, as YAML; what `sets` say of it comes first.
+    /// The ramp of the default policy, as YAML. `sets` take precedence.
     pub ramp: Option<&'static str>,
     /// Draws what the scenario gives as a range.
     pub seed: u64,

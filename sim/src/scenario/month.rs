@@ -38,7 +38,7 @@ pub fn text(seed: u64) -> String {
 
 const INCIDENTS: usize = 10;
 
-/// Between two incidents: a policy is back by then.
+/// The gap between incidents, long enough for a policy to recover.
 const AROUND_S: u64 = 180;
 
 const STREAM: u64 = 0x6d6f_6e74_6800;

@@ -19,12 +19,12 @@ use crate::plan::{FabricKind, FaultKind, Mode, Run, Scenario};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     pub scenario: Source,
-    /// As many hosts; as in the scenario if nothing is said.
+    /// Overrides the scenario's number of hosts.
     pub hosts: Option<usize>,
-    /// Where all chance comes from.
+    /// The seed of all randomness.
     pub seed: u64,
     pub mode: Mode,
-    /// On which network; turmoil, if nothing is said and it can.
+    /// The fabric; by default turmoil where possible.
     pub fabric: Option<FabricKind>,
     /// Other values of the scenario, of the agent's configuration and of guards.
     pub sets: Vec<Set>,
@@ -44,14 +44,14 @@ pub enum Source {
 pub enum RequestError {
     /// The file cannot be read.
     Unreadable { file: String, error: io::Error },
-    /// The scenario is wrong, or what was changed of it.
+    /// The scenario or an override is invalid.
     Wrong(ScenarioErrors),
     /// turmoil takes fewer hosts.
     TooManyForTurmoil {
-        /// As many as there would be.
+        /// The requested number.
         hosts: usize,
     },
-    /// turmoil stops no host.
+    /// turmoil cannot pause hosts.
     PauseOnTurmoil,
 }
 
@@ -60,7 +60,7 @@ impl Request {
     pub fn run(&self) -> Result<Run, RequestError> {
         let changes = Changes { hosts: self.hosts, sets: self.sets.clone(), ramp: ramp_of(self.mode), seed: self.seed };
         let scenario = match (&self.scenario, self.fabric) {
-            // What it draws depends on the network, which depends on what it draws: it takes the one without limits.
+            // A generated scenario and its fabric depend on each other, so use the fabric without limits.
             (Source::BuiltIn(built_in), None) if built_in.is_drawn() => {
                 let scenario = self.read(FabricKind::Memory, &changes)?;
                 return Ok(self.run_of(scenario, FabricKind::Memory));
@@ -71,7 +71,7 @@ impl Request {
         Ok(self.run_of(scenario, fabric))
     }
 
-    /// Stands for the scenario's text before anything is changed of it, seeds aside: two files of one name can differ.
+    /// Returns the scenario's text before overrides and independent of the seed, to tell files of one name apart.
     ///
     /// # Errors
     /// If it cannot be read.
@@ -79,7 +79,7 @@ impl Request {
         Self { seed: 0, ..self.clone() }.text(self.fabric.unwrap_or_default())
     }
 
-    /// The words of the command line after the program's name.
+    /// Returns the command-line arguments of this run.
     pub fn words(&self) -> Vec<String> {
         let mut words = vec!["run".to_owned(), self.scenario.to_string()];
         let mut option = |name: &str, value: String| words.extend([format!("--{name}"), value]);
@@ -99,7 +99,7 @@ impl Request {
         words
     }
 
-    /// Everything but the seed, in words.
+    /// Returns the command with the seed set to 0.
     pub fn but_for_the_seed(&self) -> String {
         Self { seed: 0, ..self.clone() }.to_string()
     }
@@ -155,7 +155,7 @@ impl Source {
     /// A built-in scenario by its name; whatever has a slash or an ending is a file.
     ///
     /// # Errors
-    /// Which there are, if it is neither.
+    /// A message that lists the built-in scenarios, if it is neither.
     pub fn named(word: &str) -> Result<Self, String> {
         if let Some(built_in) = BuiltIn::named(word) {
             return Ok(Self::BuiltIn(built_in));
@@ -195,7 +195,7 @@ impl fmt::Display for RequestError {
 
 impl std::error::Error for RequestError {}
 
-/// How calls come back in a mode, unless the command line says otherwise: lone breakers elsewhere know no ramp.
+/// Returns a mode's default ramp. Conventional breakers have none.
 fn ramp_of(mode: Mode) -> Option<&'static str> {
     match mode {
         Mode::Gossip | Mode::Oracle | Mode::Unguarded => None,
@@ -204,7 +204,7 @@ fn ramp_of(mode: Mode) -> Option<&'static str> {
     }
 }
 
-/// A file's text, up to one byte more than is allowed: reading it says that it is too large.
+/// Reads up to one byte past the size limit, so that the parser reports an oversized file.
 fn read_text(path: &str) -> io::Result<String> {
     let mut bytes = Vec::new();
     DiskFile::open(path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
@@ -212,7 +212,7 @@ fn read_text(path: &str) -> io::Result<String> {
     Ok(text.into_owned())
 }
 
-/// A word such that a shell takes it for one word.
+/// Quotes an argument for a shell.
 fn for_a_shell(word: &str) -> String {
     let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-/=:,%+@".contains(&b);
     if !word.is_empty() && word.bytes().all(plain) {

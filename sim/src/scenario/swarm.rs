@@ -23,7 +23,7 @@ pub const HOSTS: usize = 10;
 /// What a drawn scenario depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Draw {
-    /// Where all chance comes from.
+    /// The seed of all randomness.
     pub seed: u64,
     pub hosts: usize,
     /// On which network: not all do everything.
@@ -109,7 +109,7 @@ impl Swarm {
         }
     }
 
-    /// Whether there can be such a fault.
+    /// Writes a fault of this kind, and returns whether that was possible.
     fn write_fault(&mut self, kind: FaultGenerator, length_min_ms: u64) -> bool {
         let when = self.when(length_min_ms);
         let fault = kind(self, when);
@@ -146,8 +146,8 @@ impl Swarm {
 /// Draws a fault of a kind; nothing where it cannot be.
 type FaultGenerator = fn(&mut Swarm, When) -> Option<String>;
 
-/// Faults that strike only where calls are made. At most one of them in a run: what one of them opens, others would not
-/// reach. The last two are of single hosts.
+/// Faults that need calls to take effect. A run has at most one, because the breaker it opens would hide the others.
+/// The last two affect single hosts.
 const OF_CALLS: &[FaultGenerator] = &[
     |swarm, when| {
         let mode = *swarm.one_of(&["refuse", "hang"]);
@@ -175,7 +175,7 @@ const OF_CALLS: &[FaultGenerator] = &[
     },
 ];
 
-/// The first of those of single hosts, whose calls must get through.
+/// The index of the first single-host fault, whose calls must get through.
 const OF_HOSTS_CALLS: usize = 4;
 
 /// All others; the first two cut hosts off from services.
@@ -215,10 +215,10 @@ const KIND_CHANCE: f64 = 0.2;
 const BEGIN_MS: u64 = 5_000;
 const END_MS: u64 = 35_000;
 
-/// Shorter than this, few faults bite.
+/// Shorter faults rarely take effect.
 const LENGTH_MIN_MS: u64 = 1_000;
 
-/// The same of those that need calls, of which there may be but one a second and host.
+/// The minimum for faults that need calls, which may be as rare as one a second per host.
 const OF_CALLS_LENGTH_MIN_MS: u64 = 4_000;
 
 /// An agent needs some time to be back before the next one goes.

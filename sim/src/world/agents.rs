@@ -1,8 +1,8 @@
-//! Where the agents stand, pieced together from what their observers saw: the state and the stay of each breaker of each
-//! host, whether the host calls itself deaf or sick, and what it has heard.
+//! The agents' states, reconstructed from their observers: each breaker's state and opening, whether a host considers
+//! itself deaf or sick, and what it has heard.
 //!
-//! Every change of what an agent does with calls has a number here. A caller remembers the number at which it asked; if
-//! it is still the same when the answer comes, the agent answered in that very state, whatever the clocks say.
+//! Every state change gets a sequence number. A caller notes the number when it asks. If the number is the same when
+//! the answer arrives, the agent decided in that state, whatever the clocks say.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,16 +14,14 @@ use breaker_agent::core::policy::Rate;
 
 use super::roster::PathId;
 
-/// Where all agents stand.
 #[derive(Default)]
 pub(crate) struct AgentStates {
     hosts: BTreeMap<usize, AgentState>,
 }
 
-/// Where one agent stands.
 #[derive(Default)]
 pub(crate) struct AgentState {
-    /// The life that was last seen.
+    /// The last incarnation seen.
     pub(crate) incarnation: u64,
     /// Since when it says it is deaf.
     pub(crate) deaf_since: Option<Duration>,
@@ -32,7 +30,6 @@ pub(crate) struct AgentState {
     paths: BTreeMap<PathId, BreakerState>,
 }
 
-/// Where a breaker stands.
 #[derive(Clone, Debug)]
 pub(crate) struct BreakerState {
     /// What the agent does with calls.
@@ -145,7 +142,7 @@ impl BreakerState {
 }
 
 impl AgentStates {
-    /// A host's agent begins anew: it is in no opening and knows nothing.
+    /// Resets a host's state when its agent starts.
     pub(crate) fn begin(&mut self, host: usize) {
         self.hosts.insert(host, AgentState::default());
     }
@@ -158,7 +155,7 @@ impl AgentStates {
         self.host(host)?.paths.get(&path)
     }
 
-    /// The place of a breaker that may never have been heard of.
+    /// Returns a breaker's state, or the default if it was never observed.
     pub(crate) fn of(&self, host: usize, path: PathId) -> BreakerState {
         self.at(host, path).cloned().unwrap_or_default()
     }

@@ -1,12 +1,10 @@
-//! The applications of a host: Poisson arrivals, each a demand that is asked for, called, reported and perhaps tried
-//! again.
+//! A host's applications. Demands arrive as a Poisson process; each acquires, calls, reports and perhaps retries.
 //!
-//! They do what an application does: ask the host's agent through the real client, call over the network, give up after
-//! the timeout, report. A sick host's calls fail before they leave it, and its clients report that as failures of the
-//! service, because they cannot tell; a liar's clients report failures of calls that succeeded. In oracle mode there is
-//! no agent, and whoever knows everything decides.
+//! They ask the agent through the real client, call over the network, give up after the timeout, and report. A sick
+//! host's calls fail before they leave it, and its clients blame the service because they cannot tell the difference. A
+//! liar's clients report successes as failures. In oracle mode there is no agent, and the oracle decides.
 //!
-//! All calls of a host are futures of one parent, not tasks: whoever stops or drops the parent stops them all.
+//! A host's calls are futures of one parent rather than tasks, so pausing or dropping the parent stops them all.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -34,7 +32,6 @@ use super::service::{ANSWER_BYTES, Answer, Verdict, question};
 
 /// The applications of one host.
 pub(super) struct Applications {
-    /// Where the books are.
     pub(super) world: World,
     pub(super) host: usize,
     /// Its way to the agent; none in oracle mode.
@@ -49,9 +46,9 @@ pub(super) struct Applications {
 
 /// Calls that wait for their answer.
 pub(super) struct CallsInFlight {
-    /// The next call's number. Begins anywhere, so that an answer to a former life finds nobody.
+    /// The next call's number. It starts at random, so that a response to a call from before a restart matches nothing.
     pub(super) next: u64,
-    /// Who waits, by number.
+    /// The waiting calls, by number.
     pub(super) waiting: BTreeMap<u64, oneshot::Sender<Verdict>>,
 }
 
@@ -63,13 +60,12 @@ struct CallStream {
     next: Instant,
 }
 
-/// What one call came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CallResult {
     Well,
-    /// To nothing, by the service or the network.
+    /// The service or the network failed it.
     Failed,
-    /// To nothing, as the scenario wants it.
+    /// The scenario injected the failure.
     Made,
     /// It took too long.
     Late,
@@ -114,7 +110,7 @@ impl Applications {
         lines.map(line).collect()
     }
 
-    /// What an application wants done, with as many attempts as it makes.
+    /// Serves one demand, with retries.
     async fn demand(&self, service: PathId, callers: Callers, mut rng: StdRng) -> io::Result<()> {
         let demand = self.world.demand(service);
         let (mut came, mut may_retry) = self.attempt(service, &callers, &mut rng).await?;
@@ -139,7 +135,7 @@ impl Applications {
         Ok(())
     }
 
-    /// One attempt: what it came to, and whether the agent lets it be made again.
+    /// Makes one attempt. Returns its result and whether the agent allows a retry.
     async fn attempt(&self, service: PathId, callers: &Callers, rng: &mut StdRng) -> io::Result<(CallResult, bool)> {
         let asked = self.world.ask(self.host, service);
         let permit = match &self.client {
@@ -204,7 +200,7 @@ impl Applications {
     fn answered(&self, datagram: &[u8]) {
         let Some((id, verdict)) = Answer::read(datagram) else { return };
         if let Some(waiter) = self.lock().waiting.remove(&id) {
-            // Whoever has given up in this very moment needs no answer.
+            // The caller may have just timed out.
             waiter.send(verdict).ok();
         }
     }
@@ -224,7 +220,7 @@ impl CallsInFlight {
 }
 
 impl CallStream {
-    /// A seed for each call that is due. What a stopped host would have called meanwhile is not made up for.
+    /// Returns a seed for each call that is due. Calls missed during a pause are skipped.
     fn due(&mut self, now: Instant) -> Vec<u64> {
         let mut due = Vec::new();
         if now.saturating_duration_since(self.next) > STOPPED_MIN {
@@ -247,7 +243,7 @@ fn gap(rng: &mut StdRng, rate: f64) -> Duration {
 /// Longest time between two calls: longer than any run.
 const GAP_MAX: Duration = Duration::from_secs(48 * 3_600);
 
-/// A timer that comes so late does so because the host was stopped: one that runs is late by a millisecond.
+/// A timer this late means that the host was paused; otherwise it is late by a millisecond.
 const STOPPED_MIN: Duration = Duration::from_millis(100);
 
 /// Retries follow at once, but not all in one moment.

@@ -1,8 +1,7 @@
-//! How callers and services enter calls into the books: asked, granted or refused, on its way, settled; and the demand
-//! behind the attempts.
+//! Records demands and their attempts in the ledger: asked, granted or refused, in flight, settled.
 //!
-//! An attempt that is dropped without a word belonged to an application that died: it leaves the calls on their way and
-//! is in no other count.
+//! An attempt dropped without an outcome belonged to an application that died. It is removed from the calls in flight
+//! and counted nowhere else.
 
 use std::time::Duration;
 
@@ -61,7 +60,7 @@ pub(crate) enum AttemptOutcome {
     Good,
     /// It failed, or took too long.
     Failed,
-    /// It failed because the scenario wants it.
+    /// The scenario injected the failure.
     Made,
 }
 
@@ -158,7 +157,7 @@ impl World {
         lies
     }
 
-    /// The call has ended, and so the agent is told.
+    /// Records a call's real outcome and what was reported to the agent.
     pub(crate) fn settle(&self, attempt: Attempt, reported: Reported, fate: AttemptOutcome) {
         let at = self.now();
         let (host, service, from) = (attempt.host, attempt.service, attempt.from);
@@ -177,7 +176,7 @@ impl World {
         drop(attempt);
     }
 
-    /// Whether whoever knows everything lets a call go ahead.
+    /// Returns whether the oracle admits a call.
     pub(crate) fn oracle_admits(&self, service: PathId) -> bool {
         let at = self.now();
         let state = &mut *self.lock();

@@ -1,7 +1,7 @@
-//! What is known of a run by those who judge it, what can happen in it, and what it comes to.
+//! The facts and events that invariants and metrics see, and the results they produce.
 //!
-//! What the judge sees are the facts and one happening at a time. It never sees a queue or a generator: a judgement
-//! rests on what was, never on what will be.
+//! The judge sees the facts and one event at a time. It never sees a queue or a generator, so it cannot use knowledge
+//! of the future.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,13 +25,13 @@ pub struct NetworkFacts {
     pub gossip_bytes_per_host_s: f64,
     /// Datagrams of gossip that a host sends in a second, on average.
     pub datagrams_per_host_s: f64,
-    /// Bytes of the largest failure digest; 0 where nobody measured.
+    /// Bytes of the largest failure digest; 0 if not measured.
     pub digest_bytes_max: u64,
-    /// What each life of an agent came to.
+    /// One entry per incarnation of each agent.
     pub lives: Vec<IncarnationFacts>,
 }
 
-/// What a life of an agent came to.
+/// The network statistics of one incarnation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IncarnationFacts {
     pub host: usize,
@@ -44,10 +44,10 @@ pub struct IncarnationFacts {
     pub spent: Vec<Spent>,
 }
 
-/// What an agent had sent by some time of its life.
+/// What an incarnation had sent up to some time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spent {
-    /// The time, since its life began.
+    /// The time since the agent started.
     pub by: Duration,
     /// Datagrams of its alert plane.
     pub alerts: u64,
@@ -55,22 +55,22 @@ pub struct Spent {
     pub values: u64,
 }
 
-/// What a run came to.
+/// The results of the run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Findings {
     /// What was measured, by name.
     pub metrics: BTreeMap<String, Option<f64>>,
-    /// What must always hold.
+    /// The verdict on each invariant.
     pub invariants: Vec<InvariantOutcome>,
     /// Which breakers opened, and by what.
     pub openings: Vec<OpeningOutcome>,
-    /// How often each fault struck that is the world's own: those of services, sick hosts and liars. 0 for the others.
+    /// The hit counts of service faults, sick hosts and liars; 0 for other faults.
     pub bit: Vec<u64>,
     /// What it looked like over time.
     pub series: Series,
 }
 
-/// What everybody who judges may look at.
+/// The state that invariants and metrics can read.
 pub(crate) struct Facts {
     pub(crate) roster: Roster,
     pub(crate) truth: Truth,
@@ -78,21 +78,21 @@ pub(crate) struct Facts {
     pub(crate) ledger: Ledger,
 }
 
-/// Something happened; the facts know it already.
+/// An event. The facts already reflect it.
 pub(crate) enum WorldEvent<'a> {
-    /// A breaker said so.
+    /// A breaker emitted a notice.
     Notice {
         host: usize,
         path: PathId,
         notice: &'a Notice,
-        /// Where it stood before.
+        /// Its previous state.
         before: &'a BreakerState,
     },
-    /// An agent said so of its host.
+    /// An agent emitted a notice about its host.
     Host { host: usize, notice: HostNotice },
     /// An agent took in a peer's digest.
     Heard { host: usize, testimony: &'a Testimony },
-    /// A breaker let a call through, and stands where it stood when the call was asked for.
+    /// A breaker admitted a call, and its state has not changed since the acquire.
     Granted { host: usize, path: PathId },
     /// An agent pings a service.
     Pinged { host: usize, path: PathId },

@@ -1,14 +1,14 @@
-//! What must always hold, whatever goes wrong: each invariant a small judge of its own, held against every event.
+//! The invariants, each a small checker that sees every event.
 //!
-//! Safety (S) is checked at every notice of an agent and every grant a caller sees; liveness (L) once the faults it could
-//! blame are over. What an invariant knows are the facts: the ground truth, the books, and where agents stand. Bounds are
-//! computed from the scenario and from what agents said (how long Open lasts), with the slack named beside each.
+//! Safety (S) is checked at every agent notice and every grant; liveness (L) once the relevant faults are over. An
+//! invariant sees only the facts: the ground truth, the ledger and the agents' states. Bounds come from the scenario
+//! and from what agents announce, such as how long Open lasts, each with a named slack.
 //!
-//! Only the first violation of each is kept, and the run goes on: what follows from the first is of little interest, what
-//! other invariants see of it is.
+//! Only the first violation of each is kept, since later ones usually follow from it. The run continues, so that other
+//! invariants can show the effects.
 //!
-//! Not here are those a run cannot see from outside, which are laws of the agent's core: S3 (datagrams twice, late or out
-//! of order end in the same state) and S11 (nothing told by peers alters a host's own testimony).
+//! Two invariants cannot be seen from outside and are tested as laws of the core: S3 (duplicated, late or reordered
+//! datagrams lead to the same state) and S11 (peers cannot alter a host's own testimony).
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(crate) trait Invariant: Send {
     /// What it says.
     fn says(&self) -> &'static str;
 
-    /// Whether it still holds; if not, how it was broken.
+    /// Checks an event, and describes the violation if there is one.
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let _ = (facts, at, what);
         None
@@ -96,7 +96,7 @@ impl Judge {
         }
     }
 
-    /// Each invariant once; of several judges of one name the first that was broken counts.
+    /// Returns one verdict per name. If checkers share a name, the first violated one counts.
     pub(crate) fn verdicts(&self) -> Vec<InvariantOutcome> {
         let mut verdicts: Vec<InvariantOutcome> = Vec::new();
         for (invariant, broken) in &self.judged {

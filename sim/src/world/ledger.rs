@@ -1,8 +1,8 @@
-//! The books of a run: what became of every call, per service in bins of 100 ms, and per host where a judgement needs it.
+//! Records the outcome of every call: per service in bins of 100 ms, and per host where an invariant needs it.
 //!
-//! Bins are as long as the plots' and short enough for sliding seconds. A demand (what an application wants) is told
-//! from its attempts (the first call and its retries), and both are told by the bin in which the demand came: so the
-//! demand of a bin and the part of it that was served are about the same calls, however long they took.
+//! Bins match the plots and are short enough for sliding seconds. A demand (what an application wants) is counted apart
+//! from its attempts (the first call and its retries). Both go in the bin where the demand arrived, so that a bin's
+//! demand and its served part refer to the same calls, however long they took.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::series::BIN;
 
 use super::roster::PathId;
 
-/// The books of a run.
+/// The call records of a run.
 #[derive(Default)]
 pub(crate) struct Ledger {
     services: BTreeMap<PathId, ServiceLedger>,
@@ -23,7 +23,7 @@ pub(crate) struct Ledger {
     pub(crate) unguarded: u64,
 }
 
-/// The books of one service.
+/// The call records of one service.
 #[derive(Default)]
 pub(crate) struct ServiceLedger {
     bins: Vec<Bin>,
@@ -67,7 +67,7 @@ pub(crate) struct FailedCall {
     pub(crate) from: Duration,
     /// When it was known to have failed.
     pub(crate) to: Duration,
-    /// Whether the scenario wanted just this call to fail, whatever the service did.
+    /// Whether the scenario injected this failure.
     pub(crate) is_made: bool,
 }
 
@@ -179,5 +179,5 @@ pub(crate) fn bin_of(at: Duration) -> usize {
     usize::try_from(at.as_millis() / BIN.as_millis()).unwrap_or(usize::MAX)
 }
 
-/// As many good calls of a host to a service are remembered: more than enough to tell three from none.
+/// Successes remembered per host and service: more than enough to tell three from none.
 const GOOD_KEPT: usize = 16;

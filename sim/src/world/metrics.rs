@@ -1,7 +1,7 @@
-//! What a run measured, by name. Times of decisions are noted as they are made (`outage`, `alert`, `false_opens`,
-//! `agreement`); what recovery looked like is told from the books in the end (`recovery`).
+//! A run's metrics, by name. Decision times are recorded as they happen (`outage`, `alert`, `false_opens`,
+//! `agreement`). Recovery is computed from the ledger at the end (`recovery`).
 //!
-//! A metric is `None` where the run had nothing of the sort: no service was down, nobody tripped, nothing came back.
+//! A metric is `None` if it does not apply, for example because no service was down or no breaker tripped.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -104,12 +104,12 @@ impl MetricsCollector {
     }
 }
 
-/// Whether 99 % of so many are among them.
+/// Returns whether the part is at least 99 %.
 fn nearly_all(part: Part) -> bool {
     part.all > 0 && part.of_them * 100 >= part.all * 99
 }
 
-/// So many of so many.
+/// A count out of a total.
 #[derive(Clone, Copy)]
 struct Part {
     of_them: usize,

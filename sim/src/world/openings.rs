@@ -1,5 +1,5 @@
-//! What opened breakers: a policy's own conditions on single hosts, or the cluster's judgement. Who tries a policy wants to
-//! know which of the two it was, and the metrics are about both.
+//! Records what opened breakers: a policy's conditions on one host, or the cluster's judgement. The metrics cover both,
+//! but a user who tests a policy needs to know which it was.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! Who knows everything: the yardstick of the recovery metrics.
+//! The oracle, which knows each service's capacity and is the reference for the recovery metrics.
 //!
-//! Two forms of it. [`Oracle`] decides about the calls of a run in oracle mode: it lets through exactly what a service
-//! can serve at that moment, also while that warms up, and nothing while it is down. [`ideal`] tells what such a run
-//! would have come to for the demand of another run, as a fluid: so each run has its yardstick without a second one.
+//! It has two forms. [`Oracle`] decides on calls in oracle mode: it admits exactly what a service can serve at that
+//! moment, including during warm-up, and nothing while it is down. [`ideal`] is a fluid model of that for another run's
+//! demand, so that no second run is needed.
 //!
 //! What is saved up is bounded by a fifth of a second's worth: enough that Poisson arrivals at 80 % of the capacity lose
 //! less than one call in 10,000, and little enough that a burst never waits for half of a usual timeout.
@@ -22,14 +22,12 @@ pub(crate) struct Oracle {
     buckets: BTreeMap<PathId, TokenBucket>,
 }
 
-/// What can still be let through.
 #[derive(Default)]
 struct TokenBucket {
     calls: f64,
     at: Duration,
 }
 
-/// What a service can do at a moment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CurrentCapacity {
     pub(crate) at: Duration,
@@ -56,7 +54,7 @@ fn saved_max(capacity: f64) -> f64 {
     if capacity > 0.0 { (capacity * SAVED).max(SAVED_MIN) } else { 0.0 }
 }
 
-/// How a service would have recovered in the hands of somebody who knows everything.
+/// The parameters of a service's ideal recovery.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ideal {
     /// Its full capacity, in calls a second.

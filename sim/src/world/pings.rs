@@ -1,4 +1,4 @@
-//! Health checks of simulated services: answered by the truth, at once.
+//! Health checks of simulated services, answered at once from the ground truth.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ impl World {
     /// A host's agent pings a service.
     ///
     /// # Errors
-    /// What is wrong with the service, or with the way there.
+    /// If the service is unhealthy or unreachable.
     pub fn ping(&self, host: usize, at: Duration, service: &ServiceName) -> Result<(), String> {
         let mut state = self.lock();
         let facts = &state.facts;

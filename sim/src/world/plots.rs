@@ -1,4 +1,4 @@
-//! The run over time, for plots: the letter of each host as it changes, and the books of each service as rates.
+//! Collects the series for plots: each host's state letter and each service's rates.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Who is in a scenario, by number: the paths there are breakers for, who calls them, how often and how patiently.
+//! Numbers a scenario's breaker paths, and lists their callers, call rates and timeouts.
 //!
 //! Breakers exist for every ancestor of a service too, so paths are more than services. Everything that is kept per path
 //! is kept under its number: comparing names at every call would be most of what a run does.
@@ -16,12 +16,12 @@ use crate::plan::{Callers, Mode, Run, Service};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PathId(pub(super) usize);
 
-/// Who is in a scenario.
+/// A scenario's paths and callers.
 pub(crate) struct Roster {
     pub(crate) mode: Mode,
     /// How often agents exchange state.
     pub(crate) interval: Duration,
-    /// Metrics that the scenario itself bounds: what invariants say of them is not for this run.
+    /// Metrics that the scenario bounds itself; the invariants' bounds on them do not apply.
     pub(crate) bounded: BTreeSet<String>,
     zones: Vec<Option<String>>,
     paths: Vec<PathSpec>,
@@ -38,7 +38,7 @@ struct PathSpec {
     levels: Vec<PathId>,
     /// Calls a second of each host.
     rates: BTreeMap<usize, f64>,
-    /// How long the least patient of its callers wait.
+    /// The shortest timeout among its callers.
     timeout: Duration,
     retries: u32,
     policy: Arc<Policy>,
@@ -197,5 +197,5 @@ fn levels_of(name: &str) -> impl Iterator<Item = &str> {
     ends.filter_map(|end| name.get(..end))
 }
 
-/// How long callers wait where nobody calls: any time will do, nobody does.
+/// The timeout of a path without callers; any value works.
 const PATIENCE: Duration = Duration::from_millis(500);

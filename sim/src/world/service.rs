@@ -1,12 +1,12 @@
 //! A simulated service: a FIFO queue with one server, in exact virtual time, and the software that answers for it.
 //!
-//! A call takes 0.5 to 1.5 of the inverse of the capacity, uniformly, once its turn has come, also if its caller has
-//! given up long since: that is what makes an overload feed itself. On top comes a log-normal latency that occupies
-//! nobody. Whoever finds the queue full is refused at once. When the service comes back from being down it starts empty
-//! and cold: its capacity grows linearly with the calls it has served well.
+//! Service time is uniform from 0.5 to 1.5 times the inverse of the capacity. A call is served even if its caller has
+//! long given up, which makes overload self-sustaining. A log-normal latency is added that does not occupy the server.
+//! A call that finds the queue full is refused at once. After being down the service starts empty and cold: its
+//! capacity grows linearly with its successful calls.
 //!
-//! Turns begin and end in nanoseconds, computed when somebody looks ([`ServiceQueue::advance`]); only the sending of answers
-//! waits for a timer, which knows milliseconds. So the throughput is the capacity, not the capacity rounded to timers.
+//! Service times are computed lazily, in nanoseconds ([`ServiceQueue::advance`]). Only sending a response waits for a
+//! millisecond timer, so timer resolution does not limit the throughput.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::f64::consts::TAU;
@@ -29,7 +29,7 @@ pub(crate) struct ServiceQueue {
     answers: BTreeMap<(Duration, u64), Answer>,
     answered: u64,
     rng: StdRng,
-    /// How often what is wrong with it has struck.
+    /// How often each fault took effect.
     pub(crate) bites: FaultHits,
 }
 
@@ -40,13 +40,13 @@ pub(crate) struct Condition {
     pub(crate) down: Option<Down>,
     /// This share of its calls fails.
     pub(crate) errors: f64,
-    /// Its calls take so much longer.
+    /// The extra latency of its calls.
     pub(crate) slow: Duration,
     /// It has this share of its capacity.
     pub(crate) capacity: f64,
 }
 
-/// How often what is wrong with a service has struck.
+/// How often each fault took effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FaultHits {
     /// Calls refused or swallowed because it was down.
@@ -97,10 +97,10 @@ pub(crate) enum Verdict {
     Refused,
 }
 
-/// What the books should know of a queue.
+/// A queue event for the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Note {
-    /// The turn of a call that came then came so much later.
+    /// A call reached the front of the queue.
     Waited {
         /// When it came.
         came: Duration,
@@ -184,7 +184,7 @@ impl ServiceQueue {
         notes
     }
 
-    /// Lets time pass: whatever turn has ended by now has ended at its own time.
+    /// Advances to `now`, finishing each call at its exact time.
     pub(crate) fn advance(&mut self, now: Duration) -> Vec<Note> {
         let mut notes = Vec::new();
         while let Some(turn) = self.served.take_if(|turn| turn.ends <= now) {

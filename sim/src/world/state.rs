@@ -1,7 +1,6 @@
-//! What the world keeps, and how what happens gets into it: notices of agents, calls at services, turns of faults, the
-//! end of each bin.
+//! The world's state and its updates: agent notices, calls at services, faults and the end of each bin.
 //!
-//! The facts are brought up to date first; then everybody who judges is told, and sees them as they are.
+//! The facts are updated first, so that invariants and metrics see the new state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,9 +35,9 @@ pub(super) struct State {
     pub(super) oracle: Oracle,
     /// Calls of each host that failed because it was sick.
     pub(super) sick_calls: BTreeMap<usize, u64>,
-    /// Good calls that were called failed.
+    /// Successes that were reported as failures.
     pub(super) lies: BTreeMap<(usize, PathId), u64>,
-    /// How often what a fault does had happened when it began.
+    /// Each fault's hit count when it began.
     pub(super) struck_before: BTreeMap<usize, u64>,
     pub(super) bit: Vec<u64>,
     pub(super) judge: Judge,
@@ -51,7 +50,6 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Nothing has happened.
     pub(super) fn new(run: &Run, recorder: &Recorder) -> Self {
         let mut rng = StdRng::seed_from_u64(run.seed ^ WORLD_STREAM);
         let roster = Roster::of(run);
@@ -79,7 +77,7 @@ impl State {
         }
     }
 
-    /// Tells everybody who judges.
+    /// Passes an event to the metrics and invariants.
     pub(super) fn happened(&mut self, at: Duration, what: &WorldEvent<'_>) {
         self.watch.see(&self.facts, at, what);
         self.judge.see(&self.facts, at, what);
@@ -111,7 +109,7 @@ impl State {
         self.enter(call.at, service, &notes);
     }
 
-    /// Enters what a queue has to say into the books.
+    /// Records a queue's events in the ledger.
     fn enter(&mut self, at: Duration, service: PathId, notes: &[Note]) {
         let long = self.facts.roster.timeout(service).mul_f64(STRAINED);
         for note in notes {
@@ -126,7 +124,7 @@ impl State {
         }
     }
 
-    /// What is wrong with each service now.
+    /// Applies the active faults to each service.
     pub(super) fn condition(&mut self, at: Duration) {
         let mut said = Vec::new();
         for (path, queue) in &mut self.queues {
@@ -151,7 +149,7 @@ impl State {
         }
     }
 
-    /// How often what a fault does has happened so far.
+    /// Returns how often a fault's effect has occurred so far.
     pub(super) fn struck(&self, index: usize) -> u64 {
         let queue = |service: &String| self.facts.roster.find(service).and_then(|path| self.queues.get(&path));
         let bites = |service| queue(service).map(|queue| queue.bites).unwrap_or_default();
@@ -190,9 +188,8 @@ impl State {
     }
 }
 
-/// The world's chance is another stream than the cluster's, which begins with the seed itself.
+/// Separates the world's random stream from the cluster's, which uses the seed itself.
 const WORLD_STREAM: u64 = 0x7765_6c74_0000_0001;
 
-/// A queue in which calls wait for this part of their callers' patience is too full to be called well: together with the
-/// service's own latency some will time out.
+/// A service is overloaded when calls queue for this share of their timeout: with its latency added, some time out.
 const STRAINED: f64 = 0.4;

@@ -1,5 +1,4 @@
-//! A world without a network, told by hand what agents and callers do: the stand on which metrics and invariants are
-//! tried, and what the world itself promises.
+//! A test bench for metrics and invariants: a world without a network, driven by hand. Also tests the world itself.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -21,7 +20,7 @@ use super::*;
 use crate::fabric::host_name;
 use crate::plan::{Callers, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Zone};
 
-/// A world and its hands.
+/// A world with methods to drive it.
 pub(crate) struct Stand {
     pub(crate) world: World,
     now: Arc<AtomicU64>,

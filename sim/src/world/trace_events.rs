@@ -1,4 +1,4 @@
-//! What happens in the world, as lines of the trace: their columns are those `trace` documents.
+//! Writes the world's events to the trace, in the columns that `trace` documents.
 
 use std::time::Duration;
 
@@ -89,5 +89,5 @@ pub(super) fn fault(recorder: &Recorder, at: Duration, index: usize, turn: Turn)
     recorder.record(at, NOBODY, Event::Fault { index, turn });
 }
 
-/// Stands in the column of the host where something happens to none.
+/// The host column of an event that has no host.
 const NOBODY: &str = "-";

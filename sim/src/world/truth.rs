@@ -1,8 +1,8 @@
 //! The ground truth: what is really wrong, and since when. Agents never see it; their decisions are judged by it.
 //!
-//! Kept as the turns of faults and of hosts' lives, and asked about windows of time: whoever decides now rests on what
-//! happened in the seconds before. Where the truth is in doubt (a host that no group of a partition names, a service
-//! that is short of capacity but may just cope) it is told as trouble, so that nobody is blamed for a guess of ours.
+//! It stores when faults and hosts changed, and is queried by time window, because a decision rests on the preceding
+//! seconds. Doubtful cases count as faulty, so that no agent is blamed for our guess. Examples are a host in no group
+//! of a partition, and a service with reduced capacity that may just cope.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,7 +30,6 @@ struct FaultSpan {
 /// One host as it is.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HostTruth {
-    /// What it does.
     pub(crate) is: HostStatus,
     pub(crate) since: Duration,
     /// How often its agent has started.
@@ -39,7 +38,6 @@ pub(crate) struct HostTruth {
     pub(crate) last_pause: Option<Duration>,
 }
 
-/// What a host does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum HostStatus {
     /// Its agent does not run.
@@ -59,7 +57,7 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// The time that ends now and is so long.
+    /// Returns the window of this length that ends at `at`.
     pub(crate) fn before(at: Duration, length: Duration) -> Self {
         Self { from: at.saturating_sub(length), to: at }
     }
@@ -139,7 +137,7 @@ impl Truth {
         self.faults.iter().all(|told| told.begun.is_some() && (told.ended.is_some() || told.fault.lasts.is_none()))
     }
 
-    /// When the last turn of a fault was.
+    /// Returns when a fault last began or ended.
     pub(crate) fn last_turn(&self) -> Option<Duration> {
         self.faults.iter().filter_map(|told| told.ended.max(told.begun)).max()
     }
@@ -203,7 +201,7 @@ impl Truth {
             let bad = match &told.fault.what {
                 FaultKind::SickHost { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
                 FaultKind::Liar { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
-                // Hosts that do not run are seen by their lives.
+                // These are covered by the hosts' status.
                 FaultKind::Crash { .. } | FaultKind::Pause { .. } | FaultKind::RollingRestart { .. } => continue,
                 what => is_of_network(what) || harms(roster, path, what, JudgedBy::Itself),
             };
@@ -215,21 +213,21 @@ impl Truth {
         Some(strained.fold(calm, |calm, at| calm.max(*at)))
     }
 
-    /// The callers of a path that run at the end of the window and whose word can be trusted, and those whose cannot.
+    /// Splits a path's live callers into those whose reports can be trusted and the rest.
     pub(crate) fn callers(&self, roster: &Roster, path: PathId, window: Window) -> (BTreeSet<usize>, BTreeSet<usize>) {
         let live = roster.callers(path).keys().copied().filter(|host| self.is_live(*host));
         live.partition(|host| !self.is_made_to_fail(roster, *host, path, window))
     }
 }
 
-/// Who looks at a service, and at what time.
+/// Whose judgement of a service is checked, and in which window.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Viewpoint {
     pub(crate) by: JudgedBy,
     pub(crate) window: Window,
 }
 
-/// Who looks at a service.
+/// Whether one host or the cluster judges a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JudgedBy {
     /// One host: its breaker decides on 20 calls.
@@ -239,9 +237,9 @@ pub(crate) enum JudgedBy {
 }
 
 impl JudgedBy {
-    /// The largest share of injected errors a service counts as well with. A lone breaker with the default threshold of
-    /// 50 % trips on ten failures of its first twenty calls: at 10 % errors once in 140,000 hosts, at 20 % already once in
-    /// 400. Pooled evidence needs 50 % and 1.5 roots of the calls beside: at 25 % never.
+    /// Returns the highest injected error rate that still counts as healthy. A lone breaker with the default 50 %
+    /// threshold trips on ten failures in its first twenty calls: on one host in 140,000 at 10 % errors, but one in 400
+    /// at 20 %. Pooled evidence needs 50 % plus 1.5 times the square root of the calls, which 25 % never reaches.
     fn errors_well_max(self) -> f64 {
         match self {
             Self::Itself => 0.10,
@@ -283,7 +281,7 @@ fn is_of_network(what: &FaultKind) -> bool {
     }
 }
 
-/// Whether a question or its answer between two places is lost.
+/// Returns whether a fault blocks either direction between two endpoints.
 fn separates(what: &FaultKind, a: &Endpoint, b: &Endpoint) -> bool {
     one_sided(what, a, b) || one_sided(what, b, a)
 }

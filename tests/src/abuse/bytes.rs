@@ -1,8 +1,8 @@
 //! Random bytes at the socket, in the three places where they meet different code: the hello, the length of a frame,
 //! the body of a frame.
 //!
-//! Sent is what the socket took. The agent reads of it what it must to see that it is nothing, and hangs up on the rest;
-//! so what a flood costs it are connections, some thousands for a gigabyte.
+//! Bytes count as sent when the socket accepts them. The agent reads only enough to see that they are invalid, then
+//! disconnects. So a flood costs it connections, a few thousand per gigabyte.
 
 use std::io::{Read, Write};
 

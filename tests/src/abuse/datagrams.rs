@@ -52,8 +52,7 @@ impl Lock {
     }
 }
 
-/// The same message as somebody would send it who has none of the keys: bare, in the frame that is not sealed, sealed with
-/// other keys.
+/// Forges a message without the right key: bare, in an unsealed frame, and sealed with other keys.
 ///
 /// # Panics
 /// If the message is longer than any may be.
@@ -131,7 +130,7 @@ fn plain(number: u64, rng: &mut StdRng) -> Vec<u8> {
     match number % 8 {
         // A plane that does not exist, for somebody else.
         4 => datagram[1] = rng.random_range(2..=250),
-        // Nobody sent it.
+        // The sender is zero.
         5 => datagram[2..10].fill(0),
         // It ends within its header.
         6 => datagram.truncate(rng.random_range(1..26)),

@@ -1,4 +1,4 @@
-//! Frames that are none: every way in which a body of the right length, or the length itself, can be wrong.
+//! Malformed frames: every way in which the length or the body can be wrong.
 //!
 //! The bytes are written out, because no encoder makes them: a request is its id, the number of its kind, its fields;
 //! a text is its length and its bytes; integers below 251 are one byte, 253 begins one of eight.
@@ -44,7 +44,7 @@ fn malformed(number: u64, rng: &mut impl Rng) -> Vec<u8> {
         4 => framed(&[&[1, rng.random_range(50..250)][..], &random].concat()),
         // A text that says it has exabytes.
         5 => framed(&[&[1, 0, 253, 0, 0, 0, 0, 0, 0, 0, 16][..], &random].concat()),
-        // A text that is none.
+        // A string that is not UTF-8.
         6 => framed(&[1, 0, 3, 0xff, 0xfe, 0xfd, 0, 0]),
         // A hold that does not exist.
         _ => framed(&[1, 0, 1, b'x', 0, rng.random_range(2..250)]),

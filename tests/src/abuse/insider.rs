@@ -1,7 +1,7 @@
-//! Somebody who has the key and does not mean well: chitchat's messages by hand, properly sealed.
+//! A hostile peer that has the key: it sends hand-made chitchat messages, properly sealed.
 //!
-//! Whoever has the key is believed; that is what a key is. The insider is here to show that what is forged without one
-//! would have done its work with one, and to make gossip die from outside, which no honest bytes do.
+//! Any holder of the key is trusted. The insider shows that the forgeries would have worked with the key, and crashes
+//! gossip from outside, which valid messages cannot do.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,14 +13,14 @@ use breaker_agent::seal::{Plane, SealedTransport};
 use breaker_client::wire::Member;
 use tokio::runtime::{Builder, Runtime};
 
-/// Somebody with the key.
+/// A sender that has the key.
 pub struct Insider {
     runtime: Runtime,
     transport: SealedTransport,
 }
 
 impl Insider {
-    /// On loopback. The seed must differ from that of every other life under the key.
+    /// Binds on loopback. The seed must differ from every other one used with this key.
     ///
     /// # Panics
     /// If there is no port for it.
@@ -31,7 +31,7 @@ impl Insider {
         Self { runtime, transport: SealedTransport::new(Arc::new(socket), Some(ring), seed, Arc::default()) }
     }
 
-    /// Says something to an agent, and for a moment answers what it is asked in return: who is new is asked for its name.
+    /// Sends a message, then briefly answers the agent, which asks a new peer for its name.
     ///
     /// # Panics
     /// If the message is longer than any may be.
@@ -91,7 +91,7 @@ const ANSWERING: Duration = Duration::from_millis(200);
 /// A version no agent has reached.
 const FAR_AHEAD: u64 = 1 << 40;
 
-/// The agent's own word before a message of chitchat's that is not made small.
+/// The agent's prefix for an uncompressed chitchat message.
 const SENT_WHOLE: u8 = 0;
 
 // Chitchat 0.11's own numbers.

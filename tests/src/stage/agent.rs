@@ -37,7 +37,7 @@ pub struct Plan {
     breakerd: Option<PathBuf>,
 }
 
-/// A running agent; killed with the value.
+/// A running agent; killed on drop.
 #[derive(Debug)]
 pub struct Agent {
     plan: Plan,
@@ -145,7 +145,7 @@ impl Agent {
         self.plan.socket()
     }
 
-    /// What it has logged in this life.
+    /// Returns its log since the last start.
     pub fn log(&self) -> String {
         fs::read_to_string(self.plan.log()).unwrap_or_default()
     }
@@ -305,7 +305,7 @@ impl Drop for Agent {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            // Nobody may be there to read it.
+            // A failed write is harmless.
             let _ = writeln!(std::io::stderr(), "--- log of {}:\n{}", self.plan.node, self.log());
         }
     }

@@ -29,7 +29,7 @@ pub struct Binaries {
 pub fn binaries() -> &'static Binaries {
     static BUILT: OnceLock<Binaries> = OnceLock::new();
     BUILT.get_or_init(|| {
-        // A test, for its features: see the file's head.
+        // Building a test too enables the same features as `cargo test`, which avoids a rebuild.
         let folder = build(&["--bins", "--test", "tidy"]);
         Binaries { breakerd: program(&folder, "breakerd"), breakerctl: program(&folder, "breakerctl") }
     })

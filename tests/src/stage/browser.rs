@@ -9,7 +9,7 @@ use super::ctl::Ended;
 use super::folder::Folder;
 use super::wait::wait_for;
 
-/// A browser with one page; ended with the value.
+/// A browser with one page; ended on drop.
 #[derive(Debug)]
 pub struct Browser {
     driver: Child,

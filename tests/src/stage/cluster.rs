@@ -1,4 +1,4 @@
-//! Agents that gossip with each other on loopback, and the words of their configurations.
+//! Agents that gossip on loopback, and builders for their configurations.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -24,7 +24,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// So many agents with this policy that all see each other.
+    /// Starts `size` agents with this policy and waits until they all see each other.
     ///
     /// # Panics
     /// If one does not start, or they do not find each other in time.
@@ -44,13 +44,13 @@ impl Cluster {
         cluster
     }
 
-    /// Whether every agent hears every other one, in its present life.
+    /// Whether every agent hears every other one, in its current incarnation.
     pub fn is_whole(&self) -> bool {
         is_whole(&self.agents)
     }
 }
 
-/// Whether every one of these agents hears every other one, in its present life, and nobody else.
+/// Whether every one of these agents hears every other one, in its current incarnation, and nobody else.
 pub(super) fn is_whole(agents: &[Agent]) -> bool {
     let views: Vec<Vec<Member>> = agents.iter().map(Agent::members).collect();
     let own = |view: &Vec<Member>| {

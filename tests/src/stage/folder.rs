@@ -1,4 +1,4 @@
-//! A directory of a test's own, gone with the value.
+//! A directory of a test's own, gone on drop.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

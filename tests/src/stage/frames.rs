@@ -36,7 +36,7 @@ impl Frames {
     /// Connects, says hello, and hears what the agent says to that.
     ///
     /// # Errors
-    /// What the socket says.
+    /// The socket's I/O error.
     pub fn try_connect(socket: &Path) -> io::Result<(Self, Greeting)> {
         let mut stream = open(socket)?;
         // A full agent may have said so and closed before this: what it said is there to be read all the same.
@@ -68,7 +68,7 @@ impl Frames {
     /// Asks and does not wait; the question's number.
     ///
     /// # Errors
-    /// What the socket says.
+    /// The socket's I/O error.
     pub fn send(&mut self, request: Request) -> io::Result<u32> {
         let id = self.next_id;
         self.next_id += 1;
@@ -144,7 +144,7 @@ impl Frames {
 /// A bare connection, with the tests' patience.
 ///
 /// # Errors
-/// What the socket says.
+/// The socket's I/O error.
 pub(crate) fn open(socket: &Path) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(PATIENCE))?;

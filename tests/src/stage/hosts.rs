@@ -38,7 +38,7 @@ pub enum Ground {
     Loopback,
 }
 
-/// What becomes of datagrams on their way.
+/// The delay and loss of the network.
 #[derive(Clone, Copy, Debug)]
 pub struct Impairment {
     /// How long each is on its way, in milliseconds.
@@ -154,7 +154,7 @@ impl Hosts {
         self.agents[host].ctl(&all)
     }
 
-    /// Every host's word on a service.
+    /// Returns every host's status of a service.
     ///
     /// # Panics
     /// If an agent does not know it.
@@ -178,7 +178,7 @@ impl Hosts {
         }
     }
 
-    /// From now on the network is so, where it can be; where it cannot, the hosts go on without, and it is said.
+    /// Applies delay and loss. If that is not supported, it prints a note and continues without.
     pub fn suffer(&self, weather: Impairment) {
         let Impairment { delay_ms, loss_percent } = weather;
         let (delay, jitter, loss) =
@@ -264,7 +264,7 @@ impl Between {
 }
 
 fn say(line: &str) {
-    // Not through the macros: whoever reads the tests' output is to see it, and nobody may be there to read it.
+    // Bypass the print macros, whose output the test harness captures. A failed write is harmless.
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 

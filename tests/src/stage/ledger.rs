@@ -1,7 +1,7 @@
-//! A stand-in for the agent: it lets every call go, and writes down what it is told of each.
+//! A fake agent that grants every call and records each report.
 //!
-//! For tests of what clients tell, down to the kind of a failure and whose fault it is, of which an agent shows only sums. It
-//! hands over no page, so every call asks.
+//! It serves tests of single reports, including a failure's kind and origin, of which a real agent shows only sums. It
+//! passes no page, so every call asks it.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -37,7 +37,7 @@ impl Ledger {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let teller = teller.clone();
-                // Whoever goes away in the middle has said all he had to say.
+                // A client may disconnect at any time.
                 std::thread::spawn(move || serve(stream, &teller).ok());
             }
         });
@@ -52,7 +52,7 @@ impl Ledger {
         Client::connect_with(Connector::path(&self.folder.join(SOCKET)), &Options::with_deadline(PATIENCE))
     }
 
-    /// The next call that was told, and to which service.
+    /// Returns the next reported call and its service.
     ///
     /// # Panics
     /// If nothing is told.
@@ -73,7 +73,7 @@ fn serve(mut stream: UnixStream, teller: &Sender<(String, CallReport)>) -> std::
         let RequestFrame { id, request } = from_bytes(&body).map_err(std::io::Error::other)?;
         let mut end = |permit, call| {
             if let Some(service) = permits.remove(&permit) {
-                // A test that has ended wants to hear no more.
+                // The test may have ended.
                 teller.send((service, call)).ok();
             }
             Response::Reported(Receipt { counted: 1, ..Receipt::default() })

@@ -26,7 +26,7 @@ pub(super) struct Space {
     address: IpAddr,
 }
 
-/// Namespaces on a bridge; gone with the value.
+/// Namespaces on a bridge; gone on drop.
 #[derive(Debug)]
 pub(super) struct Network {
     /// Where the bridge stands.
@@ -35,7 +35,7 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// So many hosts that reach each other.
+    /// Creates `hosts` connected hosts.
     ///
     /// # Errors
     /// Why that cannot be had here, in words.
@@ -99,7 +99,7 @@ impl Network {
         for (number, host) in self.hosts.iter().enumerate() {
             self.connect(&port(number), host)?;
         }
-        // That a program can be started there is not said by that they can be made.
+        // Being able to create namespaces does not prove that programs can run in them.
         self.hosts.iter().try_for_each(|host| said(host.command("true".as_ref()).stdin(process::Stdio::null())))
     }
 

@@ -1,8 +1,8 @@
-//! An address for each of several agents, so that what they say to each other can be recorded, cut, and said again.
+//! A UDP relay between agents, which can record, block and replay their traffic.
 //!
-//! Each agent is told that the others are at these addresses (`gossip.advertise`). What arrives at the address that
-//! stands for one agent is passed on to it, from the address that stands for whoever said it: so none of them can tell,
-//! and answers come back the same way. Who said it is told by where the agent really is; strangers are not passed on.
+//! Each agent advertises a relay address (`gossip.advertise`). A datagram to that address is forwarded to the agent
+//! from the sender's relay address, so the relay is invisible and replies return through it. Senders are identified by
+//! their real address, and unknown ones are dropped.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,14 +17,14 @@ pub struct Relay {
     threads: Vec<JoinHandle<()>>,
 }
 
-/// What one agent said to another; both by their numbers.
+/// A datagram between two agents, identified by number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelayedDatagram {
-    /// Who said it.
+    /// The sender.
     pub from: usize,
-    /// To whom.
+    /// The receiver.
     pub to: usize,
-    /// What.
+    /// The bytes.
     pub datagram: Vec<u8>,
 }
 
@@ -47,7 +47,7 @@ struct Port {
 }
 
 impl Relay {
-    /// So many addresses, which lead nowhere yet.
+    /// Creates one unconnected relay address per agent.
     ///
     /// # Panics
     /// If there are no ports for them.
@@ -90,7 +90,7 @@ impl Relay {
         locked(&self.shared.ports[to].recorded).clone()
     }
 
-    /// Says something in an agent's name.
+    /// Sends a datagram as if it came from an agent.
     pub fn say(&self, spoken: &RelayedDatagram) {
         self.shared.send(spoken);
     }
@@ -141,7 +141,7 @@ impl Drop for Relay {
     }
 }
 
-/// What a thread that panicked has left is whole: each lock holds one value that is replaced or grows.
+/// Ignores poisoning: each lock holds one value that is only replaced or appended to.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -110,7 +110,7 @@ impl Web {
                 if state.stops.load(Ordering::SeqCst) {
                     return;
                 }
-                // A client that goes away in the middle is its own business.
+                // A client may disconnect at any time.
                 let _ = stream.and_then(|stream| state.answer(stream));
             }
         }));

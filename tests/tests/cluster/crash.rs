@@ -1,5 +1,5 @@
-//! An agent is killed in the middle of things and started again: everybody knows within ten gossip intervals, and what
-//! it said in its former life is forgotten.
+//! An agent is killed and restarted: all peers notice within ten gossip intervals, and forget the reports of its
+//! previous incarnation.
 
 use std::time::Duration;
 

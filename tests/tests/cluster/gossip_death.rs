@@ -12,7 +12,7 @@ use breaker_tests::stage::{Agent, Cluster, policy, wait_for, wait_until};
 
 const SEED: u64 = 7;
 
-/// From the bytes to the word, an observer's looks included.
+/// From sending the bytes to seeing the notice, including polling.
 const A_SECOND: Duration = Duration::from_secs(1);
 
 fn own(agent: &Agent) -> Member {

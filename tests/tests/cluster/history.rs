@@ -1,4 +1,4 @@
-//! What services have been through is the sum of what hosts know, outlives them, and says which fallbacks helped.
+//! History is summed over all hosts, survives restarts, and shows which fallbacks helped.
 
 use std::time::Duration;
 

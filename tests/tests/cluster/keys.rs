@@ -1,4 +1,4 @@
-//! Keys of gossip changed while agents run: nobody is lost, also not who was off, and nobody is locked out unasked.
+//! Key rotation on running agents: no host is lost, even one that was down, and none is locked out unless forced.
 
 use std::time::Duration;
 

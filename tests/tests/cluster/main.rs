@@ -1,5 +1,4 @@
-//! Several agents on loopback, with keys and without: what one learns the others show, whoever is killed, and whatever
-//! strangers send; and a service that they bring back.
+//! Several agents on loopback, with and without keys: shared knowledge, crashes, foreign datagrams and recovery.
 
 mod checks;
 mod crash;

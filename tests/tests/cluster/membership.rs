@@ -148,7 +148,7 @@ fn gossip_off_is_a_circuit_breaker_all_the_same() {
     assert_eq!(agent.ctl(&["status", "demo", "--peers"]).code, 0);
 }
 
-/// Somebody else under the same name: both go on, and it is said.
+/// Two agents with the same name both keep running and report the conflict.
 #[test]
 fn two_agents_of_one_name_both_go_on_and_say_so() {
     let first = of("a", None, &[]).start();

@@ -1,4 +1,4 @@
-//! An operator's word for the whole cluster: followed by all, by who starts later too, and taken back by all.
+//! A cluster-wide override is applied and lifted on all hosts, including those that start later.
 
 use breaker_client::wire::{ServiceStatus, State};
 use breaker_tests::stage::{Agent, Cluster, member, policy, wait_for};
@@ -20,7 +20,7 @@ fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_sa
         assert!(held.ends_in_ms.is_some_and(|ms| (3_500_000..=3_600_000).contains(&ms)), "{:?}", held.ends_in_ms);
     }
 
-    // What is done on one host is that host's affair.
+    // A local override affects only that host.
     cluster.agents[2].ctl(&["force-close", "pay"]).well();
     assert!(is(&cluster.agents[1], "pay", State::ForcedOpen).is_some());
 

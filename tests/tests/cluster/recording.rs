@@ -1,5 +1,5 @@
-//! Somebody records what two agents say to each other during an outage, on both planes, and says it again: in the same
-//! life, changed, and in the next.
+//! Records two agents' traffic on both planes during an outage, and replays it: unchanged, modified, and after a
+//! restart.
 
 use std::path::Path;
 use std::time::Duration;

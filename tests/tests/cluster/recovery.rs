@@ -145,7 +145,7 @@ async fn call(address: SocketAddr) -> bool {
     asked.is_ok() && stream.read_to_string(&mut answer).await.is_ok() && answer.starts_with("HTTP/1.0 200")
 }
 
-/// Whether somebody was still there to hear it.
+/// Responds, and returns whether the caller was still waiting.
 fn answer(mut stream: TcpStream) -> bool {
     let mut request = [0; 256];
     let asked = stream.set_nonblocking(true).and_then(|()| stream.read(&mut request));

@@ -1,4 +1,4 @@
-//! A service is slow on one host because of another that is called from the next: everybody names the one that began it.
+//! A service is slow because of a dependency that another host calls: all hosts name that one as the first cause.
 
 use std::time::Duration;
 

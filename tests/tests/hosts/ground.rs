@@ -1,5 +1,4 @@
-//! The ground the other tests stand on, both kinds of it: hosts hear each other and reach the service, and a partition
-//! is one.
+//! Tests the harness on namespaces and on loopback: hosts reach each other and the service, and partitions work.
 
 use breaker_tests::stage::{Ground, Hosts, WebHealth, policy, wait_for};
 

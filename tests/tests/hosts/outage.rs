@@ -43,7 +43,7 @@ fn a_host_that_never_called_a_dead_service_refuses_it_and_all_let_calls_through_
 /// The stage's partition, in the middle of an outage.
 #[test]
 fn a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back() {
-    // Long: whatever it learns after the cut it learns from the others' place, not from a new opening.
+    // A long timeout, so that after the partition it learns from the existing opening, not a new one.
     let hosts = Hosts::start(&config("60s"));
     let (mut web, third) = (hosts.web(), &hosts.agents[2]);
     assert_eq!(hosts.call(2, "shop", &web).well().out, "well\n");

@@ -1,4 +1,4 @@
-//! A host is killed during an outage and comes back: it takes the cluster's place without a failed call of its own.
+//! A host is killed during an outage and comes back: it joins the cluster's opening without a failed call of its own.
 
 use std::time::Duration;
 

@@ -94,8 +94,8 @@ fn force_close_and_reset_close_and_only_reset_forgets_the_backoff() {
     assert_eq!(open_for(), 60);
 }
 
-/// Peer credentials are the kernel's word, so this needs another user. Only root can be one; whoever runs the tests as
-/// somebody else tests the half of it that concerns the agent's own user.
+/// The kernel supplies peer credentials, so this needs a second user, which only root can become. Without root, only
+/// the agent's own user is tested.
 #[test]
 fn only_root_and_the_agents_own_user_are_operators() {
     let agent = Agent::alone(&format!("socket: {{mode: \"0666\"}}\n{}", policy("failure_threshold: 2")));

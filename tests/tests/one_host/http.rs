@@ -108,7 +108,7 @@ fn what_makes_no_sense_is_answered_with_what_is_wrong() {
     }
 }
 
-/// Whom each door takes for whom: whoever may write to the socket asks and reports, operators do more, and an address reads.
+/// Users who can write to the socket may acquire and report, operators may do more, and the TCP address is read-only.
 #[test]
 fn each_door_gives_the_rights_it_should() {
     let folder = breaker_tests::stage::Folder::new();
@@ -158,7 +158,7 @@ fn each_door_gives_the_rights_it_should() {
     }
 }
 
-/// A reader of the stream of events, ended with the value.
+/// A reader of the stream of events, ended on drop.
 struct Stream(Child);
 
 impl Stream {

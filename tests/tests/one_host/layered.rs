@@ -80,7 +80,7 @@ async fn a_layer_counts_what_passes_and_refuses_when_open() {
     assert!(refused.retry_after().is_some_and(|wait| wait > Duration::from_secs(25)));
 }
 
-/// By the page and by the agent's word.
+/// Tested with the page and with the agent deciding.
 #[tokio::test]
 async fn a_call_that_nobody_waits_for_is_not_made() {
     let agent = Agent::alone("");

@@ -1,4 +1,4 @@
-//! The daemon's life: one agent per socket, its socket's mode and owner, its end.
+//! The daemon's lifecycle: one agent per socket, the socket's mode and owner, and shutdown.
 
 use std::fs;
 use std::io::ErrorKind;

@@ -1,4 +1,4 @@
-//! What a service manager and the agent tell each other: a socket that is there before the agent, and signs of life.
+//! Integration with a service manager: socket activation and liveness notifications.
 
 use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixDatagram, UnixListener};
@@ -9,7 +9,7 @@ use breaker_tests::stage::{Folder, Frames, PATIENCE, binaries, wait_for};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Ends the agent with the value.
+/// Ends the agent on drop.
 struct Running(Child);
 
 impl Drop for Running {

@@ -1,5 +1,4 @@
-//! What outlives an agent: openings, operators' words, windows and history are there after a restart, and a damaged file harms
-//! nobody.
+//! Openings, overrides, windows and history survive a restart, and a damaged state file does no harm.
 
 use std::fs;
 use std::time::Duration;

@@ -126,7 +126,7 @@ async fn failures_open_it_for_every_client_of_the_host_at_once() {
     eventually("refusals to be told", || async { (agent.service("payments").rejected > rejected).then_some(()) }).await;
 }
 
-/// What is said of the parent holds for its children, and an operator's word at once.
+/// An override takes effect at once, and one on a parent applies to its children.
 #[tokio::test]
 async fn an_operator_is_obeyed_by_those_who_do_not_ask() {
     let agent = Agent::alone("");
@@ -323,7 +323,7 @@ async fn what_says_nothing_is_not_told() {
 async fn calls_that_outlast_idle_services_are_counted() {
     let agent = Agent::alone("");
     let client = client(&agent);
-    // Where nobody is the first, no place is mistaken for that of nobody.
+    // Let another service take the first slot, which an entry without a ticket also points to.
     by_page(&client, &client.service("another")).await;
     let service = client.service("payments");
     let first = by_page(&client, &service).await;
@@ -358,7 +358,7 @@ async fn an_odd_word_is_made_to_fit() {
     assert_eq!((agent.service("payments").window.failed, client.counters().reports_failed), (2, 0));
 }
 
-/// Every fifth call fails, and thousands come between two words to the agent.
+/// Every fifth call fails, with thousands of calls between two reports.
 #[tokio::test]
 async fn failures_between_successes_are_no_row_of_failures() {
     let agent = Agent::alone("");

@@ -16,7 +16,7 @@ services:
   muted: {circuit_breaker: {monitoring: {alerts_enabled: false}}}
 ";
 
-/// A Prometheus that reads one agent four times a second; ended with the value.
+/// A Prometheus that reads one agent four times a second; ended on drop.
 struct Prometheus {
     child: Child,
     address: String,

@@ -138,7 +138,7 @@ fn every_package_can_leave_the_workspace() {
             assert_ne!(dependency["req"], "*", "{} takes any {}", package["name"], dependency["name"]);
         }
         for key in ["description", "license", "readme"] {
-            // The tests stay at home.
+            // The test package is not published.
             assert!(package[key].is_string() || package["publish"].is_array(), "{} has no {key}", package["name"]);
         }
     }

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use breaker_tests::stage::{Agent, Ended, binaries, policy, wait_for};
 
-/// A tmux of its own; ended with the value.
+/// A tmux of its own; ended on drop.
 struct Tmux(String);
 
 impl Tmux {

@@ -1,7 +1,7 @@
-//! Applications of other users than the agent's: who gets in, and who is taken for whom.
+//! Access and identity of applications that run as other users than the agent.
 //!
-//! Peer credentials are the kernel's word, so these need other users, and only root can be one. Whoever runs the tests as
-//! somebody else has no agent of root either, and nothing here to try.
+//! The kernel supplies peer credentials, so these tests must switch users, which only root can do. Without root they
+//! are skipped.
 
 use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt;
@@ -91,7 +91,7 @@ async fn false_reports_of_one_user_refuse_a_service_to_him_alone() {
     assert_eq!(client.counters().unguarded, 0);
 }
 
-/// Whoever tried the agent as root, and then runs it as a user of its own, learns what is in the way.
+/// An agent first run as root and then as its own user must name the lock file that blocks it.
 #[test]
 fn an_agent_names_the_lock_that_one_of_another_user_has_left() {
     if !rustix::process::geteuid().is_root() {

@@ -6,7 +6,7 @@ use std::process::{Child, Stdio};
 use breaker_tests::stage::{Agent, policy, wait_for};
 use serde_json::Value;
 
-/// A `breakerctl watch` that writes into a file; ended with the value.
+/// A `breakerctl watch` that writes into a file; ended on drop.
 struct Watcher<'a> {
     agent: &'a Agent,
     child: Child,

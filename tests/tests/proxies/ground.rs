@@ -13,7 +13,7 @@ use breaker_client::wire::State;
 use breaker_tests::stage::{Agent, Folder, Plan, Web, WebHealth, free_address, wait_for};
 use breaker_tests::tidy::root;
 
-/// All of them.
+/// The proxy, the service and the agent.
 pub(crate) struct Ground {
     pub(crate) agent: Agent,
     pub(crate) instances: [Web; 2],

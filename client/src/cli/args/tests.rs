@@ -1,4 +1,4 @@
-//! What words mean, and which are refused.
+//! Parsing of valid and invalid arguments.
 //!
 //! Each verb is tried with all its flags and with none, each limit by a value on it and one past it.
 

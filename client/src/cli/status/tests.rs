@@ -141,7 +141,7 @@ fn page(services: Vec<ServiceStatus>) -> FullStatus {
     }
 }
 
-/// A terminal that nobody made wider.
+/// A terminal's default width.
 const PLAIN: Screen = Screen { palette: Palette::Plain, width: Some(80) };
 
 const ANSI: Screen = Screen { palette: Palette::Ansi, ..PLAIN };
@@ -303,7 +303,7 @@ b: the policy names conect, and no failure was of that kind; misspelt?
 ";
     let text = render(&seen, PLAIN);
     assert!(text.ends_with(expected), "{text}");
-    // What an operator says of a path holds for that path, and shadow mode refuses nothing below either.
+    // An override applies to its own path, and shadow mode refuses nothing below it either.
     seen.page.services[3].state = State::Disabled;
     assert!(!render(&seen, PLAIN).contains("(above it)"));
     seen.page.services[3].state = State::Closed;

@@ -13,7 +13,7 @@ use super::*;
 use crate::cli::screen::Palette;
 use crate::cli::text::width;
 
-/// A terminal that nobody made wider.
+/// A terminal's default width.
 const PLAIN: Screen = Screen { palette: Palette::Plain, width: Some(80) };
 
 fn written(of: &impl serde::Serialize) -> Value {

@@ -20,7 +20,7 @@ fn line(cell: &str, cells: &[String; 9]) -> String {
     format!("<tr>{cells}</tr>\n")
 }
 
-/// Text stays text, whoever chose the names.
+/// Escapes text for HTML.
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

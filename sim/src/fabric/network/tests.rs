@@ -37,7 +37,7 @@ fn call(from: usize, to: usize) -> Route {
 
 const AT_ONCE: Delivery = Delivery::Once { held: Duration::ZERO };
 
-/// Of a thousand datagrams, how many fared so.
+/// Counts how many of a thousand datagrams match.
 fn count(network: &mut Network, route: Route, fared: impl Fn(Delivery) -> bool) -> usize {
     let mut rng = rng();
     (0..1_000).filter(|_| fared(network.passage(route, &mut rng))).count()

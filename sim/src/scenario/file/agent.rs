@@ -1,14 +1,14 @@
-//! The agent's configuration in a scenario: read by the agent's own code, so that a file that works there works here, and one
-//! that does not is answered with the same words.
+//! Reads a scenario's agent configuration with the agent's own code, so that it accepts the same files and gives the
+//! same errors.
 //!
-//! Who an agent is, where it listens and whom it calls first is the simulator's to say (`cluster`). A file may say it all the
-//! same: it is checked, and means nothing here.
+//! The simulator sets each agent's identity, addresses and seeds (`cluster`). If the file sets them, they are validated
+//! and ignored.
 
 use breaker_agent::config::Config;
 use breaker_agent::config::error::Findings;
 use breaker_agent::config::section::Found;
 
-/// The agent's configuration; what is wrong with it is said where it stands.
+/// Reads the agent's configuration, and reports errors at their position in the scenario.
 pub(super) fn agent(found: &Found<'_>, findings: &mut Findings) -> Config {
     Config::load_tree(found.node, "agent").unwrap_or_else(|errors| {
         for fault in errors.faults() {

@@ -1,4 +1,4 @@
-//! What is wrong with a scenario: every fault with its place, the line it stands in and a caret below it.
+//! Scenario errors, each shown with its position, its source line and a caret.
 //!
 //! ```text
 //! outage.yaml:7:15: faults.0.at: expected a duration such as 30s, got 'soon'
@@ -14,14 +14,14 @@ use std::fmt;
 use breaker_agent::config::{ConfigError, ConfigErrors, Position};
 use breaker_client::text::visible;
 
-/// Why a scenario cannot be used: at least one fault.
+/// Why a scenario cannot be used: at least one error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScenarioErrors {
     file: String,
     faults: Vec<LocatedError>,
 }
 
-/// A fault, with the line it stands in.
+/// An error and its source line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct LocatedError {
     error: ConfigError,
@@ -29,7 +29,7 @@ struct LocatedError {
 }
 
 impl ScenarioErrors {
-    /// Faults of a file with this text.
+    /// Attaches the source lines from `text` to the errors.
     pub(super) fn new(errors: &ConfigErrors, text: &str) -> Self {
         let line_of = |place: Position| {
             let index = usize::try_from(place.line).ok()?.checked_sub(1)?;
@@ -42,13 +42,13 @@ impl ScenarioErrors {
         Self { file: errors.file().to_owned(), faults: faults.collect() }
     }
 
-    /// One fault of a file as a whole.
+    /// Creates an error about the file as a whole.
     pub(super) fn whole(file: &str, text: String) -> Self {
         let error = ConfigError { place: Some(Position { line: 1, column: 1 }), text };
         Self { file: file.to_owned(), faults: vec![LocatedError { error, line: None }] }
     }
 
-    /// One fault of what was given beside the file.
+    /// Creates an error about a command-line override.
     pub(super) fn outside(text: String) -> Self {
         let error = ConfigError { place: None, text };
         Self { file: String::new(), faults: vec![LocatedError { error, line: None }] }
@@ -83,7 +83,7 @@ fn pointed(f: &mut fmt::Formatter<'_>, place: Position, line: &str) -> fmt::Resu
     let column = usize::try_from(place.column).unwrap_or(usize::MAX).saturating_sub(1);
     let fits = line.chars().count() <= LINE_SHOWN_MAX;
     let skipped = if fits { 0 } else { column.saturating_sub(LINE_SHOWN_MAX / 2) };
-    // A character for a character, or the caret would stand elsewhere.
+    // Replace characters one for one, to keep the caret aligned.
     let plain = |c: char| match visible(c.encode_utf8(&mut [0; 4])).chars().next() {
         _ if c.is_control() => ' ',
         shown => shown.unwrap_or('?'),
@@ -97,7 +97,7 @@ fn pointed(f: &mut fmt::Formatter<'_>, place: Position, line: &str) -> fmt::Resu
     write!(f, "\n{:margin$} | {:at$}{}", "", "", "^".repeat(carets), at = column - skipped)
 }
 
-/// Most faults shown: more are one mistake made often.
+/// The most errors shown; more are usually one mistake repeated.
 const FAULTS_SHOWN_MAX: usize = 20;
 
 /// Longest piece of a line shown: what fits beside its number in 80 columns.

@@ -1,9 +1,9 @@
-//! What goes wrong: each fault is a map with `at`, mostly `for`, and the one key that says what.
+//! Reads faults. Each is a map with `at`, usually `for`, and one key that names its kind.
 //!
-//! Some kinds have a second key beside (`mode`, `fails`, `service`, `restart_after`); it is unknown to all others.
-//! `for` may be a range, of which the seed draws one length. It is an error where a fault has no length of its own (`crash`, `rolling_restart`), and asked for where one
-//! without end would make no sense (`pause`: whoever never goes on has crashed). Nothing may begin or end after the
-//! scenario: it would not happen, and a fault that does not bite fails the run.
+//! Some kinds take a second key (`mode`, `fails`, `service`, `restart_after`). `for` may be a range, from which the
+//! seed draws a length. It is an error for `crash` and `rolling_restart`, which have no length of their own, and
+//! required for `pause`, since an endless pause is a crash. A fault must begin and end within the scenario, because a
+//! fault with no effect fails the run.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use self::kinds::{KINDS, Kind, Length};
 
 mod kinds;
 
-/// What a fault is read within.
+/// The context needed to read a fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stage<'a> {
     pub(super) places: &'a Endpoints,
@@ -71,7 +71,7 @@ impl<'a> Reader<'a, '_> {
         let kind = self.kind()?;
         let mut known = vec!["at", kind.key];
         known.extend(kind.beside);
-        // Known everywhere, so that where it is wrong the reason can be said.
+        // Accepted for every kind, so that a misuse gets a specific message.
         known.push("for");
         let section = self.line.section(&known, self.findings);
         let times = self.times(&section, kind);

@@ -1,11 +1,11 @@
 //! Groups of hosts and services: the sides of a partition, the two ends of a fault that goes one way.
 //!
-//! A group is a set as in `hosts`, may name services, and `rest` is the group of all hosts in no other. Places named
-//! come first; then those chosen by how many are dealt out of the remaining hosts, a partition's from the beginning and
-//! in the groups' order, a one-way fault's from the end. Shares that add up to all but for rounding are all: the last
-//! group takes what is left.
+//! A group is a set as in `hosts` and may also name services. `rest` means all hosts in no other group. Named endpoints
+//! are assigned first. Counts and shares are then filled from the remaining hosts: from the front and in group order
+//! for a partition, from the back for a one-way fault. If shares add up to all hosts apart from rounding, the last
+//! group takes the remainder.
 //!
-//! **Invariant:** no place is in two groups, no group is empty, and a partition leaves no host out.
+//! **Invariant:** no endpoint is in two groups, no group is empty, and a partition leaves no host out.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ pub(super) fn ends(places: &Endpoints, ends: &[Found<'_>; 2], findings: &mut Fin
     Groups::read(places, ends.to_vec(), findings)?.fill(Dealt::FromTheEnd, findings)?.try_into().ok()
 }
 
-/// From which side hosts are chosen by how many.
+/// The end of the host list from which counts are filled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Dealt {
     FromTheStart,
@@ -99,7 +99,7 @@ impl<'a> Groups<'a> {
         Some(filled)
     }
 
-    /// Deals the hosts chosen by how many; what is left then.
+    /// Fills the groups given as counts, and returns the remaining hosts.
     fn deal(
         &self,
         free: Vec<usize>,

@@ -1,9 +1,8 @@
 //! Sets of hosts: `h3`, `h0..h9`, a zone's name, `2`, `29%`, and lists of them.
 //!
-//! Hosts can be named by their numbers, or chosen by how many: `2` are two hosts, `29%` that share of all, rounded down
-//! (29 % of 12 are 3, so that less than a third stays less than a third). Numbers make a scenario of one size; shares
-//! follow `--hosts`. A fault that chooses takes hosts from the end, so that h0, which gossip is told to call first, goes
-//! on.
+//! Hosts can be named or counted: `2` means two hosts, and `29%` that share of all, rounded down (29 % of 12 is 3, so
+//! that less than a third stays less than a third). Numbers fix a scenario's size; shares follow `--hosts`. Counted
+//! hosts are taken from the end, so that h0, the first gossip seed, keeps running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,7 +14,7 @@ use breaker_agent::config::tree::{Scalar, Value, quoted};
 use super::word::{count_of, percentage_of};
 use crate::plan::{Endpoint, Zone};
 
-/// The places there are.
+/// The hosts, zones and services that a scenario can name.
 #[derive(Debug)]
 pub(super) struct Endpoints {
     hosts: usize,
@@ -26,11 +25,11 @@ pub(super) struct Endpoints {
 /// One word of a set or of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Named {
-    /// These.
+    /// Explicitly named endpoints.
     Endpoints(Vec<Endpoint>),
-    /// So many hosts.
+    /// A number of hosts.
     Some(usize),
-    /// All hosts that nobody else names.
+    /// All hosts in no other group.
     Rest,
 }
 

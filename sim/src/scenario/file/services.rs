@@ -54,7 +54,7 @@ pub(super) fn expanded(text: &str) -> Vec<String> {
     };
     let range = text.split_once("..").and_then(|(first, last)| Some((numbered(first)?, numbered(last)?)));
     match range {
-        // One too many is seen by whoever counts them.
+        // Stop one past the limit, so that the caller notices the excess.
         Some(((stem, width, first), (same, of_last, last))) if stem == same && first <= last => {
             let width = width.max(of_last);
             (first..=last).take(SERVICES_MAX + 1).map(|number| format!("{stem}{number:0width$}")).collect()
@@ -108,7 +108,7 @@ fn warmup(found: &Found<'_>, demand: f64, findings: &mut Findings) -> Option<War
     Some(Warmup { from: from?, work: work? })
 }
 
-/// Who calls, each line expanded; `services` are the names there are.
+/// Reads the callers, expanding ranges of services.
 pub(super) fn callers(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Vec<Callers> {
     let Value::List(nodes) = &found.node.value else {
         if found.node.value != Value::Nothing {
@@ -158,7 +158,7 @@ pub(super) fn service_named(found: &Found<'_>, places: &Endpoints, findings: &mu
     Some(names)
 }
 
-/// What must be written; if it is not, that is said.
+/// Looks up a required key, and reports an error if it is missing.
 pub(super) fn required<'a>(
     found: &Found<'a>,
     section: &Section<'a>,
@@ -172,13 +172,13 @@ pub(super) fn required<'a>(
     below
 }
 
-/// Where nothing is written: a service nearby.
+/// The default: a nearby service.
 const LATENCY: Duration = Duration::from_millis(20);
 
-/// Where nothing is written: more than clients with the usual timeouts wait for.
+/// The default: more than clients with typical timeouts wait for.
 const QUEUE: usize = 1_000;
 
-/// Where nothing is written.
+/// The default call timeout.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Most services: five times the largest scenario built in; each is a host of its own on the simulated network.

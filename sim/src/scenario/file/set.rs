@@ -1,9 +1,8 @@
 //! `--set path=value`: any key of a scenario, or of the agent's configuration in it, by its path.
 //!
-//! `agent.gossip.interval=200ms`, `services.payments.capacity=100/s`, `faults.0.at=10s`. A value is YAML, so that maps
-//! and lists can be given too. It is put into the tree before anything is read from it: what is wrong with it is then
-//! found by the same walk that finds what is wrong with the file, and a key that nobody knows is an error like any other.
-//! Names that users choose (of services, of zones) must exist: a misspelt one would otherwise be one more.
+//! Examples: `agent.gossip.interval=200ms`, `services.payments.capacity=100/s`, `faults.0.at=10s`. A value is YAML, so
+//! it can be a map or a list. It is inserted before the tree is read, so it is validated like the file, unknown keys
+//! included. Names of services and zones must already exist; otherwise a typo would add a new one.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,7 +15,7 @@ use breaker_agent::config::tree::{Key, Node, Value, quoted};
 pub struct Set {
     /// Keys joined by dots.
     pub path: String,
-    /// What stands there, as YAML.
+    /// The new value, as YAML.
     pub value: String,
 }
 
@@ -38,7 +37,7 @@ impl fmt::Display for Set {
 }
 
 impl Set {
-    /// How calls come back in the policy of all services, which stands in one of two places; nothing if others say so.
+    /// Sets the ramp of the default policy, which has two possible paths; `None` if `others` already set it.
     pub(super) fn ramp(tree: &Node, value: &str, others: &[Self]) -> Option<Self> {
         let has_top = below(tree, "agent").and_then(|agent| below(agent, "circuit_breaker")).is_some()
             || others.iter().any(|set| set.path.starts_with("agent.circuit_breaker"));
@@ -61,7 +60,7 @@ fn below<'n>(node: &'n Node, key: &str) -> Option<&'n Node> {
     entries.iter().find(|(known, _)| known.text == key).map(|(_, node)| node)
 }
 
-/// A path, and what of it is still to go.
+/// A path and its unresolved remainder.
 #[derive(Clone, Copy)]
 struct KeyPath<'p> {
     whole: &'p str,
@@ -123,7 +122,7 @@ fn entry<'p>(entries: &[(Key, Node)], rest: &'p str) -> Option<(usize, &'p str)>
     fitting.max().map(|(_, at, below)| (at, below))
 }
 
-/// What is given beside a file stands nowhere in it.
+/// Clears source positions, because an override is not in the file.
 pub(super) fn forget_places(node: &mut Node) {
     node.place = Position::default();
     match &mut node.value {

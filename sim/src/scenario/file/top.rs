@@ -1,8 +1,7 @@
 //! The top of a scenario: its name, length, hosts, links; everything else is below.
 //!
-//! `--hosts` replaces the number of hosts, or spreads over the zones in the proportions of the file (largest remainder,
-//! nobody empty), before anything else is read: whatever names a host or a share of them is then read for the cluster
-//! there will be.
+//! `--hosts` replaces the number of hosts, or distributes it over the zones in the file's proportions (largest
+//! remainder, no zone empty). That happens first, so that host names and shares refer to the final cluster.
 
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use super::word::{count, duration, plain_duration, share, word};
 use super::{Changes, agent, expect, faults};
 use crate::plan::{Callers, Link, Scenario, Zone};
 
-/// Reads a whole tree; faults are said, and what comes out in spite of them means nothing.
+/// Reads a whole tree. The result is meaningless if any error was reported.
 pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) -> Option<Scenario> {
     let whole = Found::top(tree);
     let top = whole.section(KEYS, findings);
@@ -47,7 +46,7 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
     Some(scenario)
 }
 
-/// Callers are read first: what services are like may depend on what is asked of them.
+/// Callers are read first, because a service's size can be relative to its demand.
 fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &mut Findings) -> Endpoints {
     let zones: Vec<_> = scenario.zones.iter().filter_map(|zone| zone.name.as_deref()).collect();
     let names = top.found("services").map(|found| services::names(&found, &zones, findings)).unwrap_or_default();
@@ -83,7 +82,7 @@ fn zones(whole: &Found<'_>, top: &Section<'_>, wanted: Option<usize>, findings: 
             zones.complain(findings, "expected either hosts or zones, got both");
             return None;
         }
-        // Whatever is no map has been complained of.
+        // A value that is not a map has already been reported.
         (None, None) if !matches!(whole.node.value, Value::Map(_) | Value::Nothing) => return None,
         (None, None) => {
             whole.complain(findings, "expected the key hosts or zones");
@@ -120,7 +119,7 @@ fn named_zones(found: &Found<'_>, findings: &mut Findings) -> Option<Vec<Zone>> 
     Some(zones)
 }
 
-/// As many hosts as wanted, in the proportions there are.
+/// Scales the zones to `wanted` hosts, keeping their proportions.
 fn spread(zones: &mut [Zone], wanted: usize) {
     let all: usize = zones.iter().map(|zone| zone.hosts).sum();
     let spare = wanted - zones.len();
@@ -153,7 +152,7 @@ fn latency(found: &Found<'_>, findings: &mut Findings) -> Option<(Duration, Dura
     })
 }
 
-/// Which guards are on, and what is said of those that agents do not have any more.
+/// Returns the enabled guards, and any obsolete ones that the scenario names.
 fn guards(found: &Found<'_>, findings: &mut Findings) -> (Guards, Vec<&'static str>) {
     let mut guards = Guards::ON;
     let known: Vec<&'static str> = Guards::NAMES.iter().copied().chain(GONE).collect();
@@ -190,7 +189,7 @@ const GONE: [&str; 11] = [
 const KEYS: &[&str] =
     &["name", "duration", "hosts", "zones", "link", "agent", "services", "callers", "faults", "expect", "guards"];
 
-/// Where nothing is written: links of one data centre that lose nothing.
+/// The default: lossless links within one data centre.
 const LINK: Link = Link { latency_min: Duration::from_millis(1), latency_max: Duration::from_millis(3), loss: 0.0 };
 
 /// Longest latency: far beyond any timeout of gossip or callers.

@@ -1,7 +1,7 @@
-//! Words of a scenario: durations, rates, percentages, counts.
+//! Reads a scenario's scalar values: durations, rates, percentages and counts.
 //!
-//! Units are never guessed: a bare `30` is no duration, `50` no percentage and `10` no rate. Each kind of word has one
-//! text that says what to write, and each has a largest value, so that no product of two of them overflows.
+//! Units are never guessed: a bare `30` is not a duration, a percentage or a rate. Each kind has one message that says
+//! what to write, and a maximum, so that no product of two values overflows.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use breaker_agent::config::error::Findings;
 use breaker_agent::config::section::Found;
 use breaker_agent::config::tree::{Scalar, ScalarKind, Value, quoted};
 
-/// Reads a word; what is wrong with it is said.
+/// Reads a scalar, and reports an error if it is invalid.
 pub(super) fn word<T>(
     found: &Found<'_>,
     findings: &mut Findings,
@@ -27,7 +27,7 @@ pub(super) fn word<T>(
     value
 }
 
-/// A duration longer than nothing.
+/// Reads a non-zero duration.
 pub(super) fn duration(found: &Found<'_>, findings: &mut Findings) -> Option<Duration> {
     let expected = "a duration such as 30s, up to 24h";
     word(found, findings, expected, |scalar| duration_of(scalar).filter(|duration| !duration.is_zero()))
@@ -38,14 +38,14 @@ pub(super) fn time(found: &Found<'_>, findings: &mut Findings) -> Option<Duratio
     word(found, findings, "a duration such as 30s, up to 24h", duration_of)
 }
 
-/// A duration of a word, nothing included.
+/// Parses a duration, which may be zero.
 pub(super) fn duration_of(scalar: &Scalar) -> Option<Duration> {
     if scalar.kind == ScalarKind::Text { plain_duration(&scalar.text) } else { None }
 }
 
-/// A duration of a text, nothing included.
+/// Parses a duration, which may be zero.
 pub(super) fn plain_duration(text: &str) -> Option<Duration> {
-    // humantime takes a bare nought.
+    // humantime would accept a bare `0`.
     if text.bytes().all(|b| b.is_ascii_digit()) {
         return None;
     }
@@ -99,7 +99,7 @@ pub(super) fn decimal(text: &str) -> Option<f64> {
     if plain { text.parse().ok() } else { None }
 }
 
-/// A word, whatever it is.
+/// Reads any scalar as text.
 pub(super) fn text<'a>(found: &Found<'a>, findings: &mut Findings, expected: &str) -> Option<&'a str> {
     match &found.node.value {
         Value::Scalar(scalar) => Some(&scalar.text),
@@ -110,7 +110,7 @@ pub(super) fn text<'a>(found: &Found<'a>, findings: &mut Findings, expected: &st
     }
 }
 
-/// Says that a word is none of those there are.
+/// Reports that `word` is not one of `known`.
 pub(super) fn unknown(found: &Found<'_>, findings: &mut Findings, kind: &str, word: &str, known: &[&str]) {
     let shown: Vec<_> = known.iter().take(KNOWN_SHOWN_MAX).copied().collect();
     let more = if known.len() > shown.len() { ", …" } else { "" };

@@ -1,5 +1,5 @@
-//! L9: alone, it is the own breaker alone. With gossip off, one host, or one caller of the service there is no cluster to
-//! speak of, and nothing is in an opening.
+//! L9: a host on its own uses only its own breaker. With gossip off, one host or one caller of a service, there are no
+//! openings.
 //!
 //! That each decision is then that of the lone breaker is a law of the agent's core.
 

@@ -1,12 +1,11 @@
-//! L2, L5 and the second half of L8: what is well closes, and hosts that were apart agree again.
+//! L2, L5 and the second half of L8: breakers of healthy services close, and partitioned hosts agree again.
 //!
-//! A breaker may stay as long as it said its Open would last, then as long as its probes may take. The bound is taken
-//! from the later of two moments: when the last thing that could keep it open was over, and the end of the Open it was in
-//! then; a reopening moves that end only if a call had failed for it, also when it had closed in between. In no hurry
-//! are breakers that nobody asks: probes are calls, and the time until enough of them must have come is part of the
-//! bound.
+//! A breaker may stay open for its announced time, plus the time its probes may take. The bound starts at the later of
+//! two moments: the end of the last fault that could keep it open, and the end of its Open at that time. A reopening
+//! moves that end only if a call failed, even if the breaker closed in between. Probes are calls, so the bound includes
+//! the time until enough calls must have arrived.
 //!
-//! L5 has the same bound: hosts in different openings that no majority pulls end theirs by their own probes.
+//! L5 has the same bound: without a majority, hosts in different openings leave them through their own probes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -41,7 +40,7 @@ enum JudgedHosts {
 #[derive(Default)]
 struct OpenDeadlines(BTreeMap<(usize, PathId), OpenDeadline>);
 
-/// When an Open ends at the latest, as it was said when it last had a reason.
+/// The latest end of an Open, as announced at its last justified trip.
 #[derive(Clone, Copy)]
 struct OpenDeadline {
     until: Duration,
@@ -113,7 +112,7 @@ impl OpenDeadlines {
                             end.closed = Some(at);
                         }
                     }
-                    // An operator's business.
+                    // Overrides are not judged.
                     StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => drop(self.0.remove(&who)),
                 }
             }
@@ -128,7 +127,7 @@ impl OpenDeadlines {
         }
     }
 
-    /// A breaker refuses until then. A reopening without a reason is as if it had never closed.
+    /// Records that a breaker refuses until `until`. An unjustified reopening keeps the old deadline.
     fn opens(&mut self, facts: &Facts, at: Duration, host: usize, path: PathId, until: Duration) {
         let who = (host, path);
         let again = self.0.get(&who).filter(|end| end.closed.is_none_or(|closed| closed + APART > at)).copied();
@@ -156,8 +155,8 @@ impl OpenDeadlines {
     }
 }
 
-/// Whether calls failed lately that a breaker may rest on: those of its host, or in an opening those of all whose calls
-/// nobody makes fail.
+/// Returns whether recent failures justify a trip: the host's own or, in an opening, those of any host without injected
+/// failures.
 fn has_failed(facts: &Facts, at: Duration, host: usize, path: PathId) -> bool {
     let window = Window::before(at, HEARING);
     let failed = |of: usize, service: PathId| facts.ledger.last(of, service).failed.is_some_and(|at| window.has(at));
@@ -213,10 +212,10 @@ fn numbers(facts: &Facts, path: PathId) -> BTreeSet<u64> {
     facts.truth.live().filter_map(|host| facts.agents.number(host, path)).collect()
 }
 
-/// A host that was away or alone hears and is heard again after so long.
+/// The time a restarted or isolated host needs to regain contact.
 const HEARING: Duration = Duration::from_secs(4);
 
-/// The first probe waits so long at most, also where few hosts want one.
+/// The longest wait for the first probe, even if few hosts want one.
 const PROBE_WAIT: Duration = Duration::from_secs(3);
 
 /// Twice as many hosts may probe after each of these.
@@ -229,8 +228,8 @@ const SPACED: Duration = Duration::from_secs(3);
 const PROBES: f64 = 3.0;
 const CALLS: f64 = 8.0;
 
-/// A breaker that closed so long ago opens for the first time.
+/// After this long closed, a trip is not a reopening.
 const APART: Duration = Duration::from_secs(10);
 
-/// Hosts that hear each other are in one opening after so long: 3 s of hearing, two intervals of gossip.
+/// The time for connected hosts to agree on one opening: 3 s to regain contact, plus two gossip intervals.
 const AGREED: Duration = Duration::from_secs(5);

@@ -1,13 +1,13 @@
-//! S1, second half: nobody enters an opening against its own good calls.
+//! S1, second half: no host enters an opening while its own calls succeed.
 //!
-//! However many others fail: a host that reaches a service goes on using it. Held against the books: a host whose calls of
-//! the judged span all went well, three of them at least, starts, joins and adopts nothing. A member that moves to another
-//! number has entered before.
+//! A host that reaches a service keeps using it, however many others fail. If the ledger shows at least three calls in
+//! the judged span, all successful, the host must not start, join or adopt an opening. Moving to another number is not
+//! entering.
 //!
-//! Where the host's own count may differ from the books nothing is promised. The oldest quarter of a span is counted by a
-//! part, so good calls must be in the other three, and failed ones further back than the span and a quarter
-//! (`core/calls/spans.rs`); testimony is emptied when an opening is left and with a life; what a breaker in the middle of a
-//! path has counted depends on its children; and what a host sees that calls itself sick counts nowhere, not even there.
+//! The check is skipped where the host's count may differ from the ledger. The oldest quarter of a span counts only
+//! partly, so successes must lie in the other three, and failures more than 1.25 spans back (`core/calls/spans.rs`).
+//! Testimony is cleared on leaving an opening and on restart. A breaker in the middle of a path depends on its
+//! children. And the calls of a host that considers itself sick count nowhere.
 
 use std::time::Duration;
 
@@ -67,5 +67,5 @@ const COUNTED_WHOLE: f64 = 0.75;
 /// A call this many spans ago is in none of its buckets.
 const FORGOTTEN: f64 = 1.25;
 
-/// A report has reached the agent after so long.
+/// The time a report takes to reach the agent.
 const REPORT_DELAY: Duration = Duration::from_millis(10);

@@ -1,8 +1,8 @@
-//! S4 and S13, from what the network and the agents counted over a life: it accepts no more datagrams than genuine ones
-//! reached it, and its alerts and writes keep to their budgets at all times, which for alerts at rest is none.
+//! S4 and S13, checked per incarnation from the counters. An agent accepts no more datagrams than the genuine ones that
+//! reached it. Its alerts and writes always stay within budget, and it sends no alerts when idle.
 //!
-//! The engine delivers recorded datagrams once more after each restart. An agent that took one in would have accepted
-//! more than the distinct ones that were meant for that life.
+//! The engine replays recorded datagrams after each restart. An agent that accepted one would exceed its number of
+//! distinct genuine datagrams.
 
 use std::time::Duration;
 
@@ -60,15 +60,14 @@ impl Invariant for Budgets {
 /// More than a budget allows.
 struct Excess {
     over: f64,
-    /// When, since the life began.
+    /// The time since the agent started.
     by: Duration,
 }
 
-/// The first time at which some stretch of a life up to then had more than `rate` a second, with a second's worth saved
-/// up before it.
+/// Returns the first time that any interval exceeded `rate` per second, allowing a burst of one second's worth.
 fn excess(spent: &[Spent], rate: f64, of: impl Fn(&Spent) -> u64) -> Option<Excess> {
     let mut last = Spent::default();
-    // What the worst stretch that ends here had above the rate: the one before goes on in it, or it begins anew.
+    // The excess of the worst interval ending here, which either extends the previous one or starts afresh.
     let mut above: f64 = 0.0;
     spent.iter().find_map(|now| {
         let (more, time) = (of(now).saturating_sub(of(&last)), now.by.saturating_sub(last.by));

@@ -1,9 +1,8 @@
-//! S8 and S12: numbers only rise, and only calls make them rise.
+//! S8 and S12: opening numbers only rise, and only because of calls.
 //!
-//! A host's entries rise within a life, so that no number is entered twice; and whoever starts a number starts one above
-//! all it has heard of, which is how the highest number heard, invisible from outside, shows that it did not fall. And
-//! when nobody has called for longer than the longest span remembers, nobody starts a number: an opening that goes on by
-//! hearing itself would.
+//! Within an incarnation a host enters rising numbers, so none twice. A host starts an opening above all numbers it has
+//! heard, which shows from outside that its highest known number did not fall. And no opening starts after more than
+//! the longest span without calls, as one that fed on its own gossip would.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +21,7 @@ pub(super) struct Rising {
     known: BTreeMap<(usize, PathId), KnownNumbers>,
 }
 
-/// What a host knows of the numbers of a path, in this life.
+/// The opening numbers that this incarnation knows for a path.
 #[derive(Clone, Copy, Default)]
 struct KnownNumbers {
     entered: u64,

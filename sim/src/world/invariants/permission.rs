@@ -1,7 +1,7 @@
 //! S5: Open permits nothing, HalfOpen only claimed probes.
 //!
-//! Told from the callers' side: a grant counts if the breaker stands where it stood when the call was asked for, so the
-//! agent cannot have decided in any other state, whatever time the answer took.
+//! Checked from the callers' side. A grant counts only if the breaker's state has not changed since the acquire, so the
+//! agent must have decided in that state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::{Invariant, breaker_label};
 /// S5.
 #[derive(Default)]
 pub(super) struct OnlyClaimedProbes {
-    /// Calls let through in HalfOpen, in this life of the host.
+    /// Calls admitted in HalfOpen during this incarnation.
     granted: BTreeMap<(usize, PathId), u64>,
 }
 

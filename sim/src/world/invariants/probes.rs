@@ -1,9 +1,9 @@
-//! S6 and L3: probes are few, and come.
+//! S6 and L3: probes stay within budget, and are sent in time.
 //!
-//! The budget is what the agents' pace comes to, for each service in a group of hosts that hear each other, and more after a
-//! first success; over any 60 s no more than a quarter above it, which leaves room for claims that crossed on their way, or as
-//! many as the scenario expects. And where hosts are HalfOpen and calls arrive, a probe goes within a tenth of a second for each
-//! doubling of the ranks after the pace.
+//! The budget follows from the agents' pace, per service and group of connected hosts, and is higher after a first
+//! success. Any 60 s may exceed it by a quarter, for claims that cross in transit, unless the scenario sets its own
+//! bound. While hosts are HalfOpen and calls arrive, a probe must follow the pace within 100 ms per doubling of the
+//! ranks.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -151,8 +151,8 @@ const RANK: Duration = Duration::from_millis(100);
 /// For hosts that enter HalfOpen one after another.
 const SLACK: Duration = Duration::from_secs(1);
 
-/// So many calls must have been expected: by chance none comes once in 20,000 times.
+/// The expected calls needed for a verdict: by chance none arrives once in 20,000 times.
 const CALLS: f64 = 10.0;
 
-/// After trouble of the network hosts may believe for so long that others are there to probe.
+/// After a network fault, hosts may rely for this long on others to probe.
 const SETTLING: Duration = Duration::from_secs(10);

@@ -1,10 +1,9 @@
 //! L1: a service that is dead for all its callers is refused by 99 % of them after few failed calls.
 //!
-//! Few are three times the minimum throughput, or a quarter of a second of the demand if that is more, and the calls that
-//! were on their way when it died or when the last of the 99 % refused. A failing call is tried again at once, so the
-//! calls a second are the demand times its attempts. Judged is an outage that nothing else clouds: no other fault in the
-//! minute before or during it, every host running, and the hosts acquainted. Where a scenario says itself how many calls
-//! an outage may cost, that counts instead.
+//! "Few" is three times the minimum throughput or a quarter second of demand, whichever is more, plus the calls in
+//! flight when the service died or when 99 % refused. Failed calls are retried at once, so the call rate is demand
+//! times attempts. Only an isolated outage is judged: no other fault during it or in the minute before, and all hosts
+//! running and known to each other. A scenario's own bound on failed calls replaces this one.
 
 use std::time::Duration;
 
@@ -30,15 +29,14 @@ struct TotalOutage {
     end: OutageProgress,
 }
 
-/// How far it has come.
 enum OutageProgress {
     /// Too few refuse.
     Awaited,
-    /// So many calls were on their way when 99 % refused.
+    /// 99 % refuse; `in_flight` calls were pending then.
     Refused { at: Duration, in_flight: usize },
-    /// It was over before, when so many calls were on their way: where a service hangs they fail after its end.
+    /// The outage ended first. If the service hung, the `in_flight` calls fail afterwards.
     Over { at: Duration, in_flight: usize },
-    /// Something else happened.
+    /// Another fault interfered.
     Clouded,
 }
 
@@ -121,7 +119,7 @@ impl TotalOutage {
     }
 }
 
-/// Whether an outage that begins now is nothing but that.
+/// Returns whether an outage that begins now is isolated.
 fn is_clear(facts: &Facts, at: Duration, service: PathId) -> bool {
     let gossips = match facts.roster.mode {
         Mode::Gossip | Mode::Steps => true,
@@ -148,5 +146,5 @@ const DETECTION: f64 = 0.25;
 /// What the longest span remembers of an earlier fault.
 const REMEMBERED: Duration = Duration::from_secs(70);
 
-/// Hosts know each other, and how often each calls, after so long: what they say of themselves is told every few seconds.
+/// The time until hosts know each other and their call rates, which they publish every few seconds.
 const ACQUAINTED: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! S5, S7 and L4 on the ramp: no more than its share goes, shares rise step by step, and no stage lasts.
+//! S5, S7 and L4 on the ramp: only the share is admitted, shares rise step by step, and every stage ends.
 //!
 //! The share of a ramp is known from its first change on.
 
@@ -21,11 +21,11 @@ use super::{Invariant, breaker_label, permission};
 #[derive(Default)]
 pub(super) struct WithinShare(BTreeMap<(usize, PathId), ShareAccount>);
 
-/// What a share has come to since its ramp began.
+/// The calls that a ramp's share has allowed so far.
 #[derive(Clone, Copy, Default)]
 struct ShareAccount {
     share: u64,
-    /// Questions counted so far.
+    /// Acquires counted so far.
     asks: u64,
     /// What may still go, in parts per million of a call.
     left: i64,
@@ -97,7 +97,7 @@ impl Invariant for StepByStep {
             return None;
         }
         let (breaker_label, lasted) = (breaker_label(facts, *host, *path), at.saturating_sub(since));
-        // Whoever was stopped does late what was due meanwhile, and the next thing in time.
+        // A resumed host takes the overdue step late and the next one on time.
         let is_on_time = at.saturating_sub(facts.truth.host(*host).since) > DWELL * 2;
         let is_wrong = *share > above(facts.roster.steps(*path), old) || is_on_time && lasted < DWELL * 9 / 10;
         is_wrong.then(|| format!("{breaker_label} rose from {old} to {share} after {} ms", lasted.as_millis()))
@@ -133,7 +133,7 @@ impl Invariant for GoesOn {
     }
 }
 
-/// A step above a share, a given one or another; a little more for what was rounded.
+/// Returns the highest share allowed after `share`, with a margin for rounding.
 fn above(given: Option<&[Rate]>, share: Rate) -> Rate {
     match given {
         Some(given) => given.iter().find(|step| **step > share).copied().unwrap_or(Rate::ALL),
@@ -147,5 +147,5 @@ fn above(given: Option<&[Rate]>, share: Rate) -> Rate {
 /// One call, in parts per million.
 const CALL: i64 = 1_000_000;
 
-/// A stage is looked at every tenth of a second, and places once a bin.
+/// Slack for polling: stages are checked every 100 ms, and agent states once per bin.
 const LOOKING: Duration = Duration::from_secs(1);

@@ -1,8 +1,8 @@
-//! L6 and L7: a host that comes back, restarted or after a stop, takes the place most of the others are in.
+//! L6 and L7: a restarted or resumed host joins the majority's opening.
 //!
-//! Expected is the opening that more than half of the live callers are in, for as long as it stays the same one; if they
-//! leave it first there is nothing to adopt. A restarted host knows no service until it is asked for it, has the right
-//! to its own good calls, and refuses on the word of others only so many services.
+//! It must join the opening that more than half of the live callers are in, unless they leave it first. There are
+//! exceptions: a restarted host knows a service only once it is called, may trust its own successes, and refuses only a
+//! limited number of services on hearsay.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,12 +30,12 @@ enum Absence {
     Stop,
 }
 
-/// A host that is to take a place.
+/// A host that is expected to join.
 #[derive(Clone, Copy)]
 struct Awaited {
     /// When it came back.
     back: Duration,
-    /// Since when there is that place to take, and it knows the service.
+    /// Since when that opening has existed and the host has known the service.
     since: Duration,
     /// The opening most are in.
     number: Option<u64>,
@@ -109,7 +109,7 @@ impl Invariant for Returning {
     }
 }
 
-/// Whether a host is still to take a place; brings up to date which.
+/// Updates which opening the host must join, and returns whether it is still expected to.
 fn is_awaited(facts: &Facts, at: Duration, from: Absence, host: usize, path: PathId, awaited: &mut Awaited) -> bool {
     let window = Window::before(at, SETTLING);
     let breaker = facts.agents.of(host, path);
@@ -149,14 +149,14 @@ fn most(facts: &Facts, path: PathId) -> Option<u64> {
     counts.into_iter().find(|(_, count)| count * 2 > callers.len()).map(|(number, _)| number)
 }
 
-/// Others count as heard, and a stopped host as hearing, after so long.
+/// The time until peers count as heard, and a resumed host as hearing.
 const HEARING: Duration = Duration::from_secs(3);
 
-/// Places are looked at once a bin, and an adoption waits for the next judgement.
+/// States are checked once per bin, and an adoption waits for the next judgement.
 const SLACK: Duration = Duration::from_secs(1);
 
 /// A shorter stop leaves a host where it was.
 const STOP_MIN: Duration = Duration::from_secs(5);
 
-/// After trouble of the network nothing is promised for so long; and who has come back so long ago is back.
+/// Nothing is promised for this long after a network fault. A host also counts as returning only for this long.
 const SETTLING: Duration = Duration::from_secs(10);

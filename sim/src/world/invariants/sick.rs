@@ -1,8 +1,8 @@
-//! L8, first half: a sick host is told within 10 s.
+//! L8, first half: a sick host detects it within 10 s.
 //!
-//! Expected of a host that fails nearly all its calls of at least three services it calls often enough to fail in every
-//! span, while so few others are sick that their peers' word stands, and nothing else is wrong. The second half, that it
-//! is Closed again after its cure, is `closing`'s.
+//! This applies to a host that fails nearly all calls to at least three services, and calls each often enough to fail
+//! in every span. Few other hosts may be sick, and nothing else may be wrong. `closing` checks the second half: that
+//! its breakers close after it recovers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -76,7 +76,7 @@ fn is_plain(facts: &Facts, at: Duration) -> bool {
         && at >= ACQUAINTED
 }
 
-/// Whether a host that is sick now can be expected to be told: not told already, and calling enough.
+/// Returns whether a sick host can be expected to detect it: it has not yet, and it calls enough.
 fn is_told(facts: &Facts, host: usize) -> bool {
     let often =
         |path: &crate::world::roster::PathId| facts.roster.rate(host, *path) >= RATE_MIN && facts.roster.is_top(*path);
@@ -85,23 +85,23 @@ fn is_told(facts: &Facts, host: usize) -> bool {
     facts.truth.is_live(host) && !knows && calls >= SERVICES_MIN
 }
 
-/// Ten seconds, and half of one for the looking.
+/// Ten seconds, plus half a second for polling.
 const WITHIN: Duration = Duration::from_millis(10_500);
 
 /// A host that fails less is not plainly sick.
 const FAILS_MIN: f64 = 0.9;
 
-/// One in so many hosts at most.
+/// At most one host in this many is sick.
 const FEW: usize = 10;
 
-/// So many services must fail it.
+/// Calls to at least this many services must fail.
 const SERVICES_MIN: usize = 3;
 
-/// With so many calls a second a span of four seconds holds failures without doubt, and the own breaker its minimum.
+/// At this rate a four-second span surely holds failures, and the host's breaker reaches its minimum throughput.
 const RATE_MIN: f64 = 5.0;
 
 /// What the longest span remembers of another fault.
 const REMEMBERED: Duration = Duration::from_secs(70);
 
-/// Hosts know each other after so long.
+/// The time until hosts know each other.
 const ACQUAINTED: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Each invariant catches a made-up violation, and lets its honest neighbour be.
+//! Each invariant catches a made-up violation and accepts the nearest valid case.
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice};
 use breaker_agent::core::breaker::state::StateKind;
@@ -30,7 +30,7 @@ fn breaks(stand: &Stand, invariant: &str) -> bool {
     stand.broken().iter().any(|name| name == invariant)
 }
 
-/// So many hosts in the first opening of `a`, with reason.
+/// Puts `hosts` hosts in a justified first opening of `a`.
 fn opened(hosts: usize, faults: Vec<Fault>) -> Stand {
     let stand = stand(hosts, faults);
     stand.until(10_000).strains("a");

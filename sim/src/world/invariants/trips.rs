@@ -1,10 +1,10 @@
-//! S1 and S2: who trips has reason to.
+//! S1 and S2: every trip is justified.
 //!
-//! S1 holds an opening against the books: as many hosts as are needed had calls fail, or stood Open by themselves, in the
-//! judged span, the three seconds before, which is as long as a digest may have been on its way, and three quarters of
-//! the span, for so long a span is heard as it was told (`core/calls/spans.rs`). S2 says the same from
-//! the other side: while too few hosts are sick or lie for a quorum and the service is well, nobody else trips at all. It
-//! looks back for as long as the longest span remembers, so that no earlier trouble explains a trip.
+//! S1 checks an opening against the ledger: enough hosts had failures or were Open on their own. The window is the
+//! judged span, plus three seconds for a failure digest in transit, plus the three quarters of a span for which
+//! reported counts stay in use (`core/calls/spans.rs`). S2 is the converse: while the service is healthy and sick or
+//! lying hosts are short of a quorum, no other host trips. It looks back over the longest span, to rule out earlier
+//! faults.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Invariant for Warranted {
     }
 }
 
-/// Whether a host can have looked failing in the window. One that began its life in it may have stood Open before.
+/// Returns whether a host may have looked failing in the window. One that restarted in it may have been Open before.
 fn may_fail(facts: &Facts, host: usize, path: PathId, window: Window) -> bool {
     let failed = |service: &PathId| facts.ledger.last(host, *service).failed.is_some_and(|at| window.has(at));
     facts.roster.covers(path).iter().any(failed)
@@ -98,7 +98,7 @@ impl Invariant for OthersStayClosed {
 pub(super) const WARRANTED: &str =
     "no start or join unless that many callers had calls fail or stood Open, none against own good calls";
 
-/// For what part of its length a span is heard as it was told.
+/// The part of a span's length for which its reported counts stay in use.
 const HEARD_LATE: f64 = 0.75;
 
 /// How old testimony may be and still count.

@@ -18,7 +18,7 @@ pub(super) struct Agreement {
     within: Option<Duration>,
 }
 
-/// Where a host stands as to a path.
+/// A host's state for one path.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Stand {
     Closed,
@@ -51,11 +51,11 @@ fn agree(facts: &Facts, path: PathId) -> bool {
     stands.collect::<BTreeSet<_>>().len() <= 1
 }
 
-/// Since when nothing happens any more.
+/// Tracks since when the run has been quiet.
 #[derive(Default)]
 pub(super) struct Rest {
     since: Option<Duration>,
-    /// When it was first looked whether services have recovered, and when they had.
+    /// When recovery was first checked, and when it was complete.
     looked: Option<Duration>,
     recovered: Option<Duration>,
 }
@@ -68,11 +68,11 @@ impl Rest {
             return;
         }
         let since = *self.since.get_or_insert(at);
-        // Looked up only when it decides: it goes through all the books.
+        // Checked only when needed, because it scans the whole ledger.
         if self.recovered.is_none() && at.saturating_sub(since) >= REST {
             let recovery = Recovery::of(facts);
             let has_recovered = !recovery.is_awaited() || recovery.recovered().is_some();
-            // Whoever has by the first look had time to relapse.
+            // A service that has recovered by the first check has already had time to relapse.
             self.recovered = has_recovered.then_some(if self.looked.is_none() { since } else { at });
             self.looked = Some(at);
         }
@@ -95,5 +95,5 @@ fn is_done(facts: &Facts) -> bool {
         })
 }
 
-/// For so long nobody must have refused, and services been back: longer than the first interval of a backoff.
+/// How long all must be recovered with no refusals: longer than the first backoff interval.
 const REST: Duration = Duration::from_secs(30);

@@ -1,7 +1,8 @@
 //! How fast news travels: from the first trip of the run until 99 % of the other live hosts have heard of it.
 //!
-//! A trip is the start of an opening, or of a lone breaker's Open; heard of it has who took in the digest of the very
-//! host that says so. One trip only: later ones are often judged by hosts that had heard already, and tell less.
+//! A trip is the start of an opening or of a lone breaker's Open. A host has heard of it once it has the tripping
+//! host's own failure digest. Only the first trip is measured, since later ones often come from hosts that had already
+//! heard.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Opens that nothing justified: the service was well, the host could reach it, and nobody made its calls fail, all three
-//! for the three seconds before; and it refused for longer than a second.
+//! Counts false opens: refusals of more than a second although, for the three seconds before, the service was healthy
+//! and reachable and no failures were injected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -73,8 +73,8 @@ fn is_innocent(facts: &Facts, at: Duration, host: usize, path: PathId, breaker: 
         && !truth.is_made_to_fail(&facts.roster, host, path, window)
 }
 
-/// For so long all must have been well.
+/// How long everything must have been healthy.
 const BEFORE: Duration = Duration::from_secs(3);
 
-/// Who refuses for no longer than this has done little harm.
+/// A refusal no longer than this does little harm.
 const REFUSED_MIN: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The first outage: when somebody noticed, when nearly everybody refused, and how many calls it cost.
+//! Measures the first outage: when one host noticed, when nearly all refused, and how many calls failed.
 //!
 //! Services that go down in the same moment are one outage; it is over for the callers when the last of them is refused.
 //! A caller refuses a service when its agent refuses it at any level of the path.
@@ -72,7 +72,7 @@ impl Outage {
         self.down.iter().filter_map(|down| Some(down.first_trip?.saturating_sub(down.begun?))).min()
     }
 
-    /// Until the last of the services was refused by nearly everybody.
+    /// Returns the time until nearly all hosts refused the last of the services.
     pub(super) fn all_protected(&self) -> Option<Duration> {
         let each = self.down.iter().map(|down| Some(down.protected?.saturating_sub(down.begun?)));
         each.collect::<Option<Vec<_>>>()?.into_iter().max()
@@ -103,7 +103,7 @@ impl DownService {
         }
     }
 
-    /// Calls that failed since it went down and were made before nearly everybody refused, or before it came back.
+    /// Counts the failed calls made before nearly all hosts refused or the service came back.
     fn doomed(&self, facts: &Facts, now: Duration) -> Option<usize> {
         let from = self.begun?;
         let ended = facts.truth.faults().nth(self.fault).and_then(|(.., ended)| ended).unwrap_or(now);

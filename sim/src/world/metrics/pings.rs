@@ -1,7 +1,7 @@
 //! How often services are pinged, in each group of hosts that hear each other, and for how long one goes without.
 //!
-//! A group that a partition makes counts from then on, with what was pinged before by whomever. The first interval is left
-//! out, in which agents find each other.
+//! A group formed by a partition counts from then on, and inherits earlier pings by any host. The first interval, in
+//! which agents find each other, is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::super::truth::Window;
 /// Hosts that hear each other.
 type Group = Vec<Option<usize>>;
 
-/// See the file's head.
+/// Counts pings and the gaps between them.
 pub(super) struct Pings {
     /// How often each service is to be pinged.
     intervals: BTreeMap<PathId, Duration>,
@@ -22,7 +22,7 @@ pub(super) struct Pings {
     groups: BTreeSet<Group>,
     looked: Option<Duration>,
     count: f64,
-    /// As many intervals have passed, of all services and groups.
+    /// The intervals elapsed, summed over services and groups.
     passed: f64,
     /// The longest time without a ping, in intervals.
     gap: f64,

@@ -1,9 +1,9 @@
-//! How services came back, told from the books: what they were offered, how long calls waited, how soon the demand was
-//! served again, and what somebody who knows everything would have made of the same demand.
+//! Recovery metrics from the ledger: offered load, queueing delay, the time until demand is served again, and how the
+//! oracle would have served the same demand.
 //!
-//! It is about the services that faults of the scenario name, or all where it names none. Demand is what applications
-//! want, without what the scenario's own errors took; it is served when any attempt succeeds in time. Peaks are told in
-//! sliding seconds of ten bins: in single bins chance alone shows 1.3 to 1.9 times the capacity.
+//! They cover the services that faults name, or all if none is named. Demand excludes injected errors, and is served
+//! when any attempt succeeds in time. Peaks use sliding seconds of ten bins, because in a single bin chance alone shows
+//! 1.3 to 1.9 times the capacity.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -47,7 +47,7 @@ impl<'a> Recovery<'a> {
                 continue;
             };
             services.extend(facts.roster.find(service));
-            // Errors beside another fault are what the service is like, and excused.
+            // Alongside another fault, injected errors are the service's baseline and are excused.
             if matches!(fault.what, FaultKind::ServiceErrors { .. }) {
                 without_errors = without_errors.max(ended);
             } else {
@@ -80,12 +80,12 @@ impl<'a> Recovery<'a> {
         self.first_full(&self.wants()).map(bins_long)
     }
 
-    /// The same for somebody who knows everything.
+    /// The same for the oracle.
     pub(super) fn oracle_recovered(&self) -> Option<Duration> {
         self.first_full(&self.ideal_wants()).map(bins_long)
     }
 
-    /// Seconds of demand that were lost, beyond what anybody would have lost.
+    /// Returns the seconds of demand lost beyond what the oracle loses.
     pub(super) fn lost_demand_seconds(&self) -> Option<f64> {
         let (own, oracle) = (self.wants(), self.ideal_wants());
         self.back?;
@@ -111,14 +111,14 @@ impl<'a> Recovery<'a> {
         Some(relapses)
     }
 
-    /// The largest part of what could be served that was asked for in a second.
+    /// Returns the peak ratio of offered load to capacity over one second.
     pub(super) fn overshoot(&self) -> Option<f64> {
         let seconds = self.services.iter().flat_map(|service| self.loads(*service));
         let largest = seconds.reduce(f64::max);
         largest.filter(|_| self.has_outage)
     }
 
-    /// For how long more was asked for than could be served.
+    /// Returns how long the offered load exceeded the capacity.
     pub(super) fn overload_seconds(&self) -> Option<f64> {
         let over = |service: &PathId| self.loads(*service).filter(|load| *load > 1.0).count();
         let longest = self.services.iter().map(over).max().map(seconds_long);
@@ -139,7 +139,7 @@ impl<'a> Recovery<'a> {
         self.services.iter().map(collapsed).max().map(seconds_long).unwrap_or_default()
     }
 
-    /// The part of the possible that was served while a service had less than its capacity.
+    /// Returns goodput as a share of the possible, while capacity was reduced.
     pub(super) fn brownout_goodput(&self) -> Option<f64> {
         let (mut good, mut possible) = (0.0, 0.0);
         for (fault, begun, ended) in self.facts.truth.faults() {
@@ -160,7 +160,7 @@ impl<'a> Recovery<'a> {
         self.facts.ledger.bins(service).get(self.judged..).unwrap_or_default()
     }
 
-    /// What was asked for of what could be served, in each sliding second.
+    /// Returns the ratio of offered load to capacity in each sliding second.
     fn loads(&self, service: PathId) -> impl Iterator<Item = f64> + use<'a> {
         self.judged(service).windows(SECOND).filter_map(|second| {
             let offered: f64 = second.iter().map(|bin| f64::from(bin.offered)).sum();
@@ -248,13 +248,13 @@ const FULL: usize = 50;
 /// Nearly all: what a service at 83 % of its capacity serves in five seconds but for one time in a thousand.
 const FULL_SHARE: f64 = 0.985;
 
-/// A relapse is a second in which so little of the demand is served …
+/// A relapse is a second in which the served share of the demand falls to this.
 const LOST_SHARE: f64 = 0.5;
 
-/// … of so many demands that chance does not explain it.
+/// A relapse needs this many demands, so that chance does not explain it.
 const DEMAND_MIN: f64 = 10.0;
 
-/// Calls wait so much of their callers' patience that their answers come too late.
+/// The share of the callers' timeout spent queueing at which responses come too late.
 const COLLAPSE: f64 = 0.8;
 
 /// The end of a run that is not looked at is never longer than this.

@@ -1,4 +1,4 @@
-//! Each metric on books written by hand.
+//! Each metric, on a hand-written ledger.
 
 use breaker_agent::core::breaker::notice::HostNotice;
 use breaker_agent::core::breaker::state::StateKind;

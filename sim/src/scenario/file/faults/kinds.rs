@@ -25,9 +25,9 @@ pub(super) struct Kind {
 pub(super) enum Length {
     /// Without it, the fault stays.
     Free,
-    /// It needs one: why.
+    /// It is required, for this reason.
     Needed(&'static str),
-    /// It has none: what to write instead.
+    /// It is not allowed; the text says what to write instead.
     None(&'static str),
 }
 

@@ -9,7 +9,7 @@ fn share(percent: u32) -> Notice {
     Notice::Share { share: Rate::percent(percent), why: StepCause::Borne }
 }
 
-/// So many hosts ramp since 5 s, and have this share.
+/// Returns `hosts` hosts that have been ramping since 5 s, at this share.
 fn ramping(hosts: usize, percent: u32) -> Stand {
     let stand = stand(hosts, vec![]);
     stand.until(5_000);
