@@ -35,9 +35,9 @@ fn words(notice: &ClusterNotice) -> (&'static str, u64, String) {
                 WayIn::Joined => "joined",
                 WayIn::Adopted => "adopted",
             };
-            let breaker_label = if *on_hearsay { "on hearsay" } else { "with own evidence" };
+            let whose = if *on_hearsay { "on hearsay" } else { "with own evidence" };
             let from = from.map(|from| format!(" from {from}")).unwrap_or_default();
-            ("entered", *number, format!("{how}{from} {breaker_label}: {}", judgement(judged)))
+            ("entered", *number, format!("{how}{from} {whose}: {}", judgement(judged)))
         }
         ClusterNotice::HalfOpen { number } => ("half_open", *number, String::from("-")),
         ClusterNotice::Probe { number, probe } => ("probe", *number, probe.to_string()),

@@ -32,9 +32,9 @@ impl Invariant for OwnBreakerOnly {
             Mode::Gossip | Mode::Steps => false,
         };
         (is_off || callers <= 1).then(|| {
-            let breaker_label = breaker_label(facts, *host, *path);
+            let label = breaker_label(facts, *host, *path);
             let why = if is_off { "gossip is off".to_owned() } else { format!("{callers} hosts call it") };
-            format!("{breaker_label} had an opening although {why}: {notice:?}")
+            format!("{label} had an opening although {why}: {notice:?}")
         })
     }
 }

@@ -89,10 +89,10 @@ impl Invariant for Closing {
             self.judges(facts, *host) && self.ends.bound(facts, *host, *path).is_some_and(|bound| at > bound)
         });
         late.map(|(host, path)| {
-            let (breaker, breaker_label) = (facts.agents.of(*host, *path), breaker_label(facts, *host, *path));
+            let (breaker, label) = (facts.agents.of(*host, *path), breaker_label(facts, *host, *path));
             let since = breaker.since.as_secs_f64();
             format!(
-                "{breaker_label} is {} since {since:.3} s, although all has been well for long enough",
+                "{label} is {} since {since:.3} s, although all has been well for long enough",
                 breaker.state.as_str()
             )
         })

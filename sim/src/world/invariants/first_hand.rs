@@ -43,11 +43,9 @@ impl Invariant for NotAgainstOwnCalls {
         let good = good_calls(facts, *host, *path, Window::before(at, judged.span.mul_f64(COUNTED_WHOLE)));
         let failed = facts.ledger.last(*host, *path).failed.is_some_and(|failed| failed + remembered >= at);
         (good >= GOOD_MIN && !failed).then(|| {
-            let breaker_label = breaker_label(facts, *host, *path);
+            let label = breaker_label(facts, *host, *path);
             let span = judged.span.as_millis();
-            format!(
-                "{breaker_label} entered opening {number}, but its own {good} calls of the last {span} ms all went well"
-            )
+            format!("{label} entered opening {number}, but its own {good} calls of the last {span} ms all went well")
         })
     }
 }

@@ -48,12 +48,12 @@ impl Invariant for Rising {
                 let known = self.known.entry((*host, *path)).or_default();
                 let before = *known;
                 known.entered = known.entered.max(*number);
-                let breaker_label = breaker_label(facts, *host, *path);
+                let label = breaker_label(facts, *host, *path);
                 if *number <= before.entered {
-                    return Some(format!("{breaker_label} entered opening {number} after {}", before.entered));
+                    return Some(format!("{label} entered opening {number} after {}", before.entered));
                 }
                 let is_stale = *how == WayIn::Started && *number <= before.heard;
-                is_stale.then(|| format!("{breaker_label} started opening {number} and had heard of {}", before.heard))
+                is_stale.then(|| format!("{label} started opening {number} and had heard of {}", before.heard))
             }
             WorldEvent::Heard { host, testimony } => {
                 let stay = testimony.digest.stay?;
@@ -100,8 +100,8 @@ impl Invariant for NoEcho {
         let last = facts.roster.covers(*path).iter().filter_map(asked).max().unwrap_or_default();
         let quiet = at.saturating_sub(last);
         (rises && quiet > REMEMBERED).then(|| {
-            let (breaker_label, quiet) = (breaker_label(facts, *host, *path), quiet.as_secs_f64());
-            format!("{breaker_label} entered opening {number} when nobody had called for {quiet:.1} s")
+            let (label, quiet) = (breaker_label(facts, *host, *path), quiet.as_secs_f64());
+            format!("{label} entered opening {number} when nobody had called for {quiet:.1} s")
         })
     }
 }

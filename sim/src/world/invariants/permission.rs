@@ -52,9 +52,8 @@ impl Invariant for OnlyClaimedProbes {
                 let granted = self.granted.entry((host, path)).or_default();
                 *granted += 1;
                 let (granted, claimed) = (*granted, breaker.claimed);
-                let breaker_label = breaker_label(facts, host, path);
-                (granted > claimed)
-                    .then(|| format!("{breaker_label} let {granted} calls through and claimed {claimed} probes"))
+                let label = breaker_label(facts, host, path);
+                (granted > claimed).then(|| format!("{label} let {granted} calls through and claimed {claimed} probes"))
             }
             StateKind::HalfOpen | StateKind::Ramping | StateKind::Closed => None,
             StateKind::Disabled | StateKind::MetricsOnly => None,

@@ -67,9 +67,8 @@ impl Invariant for WithinShare {
                 account.settle(asks(*host, *path));
                 account.left -= CALL;
                 let share = Rate::from_ppm(u32::try_from(account.share).unwrap_or(0)).unwrap_or_default();
-                let breaker_label = breaker_label(facts, *host, *path);
-                return (account.left < -CALL)
-                    .then(|| format!("{breaker_label} lets more than its share of {share} go"));
+                let label = breaker_label(facts, *host, *path);
+                return (account.left < -CALL).then(|| format!("{label} lets more than its share of {share} go"));
             }
             WorldEvent::HostChange { host, lives: HostChange::Started } => self.0.retain(|(of, _), _| of != host),
             _ => {}
@@ -96,11 +95,11 @@ impl Invariant for StepByStep {
         if *share <= old {
             return None;
         }
-        let (breaker_label, lasted) = (breaker_label(facts, *host, *path), at.saturating_sub(since));
+        let (label, lasted) = (breaker_label(facts, *host, *path), at.saturating_sub(since));
         // A resumed host takes the overdue step late and the next one on time.
         let is_on_time = at.saturating_sub(facts.truth.host(*host).since) > DWELL * 2;
         let is_wrong = *share > above(facts.roster.steps(*path), old) || is_on_time && lasted < DWELL * 9 / 10;
-        is_wrong.then(|| format!("{breaker_label} rose from {old} to {share} after {} ms", lasted.as_millis()))
+        is_wrong.then(|| format!("{label} rose from {old} to {share} after {} ms", lasted.as_millis()))
     }
 }
 

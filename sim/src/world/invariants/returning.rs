@@ -96,11 +96,11 @@ impl Invariant for Returning {
                 self.awaited.retain(|(host, path), awaited| is_awaited(facts, at, from, *host, *path, awaited));
                 let late = self.awaited.iter().find(|(_, awaited)| at.saturating_sub(awaited.since) > bound)?;
                 let ((host, path), awaited) = late;
-                let (breaker_label, since) =
+                let (label, since) =
                     (breaker_label(facts, *host, *path), at.saturating_sub(awaited.since).as_secs_f64());
                 let number = awaited.number?;
                 return Some(format!(
-                    "{breaker_label} is not in opening {number}, where most are, {since:.1} s after it came back"
+                    "{label} is not in opening {number}, where most are, {since:.1} s after it came back"
                 ));
             }
             _ => {}

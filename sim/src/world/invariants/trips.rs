@@ -39,8 +39,8 @@ impl Invariant for Warranted {
         let failing = (0..facts.roster.hosts()).filter(|caller| may_fail(facts, *caller, *path, window)).count();
         let needed = usize::try_from(judged.hosts_needed).unwrap_or(usize::MAX).max(FAILING_MIN);
         (failing < needed).then(|| {
-            let breaker_label = breaker_label(facts, *host, *path);
-            format!("{breaker_label} entered opening {number}, but calls had failed on {failing} hosts of the {needed} needed")
+            let label = breaker_label(facts, *host, *path);
+            format!("{label} entered opening {number}, but calls had failed on {failing} hosts of the {needed} needed")
         })
     }
 }
@@ -86,11 +86,9 @@ impl Invariant for OthersStayClosed {
         if in_zone || is_quorum(bad.len(), callers.len()) {
             return None;
         }
-        let (breaker_label, bad, callers) = (breaker_label(facts, *host, *path), bad.len(), callers.len());
+        let (label, bad, callers) = (breaker_label(facts, *host, *path), bad.len(), callers.len());
         let reason = changed.reason.code();
-        Some(format!(
-            "{breaker_label} left Closed ({reason}) while {bad} of {callers} callers were sick, lying or stopped"
-        ))
+        Some(format!("{label} left Closed ({reason}) while {bad} of {callers} callers were sick, lying or stopped"))
     }
 }
 
