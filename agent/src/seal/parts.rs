@@ -89,6 +89,10 @@ impl Partial {
     }
 
     fn put(&mut self, index: u8, part: &[u8]) {
+        // The first copy counts. A longer copy of the last part would not fit any more.
+        if self.here & (1 << index) != 0 {
+            return;
+        }
         let start = usize::from(index) * PART_MAX;
         if index + 1 == self.count {
             self.bytes.truncate(start + part.len());
@@ -168,6 +172,18 @@ mod tests {
         assert_eq!(partials.add(sender(1), longest, &whole[..rest], MonoTime::START), Rejoined::Waiting);
         let other_count = place(1, 0, last - 1);
         assert_eq!(partials.add(sender(1), other_count, &whole, MonoTime::START), Rejoined::Malformed);
+    }
+
+    #[test]
+    fn a_repeated_part_changes_nothing_whatever_its_length() {
+        for again in [&[9; PART_MAX][..], &[9, 9], &[9]] {
+            let mut partials = Partials::default();
+            for last in [&[8, 8], again] {
+                assert_eq!(partials.add(sender(1), place(1, 1, 2), last, MonoTime::START), Rejoined::Waiting);
+            }
+            let rejoined = partials.add(sender(1), place(1, 0, 2), &[7; PART_MAX], MonoTime::START);
+            assert_eq!(rejoined, Rejoined::Whole([&[7; PART_MAX][..], &[8, 8]].concat()));
+        }
     }
 
     #[test]
