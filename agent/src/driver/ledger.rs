@@ -74,8 +74,8 @@ impl Ledger {
         self.accounts.get(service).map(|account| account.troubles)
     }
 
-    pub(super) fn restore(&mut self, service: &ServiceName, troubles: Troubles) {
-        self.account(service).troubles = troubles;
+    pub(super) fn restore(&mut self, engine: &Engine, service: &ServiceName, troubles: Troubles) {
+        self.account(engine, service).troubles = troubles;
     }
 
     /// The recent incidents of one service or of all, newest first.
@@ -121,6 +121,7 @@ impl Ledger {
     /// Restores a service's incidents, saved `away` ago. `ended` is its count of ended calls at that time.
     pub(super) fn restore_incidents(
         &mut self,
+        engine: &Engine,
         service: &ServiceName,
         ended: u64,
         incidents: Vec<IncidentReport>,
@@ -130,7 +131,7 @@ impl Ledger {
             let at = Moment::before(MonoTime::START, away + Duration::from_millis(incident.ago_ms));
             let noticed = incident.noticed_by.zip(incident.noticed_ms.map(Duration::from_millis));
             let lasted = incident.lasted_ms.map(Duration::from_millis);
-            let account = self.account(service);
+            let account = self.account(engine, service);
             account.since = lasted.is_none().then_some(at);
             if lasted.is_none() {
                 // An estimate until the next probe. If no call was refused yet, assume that all would fail.
@@ -144,12 +145,20 @@ impl Ledger {
     }
 
     /// Records how often a client tried a fallback and how often that gave an answer.
-    pub(super) fn fell_back(&mut self, service: &ServiceName, kind: FallbackKind, tried: u64, answered: u64) {
-        let counts = &mut self.account(service).troubles.fallbacks[kind as usize];
+    pub(super) fn fell_back(
+        &mut self,
+        engine: &Engine,
+        service: &ServiceName,
+        kind: FallbackKind,
+        tried: u64,
+        answered: u64,
+    ) {
+        let counts = &mut self.account(engine, service).troubles.fallbacks[kind as usize];
         *counts = [counts[0].saturating_add(tried), counts[1].saturating_add(answered)];
     }
 
-    fn account(&mut self, service: &ServiceName) -> &mut Account {
+    fn account(&mut self, engine: &Engine, service: &ServiceName) -> &mut Account {
+        engine.prune(&mut self.accounts);
         self.accounts.entry(service.clone()).or_default()
     }
 
@@ -169,10 +178,9 @@ impl Ledger {
             }
             _ => (None, None),
         };
-        engine.prune(&mut self.accounts);
         match notice {
             Notice::Changed(change) => {
-                let account = self.account(service);
+                let account = self.account(engine, service);
                 if change.to == StateKind::Open && account.since.is_none() {
                     let ended = engine.services().view(service.as_str()).map_or(0, |view| view.totals.ended.all());
                     account.before = Some(failures.before_opening(change.at, service, ended));
@@ -180,7 +188,7 @@ impl Ledger {
                 account.changed(change, first, first_cause, failures.in_outage(service));
             }
             Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
-                self.account(service).failed_ppm = share(judged.failed, judged.calls);
+                self.account(engine, service).failed_ppm = share(judged.failed, judged.calls);
             }
             Notice::Cluster(_) | Notice::Share { .. } | Notice::Exceeded(_) => {}
         }
@@ -217,12 +225,12 @@ impl Ledger {
         let calls = u64::from(calls);
         let probes_failed = place.map_or(0, |place| u64::from(place.stay.probes.failures));
         let since = self.accounts.get(&by.name).and_then(|by| by.since);
-        let account = self.account(&asked.name);
+        let account = self.account(engine, &asked.name);
         let spared_ppm = account.unconfirmed.spared(failed_ppm * calls, failed + probes_failed, since);
         account.troubles.refused[cause] += calls;
         account.troubles.prevented_ppm += spared_ppm;
         engine.counters.failures_spared_ppm.add(spared_ppm);
-        let account = self.account(&by.name);
+        let account = self.account(engine, &by.name);
         account.refused = account.refused.and(Cost { failed: 0, refused: calls, spared_ppm });
     }
 }

@@ -126,7 +126,7 @@ impl Driver {
             let service = answers::name(service)?;
             // An untracked service has no history.
             if self.engine.services().view(service.as_str()).is_some() {
-                self.ledger.fell_back(&service, *kind, *tried, (*answered).min(*tried));
+                self.ledger.fell_back(&self.engine, &service, *kind, *tried, (*answered).min(*tried));
             }
         }
         Ok(Response::Done)

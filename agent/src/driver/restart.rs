@@ -44,9 +44,9 @@ impl Driver {
             if let Some(past) = past {
                 self.histories.restore(kept.service.clone(), Past::restored(&past));
             }
-            self.ledger.restore_incidents(&kept.service, kept.totals.ended.all(), incidents, away);
+            self.ledger.restore_incidents(&self.engine, &kept.service, kept.totals.ended.all(), incidents, away);
             if let Some(troubles) = troubles {
-                self.ledger.restore(&kept.service, troubles);
+                self.ledger.restore(&self.engine, &kept.service, troubles);
             }
             let (registry, mut turn) = self.engine.turn(now);
             registry.restore(&mut turn, kept, away);

@@ -1,6 +1,6 @@
 //! What troubles cost and spared, as Prometheus is told.
 
-use breaker_client::wire::Used;
+use breaker_client::wire::{FallbackKind, FallbackUse, Used};
 
 use super::*;
 use crate::core::breaker::state::StateKind;
@@ -102,4 +102,31 @@ fn the_figures_of_all_have_the_last_calls_of_a_service_that_was_opened() {
     };
     assert_eq!(calls(None), [10; 4]);
     assert_eq!(calls(Some(S)), [10; 4]);
+}
+
+/// Neither a refusal nor a fallback changes a state, and instances come and go without end.
+#[test]
+fn accounts_of_evicted_instances_are_dropped_though_no_state_changes() {
+    for is_refused in [true, false] {
+        let mut stand = Stand::new();
+        let mut root = stand.connect(Some(0));
+        if is_refused {
+            stand.ask(&mut root, operate(S, WireAction::ForceOpen));
+        }
+        let names: Vec<String> = (0..3 * SERVICES_MAX).map(|instance| format!("{S}/{instance}")).collect();
+        for name in &names {
+            if is_refused {
+                assert!(matches!(stand.acquire(&mut root, name), Response::Rejected(_)));
+            } else {
+                stand.ask(&mut root, Request::ReportBatch { entries: vec![entry(name, CallReport::success(), 1)] });
+                let uses =
+                    vec![FallbackUse { service: name.clone(), kind: FallbackKind::Cached, tried: 1, answered: 1 }];
+                stand.ask(&mut root, Request::TellFallbacks { uses });
+            }
+        }
+        let has_account =
+            |name: &&String| stand.driver.ledger.troubles_of(&ServiceName::parse(name).unwrap()).is_some();
+        let accounts = names.iter().filter(has_account).count();
+        assert!((SERVICES_MAX - 1..=2 * SERVICES_MAX).contains(&accounts), "{accounts}, refused: {is_refused}");
+    }
 }
