@@ -175,7 +175,8 @@ struct Connection {
     version: u16,
     /// The calling service, if the client has named it.
     service: Option<Box<str>>,
-    outbox: mpsc::Sender<Vec<ResponseFrame>>,
+    /// `None` once an answer was lost. The rest stays until the session ends, so that its calls still have a user.
+    outbox: Option<mpsc::Sender<Vec<ResponseFrame>>>,
     /// Set while the client watches events: the id of its request, and how many events it has missed.
     watch: Option<Watcher>,
 }
@@ -279,6 +280,7 @@ impl Driver {
         self.flush_effects(now);
         match mail {
             Mail::Connected { connection, uid, version, outbox } => {
+                let outbox = Some(outbox);
                 self.connections.insert(connection, Connection { uid, version, service: None, outbox, watch: None });
             }
             Mail::Asked { connection, frames } => {
@@ -329,7 +331,7 @@ impl Driver {
             Mail::Save { after, answer } => drop(answer.send(self.saved(now, after.as_ref()))),
             Mail::Pinged { service, ended } => self.health_checks.pinged(&mut self.engine, now, &service, &ended),
             Mail::Guide { proxy, service, answer } => {
-                drop(answer.send(self.proxies.guide(&mut self.engine, now, proxy, &service)))
+                drop(answer.send(self.proxies.guide(&mut self.engine, now, proxy, &service)));
             }
             Mail::Proxied { proxy, calls } => self.take_proxied(now, proxy, calls),
             Mail::Permitted(call) => self.take_permitted(now, &call),
@@ -378,10 +380,9 @@ impl Driver {
     /// Queues answers for a connection. The outbox has room for every request that a session lets through. If it is
     /// full anyway, it is dropped, which ends the session.
     fn send(&mut self, to: ConnectionId, answers: Vec<ResponseFrame>) {
-        let Some(connection) = self.connections.get(&to) else { return };
-        if connection.outbox.try_send(answers).is_err() {
+        let Some(connection) = self.connections.get_mut(&to) else { return };
+        if connection.outbox.take_if(|outbox| outbox.try_send(answers).is_err()).is_some() {
             self.engine.counters.answers_lost.one();
-            self.connections.remove(&to);
         }
     }
 }

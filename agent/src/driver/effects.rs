@@ -150,11 +150,12 @@ impl Connection {
         let Some(watcher) = self.watch.as_mut().filter(|watcher| watcher.missed > 0 || !events.is_empty()) else {
             return 0;
         };
+        let Some(outbox) = &self.outbox else { return 0 };
         let frame = |event| ResponseFrame { id: watcher.id, response: Response::Event(event) };
         let missed = (watcher.missed > 0).then_some(Event::Missed { events: watcher.missed });
         let batch = missed.into_iter().chain(events.iter().copied().cloned()).map(frame).collect();
         // The rest of the outbox is for answers.
-        if self.outbox.capacity() > IN_FLIGHT_MAX && self.outbox.try_send(batch).is_ok() {
+        if outbox.capacity() > IN_FLIGHT_MAX && outbox.try_send(batch).is_ok() {
             watcher.missed = 0;
             return 0;
         }

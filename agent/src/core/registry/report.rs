@@ -74,14 +74,14 @@ impl Registry {
         let (mut left, mut counted) = (taken, 0);
         while left > 0 {
             let some = if is_good { path.at_once(&self.services, turn.now, left) } else { 1 };
-            match self.settle_along(
-                turn,
-                path,
-                CompletedCalls { permit: None, calls: some, result: CallResult::Reported(&call) },
-            ) {
+            let calls = CompletedCalls { permit: None, calls: some, result: CallResult::Reported(&call) };
+            match self.settle_along(turn, path, calls) {
                 ReportFate::Counted => counted += u32::from(some),
                 // If one success is dropped, the rest would be too.
-                ReportFate::Dropped | ReportFate::Untracked if is_good => break,
+                ReportFate::Dropped | ReportFate::Untracked if is_good => {
+                    self.services.at_mut(place).totals.dropped += u64::from(left - u32::from(some));
+                    break;
+                }
                 ReportFate::Dropped | ReportFate::Untracked => {}
             }
             left -= u32::from(some);

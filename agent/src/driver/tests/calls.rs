@@ -121,11 +121,37 @@ fn what_a_connection_asks_after_it_was_given_up_ends_with_it() {
     let mut stand = Stand::new();
     let mut watcher = stand.connect(None);
     let mut given_up = stand.connect(None);
-    stand.driver.connections.remove(&given_up.id);
+    stand.driver.connections.get_mut(&given_up.id).unwrap().outbox = None;
     stand.send(&mut given_up, [acquire(S, WireHold::Connection), Request::Watch]);
     assert!(given_up.read().is_empty());
     stand.disconnect(&given_up);
     assert_eq!(stand.service(&mut watcher, S).in_flight, 0);
+}
+
+#[test]
+fn abandoned_calls_count_for_their_user_though_the_last_answer_was_lost() {
+    let mut stand = Stand::new();
+    let mut other = stand.connect(Some(USER + 1));
+    stand.granted(&mut other, S);
+    let mut killed = stand.connect(Some(USER));
+    for _ in 0..10 {
+        stand.granted(&mut killed, S);
+    }
+    stand.pass(SECOND);
+    killed.outbox.close();
+    stand.send(&mut killed, [Request::Members]);
+    stand.disconnect(&killed);
+    let mut next = stand.connect(Some(USER));
+    assert!(matches!(stand.acquire(&mut next, S), Response::Rejected(_)));
+}
+
+#[test]
+fn every_success_that_an_open_service_drops_is_counted() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(Some(USER));
+    stand.trip(&mut client, S);
+    stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, CallReport::success(), 100_000)] });
+    assert_eq!(stand.driver.engine.services().view(S).unwrap().totals.dropped, 100_000);
 }
 
 #[test]
