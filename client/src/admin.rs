@@ -60,6 +60,10 @@ impl Client {
         match self.ask(request).await? {
             Response::Granted(permit) => Ok(Ok(permit)),
             Response::Rejected(rejection) => Ok(Err(rejection)),
+            Response::Delayed(delayed) => {
+                tokio::time::sleep(Duration::from_micros(delayed.wait_us)).await;
+                Ok(delayed.answer)
+            }
             _ => Err(not_an_answer()),
         }
     }

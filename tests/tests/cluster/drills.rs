@@ -2,7 +2,7 @@
 //! it.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use breaker_client::wire::{CallReport, DrillReport, DrillState, Faults, State};
 use breaker_client::{CallError, Client, Connector, Options};
@@ -71,4 +71,19 @@ async fn a_drill_opens_the_breaker_of_one_host_of_four_and_a_real_failure_ends_t
         assert!(why.contains("really failed") || why.contains("pay is"), "{why}");
     }
     apps.iter().for_each(tokio::task::JoinHandle::abort);
+}
+
+#[tokio::test]
+async fn a_detached_permit_waits_for_the_delay_of_a_drill() {
+    let cluster = Cluster::start(1, "drills: on");
+    let options = Options::with_deadline(Duration::from_secs(5));
+    let client = Client::connect_with(Connector::path(&cluster.agents[0].socket()), &options);
+    client.report_unasked_and_wait("pay", CallReport::success()).await.expect("an answer");
+    let faults = Faults { fail_ppm: 0, delay_ms: 100, hosts_ppm: 1_000_000, for_ms: 600_000 };
+    client.drill("pay", faults).await.expect("nothing is in its way");
+    let asked = Instant::now();
+    let permit = client.acquire_detached("pay").await.expect("an answer").expect("a permit");
+    assert!(asked.elapsed() >= Duration::from_millis(100));
+    let receipt = client.report_detached(permit.id.expect("it is tracked"), CallReport::success()).await;
+    assert_eq!(receipt.expect("an answer").counted, 1);
 }
