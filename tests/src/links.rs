@@ -1,13 +1,14 @@
-//! Links between the pages of the manual: each leads to a file that is there, and to a heading of it.
+//! Links between the pages of the manual: each leads to a file that is there, and to a heading of it. Source
+//! files that a page names must exist too.
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use crate::tidy::{Fault, root};
+use crate::tidy::{Fault, Source, root};
 
 /// A page of the manual.
 #[derive(Clone, Debug)]
-pub struct Page {
+pub struct ManualPage {
     /// Its path below the root.
     pub path: String,
     /// What is in it.
@@ -18,7 +19,7 @@ pub struct Page {
 ///
 /// # Panics
 /// If a page cannot be read.
-pub fn pages() -> Vec<Page> {
+pub fn pages() -> Vec<ManualPage> {
     let mut found = Vec::new();
     for folder in ["", "agent", "agent/docs", "client", "client/python", "sim"] {
         let entries = fs::read_dir(root().join(folder)).expect("a folder of the workspace can be read");
@@ -26,14 +27,14 @@ pub fn pages() -> Vec<Page> {
             if path.extension().is_some_and(|extension| extension == "md") {
                 let below = path.strip_prefix(root()).expect("invariant: it was found below the root");
                 let text = fs::read_to_string(&path).expect("a page is text");
-                found.push(Page { path: below.display().to_string(), text });
+                found.push(ManualPage { path: below.display().to_string(), text });
             }
         }
     }
     found
 }
 
-impl Page {
+impl ManualPage {
     /// Links that lead nowhere.
     pub fn broken_links(&self, pages: &[Self]) -> Vec<Fault> {
         let links = prose(&self.text).flat_map(|(line, text)| {
@@ -43,6 +44,17 @@ impl Page {
         links
             .filter(|(_, target)| !target.contains("://") && !self.leads(target, pages))
             .map(|(line, target)| Fault { path: self.path.clone(), line, what: format!("links to {target}") })
+            .collect()
+    }
+
+    /// Source files that the page names in backticks, by the end of their path, and that do not exist.
+    pub fn missing_sources(&self, sources: &[Source]) -> Vec<Fault> {
+        let quoted = prose(&self.text).flat_map(|(line, text)| text.split('`').map(move |name| (line, name)));
+        quoted
+            .filter(|(_, name)| {
+                name.ends_with(".rs") && !sources.iter().any(|source| Path::new(&source.path).ends_with(name))
+            })
+            .map(|(line, name)| Fault { path: self.path.clone(), line, what: format!("names {name}") })
             .collect()
     }
 

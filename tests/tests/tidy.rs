@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use breaker_tests::circles::{Module, circles};
-use breaker_tests::links::{Page, pages};
+use breaker_tests::links::{ManualPage, pages};
 use breaker_tests::tidy::{Ban, Fault, Source, root, sources, without_header};
 
 const CORE: &str = "agent/src/core";
@@ -40,8 +40,7 @@ const BANS: &[Ban] = &[
     Ban { within: "agent/src/proxies", but: &[], word: "crate::http", why: "they meet in the driver" },
     Ban { within: "agent/src/proxies", but: &[], word: "crate::gossip", why: "they meet in the driver" },
     Ban { within: "agent/src/checks", but: &[], word: "crate::driver", why: "they meet in the mailbox" },
-    Ban { within: "agent/src/gossip", but: &[], word: "server", why: "they meet in the driver" },
-    Ban { within: "agent/src/gossip", but: &[], word: "session", why: "they meet in the driver" },
+    Ban { within: "agent/src/gossip", but: &[], word: "crate::socket", why: "they meet in the driver" },
     Ban { within: "agent", but: &["agent/src/gossip"], word: "chitchat", why: "one module names it" },
     Ban { within: "agent", but: &[], word: "bincode", why: "client::wire is the one codec" },
     Ban { within: "client", but: &["client/src/wire"], word: "bincode", why: "client::wire is the one codec" },
@@ -141,10 +140,21 @@ fn every_link_of_the_manual_leads_somewhere() {
         ("[a](nowhere.md)", false),
         ("[a](architecture.md#nowhere)", false),
     ] {
-        let page = Page { path: "agent/docs/made_up.md".to_owned(), text: text.to_owned() };
-        let pages: Vec<Page> = pages.iter().cloned().chain([page.clone()]).collect();
+        let page = ManualPage { path: "agent/docs/made_up.md".to_owned(), text: text.to_owned() };
+        let pages: Vec<ManualPage> = pages.iter().cloned().chain([page.clone()]).collect();
         assert_eq!(page.broken_links(&pages).is_empty(), leads, "{text}");
     }
+}
+
+#[test]
+fn every_source_file_that_the_manual_names_exists() {
+    let sources = sources();
+    let found: Vec<Fault> = pages().iter().flat_map(|page| page.missing_sources(&sources)).collect();
+    assert!(found.is_empty(), "{found:#?}");
+
+    let page =
+        ManualPage { path: "made_up.md".to_owned(), text: "`core/policy.rs`, `ore/policy.rs`, `gone.rs`".to_owned() };
+    assert_eq!(page.missing_sources(&sources).len(), 2);
 }
 
 #[test]

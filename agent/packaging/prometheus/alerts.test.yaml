@@ -64,7 +64,7 @@ tests:
           - exp_labels: {severity: warning, instance: b}
             exp_annotations:
               summary: b hears fewer than half of the other agents
-              description: "It judges by its own calls meanwhile. `breakerctl members` there shows whom it hears."
+              description: "It judges by its own calls and the peers it still hears. `breakerctl members` there shows whom it hears."
               runbook: "agent/docs/runbooks.md#hostcutoff"
       - eval_time: 15m
         alertname: KeysDiffer

@@ -58,7 +58,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} hears fewer than half of the other agents"
-          description: "It judges by its own calls meanwhile. `breakerctl members` there shows whom it hears."
+          description: "It judges by its own calls and the peers it still hears. `breakerctl members` there shows whom it hears."
           runbook: "agent/docs/runbooks.md#hostcutoff"
       - alert: KeysDiffer
         expr: increase(breakerd_agent_seal_wrong_key_total[10m]) > 0
