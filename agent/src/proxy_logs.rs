@@ -43,7 +43,7 @@ impl ProxyLog {
         match line {
             Some(ProxyLogLine::Permitted(call)) => drop(self.mailbox.send(Mail::Permitted(call)).await),
             Some(ProxyLogLine::Passed(calls)) => {
-                calls.into_iter().for_each(|(service, call)| self.gathered.add(service, call))
+                calls.into_iter().for_each(|(service, call)| self.gathered.add(service, call));
             }
             None if self.is_strange => {}
             None => {

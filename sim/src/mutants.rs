@@ -198,7 +198,7 @@ impl fmt::Display for MutantResults {
                 MutantResult::Survived => {}
                 MutantResult::Caught { request, .. } => writeln!(f, "\n{guard}: {request}")?,
                 MutantResult::Unclear { request, why } => {
-                    writeln!(f, "\n{guard}: {request}\n{}", wrapped(why, Indent::BELOW))?
+                    writeln!(f, "\n{guard}: {request}\n{}", wrapped(why, Indent::BELOW))?;
                 }
             }
         }

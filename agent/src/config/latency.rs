@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::core::latency::{LatencyLimit, Quantile};
+use crate::core::policy::{LatencyLimit, Quantile};
 
 use super::error::Findings;
 use super::section::Found;

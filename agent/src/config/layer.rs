@@ -10,10 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::core::latency::LatencyLimit;
 use crate::core::name::invisible_in;
 use crate::core::outcome::Kind;
-use crate::core::policy::{AfterMaxWait, BUCKETS_MAX, Jitter, RampPlan, Rate, Sensitivity};
+use crate::core::policy::{AfterMaxWait, BUCKETS_MAX, Jitter, LatencyLimit, RampPlan, Rate, Sensitivity};
 
 use super::error::{Findings, Position};
 use super::fallback::Fallback;

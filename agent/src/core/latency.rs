@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::calls::durations::Durations;
-pub use super::policy::{LatencyLimit, Quantile};
+use super::policy::LatencyLimit;
 use super::time::MonoTime;
 
 /// Calls take longer than their service's policy says.
@@ -79,6 +79,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::policy::Quantile;
 
     #[test]
     fn a_limit_is_exceeded_by_one_call_in_a_hundred_but_not_by_one_of_a_few() {

@@ -32,7 +32,7 @@ impl Driver {
             GossipNews::Proxies { host, proxies } => self.proxies.hear(host, proxies),
             GossipNews::Checks { host, marks } => self.health_checks.checks.has(host, marks),
             GossipNews::Pings { host, service, pings } => {
-                self.health_checks.hear(&mut self.engine, now, host, &service, pings)
+                self.health_checks.hear(&mut self.engine, now, host, &service, pings);
             }
             GossipNews::Members(members) => {
                 registry.update_members(&mut turn, members.iter().map(MemberView::host).collect());

@@ -5,9 +5,10 @@ use breaker_client::wire::{Event, Failure, LimitExceeded, Quantile as WireQuanti
 use super::encoding::micros;
 use super::engine::Engine;
 use super::{Asker, Driver, answers};
-use crate::core::latency::{Exceeded, LatencyLimit, Quantile};
+use crate::core::latency::Exceeded;
 use crate::core::name::top_of;
 use crate::core::outcome::{Call, Outcome};
+use crate::core::policy::{LatencyLimit, Quantile};
 use crate::core::time::MonoTime;
 use crate::core::warnings::{Observation, Warning, WarningChange};
 

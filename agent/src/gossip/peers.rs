@@ -203,7 +203,7 @@ impl PeerTable {
         match change {
             PeerChange::Order(subject) => drop(peer.orders.remove(&subject)),
             PeerChange::Digest(service) => {
-                drop(peer.digests.get_mut(&service).and_then(|newest| newest.pending.take()))
+                drop(peer.digests.get_mut(&service).and_then(|newest| newest.pending.take()));
             }
             _ => {}
         }

@@ -113,7 +113,7 @@ impl QueryTask {
         let Some(message) = received.message.strip_prefix(&self.cluster.bytes()) else { return };
         match decode(message) {
             Ok(QueryMessage::Past { number, service }) => {
-                self.answer(received.from, number, PastKind::Figures, service).await
+                self.answer(received.from, number, PastKind::Figures, service).await;
             }
             Ok(QueryMessage::Incidents { number, service }) => {
                 self.answer(received.from, number, PastKind::Incidents, service).await;

@@ -479,7 +479,7 @@ impl Model {
         match against {
             Some(reason) => self.open(now, None, reason),
             None if probes.len() as u64 >= enough || self.has_enough_answers(now) => {
-                self.close(now, "probes_succeeded")
+                self.close(now, "probes_succeeded");
             }
             None => {}
         }

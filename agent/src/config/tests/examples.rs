@@ -11,11 +11,10 @@ use crate::config::layer::PATHS;
 use crate::config::{Config, Fallback, HealthCheck, Monitoring, Overrides, Ping, UnknownServices};
 use crate::core::calls::spans::span;
 use crate::core::cluster::Authority;
-use crate::core::latency::{LatencyLimit, Quantile};
 use crate::core::outcome::Kind;
 use crate::core::policy::{
-    AfterMaxWait, BackoffPlan, Conditions, HalfOpen, Jitter, KindCondition, Policy, RampPlan, Rate, Sensitivity,
-    Verdict, WindowShape,
+    AfterMaxWait, BackoffPlan, Conditions, HalfOpen, Jitter, KindCondition, LatencyLimit, Policy, Quantile, RampPlan,
+    Rate, Sensitivity, Verdict, WindowShape,
 };
 
 const EXAMPLE: &str = include_str!("../../../breakerd.example.yaml");

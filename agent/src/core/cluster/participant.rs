@@ -53,7 +53,7 @@ impl Participant<'_> {
             ClusterDecision::Enter(entering) => self.enter(entering),
             ClusterDecision::Ramp(along) => self.ramp_along(along),
             ClusterDecision::Trip(reason) => {
-                self.changes.push(SideEffect::Own(self.service.breaker.trip_for(self.now, reason, self.rng)))
+                self.changes.push(SideEffect::Own(self.service.breaker.trip_for(self.now, reason, self.rng)));
             }
         }
     }

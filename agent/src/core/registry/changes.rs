@@ -67,7 +67,7 @@ impl Registry {
                 SideEffect::Shared(notice) => self.propagate(turn, place, notice),
                 SideEffect::Own(notice) => self.own_change(turn, place, notice),
                 SideEffect::Step(step) => {
-                    self.effects.notices.push((self.services.name_at(place).clone(), Notice::Cluster(step)))
+                    self.effects.notices.push((self.services.name_at(place).clone(), Notice::Cluster(step)));
                 }
                 SideEffect::Alert(urgency) => self.alert(turn, place, urgency),
                 SideEffect::Released => self.services.touch(place),

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::latency::{LatencyLimit, Quantile};
+use crate::core::policy::{LatencyLimit, Quantile};
 
 /// Calls that go round: each of them once every 100 ms.
 #[derive(Default)]

@@ -55,7 +55,7 @@ impl Invariant for ProbeBudget {
                 let deaf = facts.agents.host(*host).is_some_and(|breaker| breaker.deaf_since.is_some());
                 let alone = vec![Some(*host)];
                 let group = if deaf { alone } else { facts.truth.group(*host, Window::moment(at)) };
-                return self.probe(facts, at, *path, group);
+                return self.probe(facts, at, *path, &group);
             }
             _ => {}
         }
@@ -64,14 +64,14 @@ impl Invariant for ProbeBudget {
 }
 
 impl ProbeBudget {
-    fn probe(&mut self, facts: &Facts, at: Duration, path: PathId, group: Group) -> Option<String> {
+    fn probe(&mut self, facts: &Facts, at: Duration, path: PathId, group: &Group) -> Option<String> {
         let window = Window::before(at, MINUTE);
         let probes = self.probes.entry(path).or_default();
         probes.push_back((at, group.clone()));
         while probes.front().is_some_and(|(at, _)| *at <= window.from) && !window.from.is_zero() {
             probes.pop_front();
         }
-        let count = probes.iter().filter(|(_, of)| *of == group).count();
+        let count = probes.iter().filter(|(_, of)| of == group).count();
         let fast = self.fast.get(&path).into_iter().flatten();
         let overlap = |(from, until): &(Duration, Option<Duration>)| {
             until.unwrap_or(at).min(at).saturating_sub((*from).max(window.from))
