@@ -33,7 +33,8 @@ pub(super) struct Queries<'a> {
 impl Driver {
     pub(super) fn queries(&self) -> Queries<'_> {
         let Self { engine, under_way, failures, warnings, ledger, health_checks, proxies, notice_sources, .. } = self;
-        let (datagrams, connections) = (self.datagrams.as_deref(), self.connections.len());
+        let datagrams = self.datagrams.as_deref();
+        let connections = self.connections.values().filter(|connection| connection.outbox.is_some()).count();
         Queries {
             engine,
             under_way,
