@@ -14,7 +14,7 @@ use std::io::{Result, Write, stdout};
 use std::time::Duration;
 
 use breaker_agent::core::calls::spans::{OwnSpans, Span, Spans, span};
-use breaker_agent::core::cluster::evidence::{Criteria, Witness, judge};
+use breaker_agent::core::cluster::quorum::{Criteria, Witness, judge};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::core::judgement::Judgement;
 use breaker_agent::core::policy::Rate;

@@ -5,7 +5,7 @@
 //! recovered sooner under less load.
 
 mod access;
-mod remembered;
+mod synthetic_calls;
 mod time;
 mod trial;
 

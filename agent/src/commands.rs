@@ -2,7 +2,7 @@
 
 use breaker_client::wire::Action;
 
-use crate::core::cluster::orders::Command;
+use crate::core::cluster::overrides::Command;
 
 /// Converts from the serialized form.
 pub fn read(written: Action) -> Command {

@@ -24,7 +24,7 @@ mod host_status;
 mod keys;
 mod lost_peers;
 mod notices;
-mod order;
+mod overrides;
 mod own_pause;
 mod peers;
 mod pings;

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::config::{Config, HealthCheck};
 use crate::core::checks::{Mark, Pings};
-use crate::core::cluster::orders::{Order, Subject};
+use crate::core::cluster::overrides::{Order, Subject};
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, HostView, Liveness, Testimony};
 use crate::core::drill::DrillStatus;

@@ -4,11 +4,11 @@
 //! read here and nowhere else; everything below takes them as values. Exit status: 0 done or stopped by a signal,
 //! 1 something failed, 2 the command line or the configuration is wrong.
 
-mod advise;
+mod advise_command;
 mod cli;
 mod demo;
 mod log;
-mod play;
+mod replay_command;
 mod start;
 
 use std::error::Error;
@@ -53,17 +53,17 @@ fn main() -> ExitCode {
         Some(Command::Demo { lasting }) => demo(*lasting, &overrides),
         Some(Command::Advise(asked)) => {
             let socket = overrides.socket.as_ref().map(|given| Path::new(&given.text));
-            advise::live(asked, asked.config.as_deref().or(cli.flags.config.as_deref()), socket)
+            advise_command::live(asked, asked.config.as_deref().or(cli.flags.config.as_deref()), socket)
         }
         Some(Command::Replay(asked)) => {
             let file = asked.config.as_deref().or(cli.flags.config.as_deref());
             match (&asked.calls, &asked.access_log) {
-                (Some(calls), _) => play::calls(calls),
+                (Some(calls), _) => replay_command::calls(calls),
                 (None, Some(log)) => file
                     .map(|file| load_without_overrides(Some(file)))
                     .transpose()
-                    .and_then(|config| advise::advise(log, asked, config.as_ref())),
-                (None, None) => load_without_overrides(file).and_then(|config| play::trace(asked, &config)),
+                    .and_then(|config| advise_command::advise(log, asked, config.as_ref())),
+                (None, None) => load_without_overrides(file).and_then(|config| replay_command::trace(asked, &config)),
             }
         }
     };

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use crate::agent_loss::is_loss;
 use crate::client::Client;
 use crate::deadline;
 use crate::entry::{PageDecision, ServiceEntry};
 use crate::error::{AskError, Rejected};
-use crate::loss::is_loss;
 use crate::options::AcquireOptions;
 use crate::permit::Permit;
 use crate::queue::{QueuedRequest, ReplyTo};

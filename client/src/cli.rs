@@ -15,6 +15,7 @@ mod history;
 mod incidents;
 mod keys;
 mod output;
+mod report;
 mod run;
 mod screen;
 mod signals;
@@ -25,7 +26,6 @@ mod text;
 mod top;
 mod verbs;
 mod view;
-mod worth;
 
 use std::borrow::Cow;
 use std::ffi::OsString;

@@ -18,10 +18,10 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+use crate::agent_loss::{LossAlarm, OnAgentLoss};
 use crate::entry::ServiceEntry;
 use crate::error::AskError;
 use crate::link::ConnectionTask;
-use crate::loss::{LossAlarm, OnAgentLoss};
 use crate::names::ServiceTable;
 use crate::options::{DEADLINE_MAX, Options};
 use crate::owner::WeakClient;
@@ -113,7 +113,7 @@ impl Client {
     /// Reports calls made without asking, in as many messages as it takes. It never waits; what cannot be sent is
     /// dropped and counted.
     pub fn report_batch(&self, entries: Vec<BatchEntry>) {
-        for entries in crate::batch::messages(entries) {
+        for entries in crate::frame_split::messages(entries) {
             let calls = entries.iter().map(|entry| u64::from(entry.repeat)).sum();
             self.tell(QueuedRequest::one_way(Request::ReportBatch { entries }, None, calls));
         }

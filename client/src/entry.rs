@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::answered::HedgeDetector;
+use crate::agent_loss::LastRejection;
 use crate::budget::RetryBudget;
 use crate::error::Rejected;
-use crate::loss::LastRejection;
+use crate::hedging::HedgeDetector;
 use crate::options::MeasuredBy;
 use crate::owner::WeakClient;
 use crate::page::MappedPage;

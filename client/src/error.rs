@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::rare::ColdBox;
+use crate::cold_box::ColdBox;
 use crate::reasons;
 use crate::wire::{DRILL, Evidence, Failure, Rejection, State, Word, page_nanos};
 

@@ -31,8 +31,7 @@
 pub mod accounts;
 mod acquire;
 mod admin;
-mod answered;
-mod batch;
+mod agent_loss;
 pub mod blocking;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 mod body;
@@ -41,6 +40,7 @@ mod bulkhead;
 #[cfg(feature = "http")]
 pub mod classify;
 mod client;
+mod cold_box;
 pub mod deadline;
 pub mod documents;
 pub mod duration;
@@ -50,25 +50,25 @@ pub mod explain;
 #[cfg(feature = "fallback")]
 pub mod fallback;
 mod fault;
-mod gather;
-mod lasting;
+mod frame_split;
+mod hedging;
 #[cfg(feature = "tower")]
 pub mod layer;
 mod link;
-mod loss;
+mod long_running;
 #[cfg(feature = "reqwest")]
 pub mod middleware;
 mod names;
 mod options;
 mod owner;
 mod page;
+mod page_call;
 mod pass;
-mod passage;
 mod permit;
 mod queue;
-mod rare;
 mod reasons;
 mod reconnect;
+mod report_batcher;
 mod retry;
 mod service;
 mod session;
@@ -84,11 +84,11 @@ pub mod wire;
 
 pub use acquire::Acquire;
 pub use admin::{Operation, Reach};
+pub use agent_loss::OnAgentLoss;
 pub use bulkhead::{Bulkhead, BulkheadSlot, BulkheadSlot as Place, Placed};
 pub use client::Client;
 pub use error::{AskError, CallError, Rejected};
 pub use fault::is_own_fault;
-pub use loss::OnAgentLoss;
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};
 pub use permit::{Permit, Standing};
 pub use retry::Attempts;

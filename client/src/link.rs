@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
+use crate::agent_loss::LossAlarm;
 use crate::error::AskError;
-use crate::loss::LossAlarm;
 use crate::options::Options;
 use crate::page::MappedPage;
 use crate::queue::{ConnectionNumber, QueuedRequest};

@@ -7,7 +7,7 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
-use crate::loss::OnAgentLoss;
+use crate::agent_loss::OnAgentLoss;
 
 /// Options for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]

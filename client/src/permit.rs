@@ -3,7 +3,7 @@
 //! Reporting consumes the permit and returns at once. A page-admitted success is counted in place; any other outcome is
 //! queued, or dropped and counted. A permit dropped without a report is returned, so a call that panics or is cancelled
 //! never blocks a half-open breaker's probe. If the caller had waited a while, the agent is told how long, because that
-//! is how an outer timeout ends a call to a hanging service (see `answered`).
+//! is how an outer timeout ends a call to a hanging service (see `hedging`).
 //!
 //! Most permits come from the page. They take three machine words and their cleanup is one counter update, which is
 //! half of why they are cheap. All others are boxed.
@@ -14,12 +14,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::client::Client;
+use crate::cold_box::ColdBox;
 use crate::entry::ServiceEntry;
 use crate::error::AskError;
+use crate::page_call::PageCall;
 use crate::pass::Pass;
-use crate::passage::PageCall;
 use crate::queue::{ConnectionNumber, QueuedRequest};
-use crate::rare::ColdBox;
 use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
 
 /// Permission to make one call. Use it to report the outcome.

@@ -22,7 +22,7 @@ use crate::options::AcquireOptions;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::options::MeasuredBy;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
-use crate::passage::PageCall;
+use crate::page_call::PageCall;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::permit::HeldPermit;
 use crate::permit::Permit;

@@ -4,7 +4,7 @@
 //! the queue is empty or a limit is reached. It writes last, so that requests that arrived together leave together. At
 //! a limit it stops taking requests, so the queue fills and callers fail fast.
 //!
-//! Outcomes of page-admitted calls are batched separately (see `gather`) and sent in between.
+//! Outcomes of page-admitted calls are batched separately (see `report_batcher`) and sent in between.
 //!
 //! An exiting program can stop this task at any await point. [`FlushOnDrop`] still writes the pending reports.
 //!
@@ -26,10 +26,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::{Encoder, FramedRead};
 
 use crate::error::AskError;
-use crate::gather::ReportBatcher;
 use crate::page::MappedPage;
 use crate::queue::{AgentReply, ConnectionNumber, QueuedRequest, ReplyTo};
 use crate::reasons;
+use crate::report_batcher::ReportBatcher;
 use crate::tally::LiveCounters;
 use crate::transport::AgentStream;
 use crate::wire::{ClientCodec, FRAME_MAX, Request, RequestFrame, Response, ResponseFrame, Verdict, WireError};

@@ -9,6 +9,7 @@
 //!
 //! **Invariant:** `generation` changes with every change of state and with nothing else.
 
+pub mod adaptive;
 pub mod backoff;
 mod change;
 pub mod conditions;
@@ -17,7 +18,6 @@ pub mod notice;
 mod read;
 pub mod snapshot;
 pub mod state;
-pub mod usual;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,11 +33,11 @@ use super::policy::{Policy, Rate, Verdict};
 use super::reason::Reason;
 use super::recovery::ramp::CallLimits;
 use super::time::MonoTime;
+use adaptive::Usual;
 use backoff::Backoff;
 use conditions::{Subset, SustainedTimers};
 use notice::Notice;
 use state::{Hold, State, StateKind};
-use usual::Usual;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breaker {

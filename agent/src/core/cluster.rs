@@ -1,6 +1,6 @@
 //! The cluster's judgement as this host sees it. An agent that is alone is a cluster of one, which decides nothing.
 //!
-//! Reports of other hosts are kept in `peers`. `evidence` pools them, `decision` says what follows for a service, and
+//! Reports of other hosts are kept in `peers`. `quorum` pools them, `decision` says what follows for a service, and
 //! `participant` takes the service through the opening. `outgoing` makes this host's own reports.
 //!
 //! Evidence fades and peers fall silent, so a judgement can change while nothing arrives. Only services where that is
@@ -8,13 +8,13 @@
 
 pub mod carriers;
 mod decision;
-pub mod evidence;
-pub mod orders;
 mod outgoing;
+pub mod overrides;
 mod participant;
 pub mod peers;
-mod promises;
-mod recovery;
+mod published_rates;
+pub mod quorum;
+mod recovery_inputs;
 mod settings;
 pub mod sick;
 
@@ -29,7 +29,7 @@ use super::services::{OpeningView, Services};
 use super::time::MonoTime;
 use decision::EligibleCallers;
 use peers::{CallingPeer, Peers};
-use promises::Promises;
+use published_rates::Promises;
 use sick::Health;
 
 pub use decision::ClusterDecision;

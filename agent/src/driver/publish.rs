@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Driver;
 use crate::core::calls::spans::span;
-use crate::core::cluster::orders::{Order, Subject};
+use crate::core::cluster::overrides::{Order, Subject};
 use crate::core::digest::{FailureDigest, Stay};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;

@@ -8,7 +8,7 @@ pub(super) mod status;
 use super::checks::HealthChecks;
 use super::engine::Engine;
 use super::failures::Failures;
-use super::ledger::Ledger;
+use super::outage_ledger::Ledger;
 use super::proxies::Proxies;
 use super::under_way::UnderWay;
 use super::{Driver, NoticeSource};

@@ -11,7 +11,7 @@ use super::events::EventFilter;
 use super::failures::failing;
 use super::queries::Selection;
 use super::reload::ReplyTo;
-use super::{Asker, Driver, Watcher, answers, orders};
+use super::{Asker, Driver, Watcher, answers, overrides};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};
 use crate::core::services::permits::{Holder, PermitId};
@@ -43,11 +43,11 @@ impl Driver {
             Request::Members => Ok(self.queries().members(now)),
             Request::Watch => asker.connection().map(|connection| self.watch(now, connection, id)),
             Request::Operate { service, action, for_ms, reason } => {
-                orders::command(&self.engine, now, asker, action, for_ms, reason.as_deref())
+                overrides::command(&self.engine, now, asker, action, for_ms, reason.as_deref())
                     .and_then(|(command, hold)| self.act(now, &service, command.action(hold)))
             }
             Request::Order { service, action, for_ms, reason } => {
-                orders::command(&self.engine, now, asker, action, for_ms, reason.as_deref())
+                overrides::command(&self.engine, now, asker, action, for_ms, reason.as_deref())
                     .and_then(|(command, hold)| self.order(now, &service, command, hold))
             }
             Request::Locate { service } => self.locate(now, asker.caller(), &service),

@@ -25,7 +25,7 @@ use super::pings::lists;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Spans;
 use crate::core::checks::Pings;
-use crate::core::cluster::orders::{Order, Subject};
+use crate::core::cluster::overrides::{Order, Subject};
 use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
 use crate::core::drill::DrillStatus;
 use crate::core::name::ServiceName;

@@ -15,12 +15,12 @@ use serde::{Deserialize, Serialize};
 
 use super::replace::{PRIVATE, replace};
 use crate::commands;
+use crate::core::breaker::adaptive::{Hour, UsualSnapshot};
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
-use crate::core::breaker::usual::{Hour, UsualSnapshot};
 use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::{OutcomeCounts, Totals};
-use crate::core::cluster::orders::Order;
+use crate::core::cluster::overrides::Order;
 use crate::core::fnv::Fnv;
 use crate::core::name::{HostId, ServiceName};
 use crate::history::measures::Troubles;

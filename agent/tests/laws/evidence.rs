@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use breaker_agent::core::calls::spans::{SPANS, Span, Spans, span};
-use breaker_agent::core::cluster::evidence::{Criteria, Witness, judge};
+use breaker_agent::core::cluster::quorum::{Criteria, Witness, judge};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::core::judgement::Judgement;
 use breaker_agent::core::policy::Rate;

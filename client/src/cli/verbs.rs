@@ -21,7 +21,7 @@ use super::args::{self, Cli, Format, Report, Verb};
 use super::details::FullStatus;
 use super::exit::{CliError, Exit};
 use super::output::{Output, Reader};
-use super::{details, drill, history, incidents, keys, status, status_detail, top, view, worth};
+use super::{details, drill, history, incidents, keys, report, status, status_detail, top, view};
 
 /// Creates a client from the flags.
 pub(crate) fn client(cli: &Cli) -> Client {
@@ -206,7 +206,7 @@ fn unserved(error: AskError, details: &DetailsPage) -> CliError {
 
 async fn report(client: &Client, said: &Report, output: &Output) -> Result<Exit, CliError> {
     let (Some(service), Some(ended)) = (&said.service, said.outcome) else {
-        return worth::worth(client, &said.worth, output).await;
+        return report::worth(client, &said.worth, output).await;
     };
     let receipt = match said.permit {
         Some(permit) => client.report_detached(permit, said.call(ended)).await?,

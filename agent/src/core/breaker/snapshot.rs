@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Breaker;
+use super::adaptive::UsualSnapshot;
 use super::state::{Hold, State, StateKind};
-use super::usual::UsualSnapshot;
 use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::Totals;
 use crate::core::name::ServiceName;

@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::evidence::{Criteria, QUORUM_MIN, Witness, judge, quorum};
 use super::peers::{CallingPeer, Cutoff, OpeningNumbers};
+use super::quorum::{Criteria, QUORUM_MIN, Witness, judge, quorum};
 use super::{Authority, Cluster, ClusterSettings};
 use crate::core::breaker::notice::WayIn;
 use crate::core::breaker::state::StateKind;

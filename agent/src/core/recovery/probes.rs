@@ -151,7 +151,7 @@ impl ProbeBudget {
 /// Returns the pause after `sent` probes without a recovery. It starts short and grows by half each time, so that the
 /// end of a short outage is noticed quickly.
 fn gap(sent: u32) -> Duration {
-    (1..sent.min(GAP_STEPS)).fold(GAP_FIRST, |gap, _| gap * 3 / 2).min(GAP_MAX)
+    (1..sent).try_fold(GAP_FIRST, |gap, _| Some(gap * 3 / 2).filter(|gap| *gap < GAP_MAX)).unwrap_or(GAP_MAX)
 }
 
 /// The first few probes follow each other quickly.
@@ -160,9 +160,6 @@ pub const GAP_FIRST: Duration = Duration::from_millis(50);
 /// Two or three failed calls a second from a whole cluster are harmless, while recovering half a second later loses all
 /// calls of that time.
 pub const GAP_MAX: Duration = Duration::from_millis(400);
-
-/// The gap reaches its maximum after this many probes.
-const GAP_STEPS: u32 = 7;
 
 /// The wait for the first host in line, and for each doubling after it: long enough for a claim to spread.
 const TURN: Duration = Duration::from_millis(100);

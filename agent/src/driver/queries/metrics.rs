@@ -11,7 +11,7 @@ use crate::core::name::ServiceName;
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::driver::encoding::{PAGE_RESERVE, micros, millis, page};
-use crate::driver::{answers, latency, orders};
+use crate::driver::{answers, latency, overrides};
 use crate::history::measures::{Measures, MeasuresPage};
 
 /// Selects one `service`, or up to `limit` services whose names sort after `after`.
@@ -87,7 +87,7 @@ impl Queries<'_> {
         let failing_ppm = breaker.usual.as_ref().and_then(|usual| usual.failing(now)).map(|rate| rate.ppm());
         let exceeded =
             self.warnings.warning(now, name.as_str()).and_then(|warning| warning.exceeded).map(latency::limit_exceeded);
-        let deploy = breaker.deployed(now).and_then(|hold| orders::deploy_status(now, hold));
+        let deploy = breaker.deployed(now).and_then(|hold| overrides::deploy_status(now, hold));
         let is_known = failing_ppm.is_some() || exceeded.is_some() || deploy.is_some();
         is_known.then(|| ServiceUsual { service: name.to_string(), failing_ppm, exceeded, deploy })
     }

@@ -120,7 +120,7 @@ fn a_deploy_is_shown_until_it_is_over_and_two_failures_trip_meanwhile() {
 
 #[test]
 fn a_peer_s_deploy_is_one_here_too() {
-    use crate::core::cluster::orders::{Command, Order};
+    use crate::core::cluster::overrides::{Command, Order};
     use crate::core::name::HostId;
     let mut stand = Stand::start("", GossipHealth::Running);
     let mut client = stand.connect(Some(1));

@@ -11,7 +11,7 @@ use breaker_client::wire::ProxyState;
 use super::{NodeRef, NodeValue, NodeVersions};
 use crate::core::calls::spans::aged;
 use crate::core::checks::{CHECKS_MAX, Mark, Pings};
-use crate::core::cluster::orders::{ORDERS_MAX, Order, Subject};
+use crate::core::cluster::overrides::{ORDERS_MAX, Order, Subject};
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, HostStatus, Liveness, Testimony};
 use crate::core::drill::DrillStatus;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Write;
-use crate::core::cluster::orders::{Order, Subject};
+use crate::core::cluster::overrides::{Order, Subject};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 

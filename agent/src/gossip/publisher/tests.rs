@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::cluster::orders::Command;
+use crate::core::cluster::overrides::Command;
 use crate::core::name::HostId;
 
 fn service(name: &str) -> ServiceName {

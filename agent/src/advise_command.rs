@@ -13,7 +13,7 @@ use breaker_client::text::{brief, visible, visible_json};
 use serde_json::json;
 
 use crate::cli::{LogFormat, Replay};
-use crate::play::open_input;
+use crate::replay_command::open_input;
 use crate::{BoxError, say};
 
 pub(crate) use live::live;

@@ -17,7 +17,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::entry::ServiceEntry;
-use crate::lasting::{LongRunning, PendingCalls};
+use crate::long_running::{LongRunning, PendingCalls};
 use crate::stripes::Sums;
 use crate::weave::weave;
 use crate::wire::{BATCH_MAX, BatchEntry, CallReport, FRAME_MAX, Request, UNDER_WAY_MAX, Used, Waiting, Word};
@@ -149,7 +149,8 @@ impl ReportBatcher {
         outcomes.append(&mut self.outcomes_queued);
         let used = used.chunks(USED_MAX).map(|services| Request::TellUsed { services: services.to_vec() });
         let waiting = waiting.chunks(USED_MAX).map(|services| Request::TellWaiting { services: services.to_vec() });
-        let outcomes = crate::batch::messages(outcomes).into_iter().map(|entries| Request::ReportBatch { entries });
+        let outcomes =
+            crate::frame_split::messages(outcomes).into_iter().map(|entries| Request::ReportBatch { entries });
         let requests: Vec<Request> = used.chain(waiting).chain(outcomes).collect();
         self.out += requests.len();
         requests

@@ -10,7 +10,7 @@ use super::{Asker, Driver, answers};
 use crate::commands;
 use crate::core::breaker::state::{Action, Hold};
 use crate::core::cluster::Authority;
-use crate::core::cluster::orders::{Command, ORDERS_MAX, Order, TooMany};
+use crate::core::cluster::overrides::{Command, ORDERS_MAX, Order, TooMany};
 use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::digest_wire::{Malformed, is_valid_name, millis};
 use super::heartbeat::{Stamp, WireStamp};
 use crate::commands;
-use crate::core::cluster::orders::Order;
+use crate::core::cluster::overrides::Order;
 use crate::core::name::{HostId, ServiceName};
 
 /// An override without its service, and when it was written.
