@@ -19,17 +19,32 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from time import monotonic, monotonic_ns
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from .outcomes import ABANDONED, CANCELLED, IGNORED, SERVICE, SUCCESS, of_error
 from .permit import Call, Permit, fitting, microseconds_since
 from .wire import Answer
 
-if TYPE_CHECKING:
-    from .service import Service
-    from .session import Session
-
 T = TypeVar("T")
+
+
+class Connection(Protocol):
+    """The part of `Session` that calls decided by the page need."""
+
+    is_over: bool
+    count: Callable[..., None]
+
+    def ask_why(self, path: str, until: float, take: Callable[[Answer], None]) -> None: ...
+    def tell_at_once(self, *paths: str) -> None: ...
+    def wake(self) -> None: ...
+
+
+class TallyOwner(Protocol):
+    """The part of `Service` that its `Tally` needs."""
+
+    path: str
+
+    def forget(self, tally: Tally) -> None: ...
 
 
 class Moment:
@@ -177,7 +192,7 @@ class PagePermit(Permit):
 class Tally:
     """A service whose calls go by the page, and what they came to since the agent was last told."""
 
-    def __init__(self, service: Service, session: Session, words: memoryview, located: Answer) -> None:
+    def __init__(self, service: TallyOwner, session: Connection, words: memoryview, located: Answer) -> None:
         _, place, self.tenant, timeout_us, self.slow_us = located
         self.path = service.path
         self.session = session

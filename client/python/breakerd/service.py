@@ -9,18 +9,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from time import monotonic_ns
 from types import FunctionType
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
+from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
 from .answers import awaited, followed
 from .outcomes import of_error
-from .page import ALL_PPM, EVIDENCE_AT, PERMIT, SHARE, STATE_AT, TENANT_AT, PagePermit, Tally, Turn, seconds_until
+from .page import ALL_PPM, EVIDENCE_AT, PERMIT, SHARE, STATE_AT, TENANT_AT, Connection, PagePermit, Tally, Turn, seconds_until
 from .permit import Permit
 from .rejected import EVIDENCE, STATES, WHOSE, Rejected
 from .wire import NAME_MAX, PICK_AGENT, PICK_CLIENT, Answer
-
-if TYPE_CHECKING:
-    from .client import Client
-    from .session import Session
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -28,10 +24,18 @@ F = TypeVar("F", bound=Callable[..., Any])
 Function = Callable[..., Any]
 
 
+class AgentClient(Protocol):
+    """The part of `Client` that a `Service` needs."""
+
+    def ask(self, service: Service, pick: int) -> Permit: ...
+    def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None: ...
+    def fell_back(self, service: Service, answered: bool) -> None: ...
+
+
 class Service:
     """The calls to one service. Made by `Client.service`."""
 
-    def __init__(self, client: Client, path: str) -> None:
+    def __init__(self, client: AgentClient, path: str) -> None:
         if len(path.encode()) > NAME_MAX or not NAME.fullmatch(path):
             expected = f"1 to 4 words with / between them, without spaces or *, {NAME_MAX} bytes in all"
             raise ValueError(f"{path[:NAME_MAX]!r} is no service's name: expected {expected}")
@@ -43,7 +47,7 @@ class Service:
         # Seconds that the policy gives a call, as the agent said last: without it a call must not wait for ever.
         self.call_timeout: float | None = None
         # The connection on which the agent was last asked where the service stands on the page.
-        self.asked_on: Session | None = None
+        self.asked_on: Connection | None = None
         # What the agent said of the page's last refusal, and which that was: it is asked once for each.
         self._reason: tuple[int, Answer | None] = (0, None)
 

@@ -17,11 +17,11 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from time import monotonic, monotonic_ns
-from typing import TYPE_CHECKING
 
 from .outcomes import ABANDONED, CANCELLED, IGNORED
 from .page import PAGE_BEAT, PAGE_HEADER, PLACE_WORDS, Tally, open_page, taken
 from .permit import Call
+from .service import Service
 from .wire import (
     ACQUIRE,
     BATCH_MAX,
@@ -50,9 +50,6 @@ from .wire import (
     pack,
     version_of,
 )
-
-if TYPE_CHECKING:
-    from .service import Service
 
 
 class Session:
