@@ -8,16 +8,16 @@
     @payments.guard(fallback=charge_tomorrow)     # the same for functions and async functions
     def charge(order): ...
 
-Without an agent, or with one that is slow, calls go ahead: `permit.guarded` is False, and `client.counters` counts them.
-Keep one client per process, for all threads. Asking takes its deadline at most, 5 ms.
+If the agent is missing or slow, calls go ahead: `permit.guarded` is False, and `client.counters` counts them. Share one
+client between all threads of a process. A request to the agent waits at most for the deadline, 5 ms by default.
 
-Most calls ask nobody: the agent shares a page of memory with its decisions, and a call reads one word of it. What calls came
-to is gathered, and told by a thread in the background. `agent/docs/socket.md` describes the socket
-byte by byte, and `agent/docs/page.md` the page word by word. This package needs nothing but Python's own library.
+Most calls need no request: the agent publishes its decisions on a page of shared memory, and a call reads one word of
+it. A background thread reports outcomes in batches. `agent/docs/socket.md` specifies the socket protocol, and
+`agent/docs/page.md` the page. This package needs only the standard library.
 
-`client`, `service`, `permit` and `best_of` are for applications; `outcomes` judges exceptions and answers, and `answers`
-follows those that go on after their function has returned; `page` has the calls that go by the page, `session` the connection,
-`wire` its bytes.
+Applications use `client`, `service`, `permit` and `best_of`. `outcomes` classifies exceptions and answers, `answers`
+tracks answers that complete after their function returns, `page` counts calls decided by the page, `session` holds the
+connection, and `wire` encodes its messages.
 """
 
 from .best_of import BestOf

@@ -1,11 +1,10 @@
-"""When a call ends whose function has returned, and what the caller gets.
+"""Tracks calls that continue after their function has returned.
 
-Some functions return before they have an answer: it is awaited, entered or read piece by piece, and can break off until then.
-So the call ends with that. Futures and calls of gRPC are given back as they are, and say themselves when they are done.
-Generators and coroutines get another one of their kind around them. Other objects that are awaited or entered get a stand-in,
-which has their type and their attributes.
+An answer that is awaited, entered or iterated can still fail, so the call ends only when the answer completes. Futures
+and gRPC calls are returned unchanged, with a completion callback. Generators and coroutines are wrapped in another of
+the same kind. Other awaitables and context managers get a proxy with their type and attributes.
 
-A context manager stands for a call only if it offers nothing else: a connection or a file can be entered too, and is there.
+A context manager is tracked only if it has no public attributes: a connection or a file is already a complete answer.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ Follow = Callable[[Any, Permit], Any]
 
 
 def followed(answer: Any, permit: Permit) -> Any:
-    """What the caller gets in place of this answer. The call ends as soon as it is known how it went."""
+    """Returns the answer or a wrapper for it, and ends the call as soon as its outcome is known."""
     kind = type(answer)
     follow = _ways.get(kind)
     if follow is None:
@@ -35,10 +34,10 @@ def followed(answer: Any, permit: Permit) -> Any:
 
 
 async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
-    """Waits for the answer, no longer than the policy gives the call."""
+    """Awaits the answer within the policy's time-out."""
     try:
         limit = permit.call_timeout
-        # Imported by whoever runs its loop. Other loops have no such limit.
+        # If an asyncio loop runs, asyncio is already imported. Other event loops get no time-out.
         asyncio = limit is not None and sys.modules.get("asyncio")
         if asyncio and asyncio._get_running_loop():
             found = await asyncio.wait_for(answer, limit)
@@ -51,7 +50,7 @@ async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
 
 
 def _way(kind: type) -> Follow:
-    """How answers of a type are followed."""
+    """Returns the function that tracks answers of this type."""
     if issubclass(kind, GeneratorType):
         return _generator
     if issubclass(kind, AsyncGeneratorType):
@@ -73,14 +72,14 @@ def _way(kind: type) -> Follow:
 def _complete(answer: Any, permit: Permit) -> Any:
     limit, began = permit.call_timeout, permit._began
     if limit is not None and began and microseconds_since(began) > limit * 1e6:
-        # Nothing could end it.
+        # The call ran past its time-out but could not be interrupted.
         permit.timeout()
     permit._end(*of_answer(answer))
     return answer
 
 
 def _aiohttp_response(answer: Any, permit: Permit) -> Any:
-    """Its body is read later, and by nobody whom we see; but it says when it has ended, and why."""
+    """Tracks the body through its stream's end and exception, because the application reads it directly."""
     reading, content = Reading.of_status(permit, answer.status), answer.content
 
     def end() -> None:
@@ -94,7 +93,7 @@ def _aiohttp_response(answer: Any, permit: Permit) -> Any:
 
 def _coroutine(answer: Any, permit: Permit) -> Any:
     coroutine: Any = awaited(answer, permit)
-    # What Python says of one that nobody awaits must name the one that the program knows.
+    # Python's "never awaited" warning must name the application's coroutine.
     coroutine.__name__, coroutine.__qualname__ = answer.__name__, answer.__qualname__
     return coroutine
 
@@ -105,7 +104,7 @@ def _future(future: Any, permit: Permit) -> Any:
             permit._end(ABANDONED)
         elif (code := grpc_code(future)) is not None:
             permit._end(*of_grpc(code, str(future)))
-        # To ask one of asyncio's for its exception would silence the complaint that nobody did.
+        # Calling `exception()` on an asyncio future would suppress its "never retrieved" warning.
         elif error := future._exception if hasattr(future, "_exception") else future.exception():
             permit._end(*of_error(error))
         else:
@@ -128,7 +127,7 @@ def _async_generator(answer: AsyncGenerator[Any, Any], permit: Permit) -> AsyncG
 
 
 def _read(answer: Generator[Any, Any, Any], reading: Reading) -> Generator[Any, Any, Any]:
-    """The same generator, for its reader. Whoever leaves early has got what he wanted."""
+    """Wraps a generator. Closing it early counts as a success."""
     resume: Callable[[Any], Any] = answer.send
     sent: Any = None
     try:
@@ -176,7 +175,7 @@ async def _read_async(answer: AsyncGenerator[Any, Any], reading: Reading) -> Asy
 
 
 class _StandIn:
-    """Looks like the answer, and knows its permit. What can be done with it is added for each type, as that has it."""
+    """A proxy for an answer that holds its permit. Subclasses add the special methods of the answer's type."""
 
     def __init__(self, answer: Any, permit: Permit) -> None:
         self._answer = answer
@@ -192,7 +191,7 @@ class _StandIn:
 
 
 class _Awaited(_StandIn):
-    """Also by loops, which drive coroutines by hand."""
+    """An awaitable proxy. Event loops may also drive its coroutine directly, through `_Coroutine`."""
 
     @functools.cached_property
     def _coroutine(self) -> Any:
@@ -265,7 +264,7 @@ class _Called(_StandIn):
 
 
 def _stand_in(kind: type) -> Follow:
-    """A class that can what this type can, and says that it is one."""
+    """Builds a proxy class that is used like `kind` and passes `isinstance` checks for it."""
     abilities: list[tuple[str, type]] = [
         ("send", _Coroutine),
         ("__await__", _Awaited),
@@ -279,6 +278,6 @@ def _stand_in(kind: type) -> Follow:
     return type(kind.__name__, tuple(bases), {"__class__": property(lambda _: kind), "__doc__": kind.__doc__})
 
 
-# By type, since it takes a while to find out. Most programs have a handful.
+# Caches `_way`, which is slow. Most programs have only a few answer types.
 _ways: dict[type, Follow] = {}
 WAYS_MAX = 1_000

@@ -1,8 +1,8 @@
-"""Which of several functions to call first: the one that is likely to have an answer, for the time that it takes.
+"""Chooses which of several equivalent functions to call first.
 
-Called one after the other, they cost the least time in the order of success per time. How likely each is to succeed is not
-known, so it is drawn from what is possible after its last answers (Thompson sampling): who is known to be worse is hardly
-called, and who is little known has a chance. What was seen counts the less the older it is.
+Trying them in order of success probability divided by latency minimizes the expected time. Each probability is sampled
+from the function's recent outcomes (Thompson sampling), so a function known to be worse is rarely called, and one with
+few outcomes still gets tried. Older outcomes weigh less.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from .rejected import Rejected
 
 
 class BestOf:
-    """Calls them until one has an answer; what the last one raises, if none has. One for all threads."""
+    """Calls functions in turn until one succeeds, or raises the last one's exception. Thread-safe."""
 
     def __init__(self, *functions: Callable[..., Any], seed: int | None = None) -> None:
-        """Functions that do the same, with the same arguments. Where their answer is to be awaited, so is that of the whole."""
+        """Takes equivalent functions with the same arguments. If they return awaitables, so does this object."""
         if not functions:
             raise ValueError("there is nothing to choose from")
         self._known = [_Known(function) for function in functions]
@@ -29,7 +29,7 @@ class BestOf:
         self._lock = Lock()
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        """The first answer there is."""
+        """Returns the first successful answer."""
         order = self._order()
         for place, known in enumerate(order):
             with _Watched(self, known, is_last=known is order[-1]) as watched:
@@ -61,7 +61,7 @@ class BestOf:
 
 
 class _Known:
-    """What is known of one of them."""
+    """The recent outcomes and latency of one function."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self.function = function
@@ -71,9 +71,9 @@ class _Known:
         kept = self._left(now) * KEPT
         self.good = self.good * kept + is_good
         self.bad = self.bad * kept + (not is_good)
-        # To fail at once is no speed.
+        # A quick failure must not make the function look fast.
         if is_good or took >= max(self.took, LEAST_FAILED):
-            # One that hangs once says little.
+            # Cap the sample so that one hung call does not dominate.
             self.took = self.took * KEPT + min(took, self.took * 10) * (1 - KEPT) if self.took else took
         self.at = now
 
@@ -82,7 +82,7 @@ class _Known:
         return chance.betavariate(self.good * left + 1, self.bad * left + 1)
 
     def likely_to_take(self, now: float, fastest: float) -> float:
-        """Who is not known yet, or was slow a while ago, may be as fast as the fastest."""
+        """Estimates the latency. With no samples, or as they age, the estimate tends to `fastest`."""
         return fastest + (self.took - fastest) * self._left(now) if self.took else fastest
 
     def _left(self, now: float) -> float:
@@ -90,7 +90,7 @@ class _Known:
 
 
 class _Watched:
-    """Notes how a call ends, and goes on after an error unless it was the last. What was refused did not happen."""
+    """Records an attempt's outcome, except refusals, and suppresses its exception unless it is the last attempt."""
 
     def __init__(self, best: BestOf, known: _Known, *, is_last: bool) -> None:
         self._best, self._known, self._is_last, self._began = best, known, is_last, monotonic()
@@ -100,7 +100,7 @@ class _Watched:
         return self
 
     def go_on(self, answer: Any) -> Any:
-        """It has not ended: whoever awaits this notes how it does."""
+        """Leaves the recording of the outcome to the coroutine `answer`."""
         self._goes_on = True
         return answer
 
@@ -112,11 +112,11 @@ class _Watched:
         return isinstance(error, Exception) and not self._is_last
 
 
-# With each answer so much counts of those before: the last twenty or so decide.
+# The weight that earlier outcomes keep at each new one, so about the last twenty decide.
 KEPT = 0.95
-# Of one that is not called, half is forgotten in so many seconds.
+# Seconds after which an idle function's outcomes weigh half.
 HALF_LIFE = 30.0
-# No answer takes less, in seconds.
+# The lower bound on latency, in seconds.
 LEAST = 1e-4
-# A failure that takes longer, in seconds, costs time.
+# Failures count towards latency only if they take at least this many seconds.
 LEAST_FAILED = 0.1

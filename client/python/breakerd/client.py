@@ -1,4 +1,4 @@
-"""The agent of this host, as one process has it: where it is, the connection, and what goes on without it."""
+"""Finds the host's agent, connects to it, and lets calls go ahead while it is unavailable."""
 
 from __future__ import annotations
 
@@ -27,25 +27,25 @@ from .wire import DELAYED, GRANTED, REJECTED, Answer
 
 @dataclass
 class Counters:
-    """What a client has counted; what went by the page appears a few milliseconds late."""
+    """A client's counters. Calls decided by the page appear a few milliseconds late."""
 
     granted: int = 0  # Calls let through, by the agent or its page.
     rejected: int = 0  # Calls refused, by the agent or its page.
     by_page: int = 0  # Of both, those decided by the page, without asking.
-    unguarded: int = 0  # Calls let through without the agent's word, for whatever reason.
+    unguarded: int = 0  # Calls let through without a decision from the agent, for any reason.
     late: int = 0  # Of these, because it did not answer in time.
     reports_lost: int = 0  # Calls whose outcome was not sent.
-    reports_failed: int = 0  # Calls whose outcome the agent did not take in, or did not say.
+    reports_failed: int = 0  # Calls whose report the agent refused or did not acknowledge.
     connects: int = 0  # Attempts to connect.
-    connections: int = 0  # Of these, the ones that were welcomed.
+    connections: int = 0  # Of these, the ones that the agent accepted.
 
 
 class Client:
-    """The agent of this host. It connects when first asked, so making one cannot fail.
+    """A client of this host's agent. It connects on first use, so creating one needs no agent.
 
-    `path` is the agent's socket; without it the usual places are tried. `deadline` is how many seconds a question may take.
-    `service_name` is what others call this process by, so that agents can name the service that began a trouble; without it
-    `OTEL_SERVICE_NAME` is.
+    `path` is the agent's socket; by default the standard paths are tried. `deadline` limits each request to the agent,
+    in seconds. `service_name` is the name that callers use for this process, so that agents can name the service where
+    an outage began; it defaults to `OTEL_SERVICE_NAME`.
     """
 
     def __init__(
@@ -63,9 +63,9 @@ class Client:
         _clients.add(self)
 
     def _begin(self) -> None:
-        """Also for a forked child, which has neither its parent's threads nor its connection."""
+        """Resets the state. Also runs in a forked child, which cannot use its parent's threads or connection."""
         self._lock = threading.Lock()
-        # Python may clean up a permit, which can count, in the middle of counting.
+        # Reentrant: a permit's finalizer may update the counters in the middle of another update.
         self._counting = threading.RLock()
         self._counters = Counters()
         self._session: Session | None = None
@@ -74,7 +74,7 @@ class Client:
         self._unguarded_in_a_row = 0
 
     def service(self, path: str) -> Service:
-        """The calls to one service, such as `payments` or `payments/10.0.0.5:8080`."""
+        """Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`."""
         service = self._services.get(path)
         if service is None:
             service = self._services[path] = Service(self, path)
@@ -82,12 +82,12 @@ class Client:
 
     @property
     def counters(self) -> Counters:
-        """What was counted until now."""
+        """A snapshot of the counters."""
         with self._counting:
             return replace(self._counters)
 
     def close(self) -> None:
-        """Tells the agent what is left and hangs up, as is done at exit. Whoever asks afterwards connects again."""
+        """Sends pending reports and disconnects; also runs at exit. A later call reconnects."""
         with self._lock:
             session, self._session = self._session, None
             if session is not None and session.has_served:
@@ -96,14 +96,14 @@ class Client:
             session.finish()
 
     def ask(self, service: Service, pick: int) -> Permit:
-        """Asks the agent. Whatever goes wrong with that is no reason to stop a call."""
+        """Asks the agent for a permit. If the request fails, the call goes ahead unguarded."""
         try:
             until = monotonic() + self._deadline
             session = self._connected()
             try:
                 kind, *fields = session.ask(service, pick, until)
             except ConnectionError:
-                # An idle connection ends with its agent, and nobody notices before he asks.
+                # If the agent exits while the connection is idle, only the next request notices.
                 session = self._connected()
                 kind, *fields = session.ask(service, pick, until)
             began = monotonic_ns()
@@ -126,23 +126,23 @@ class Client:
         self._count(granted=1)
         permit, _, _, timeout_us, _, retry = fields
         service.call_timeout = timeout_us and timeout_us / 1e6
-        # Without a number it does not want to know how the call went.
+        # A grant without a permit id needs no report.
         tell = (lambda _: None) if permit is None else functools.partial(session.report, permit)
         return Permit(tell, began, retry == 0, service.call_timeout)
 
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None:
-        """Asks the agent why it refuses a service, for no longer than any question may take."""
+        """Asks the agent why it refuses a service, waiting at most for the deadline."""
         with suppress(*TROUBLE):
             tally.session.ask_why(service.path, monotonic() + self._deadline, take)
 
     def fell_back(self, service: Service, answered: bool) -> None:
-        """Has the agent know of a fallback, if there is one to know."""
+        """Reports a fallback to the agent, if connected."""
         session = self._session
         if session is not None:
             session.fell_back(service.path, answered)
 
     def _connected(self) -> Session:
-        """The connection. Nobody waits here: the agent's hello is waited for by who asks."""
+        """Returns the session, connecting if needed. The first request waits for the agent's hello; this does not."""
         with self._lock:
             if self._session is not None and not self._session.is_over:
                 return self._session
@@ -151,7 +151,7 @@ class Client:
             self._session = None
             if monotonic() < self._not_before:
                 raise ConnectionError("there was no agent a moment ago")
-            # Later and later until one serves, and half of it by chance, so that processes do not come back in step.
+            # Back off until a connection works, with jitter so that processes do not reconnect together.
             pause = min(PAUSE_MIN * 2 ** min(self._attempts, DOUBLINGS_MAX), PAUSE_MAX)
             self._not_before = monotonic() + pause * random.uniform(0.5, 1)
             self._attempts += 1
@@ -166,7 +166,7 @@ class Client:
                 setattr(self._counters, name, getattr(self._counters, name) + more)
 
     def _go_unguarded(self, service: Service, trouble: Exception) -> None:
-        """Says so once, until there is an agent: at once where somebody expects one, else after some calls."""
+        """Counts the call and warns once per outage: at once if an agent is expected, otherwise after several calls."""
         _log.debug("a call to %s goes unguarded: %s", service.path, trouble)
         self._count(unguarded=1, late=isinstance(trouble, TimeoutError))
         self._unguarded_in_a_row += 1
@@ -187,7 +187,7 @@ class Client:
 
 
 def _has_waited(seconds: float) -> bool:
-    """Waits, as a drill wants it. In an event loop others would wait too: there it only counts."""
+    """Sleeps for a drill's delay. Returns False instead inside an event loop, where sleeping blocks other tasks."""
     asyncio = sys.modules.get("asyncio")
     if asyncio is not None and asyncio._get_running_loop() is not None:
         return False
@@ -196,7 +196,7 @@ def _has_waited(seconds: float) -> bool:
 
 
 def _default_places() -> list[tuple[str, bool]]:
-    """Where the agent's socket may be, and whether any user can put one there first."""
+    """Returns the default socket paths, each with whether another user could create it first."""
     runtime = os.environ.get("XDG_RUNTIME_DIR", "")
     own = ["/run/breakerd/agent.sock"] + [f"{runtime}/breakerd/agent.sock"] * os.path.isabs(runtime)
     shared = f"{os.environ.get('TMPDIR', '/tmp')}/breakerd-{os.geteuid()}/agent.sock"
@@ -204,7 +204,7 @@ def _default_places() -> list[tuple[str, bool]]:
 
 
 def _connect(places: list[tuple[str, bool]]) -> socket.socket:
-    """The first place where somebody listens whom we trust. Never waits."""
+    """Connects to the first path that has a trusted listener. Never blocks."""
     failures: list[str] = []
     kind: type[OSError] = ConnectionError
     for path, is_shared in places:
@@ -227,10 +227,10 @@ def _connect(places: list[tuple[str, bool]]) -> socket.socket:
 
 
 def _is_ours(directory: str) -> bool:
-    """Whether it is this user's, which its owner's number alone does not say.
+    """Returns whether this user owns the directory, which the uid alone does not prove.
 
-    A user namespace shows all users it does not map as one, who may have our number. But only the real owner may open it with
-    `O_NOATIME`; and root, whose number is nobody else's.
+    A user namespace shows all unmapped users under one uid, which may equal ours. But only the real owner and root can
+    open with `O_NOATIME`, and root's uid is unambiguous.
     """
     try:
         file = os.open(directory, os.O_DIRECTORY | os.O_NOFOLLOW | os.O_NOATIME)
@@ -248,7 +248,7 @@ def _close_all() -> None:
 
 
 def _speak_at_the_end_of_jobs() -> None:
-    """Processes of `multiprocessing` that were forked end without the usual words at exit, but have their own."""
+    """Closes clients when a forked `multiprocessing` worker exits. It skips `atexit` but runs its own finalizers."""
     util, process = map(sys.modules.get, ("multiprocessing.util", "multiprocessing.process"))
     if util and process and process.parent_process() is not None and _told_at_exit_by[0] != os.getpid():
         _told_at_exit_by[0] = os.getpid()
@@ -256,7 +256,7 @@ def _speak_at_the_end_of_jobs() -> None:
 
 
 def _forget_connections() -> None:
-    """In a forked child: the connections, and the threads that tell, are its parent's."""
+    """Drops the connections in a forked child: they and their reporting threads belong to the parent."""
     for client in tuple(_clients):
         session = client._session
         client._begin()
@@ -266,13 +266,13 @@ def _forget_connections() -> None:
 
 _log = logging.getLogger("breakerd")
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()
-_warned: set[str] = set()  # First places of clients that were told that nobody listens there.
+_warned: set[str] = set()  # The first socket path of each client that has warned of unguarded calls.
 _told_at_exit_by = [0]
 os.register_at_fork(after_in_child=_forget_connections)
 atexit.register(_close_all)
 
-# After so many calls in a row without an agent that nobody named, it is no program that runs without one now and then.
+# Unguarded calls in a row before a warning, if no socket was configured. Brief runs without an agent stay quiet.
 UNGUARDED_MAX = 10
 
-# Seconds between attempts to connect: long beside one, short beside a restart.
+# Seconds between attempts to connect: much longer than an attempt, shorter than a restart.
 PAUSE_MIN, PAUSE_MAX, DOUBLINGS_MAX = 0.05, 5.0, 7

@@ -1,4 +1,4 @@
-"""What the service behind an address is called, alike in all languages."""
+"""Derives a service name from an address, the same way as the clients in other languages."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ DEFAULT_PORTS = {"http": 80, "https": 443, "ws": 80, "wss": 443}
 
 
 def host_name(scheme: str, host: str, port: int | None) -> str:
-    """The host in lower case, and its port where that is not the usual one: `api.example.com`, `[::1]:8080`."""
+    """Returns the lower-case host, with its port unless that is the default: `api.example.com`, `[::1]:8080`."""
     name = host.lower()
     if ":" in name and not name.startswith("["):
         name = f"[{name}]"

@@ -1,7 +1,7 @@
-"""What an exception or an answer says about the service that was called.
+"""Classifies exceptions and answers as outcomes.
 
-Libraries have exceptions of their own for the same few troubles, and wrap what the system said. So an exception is judged by
-the status that it carries, by the word `Timeout` in its name, and by the exceptions that it was raised from.
+Libraries wrap the same few system errors in their own exception types. An exception is therefore classified by the
+status it carries, by `Timeout` in its name, and by its causes.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ SERVICE, HOST = range(2)
 
 
 def of_error(error: BaseException) -> Outcome:
-    """A call that ended with this exception."""
+    """Returns the outcome of a call that raised this exception."""
     if isinstance(error, (Rejected, GeneratorExit)):
         return CANCELLED, None, SERVICE
     names = [ancestor.__name__ for ancestor in type(error).__mro__]
     if not isinstance(error, Exception) or "CancelledError" in names:
-        # The task was cancelled, the program ends, a time limit outside has run out: the agent knows if that was too long.
+        # Cancellation, exit or an outer time limit ended the call. The agent decides whether it took too long.
         return ABANDONED, None, SERVICE
     if (outcome := _of_carried_status(error)) is not None:
         return outcome
@@ -38,13 +38,13 @@ def of_error(error: BaseException) -> Outcome:
 
 
 def of_answer(answer: object) -> Outcome:
-    """A call that was answered so: what has a status of HTTP is judged by that."""
+    """Classifies an answer by its HTTP status. An answer without one is a success."""
     status = _http_status(answer, "status_code", "status")
     return GOOD if status is None else of_status(status)
 
 
 def of_status(status: int) -> Outcome:
-    """A call that was answered with this status of HTTP. Mistakes of the caller (4xx) say nothing about the service."""
+    """Classifies an HTTP status. Client errors (4xx other than 429) are ignored."""
     if status >= 500:
         return FAILURE, f"http_{status}", SERVICE
     if status == 429:
@@ -53,7 +53,7 @@ def of_status(status: int) -> Outcome:
 
 
 def of_grpc(code: int, text: str = "") -> Outcome:
-    """A call that ended with this status of gRPC, and with these words of the library."""
+    """Classifies a gRPC status. `text` is the library's error message."""
     if code in GRPC_FAILURES:
         return FAILURE, f"grpc_{code}", HOST if any(fault in text for fault in OWN_FAULTS_IN_WORDS) else SERVICE
     if code == 8:
@@ -62,14 +62,14 @@ def of_grpc(code: int, text: str = "") -> Outcome:
 
 
 def grpc_code(thing: object) -> int | None:
-    """The status of an exception or a call of `grpc`, which has a method for it."""
+    """Returns the status code of a `grpc` exception or call, or None for other objects."""
     code = _attribute(thing, "code")
     if not callable(code):
         return None
     with suppress(Exception):
         status = code()
         if hasattr(status, "send"):
-            # The call has ended, so that its coroutine waits for nothing.
+            # The call has ended, so its coroutine completes without waiting.
             try:
                 status.send(None)
                 status.close()
@@ -85,7 +85,7 @@ def _of_carried_status(error: Exception) -> Outcome | None:
         return of_grpc(code, str(error))
     response = _attribute(error, "response")
     if isinstance(response, dict):
-        # botocore's.
+        # botocore's responses are dicts.
         response = response.get("ResponseMetadata")
         status = response.get("HTTPStatusCode") if isinstance(response, dict) else None
     else:
@@ -104,14 +104,14 @@ def _http_status(thing: object, *names: str) -> int | None:
 
 
 def _attribute(thing: object, name: str) -> Any:
-    """An attribute of a foreign object, whose properties may raise what they like."""
+    """Returns an attribute, or None if it is missing or its property raises."""
     with suppress(Exception):
         return getattr(thing, name, None)
     return None
 
 
 def _kind(error: Exception) -> str:
-    """The name of the exception, as other languages write it; or `connect`, where it says no more than that."""
+    """Returns the exception's name in snake case, or `connect` for a generic failure to connect."""
     words = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", type(error).__name__).lower()
     return "connect" if words in SAY_CONNECT and _stems_from(error, _is_unreached) else words
 
@@ -136,7 +136,7 @@ def _is_errno(error: BaseException, numbers: tuple[int, ...]) -> bool:
 
 
 def _stems_from(error: BaseException, is_it: Callable[[BaseException], bool]) -> bool:
-    """Whether that is so of the exception or one that it was raised from; of a group, of all in it."""
+    """Returns whether the exception or one of its causes matches. In a group, every member must match."""
     for cause in _causes(error):
         if is_it(cause):
             return True
@@ -157,8 +157,10 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
 
 
 def _was_there_before(context: BaseException) -> bool:
-    """Whether the caller was already dealing with it when he made the call: another service has failed, and this is the one
-    that he falls back on. Then the place where it was caught still runs, and has gone on to a later line."""
+    """Returns whether the caller was already handling `context` when it made the call, as in a fallback.
+
+    In that case the frame that caught it is still running and has reached a later line.
+    """
     caught, frame = context.__traceback__, sys._getframe()
     while caught and frame.f_back:
         frame = frame.f_back
@@ -183,7 +185,7 @@ OWN_FAULTS_IN_WORDS = (
     "No route to host",
 )
 UNREACHED = (errno.ECONNREFUSED, errno.EHOSTDOWN, errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTUNREACH)
-# Names of exceptions that say nothing beyond it. Others keep theirs, such as `connection_reset_error`.
+# Generic exception names that become `connect`. Specific ones, such as `connection_reset_error`, are kept.
 SAY_CONNECT = (
     "client_connector_error",
     "connect_error",

@@ -1,12 +1,11 @@
-"""The agent's page of decisions, and the calls that go by it. `agent/docs/page.md` describes it word by word.
+"""Reads the agent's shared page and counts the calls it decides. `agent/docs/page.md` specifies the layout.
 
-A call that goes by the page must cost next to nothing, and any thread may make it. So it reads one word and compares it with
-the one that was last found to let every call go (`Turn`), and appends to one list when it begins and to another when it ends:
-that is atomic, with and without a global lock, so that there is none of ours. A thread that tells the agent empties the lists
-(`Tally`).
+These calls must be very cheap and safe on any thread. Each reads one word and compares it with the last word that
+allowed all calls (`Turn`), then appends to one list when it begins and to another when it ends. Appending is atomic
+with or without the GIL, so no lock is needed. The reporting thread drains the lists (`Tally`).
 
-Which calls are out is not written down: each refers to the `Moment` that it began in, and Python counts the references. So a
-permit that is dropped without a word is given back without anybody doing so.
+Calls in flight are counted by reference count: each refers to the `Moment` it began in. A permit that is dropped
+without a report is therefore released automatically.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ class TallyOwner(Protocol):
 
 
 class Moment:
-    """The time in which some calls began."""
+    """A time interval, referenced by each call in flight that began in it."""
 
     __slots__ = ("until",)
 
@@ -57,7 +56,7 @@ class Moment:
 
 
 class Turn:
-    """The calls that went by one decision of the page about one service."""
+    """The calls to one service that were allowed under one decision on the page."""
 
     __slots__ = (
         "began_at",
@@ -80,35 +79,34 @@ class Turn:
         self.index = index
         self.word = word
         self.begun: list[None] = []
-        # What calls came to, in the order in which they ended: it matters how many failures follow each other. None is a
-        # success of which nobody wants to know how long it took.
+        # Outcomes in order of completion, because consecutive failures matter. None is an untimed success.
         self.ended: list[Call | None] = []
-        self.is_attentive = True  # Whether a success must be told by `end`: its time is wanted, or nobody looks here.
-        self.sample_us: int | None = None  # How long one of the good calls took.
+        self.is_attentive = True  # Whether successes must use `end`: to be timed, or because polling has stopped.
+        self.sample_us: int | None = None  # The latency of one successful call.
         self.moment = Moment()
-        self.past: list[Moment] = []  # With calls that are still out.
-        self.resting = Moment()  # Of calls that do not wait for the service, though they have not ended.
+        self.past: list[Moment] = []  # Earlier moments with calls still in flight.
+        self.resting = Moment()  # For unfinished calls that are not waiting for the service.
         self.began_at = monotonic_ns()  # When the present moment began.
 
     @classmethod
     def nowhere(cls) -> Turn:
-        """One that no call goes by, for services that are on no page."""
+        """Returns a turn whose word never matches, for services without a slot on the page."""
         turn = cls.__new__(cls)
         turn.words, turn.index, turn.word = memoryview(bytes(8)).cast("Q"), 0, 1
         return turn
 
     def permit(self, moment: Moment, began: int) -> PagePermit:
-        """The permit of a call that began then."""
+        """Returns a permit for a call that has already begun."""
         permit = PagePermit()
         permit._turn, permit._moment, permit._began = self, moment, began
         return permit
 
     def under_way(self) -> int:
-        """Calls that have not ended."""
+        """Returns the number of calls in flight."""
         return calls_of([self.moment, self.resting, *self.past])
 
     def pass_time(self) -> None:
-        """Begins a new moment now and then, so that it is known how long calls have been out."""
+        """Starts a new moment periodically, to track how long calls have been in flight."""
         if monotonic_ns() - self.began_at < MOMENT:
             return
         if calls_of([self.moment]):
@@ -119,7 +117,7 @@ class Turn:
         self.past = [moment for moment in self.past if calls_of([moment]) > 1]
 
     def end(self, call: Call) -> None:
-        """Takes in how a call went."""
+        """Records a call's outcome."""
         tally, (outcome, took_us, kind, origin) = self.tally, call
         if tally.session.is_over:
             tally.session.count(reports_lost=1)
@@ -130,7 +128,7 @@ class Turn:
             self.sample_us, self.is_attentive = took_us, tally.has_left or tally.call_timeout is not None
             self.ended.append(None)
         else:
-            # Alike ones are told together.
+            # Omit the latency so that equal outcomes can be reported as one entry.
             self.ended.append((outcome, None, kind, origin))
         if outcome not in (SUCCESS, IGNORED, CANCELLED):
             tally.session.tell_at_once(tally.path)
@@ -139,7 +137,7 @@ class Turn:
 
 
 class PagePermit(Permit):
-    """A permit by the page. Nothing but its slots is set when it is made: an `__init__` would cost as much as the rest."""
+    """A permit granted by the page. Its creator sets the attributes, because an `__init__` would double the cost."""
 
     __slots__ = ("_moment", "_turn")
     if not TYPE_CHECKING:
@@ -150,17 +148,17 @@ class PagePermit(Permit):
 
     @property
     def guarded(self) -> bool:
-        """The page is the agent's word."""
+        """Always True: the page holds the agent's decisions."""
         return True
 
     @property
     def may_retry(self) -> bool:
-        """While the service does not come back."""
+        """False while the service is recovering."""
         return not self._turn.word & NO_RETRY
 
     @property
     def call_timeout(self) -> float | None:
-        """Seconds that the policy gives the call, where it says so."""
+        """The policy's time-out for the call in seconds, if it sets one."""
         return self._turn.tally.call_timeout
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
@@ -190,7 +188,7 @@ class PagePermit(Permit):
 
 
 class Tally:
-    """A service whose calls go by the page, and what they came to since the agent was last told."""
+    """The unreported calls and outcomes of a service that has a slot on the page."""
 
     def __init__(self, service: TallyOwner, session: Connection, words: memoryview, located: Answer) -> None:
         _, place, self.tenant, timeout_us, self.slow_us = located
@@ -209,13 +207,13 @@ class Tally:
         self._drawing = threading.Lock()
 
     def draws(self, share_ppm: int) -> bool:
-        """Whether a call is among the share that goes: of n calls exactly the share of n, rounded down or up."""
+        """Returns whether this call is in the allowed share. The share is exact over any n calls, up to rounding."""
         with self._drawing:
             self._drawn = self._drawn % ALL_PPM + share_ppm
             return self._drawn >= ALL_PPM
 
     def turn(self, word: int) -> Turn:
-        """Where calls are noted that go by this decision."""
+        """Returns the turn for this decision, creating it if needed."""
         for turn in tuple(self._turns):
             if turn.word == word:
                 return turn
@@ -224,14 +222,14 @@ class Tally:
         return turn
 
     def leave(self) -> None:
-        """From now on the agent is asked. Calls that are under way still count."""
+        """Stops using the page, so new calls ask the agent. Calls in flight still count."""
         self.has_left = True
         for turn in tuple(self._turns):
             turn.is_attentive = True
         self._service.forget(self)
 
     def news(self, now: float) -> tuple[int, int, Iterator[tuple[Call, int]]]:
-        """Since the last time: how many calls went, how many were refused, and what calls came to."""
+        """Returns the granted count, the refused count and the outcomes since the last report."""
         ended: list[Call | None] = []
         granted, sample_us, decided = 0, None, self.words[self.index]
         for turn in tuple(self._turns):
@@ -255,21 +253,24 @@ class Tally:
         return granted, rejected, self._alike(ended, sample_us)
 
     def lost(self) -> int:
-        """How many outcomes nobody will hear of."""
+        """Discards the unreported outcomes and returns their number."""
         return sum(len(taken(turn.ended)) for turn in tuple(self._turns))
 
     def under_way(self) -> int:
-        """Calls that have not ended."""
+        """Returns the number of calls in flight."""
         return sum(turn.under_way() for turn in tuple(self._turns))
 
     def waiting(self, moment: int) -> tuple[int, int]:
-        """How many calls have waited since before this moment, and until when the last of them began."""
+        """Returns how many calls have waited since before `moment`, and the latest time one of them can have begun."""
         past = [each for turn in tuple(self._turns) for each in turn.past if each.until < moment]
         return calls_of(past), max((each.until for each in past), default=0)
 
     def _alike(self, ended: list[Call | None], sample_us: int | None) -> Iterator[tuple[Call, int]]:
-        """What calls came to, alike ones in a row together. Of successes in a row that are timed, the fast and the slow ones
-        with what they took on average; of others one, so that the agent knows what is usual."""
+        """Yields each run of equal outcomes with its length.
+
+        Timed successes are split into fast and slow, each with its mean latency. One untimed success carries the
+        sampled latency, for the agent's baseline.
+        """
         rows = itertools.groupby(ended, key=lambda call: call is None or call[0] == SUCCESS)
         for is_success, row in rows if ended.count(None) < len(ended) else [(True, iter(ended))] * bool(ended):
             if not is_success:
@@ -290,7 +291,7 @@ class Tally:
 
 
 def calls_of(moments: list[Moment]) -> int:
-    """How many calls began in these moments and are out. The list is one that nobody else has."""
+    """Counts the calls in flight that began in these moments. Pass a fresh list: `KEPT` allows for its references."""
     return _references(moments) - KEPT * len(moments)
 
 
@@ -299,17 +300,17 @@ def _references(moments: list[Moment]) -> int:
 
 
 def taken(pile: list[T]) -> list[T]:
-    """What lies on a pile that other threads add to. What they add meanwhile stays."""
+    """Removes and returns the items of a list. Items that other threads append meanwhile stay in it."""
     found = pile[:]
     del pile[: len(found)]
     return found
 
 
 def open_page(file: int) -> memoryview | None:
-    """The agent's page in words; None if it is none that we can read, so that the agent is asked."""
+    """Maps the page as 64-bit words. Returns None if it is unusable; calls then ask the agent."""
     try:
         size = os.fstat(file).st_size
-        # Memory that shrinks under a reader's eyes would end this process.
+        # Reading a mapping whose file has shrunk would kill this process.
         is_steady = fcntl.fcntl(file, fcntl.F_GET_SEALS) & fcntl.F_SEAL_SHRINK
         if not is_steady or not 8 * PAGE_HEADER <= size <= PAGE_MAX:
             return None
@@ -322,12 +323,12 @@ def open_page(file: int) -> memoryview | None:
 
 
 def seconds_until(words: memoryview, index: int) -> float | None:
-    """When calls may be tried again, by the page; None if nobody can tell."""
+    """Returns the seconds until calls may be retried, or None if unknown."""
     until: int = words[index + 1]
     if not until:
         return None
     now = monotonic_ns()
-    # In another time namespace the agent's clock shows something else. A beat is never as old as that.
+    # A gap larger than any heartbeat's age means the agent is in another time namespace, so use its clock.
     agents: int = words[PAGE_CLOCK]
     if agents and abs(agents - now) > CLOCKS_APART:
         now = agents
@@ -341,13 +342,13 @@ SHARE, PERMIT, NO_RETRY = (1 << 20) - 1, 1 << 20, 1 << 21
 STATE_AT, EVIDENCE_AT, GENERATION_AT, TENANT_AT = 22, 25, 27, 40
 ALL_PPM = 1_000_000
 
-# Where nobody counts references, no call is known to be out.
+# Interpreters without reference counts report no calls in flight.
 getrefcount: Callable[[object], int] = getattr(sys, "getrefcount", lambda _: 0)
-# How many a moment has that no call began in: from whoever keeps it, and from being counted.
+# The reference count of a moment without calls: from its owner, and from the counting itself.
 _kept = [Moment()]
 KEPT = _references([*_kept])
 
-MOMENT = 250_000_000  # Nanoseconds. A quarter of the time after which the agent is told of a call.
+MOMENT = 250_000_000  # Nanoseconds. A quarter of the time after which a waiting call is reported.
 CLOCKS_APART = 2_000_000_000  # Nanoseconds.
-SAMPLING = 1.0  # Seconds. The agent knows what is usual by the last sixteen, which should not all be of one moment.
+SAMPLING = 1.0  # Seconds. Spreads out the last sixteen samples, which form the agent's latency baseline.
 IDLE_MAX = 2.0  # Seconds. Services without calls leave the page, so that an idle process never wakes up.

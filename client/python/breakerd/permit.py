@@ -1,4 +1,4 @@
-"""The receipt for a call that may go ahead."""
+"""Permits, which allow a call and report its outcome."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ Call = tuple[int, int | None, str | None, int]  # The outcome, microseconds, the
 
 
 class Permit:
-    """Says that a call may go ahead; wants to know how it went, once: what is said after that counts nowhere.
+    """Allows one call and reports its outcome. Only the first report counts.
 
-    As a context it finds out by itself. Leaving well is a success and an exception a failure, its name the kind; any with
-    `Timeout` in its name is a time-out, and one that carries a status of HTTP or gRPC counts as that says. Where the task was
-    cancelled, or a time limit outside has run out, the agent decides: it is a time-out if the call took much longer than
-    usual, and else nothing. The refusal of another service says nothing about this one. Dropped without a word, the permit is
-    given back.
+    As a context manager it reports automatically. A normal exit is a success, and an exception is a failure with its
+    name as the kind. An exception with `Timeout` in its name is a time-out, and one with an HTTP or gRPC status is
+    classified by that status. If the task is cancelled or an outer time limit expires, the agent counts a time-out only
+    if the call took much longer than usual. `Rejected` from another service is not counted. A permit dropped without a
+    report is released.
     """
 
     __slots__ = ("_began", "_call_timeout", "_guarded", "_may_retry", "_tell")
@@ -49,23 +49,23 @@ class Permit:
     ) -> None:
         self._tell = tell and Word(tell)
         self._guarded = tell is not None
-        self._began = began  # None where nobody wants to know how long the call takes.
+        self._began = began  # None if the call is not timed.
         self._may_retry = may_retry
         self._call_timeout = call_timeout
 
     @property
     def guarded(self) -> bool:
-        """Whether it is the agent's word."""
+        """Whether the agent made the decision."""
         return self._guarded
 
     @property
     def may_retry(self) -> bool:
-        """Not while a service comes back: it has no room for the same call twice."""
+        """False while the service is recovering and has no capacity for retries."""
         return self._may_retry
 
     @property
     def call_timeout(self) -> float | None:
-        """Seconds that the policy gives the call, where it says so."""
+        """The policy's time-out for the call in seconds, if it sets one."""
         return self._call_timeout
 
     def success(self) -> None:
@@ -73,10 +73,10 @@ class Permit:
         self._end(SUCCESS)
 
     def failure(self, kind: str | int | BaseException, own_fault: bool = False) -> None:
-        """The call failed, with the kind of failure in a word such as `connect` or `http_503`, or a status of HTTP.
+        """Reports a failure. `kind` is a label such as `connect` or `http_503`, an HTTP status, or an exception.
 
-        An exception counts as it would if it left the context. Faults of this host, such as no route, are never held against
-        the service by others.
+        An exception is classified as in a `with` block. Set `own_fault` for faults of this host, such as a missing
+        route; other hosts never count those against the service.
         """
         if isinstance(kind, BaseException):
             outcome, word, origin = of_error(kind)
@@ -93,7 +93,7 @@ class Permit:
         self._end(THROTTLED)
 
     def ignored(self) -> None:
-        """How the call went says nothing about the service."""
+        """The outcome says nothing about the service's health."""
         self._end(IGNORED)
 
     def cancel(self) -> None:
@@ -101,7 +101,7 @@ class Permit:
         self._end(CANCELLED)
 
     def answered(self, status: int) -> None:
-        """The call was answered with this status of HTTP. Mistakes of the caller (4xx) say nothing about the service."""
+        """Reports the outcome by HTTP status. Client errors (4xx other than 429) are ignored."""
         self._end(*of_status(status))
 
     def __enter__(self: Self) -> Self:
@@ -119,18 +119,18 @@ class Permit:
             tell.say((outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin))
 
     def _took_us(self) -> int | None:
-        """How long the call has taken, where it is known when it began."""
+        """Returns the call's duration so far, or None if it is not timed."""
         return None if self._began is None else microseconds_since(self._began)
 
     def _rest(self) -> None:
-        """The caller does not wait for the service now: it has yet to ask, or reads what came."""
+        """Marks the caller as not waiting for the service: it has not started yet, or is processing the answer."""
 
     def _wait(self) -> None:
-        """The caller waits again."""
+        """Marks the caller as waiting again."""
 
 
 class Word:
-    """What is said about a call, once: that it did not happen, if nothing else is."""
+    """Reports a call once. If dropped before that, it reports the call as cancelled."""
 
     __slots__ = ("_tell",)
 
@@ -138,7 +138,7 @@ class Word:
         self._tell: Callable[[Call], None] | None = tell
 
     def say(self, call: Call) -> None:
-        """Tells it."""
+        """Sends the report, unless one was already sent."""
         tell, self._tell = self._tell, None
         if tell is not None:
             tell(call)
@@ -148,20 +148,20 @@ class Word:
 
 
 class Reading:
-    """A call whose answer comes in pieces. How long it took is how long the first piece did: readers may take their time."""
+    """A call with a streamed answer. Its latency is the time to the first piece, because readers may be slow."""
 
     __slots__ = ("_asked", "_outcome", "_permit", "_took_us")
 
     def __init__(self, permit: Permit, outcome: Outcome) -> None:
         self._permit = permit
-        self._outcome = outcome  # What it comes to if all of it can be read.
+        self._outcome = outcome  # The outcome unless reading fails.
         self._took_us: int | None = None
         self._asked = monotonic_ns()
         permit._rest()
 
     @classmethod
     def of_status(cls, permit: Permit, status: int) -> Reading:
-        """The body behind a status of HTTP. A bad one is told at once, whatever follows it."""
+        """Tracks the body of an HTTP response. An error status is reported at once, regardless of the body."""
         outcome = of_status(status)
         if outcome != GOOD:
             permit._end(*outcome)
@@ -170,7 +170,7 @@ class Reading:
         return reading
 
     def all_of(self, pieces: Iterable[T]) -> Iterator[T]:
-        """The pieces, for whoever reads them."""
+        """Yields the pieces, then ends the call."""
         with self.piece():
             for piece in pieces:
                 yield piece
@@ -179,7 +179,7 @@ class Reading:
 
     @contextmanager
     def piece(self) -> Iterator[None]:
-        """While the next piece is read. An exception breaks the answer off; a reader who leaves does not."""
+        """Guards a read. An exception fails the call, but a reader that stops early does not."""
         self.ask()
         try:
             yield
@@ -197,32 +197,32 @@ class Reading:
             self._permit._wait()
 
     def hear(self) -> None:
-        """It came."""
+        """Notes that a piece has arrived."""
         if self._took_us is None:
             self._took_us = microseconds_since(self._asked)
             self._permit._rest()
 
     def __del__(self) -> None:
-        # An answer that nobody read to its end was one.
+        # An answer that arrived counts even if it was not read to the end.
         if self._took_us is not None:
             self.end()
 
     def end(self) -> None:
-        """All is read, or the reader wants no more."""
+        """Ends the call when the answer is fully read or the reader stops."""
         self._permit._end(*self._outcome, self._took_us)
 
     def fail(self, error: BaseException) -> None:
-        """It broke off."""
+        """Ends the call with the error that interrupted reading."""
         self._permit._end(*of_error(error), microseconds_since(self._asked))
 
 
 def fitting(kind: str | None) -> str | None:
-    """The kind as the agent takes it: what is none would be refused, and the failure with it."""
+    """Cleans and truncates a failure kind, because the agent refuses a report with an invalid one."""
     if kind is None:
         return None
     return "".join(filter(str.isprintable, kind)).encode(errors="ignore")[:KIND_MAX].decode(errors="ignore") or None
 
 
 def microseconds_since(moment: int) -> int:
-    """How long ago a moment of `monotonic_ns` was, as the agent takes it."""
+    """Returns the microseconds since a `monotonic_ns` reading, capped at the agent's limit."""
     return min((monotonic_ns() - moment) // 1000, CALL_US_MAX)

@@ -8,17 +8,17 @@ class Rejected(Exception):
 
     def __init__(self, service: str, state: str, reason: str, evidence: str, retry_after: float | None) -> None:
         super().__init__(service, state, reason, evidence, retry_after)
-        self.service = service  # Who refuses: the service, or one above it.
+        self.service = service  # The service whose breaker refused: the one called, or an ancestor.
         self.state = state  # One of STATES.
-        self.reason = reason  # For people.
-        self.evidence = evidence  # One of EVIDENCE: whose calls, or whose word, it rests on.
-        self.retry_after = retry_after  # Seconds from now; None if nobody can tell.
+        self.reason = reason  # Human-readable.
+        self.evidence = evidence  # One of EVIDENCE: the calls or the override behind the decision.
+        self.retry_after = retry_after  # Seconds from now; None if unknown.
 
     def __str__(self) -> str:
         return f"calls to {self.service} are refused: {self.reason}"
 
 
-# As the protocol and the page number them. The last is for those of a later agent: whatever it is, it refuses.
+# Indexed as in the protocol and on the page. The last entry treats a newer agent's unknown state as open.
 STATES = ("closed", "open", "half_open", "forced_open", "disabled", "metrics_only", "ramping", "open")
 EVIDENCE = ("own", "operator", "cluster", "hearsay")
 WHOSE = {"own": "this host", "operator": "an operator", "cluster": "this host and its peers", "hearsay": "its peers"}

@@ -41,18 +41,18 @@ class Service:
             raise ValueError(f"{path[:NAME_MAX]!r} is no service's name: expected {expected}")
         self.path = path
         self._client = client
-        # What the page decided last, if it lets every call go; else one whose decision is on no page.
+        # The page's last decision that allowed all calls, or `NO_TURN`.
         self._turn = NO_TURN
         self.placed: Tally | None = None
-        # Seconds that the policy gives a call, as the agent said last: without it a call must not wait for ever.
+        # The policy's last known call time-out in seconds. It is kept so that calls stay limited without an agent.
         self.call_timeout: float | None = None
-        # The connection on which the agent was last asked where the service stands on the page.
+        # The connection on which the service's slot was last requested.
         self.asked_on: Connection | None = None
-        # What the agent said of the page's last refusal, and which that was: it is asked once for each.
+        # The page's last refusing decision and the agent's reason, which is requested once per decision.
         self._reason: tuple[int, Answer | None] = (0, None)
 
     def acquire(self) -> Permit:
-        """May a call go ahead? Raises `Rejected` if not. Without an agent's word it may."""
+        """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed."""
         turn = self._turn
         if turn.words[turn.index] != turn.word:
             return self._ask()
@@ -64,7 +64,7 @@ class Service:
         return permit
 
     def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Asks, calls the function, and reports how that went."""
+        """Acquires a permit, calls the function, and reports the outcome."""
         run: Any = self._run_async if _is_async(function) else self._run
         answer: T = run(function, None, args, kwargs)
         return answer
@@ -78,12 +78,12 @@ class Service:
     def guard(self, function: Callable[..., Any] | None = None, *, fallback: Callable[..., Any] | None = None) -> Any:
         """Decorates a function or an async function: each call of it is a call to the service.
 
-        The call ends when its answer has been read or has broken off, also where the function returns before that: with a
-        generator, a context manager, a future or whatever is awaited. An answer with a status of HTTP counts as that says.
+        The call ends when its answer has been read or has failed, even if the function returns earlier with a
+        generator, context manager, future or other awaitable. An answer with an HTTP status is classified by that
+        status.
 
-        Refused calls are answered by `fallback`, which is given the same arguments, or raise `Rejected`. What is awaited is
-        ended after the time that the policy gives a call; nothing can end another one, whose answer is then told as a
-        time-out.
+        A refused call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at
+        the policy's time-out. A synchronous call cannot be interrupted, so its late answer is reported as a time-out.
         """
         if function is None:
             return functools.partial(self.guard, fallback=fallback)
@@ -98,17 +98,17 @@ class Service:
         return functools.wraps(function)(call_async if _is_async(function) else call)
 
     def place(self, tally: Tally) -> None:
-        """From now on calls go by the page."""
+        """Lets the page decide calls from now on."""
         self.call_timeout = tally.call_timeout
         self.placed = tally
 
     def forget(self, tally: Tally) -> None:
-        """From now on calls go by the agent's word, unless they go by another page already."""
+        """Goes back to asking the agent, unless a newer tally has replaced this one."""
         if self.placed is tally:
             self.placed, self._turn, self.asked_on = None, NO_TURN, None
 
     def _run(self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        """One call. By the page it needs no permit until it is more than an answer that is all there."""
+        """Runs one call. The fast path creates no permit for an untimed call that returns a plain value."""
         turn = self._turn
         if turn.words[turn.index] != turn.word:
             return self._run_otherwise(function, fallback, args, kwargs)
@@ -119,7 +119,7 @@ class Service:
             answer = function(*args, **kwargs)
         except BaseException as error:
             permit = turn.permit(moment, began)
-            # The exception can keep this frame for long, and the frame the moment.
+            # The traceback keeps this frame alive, and the call would still count as in flight.
             del moment
             permit._end(*of_error(error))
             raise
@@ -133,7 +133,7 @@ class Service:
     def _run_otherwise(
         self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> Any:
-        """One call about which the page has something else to say."""
+        """Runs one call when the cached decision does not apply."""
         try:
             permit = self._ask()
         except Rejected:
@@ -151,7 +151,7 @@ class Service:
     async def _run_async(
         self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> Any:
-        """One call of an async function."""
+        """Runs one call of an async function."""
         try:
             permit = self.acquire()
         except Rejected:
@@ -164,7 +164,7 @@ class Service:
 
     @contextmanager
     def _falling_back(self) -> Iterator[None]:
-        """Has the agent know whether a fallback had an answer."""
+        """Reports whether the fallback returned an answer."""
         answered = False
         try:
             yield
@@ -173,13 +173,13 @@ class Service:
             self._client.fell_back(self, answered)
 
     def _ask(self) -> Permit:
-        """Where the page does not say what it said before."""
+        """Gets a permit from the page or the agent when the cached decision does not apply."""
         tally = self.placed
         if tally is None:
             return self._client.ask(self, PICK_AGENT)
         word: int = tally.words[tally.index]
         if word >> TENANT_AT != tally.tenant:
-            # The place has changed hands.
+            # The slot no longer belongs to this service.
             tally.leave()
             return self._client.ask(self, PICK_AGENT)
         if word & SHARE != ALL_PPM and not tally.draws(word & SHARE):
@@ -194,7 +194,7 @@ class Service:
         return turn.permit(turn.moment, monotonic_ns())
 
     def _refusal(self, tally: Tally, word: int) -> Rejected:
-        """The page says who refuses in a few bits; the agent has more to say."""
+        """Builds the exception from the agent's full reason if available, otherwise from the bits on the page."""
         retry_after = seconds_until(tally.words, tally.index)
         decision = word >> STATE_AT
         if self._reason[0] != decision:
@@ -213,14 +213,14 @@ class Service:
 
 
 def _is_async(function: Function) -> bool:
-    """As `inspect` says, which takes longer than a call. It knows nothing more of plain functions without attributes."""
+    """Like `inspect.iscoroutinefunction`, which costs more than a guarded call, but fast for plain functions."""
     if type(function) is FunctionType and not function.__dict__:
         return bool(function.__code__.co_flags & inspect.CO_COROUTINE)
     return inspect.iscoroutinefunction(function)
 
 
 NAME = re.compile(r"[^/*\s\0-\x1f\x7f-\x9f]+(/[^/*\s\0-\x1f\x7f-\x9f]+){0,3}")
-# Never what the page says, so that it is asked what it says now.
+# Never matches, which forces the slow path.
 NO_TURN = Turn.nowhere()
-# Answers that are all there, and have no status.
+# Types of answers that are complete on return and have no status.
 COMPLETE = frozenset((type(None), bool, int, float, complex, str, bytes, bytearray, list, tuple, dict, set, frozenset))

@@ -1,10 +1,10 @@
 """One connection to the agent.
 
-Whoever asks speaks for himself, one at a time. What calls came to is told by a thread; but failures, and calls that the agent
-gave a permit for, are told by whoever met them, so that not even a process that ends at once keeps them to itself.
+Calling threads send their own requests, one at a time. A background thread reports outcomes. Failures, and calls with a
+permit from the agent, are reported by the calling thread, so they arrive even if the process exits at once.
 
-Nobody waits longer than he wants to. Who gives up leaves everything as it is, and the next goes on with it: so answers are
-owed to functions, not to threads.
+Every wait has a deadline. A thread that times out leaves the buffers for the next thread to continue with, so answers
+are delivered to callbacks, not to threads.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ from .wire import (
 
 
 class Session:
-    """A connection, with what is owed to whom and what the agent has yet to be told."""
+    """A connection with its unanswered requests and unsent reports."""
 
     def __init__(self, line: socket.socket, count: Callable[..., None], service_name: str | None = None) -> None:
         self.is_over = False
@@ -64,13 +64,13 @@ class Session:
         self._lock = threading.Lock()
         self._page: memoryview | None = None
         self._beat = (0, 0.0)
-        # By path. An earlier one stays until its calls have ended.
+        # By path. A replaced tally stays until its calls have ended.
         self._tallies: dict[str, list[Tally]] = {}
         self._under_way: dict[str, int] = {}
         self._waiting: dict[str, int] = {}
         self._reports: list[tuple[int, Call]] = []
         self._fallbacks: list[tuple[str, bool]] = []
-        # The one way to wake a thread that may be used while Python cleans up in the middle of using it.
+        # `SimpleQueue.put` is the only reentrant way to wake a thread, which finalizers need.
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._version = 0
         self._is_late = False
@@ -81,7 +81,7 @@ class Session:
         self._heard_at = monotonic()
 
     def ask(self, service: Service, pick: int, until: float) -> Answer:
-        """Asks for a permit, and the first time also where the service stands on the page."""
+        """Requests a permit and, the first time, the service's slot on the page."""
         answers: list[Answer] = []
         with self._speaking(until):
             self._welcomed(until)
@@ -98,7 +98,7 @@ class Session:
         return answers[0]
 
     def ask_why(self, path: str, until: float, take: Callable[[Answer], None]) -> None:
-        """Asks why calls are refused. An answer that comes too late for this call is there for the next."""
+        """Asks why calls are refused. A late answer still reaches `take`, for the next call."""
         answers: list[Answer] = []
 
         def hear(answer: Answer) -> None:
@@ -113,22 +113,22 @@ class Session:
                 self._hear(until)
 
     def report(self, permit: int, call: Call) -> None:
-        """Tells the outcome of a permitted call."""
+        """Reports the outcome of a permitted call."""
         if self.is_over or len(self._reports) >= REPORTS_MAX:
             self.count(reports_lost=1)
         else:
             self._reports.append((permit, call))
-            # Python may clean up a permit in the middle of speaking, and nobody must wait for himself.
+            # A finalizer may cancel a permit while this thread holds the lock, so cancelling must not wait for it.
             self.wake() if call[0] == CANCELLED else self.tell_at_once()
 
     def fell_back(self, path: str, answered: bool) -> None:
-        """Tells of a fallback. One that finds no room is not missed."""
+        """Queues a report of a fallback, or drops it if the queue is full."""
         if self._version > 7 and not self.is_over and len(self._fallbacks) < REPORTS_MAX:
             self._fallbacks.append((path, answered))
             self.wake()
 
     def tell_at_once(self, *paths: str) -> None:
-        """Tells what calls to these services came to. If somebody speaks for long, the thread does it."""
+        """Reports these services' outcomes now, or leaves that to the reporting thread if the connection stays busy."""
         if self._version and self._lock.acquire(timeout=TURN_MAX):
             try:
                 if not self.is_over:
@@ -143,11 +143,11 @@ class Session:
         self.wake()
 
     def wake(self) -> None:
-        """Has the thread tell what there is."""
+        """Wakes the reporting thread."""
         self._wake.put(None)
 
     def finish(self) -> None:
-        """Tells what is left, and stays for the answers: an agent that cannot give them may not listen either."""
+        """Sends pending reports and waits for the answers, because an agent that cannot reply may stop reading."""
         until = monotonic() + FAREWELL
         with suppress(*TROUBLE), self._speaking(until):
             self._tell_news(tuple(self._tallies))
@@ -156,7 +156,7 @@ class Session:
         self.end()
 
     def end(self) -> None:
-        """The connection is over, and with it what the page says."""
+        """Closes the connection and stops using its page."""
         self.is_over = True
         self._line.close()
         for tally in self._all_tallies():
@@ -165,7 +165,7 @@ class Session:
 
     @contextmanager
     def _speaking(self, until: float) -> Iterator[None]:
-        """The connection for one thread at a time. Any trouble but lateness ends it."""
+        """Locks the connection for this thread. Any `TROUBLE` other than a time-out closes it."""
         if not self._lock.acquire(timeout=max(until - monotonic(), 0)):
             raise TimeoutError("others wait for the agent already")
         try:
@@ -174,7 +174,7 @@ class Session:
             yield
         except TimeoutError:
             if not self._is_late:
-                # The thread hears the late answer, should nobody else ask.
+                # The reporting thread reads the late answer if no other request does.
                 self._is_late = True
                 self.wake()
             raise
@@ -187,13 +187,13 @@ class Session:
     def _welcomed(self, until: float) -> None:
         """Waits for the agent's hello."""
         if self._is_late:
-            # Once it has let somebody wait in vain, nobody else waits until it speaks.
+            # After one time-out, requests fail without waiting until the agent answers again.
             self._hear(0)
         while not self._version:
             self._hear(until)
 
     def _send(self, request: bytes, then: Callable[[Answer], None]) -> int:
-        """Puts a request where it waits to be sent. Its id."""
+        """Queues a request and returns its id."""
         if not self._owed:
             self._heard_at = monotonic()
         question = self._next_id
@@ -208,11 +208,11 @@ class Session:
             del self._out[: self._line.send(self._out)]
 
     def _hear(self, until: float) -> None:
-        """Sends what waits, and takes what comes next. Raises `TimeoutError` if nothing does until then."""
+        """Sends queued requests and reads once. Raises `TimeoutError` if nothing arrives by `until`."""
         now = monotonic()
         try:
-            # An agent that is full says so and hangs up: that is read below. One that has no room for more requests waits for
-            # us to take its answers.
+            # Read even if sending fails. An agent at its connection limit sends the reason before it disconnects, and
+            # one with a full buffer waits for us to read its answers.
             self._line.settimeout(0)
             with suppress(BrokenPipeError, BlockingIOError):
                 self._push()
@@ -243,11 +243,11 @@ class Session:
             try:
                 threading.Thread(target=self._tell, name="breakerd", daemon=True).start()
             except RuntimeError:
-                # A program that ends has no more threads. Without one nobody tells what went by the page.
+                # An exiting interpreter cannot start threads, so calls decided by the page would go unreported.
                 self._page = None
 
     def _take_answers(self) -> None:
-        """Gives every answer that is complete to whoever it is owed."""
+        """Passes each complete answer to its callback."""
         while len(self._heard) >= 4:
             end = 4 + int.from_bytes(self._heard[:4], "little")
             if end > 4 + FRAME_MAX:
@@ -262,14 +262,14 @@ class Session:
             self._owed.pop(question)(answer)
 
     def _give_back(self, answer: Answer) -> None:
-        """A permit came after its asker had gone."""
+        """Cancels a permit that arrived after its caller stopped waiting."""
         if answer[0] == DELAYED:
             answer = answer[2]
         if answer[0] == GRANTED and answer[1] is not None:
             self._reports.append((answer[1], (CANCELLED, None, None, 0)))
 
     def _place(self, service: Service, answer: Answer) -> None:
-        """The agent has said where a service stands. If it stands nowhere, every call asks."""
+        """Handles the answer to `LOCATE`. If the service has no slot, every call asks the agent."""
         if self._page is not None and answer[0] == LOCATED and answer[1] < (len(self._page) - PAGE_HEADER) // PLACE_WORDS:
             tally = Tally(service, self, self._page, answer)
             self._tallies.setdefault(service.path, []).append(tally)
@@ -277,7 +277,7 @@ class Session:
             self.wake()
 
     def _tell(self) -> None:
-        """The thread: tells what calls came to every few milliseconds while there are any. Otherwise it sleeps."""
+        """Runs the reporting thread, which sends outcomes every few milliseconds and sleeps when idle."""
         pause: float | None = None
         while not self.is_over:
             with suppress(queue.Empty):
@@ -300,7 +300,7 @@ class Session:
         return [tally for tallies in tuple(self._tallies.values()) for tally in tallies]
 
     def _tell_news(self, paths: Iterable[str]) -> bool:
-        """Tells what the page has decided, and what calls came to. Whether there was anything."""
+        """Queues reports of the page's decisions and of outcomes. Returns whether there were any."""
         used: list[tuple[bytes, int]] = []
         waiting: list[tuple[bytes, int]] = []
         entries: list[tuple[bytes, int]] = []
@@ -350,7 +350,7 @@ class Session:
         return [(pack("tnnn", path, DEGRADED, *count), 0) for path, count in counts.items()]
 
     def _tells(self, call: Call) -> bool:
-        """Whether the agent wants to know of such a call without a permit."""
+        """Returns whether this outcome is reported for a call decided by the page."""
         return call[0] not in (IGNORED, CANCELLED) and (call[0] != ABANDONED or self._version > 6)
 
     def _note_taken(self, calls: int, answer: Answer) -> None:
@@ -358,7 +358,7 @@ class Session:
             self.count(reports_failed=calls)
 
     def _watch_beat(self) -> None:
-        """An agent that is stopped goes on showing what it decided last."""
+        """Raises if the heartbeat has stopped, because a suspended agent's page keeps showing stale decisions."""
         if self._page is None or not self._tallies:
             return
         beat, now = self._page[PAGE_BEAT], monotonic()
@@ -368,17 +368,17 @@ class Session:
             raise ConnectionError("the agent's page stands still")
 
 
-# What can go wrong with an agent: the connection, its bytes, or that the system has no thread to spare.
+# Errors in talking to the agent: a failed connection, a malformed message, or no thread available.
 TROUBLE = (OSError, ValueError, LookupError, RuntimeError)
 
-# No more that wait than the agent takes in one message, 16,384.
+# Limits queued reports to fewer than the 16,384 that the agent accepts in one message.
 REPORTS_MAX = 8_192
 
-# Times in seconds, but for the nanoseconds of `WAITING_MIN`.
-DEADLINE_MAX = 3_600.0  # Nobody waits longer for a breaker.
-TELLING_MIN, TELLING_MAX = 0.005, 0.1  # How long successes wait while calls are made, and after a time without.
-PATIENCE = 1.0  # An agent that is asked and says nothing for so long is stopped or stuck.
+# Times in seconds, except `WAITING_MIN` in nanoseconds.
+DEADLINE_MAX = 3_600.0  # Longer than any caller would wait for a breaker.
+TELLING_MIN, TELLING_MAX = 0.005, 0.1  # The reporting interval while busy, and after a quiet period.
+PATIENCE = 1.0  # An agent that does not answer for this long is suspended or stuck.
 BEAT_MAX = 1.5  # Three times the longest pause between two beats.
-TURN_MAX = 0.005  # Whoever speaks is done in a fraction of this, unless he waits for a slow agent.
-FAREWELL = 0.1  # How long a program that ends may wait until the agent has heard the last of it.
-WAITING_MIN = 1_000_000_000  # After so long the agent is told of a call, should the process be killed. Most end before.
+TURN_MAX = 0.005  # The lock is held for a fraction of this, unless its holder waits for a slow agent.
+FAREWELL = 0.1  # How long an exiting program waits for its last reports to be acknowledged.
+WAITING_MIN = 1_000_000_000  # Older calls are reported as waiting, in case the process is killed. Most end sooner.

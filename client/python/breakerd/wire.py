@@ -1,4 +1,4 @@
-"""The protocol of the agent's socket: its numbers, and fields as bytes. `agent/docs/socket.md` describes it byte by byte."""
+"""Constants and encoding of the agent's socket protocol, which `agent/docs/socket.md` specifies."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import io
 import struct
 from typing import Any
 
-Answer = tuple[Any, ...]  # Which it is, and its fields as the protocol has them.
+Answer = tuple[Any, ...]  # The variant index, then its fields in protocol order.
 
 
 def pack(form: str, *values: Any) -> bytes:
-    """Fields as bincode has them: `n` is an integer, a truth or the place of a variant, `t` a text; capitals may be None."""
+    """Encodes fields as bincode: `n` is an integer, bool or variant index, `t` a string; capitals may be None."""
     return b"".join(_pack_one(kind, value) for kind, value in zip(form, values, strict=True))
 
 
@@ -27,7 +27,7 @@ def _pack_one(kind: str, value: Any) -> bytes:
 
 
 def decode(body: bytes) -> tuple[int, Answer]:
-    """An answer, and the id of its question. Raises `ValueError` or `LookupError` if it is none."""
+    """Returns the request id and the answer. Raises `ValueError` or `LookupError` if the message is malformed."""
     rest = io.BytesIO(body)
     question, kind = _unpack_one("n", rest), _unpack_one("n", rest)
     answer = (kind, *(_unpack_one(field, rest) for field in ANSWERS[kind]))
@@ -59,22 +59,22 @@ def _exactly(count: int, rest: io.BytesIO) -> bytes:
 
 
 def version_of(welcome: bytes) -> int:
-    """The version that the agent has chosen. Raises `ConnectionError` if it does not welcome us."""
+    """Returns the version that the agent chose. Raises `ConnectionError` if the handshake failed."""
     magic, version, code = struct.unpack("<4sHH", welcome)
     if magic != MAGIC or code != 0 or not VERSION_MIN <= version <= VERSION_MAX:
         raise ConnectionError(f"expected a welcome to version {VERSION_MIN} to {VERSION_MAX}, got {welcome!r}")
     return int(version)
 
 
-# Version 7 brought abandoned calls and `TELL_WAITING`, version 8 `TELL_FALLBACKS`, version 10 `INTRODUCE`. An older agent
-# is told none of them. Since version 13 the agent may want a call to wait first: `DELAYED`.
+# Version 7 added abandoned calls and `TELL_WAITING`, version 8 `TELL_FALLBACKS`, version 10 `INTRODUCE`. These are not
+# sent to older agents. Since version 13 the agent can delay a call with `DELAYED`.
 VERSION_MIN, VERSION_MAX = 6, 13
 MAGIC, HELLO_LEN = b"BRKD", 8
 HELLO = struct.pack("<4sHH", MAGIC, VERSION_MIN, VERSION_MAX)
 FRAME_MAX = 65_536
 WIDTHS = {251: 2, 252: 4, 253: 8}  # First bytes of longer integers, and how many follow.
 
-# Places of variants, and what follows them in the answers that a library gets.
+# Variant indexes, and the field formats of the answers that a client receives.
 ACQUIRE, REPORT, REPORT_BATCH, CANCEL, QUERY, LOCATE, TELL_USED, TELL_WAITING, TELL_FALLBACKS = 0, 1, 2, 3, 4, 9, 10, 13, 22
 INTRODUCE = 24
 GRANTED, REJECTED, REPORTED, VERDICT, DONE, FAILED, LOCATED, DELAYED = 0, 1, 2, 3, 8, 9, 10, 22
@@ -84,7 +84,7 @@ ANSWERS[DELAYED] = "na"  # How many microseconds to wait, and the answer that ho
 VERDICTS = ("n", REJECTION)  # Allowed, refused.
 JUDGEMENT_FIELDS = 11
 PICK_AGENT, PICK_CLIENT = range(2)
-DEGRADED = 2  # The kind of fallback that a function is.
+DEGRADED = 2  # The kind reported for a fallback function.
 
-# What the agent takes: as many outcomes in a message as fit with the longest names and kinds.
+# The agent's limits. `BATCH_MAX` outcomes fit in one message even with the longest names and kinds.
 NAME_MAX, KIND_MAX, BATCH_MAX, UNDER_WAY_MAX, CALL_US_MAX = 200, 64, 200, 1 << 20, 86_400_000_000

@@ -3,14 +3,14 @@
     http = guard(httpx.Client(http2=True), breakerd.Client())
     http = guard(httpx.AsyncClient(verify=context), breakerd.Client())
 
-Proxies, mounts, certificates and HTTP/2 stay as the client has them. `BreakerTransport` and `AsyncBreakerTransport` guard a
-single transport; but a client that is given one with `transport=` leaves proxies and `verify` to that.
+`guard` keeps the client's proxies, mounts, certificates and HTTP/2 setting. `BreakerTransport` and
+`AsyncBreakerTransport` guard a single transport; a client created with `transport=` leaves proxies and `verify` to it.
 
-Each request is a call to the service named after its host, or as `key` says; redirects are calls of their own. While the
-service is refused, requests raise `breakerd.Rejected`.
+Each request is a call to the service named by `key`, by default its host. Redirects are separate calls. Refused
+requests raise `breakerd.Rejected`.
 
-A call ends when its answer has been read or breaks off, also with `stream()`: 5xx is a failure, 429 throttled, other 4xx say
-nothing about the service.
+A call ends when its response has been read or reading fails, even with `stream()`. 5xx is a failure, 429 is throttled,
+and other 4xx are ignored.
 """
 
 from __future__ import annotations
@@ -31,27 +31,26 @@ Transport = TypeVar("Transport", httpx.BaseTransport, httpx.AsyncBaseTransport)
 
 
 def host_of(request: httpx.Request) -> str:
-    """The host, with the port where it is not the usual one."""
+    """Returns the host, with its port unless that is the default."""
     url = request.url
     return host_name(url.scheme, url.raw_host.decode("ascii"), url.port)
 
 
 def guard(http: Http, client: breakerd.Client, key: Callable[[httpx.Request], str] = host_of) -> Http:
-    """Guards all requests of this client from now on. The client is given back."""
+    """Guards all future requests of `http`, and returns it."""
     wrap: Callable[[Any], Any] = (
         (lambda transport: BreakerTransport(client, transport, key))
         if isinstance(http, httpx.Client)
         else (lambda transport: AsyncBreakerTransport(client, transport, key))
     )
-    # httpx has no other way to what it has made of its arguments and of the environment.
+    # httpx has no public access to the transports it builds from its arguments and the environment.
     http._transport = wrap(http._transport)
     http._mounts = {pattern: transport and wrap(transport) for pattern, transport in http._mounts.items()}
     return http
 
 
 class BreakerTransport(httpx.BaseTransport):
-    """Asks before each request, and hands it to another transport: by default to those that `httpx` would use, with the
-    proxies of the environment."""
+    """Guards the requests of another transport: by default httpx's own, with the proxies from the environment."""
 
     def __init__(
         self,
@@ -79,14 +78,14 @@ class BreakerTransport(httpx.BaseTransport):
         return response
 
     def close(self) -> None:
-        """Closes the transports behind it."""
+        """Closes the wrapped transports."""
         for transport in (self._transport, *self._mounts.values()):
             if transport is not None:
                 transport.close()
 
 
 class AsyncBreakerTransport(httpx.AsyncBaseTransport):
-    """The same for `httpx.AsyncClient`."""
+    """Like `BreakerTransport`, for `httpx.AsyncClient`."""
 
     def __init__(
         self,
@@ -114,7 +113,7 @@ class AsyncBreakerTransport(httpx.AsyncBaseTransport):
         return response
 
     async def aclose(self) -> None:
-        """Closes the transports behind it."""
+        """Closes the wrapped transports."""
         for transport in (self._transport, *self._mounts.values()):
             if transport is not None:
                 await transport.aclose()
@@ -129,7 +128,7 @@ class _Body(httpx.SyncByteStream):
         return self._reading.all_of(self._stream)
 
     def close(self) -> None:
-        """Whoever leaves early has what he wanted."""
+        """Ends the call. Closing early is not a failure."""
         self._reading.end()
         self._stream.close()
 
@@ -147,7 +146,7 @@ class _AsyncBody(httpx.AsyncByteStream):
         self._reading.end()
 
     async def aclose(self) -> None:
-        """Whoever leaves early has what he wanted."""
+        """Ends the call. Closing early is not a failure."""
         self._reading.end()
         await self._stream.aclose()
 

@@ -4,12 +4,12 @@
     for scheme in ("http://", "https://"):
         session.mount(scheme, BreakerAdapter(breakerd.Client()))
 
-Each request is a call to the service named after its host, or as `key` says; redirects are calls of their own, and the
-adapter's own retries are not. While the service is refused, requests raise `breakerd.Rejected`. Proxies, `verify` and
-certificates are those of the session. A request without a time-out gets the one of the policy.
+Each request is a call to the service named by `key`, by default its host. Redirects are separate calls; the adapter's
+own retries are not. Refused requests raise `breakerd.Rejected`. Proxies, `verify` and certificates come from the
+session. A request without a time-out gets the policy's.
 
-A call ends when its answer has been read or breaks off, also with `stream=True`: 5xx is a failure, 429 throttled, other 4xx say
-nothing about the service.
+A call ends when its response has been read or reading fails, even with `stream=True`. 5xx is a failure, 429 is
+throttled, and other 4xx are ignored.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ __all__ = ["BreakerAdapter", "host_of"]
 
 
 def host_of(request: PreparedRequest) -> str:
-    """The host, with the port where it is not the usual one."""
+    """Returns the host, with its port unless that is the default."""
     address = urlsplit(request.url or "")
     return host_name(address.scheme, address.hostname or "localhost", address.port)
 
 
 class BreakerAdapter(HTTPAdapter):
-    """An adapter that asks before each request. What else it is given goes to `HTTPAdapter`."""
+    """An adapter that acquires a permit for each request. Other options are passed to `HTTPAdapter`."""
 
     def __init__(self, client: breakerd.Client, key: Callable[[PreparedRequest], str] = host_of, **options: Any) -> None:
         super().__init__(**options)
@@ -55,7 +55,7 @@ class BreakerAdapter(HTTPAdapter):
 
 
 class _Body:
-    """The answer as `urllib3` has it, read by whoever wants it."""
+    """A proxy for the `urllib3` response that reports how reading it ends."""
 
     def __init__(self, raw: Any, reading: Reading) -> None:
         self._raw = raw
@@ -72,11 +72,11 @@ class _Body:
         return self._reading.all_of(self._raw)
 
     def stream(self, *args: Any, **options: Any) -> Iterator[bytes]:
-        """Piece by piece, as `requests` reads it."""
+        """Yields the body in chunks; `requests` reads it this way."""
         return self._reading.all_of(self._raw.stream(*args, **options))
 
     def read(self, *args: Any, **options: Any) -> bytes:
-        """All of it, or some."""
+        """Reads all or part of the body."""
         with self._reading.piece():
             found: bytes = self._raw.read(*args, **options)
         if not found:
@@ -84,6 +84,6 @@ class _Body:
         return found
 
     def close(self) -> None:
-        """Whoever leaves early has what he wanted."""
+        """Ends the call. Closing early is not a failure."""
         self._reading.end()
         self._raw.close()

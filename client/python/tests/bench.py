@@ -23,12 +23,12 @@ ROUNDS, CALLS = 1_000, 300
 
 
 def work() -> int:
-    """Stands for a call: next to nothing, so that the rest is the breaker's."""
+    """A trivial call, so that the measured time is the breaker's overhead."""
     return 1
 
 
 def nanoseconds(ways: dict[str, Callable[[], object]]) -> dict[str, float]:
-    """What one call costs by each way, at its best."""
+    """Returns the best time per call for each variant."""
     best = dict.fromkeys(ways, float("inf"))
     for _ in range(ROUNDS):
         for name, call in ways.items():

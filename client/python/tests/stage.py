@@ -1,9 +1,9 @@
-"""What the tests of the Python client stand on: a real agent for each, and clients that end with it.
+"""Test fixtures: a real agent for each test, and clients that are closed with it.
 
     cd client/python && BREAKERD=../../target/debug/breakerd python3 -m unittest discover -t . tests
 
-`breakerctl` is expected beside it: what the agent has learnt is asked of it, as a user would. Nothing waits for a fixed time
-but for conditions, with a deadline that fails the test.
+`breakerctl` must be in the same directory; tests query the agent with it, as a user would. Tests wait for conditions
+with a deadline, never for a fixed time.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from breakerd import session
 
 T = TypeVar("T")
 
-# What clients say in the log is tested in processes of their own.
+# Log output is tested in separate processes.
 logging.getLogger("breakerd").addHandler(logging.NullHandler())
 
 ROOT = Path(__file__).resolve().parent.parent  # Of the package.
 PROGRAM = Path(os.environ.get("BREAKERD", "breakerd")).absolute()
 PATIENCE = 20.0  # Many times what anything here takes on a busy machine.
-DEADLINE = 5.0  # The client's own 5 ms are about a machine that does something else than these tests.
+DEADLINE = 5.0  # The default of 5 ms is too short for a machine that is busy with tests.
 SLACK = 1.0  # What a busy machine may add to a deadline.
 
 
@@ -78,12 +78,12 @@ class Agent:
         self.process.wait()
 
     def remove(self) -> None:
-        """Ends it for good."""
+        """Kills the agent and deletes its directory."""
         self.kill()
         shutil.rmtree(self.folder)
 
     def ask(self, *words: str) -> dict[str, Any]:
-        """What breakerctl answers; nothing if it refuses."""
+        """Returns breakerctl's JSON output, or an empty dict if it fails."""
         ctl: list[str | Path] = [
             PROGRAM.with_name("breakerctl"),
             "--socket",
@@ -98,12 +98,12 @@ class Agent:
         return answer
 
     def service(self, path: str) -> dict[str, Any]:
-        """What it knows of a service."""
+        """Returns the status of a service."""
         services = self.ask("status", path).get("services")
         return services[0] if services else {"state": "unknown", "window": {"total": 0}, "granted": 0, "rejected": 0}
 
     def counted(self, path: str, calls: int) -> dict[str, Any]:
-        """The same, as soon as the window holds so many calls."""
+        """Returns the status of a service once its window holds at least `calls` calls."""
         wait_for(f"{calls} outcomes", lambda: self.service(path)["window"]["total"] >= calls)
         return self.service(path)
 
@@ -124,14 +124,14 @@ class Stage(unittest.TestCase):
         return client
 
     def asking_client(self, agent: Agent) -> breakerd.Client:
-        """One that cannot read the page, and so asks for every call."""
+        """A client that cannot read the page, and so asks the agent for every call."""
         patch = mock.patch.object(session, "open_page", os.close)
         patch.start()
         self.addCleanup(patch.stop)
         return self.client(agent)
 
     def by_page(self, service: breakerd.Service) -> int:
-        """Calls until the page decides. How many calls that took."""
+        """Makes calls until the page decides them, and returns how many it made."""
         calls = 0
         while service.placed is None:
             service.acquire().success()

@@ -1,4 +1,4 @@
-"""Guarded functions that return before they have an answer: the call ends with that, and the answer is as it was."""
+"""Guarded functions that return early: the call ends when the answer completes, and the answer is unchanged."""
 
 from __future__ import annotations
 
@@ -38,14 +38,14 @@ async def later(breaks: bool) -> int:
 
 
 async def pieces_later(breaks: bool) -> AsyncIterator[int]:
-    """Both."""
+    """An asynchronous answer in pieces."""
     yield 1
     yield await later(breaks)
 
 
 @contextmanager
 def session(breaks: bool) -> Iterator[int]:
-    """An answer that is there while a block lasts."""
+    """An answer that is a context manager."""
     yield 1
     if breaks:
         raise BrokeOffError
@@ -89,7 +89,7 @@ class Answers(unittest.TestCase):
         self.addCleanup(asked.stop)
 
     def outcomes(self) -> list[tuple[int, str | None]]:
-        """How the calls went since this was last asked."""
+        """Returns the outcomes reported since the last check."""
         gc.collect()
         told = [(outcome, kind) for outcome, _, kind, _ in self.told]
         self.told.clear()

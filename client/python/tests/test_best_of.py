@@ -1,4 +1,4 @@
-"""Of several functions the one that answers is called first."""
+"""`BestOf` learns to call the function that succeeds first."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import breakerd
 
 
 class Best(unittest.TestCase):
-    """Functions that fare differently."""
+    """Functions with different success rates."""
 
     def test_who_answers_is_called_first_and_who_comes_back_is_found_again(self) -> None:
         calls = {"a": 0, "b": 0}

@@ -1,4 +1,4 @@
-"""One agent, and calls as they come."""
+"""Ordinary calls against one agent."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from .stage import Stage, wait_for
 
 
 class Calls(Stage):
-    """One agent, and calls as they come."""
+    """Ordinary calls against one agent."""
 
     def test_every_call_is_counted_whoever_makes_it(self) -> None:
         agent = self.agent()

@@ -10,7 +10,7 @@ from .stage import Stage, wait_for
 
 
 class Guard(Stage):
-    """Functions as applications have them."""
+    """Typical application functions."""
 
     def test_guarded_functions_report_how_they_end(self) -> None:
         agent = self.agent("failure_threshold: 3, recovery_timeout: 1m, timeout: 50ms")

@@ -48,7 +48,7 @@ class Http(Stage):
         return f"127.0.0.1:{web.server_port}"
 
     def closed_port(self, listens: bool) -> str:
-        """A port where nobody answers, or nobody even listens."""
+        """A port that never answers, or that refuses connections."""
         line = socket.socket()
         self.addCleanup(line.close)
         line.bind(("127.0.0.1", 0))
@@ -57,7 +57,7 @@ class Http(Stage):
         return f"127.0.0.1:{line.getsockname()[1]}"
 
     def check_http(self, ask: Ask) -> None:
-        """What the agent makes of them."""
+        """Checks how the agent counts the requests."""
         agent = self.agent("failure_threshold: 3, recovery_timeout: 1m")
         client = self.client(agent)
         here, there, nowhere = self.web(), self.closed_port(listens=True), self.closed_port(listens=False)

@@ -1,4 +1,4 @@
-"""Agents and processes that go, and what that costs."""
+"""How calls and reports are affected when an agent or a process goes away."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .stage import DEADLINE, PATIENCE, ROOT, SLACK, Stage, wait_for
 
 
 class Losses(Stage):
-    """Agents that go, and what that costs."""
+    """Agents that stop or exit."""
 
     def test_an_agent_killed_and_back_costs_no_call(self) -> None:
         agent = self.agent()

@@ -1,4 +1,4 @@
-"""Nobody goes unguarded without knowing, and nobody is told twice."""
+"""The client warns about unguarded calls, and only once."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ class Notices(Stage):
     """What programs write to standard error without any set-up of logs."""
 
     def said(self, calls: int, path: str = "") -> list[str]:
-        """The lines after so many calls of another user."""
+        """Returns the lines logged after making the calls as another user."""
         places = {"XDG_RUNTIME_DIR": "", "TMPDIR": "/nowhere", "BREAKERD_SOCKET": ""}
-        # Loaded before the program becomes nobody, who may not read it.
+        # Import first: the user `nobody` may be unable to read the package.
         ended = subprocess.run(
             [sys.executable, "-c", CALLS, str(calls), path],
             cwd=ROOT,
@@ -60,7 +60,7 @@ class Notices(Stage):
 
 
 class Strangers(Stage):
-    """In a user namespace all whom it does not map have one number, which may be the client's own."""
+    """In a user namespace all unmapped users share one uid, which may equal the client's."""
 
     def test_a_directory_of_somebody_with_the_same_number_is_not_ones_own(self) -> None:
         as_nobody = ["unshare", "--user", "--map-user=65534"]
@@ -82,7 +82,7 @@ class Strangers(Stage):
 
 
 class Quiet(Stage):
-    """What a process costs that makes no calls."""
+    """The overhead of an idle process."""
 
     def test_an_idle_process_never_wakes_up(self) -> None:
         waits: list[float | None] = []
@@ -117,7 +117,7 @@ class Quiet(Stage):
 
 
 class Reasons(Stage):
-    """Refusals by the page, of which the agent knows more."""
+    """Refusals by the page, with reasons fetched from the agent."""
 
     def test_it_is_asked_once_for_each_refusal(self) -> None:
         agent = self.agent("failure_threshold: 1, recovery_timeout: 1m")

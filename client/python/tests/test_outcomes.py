@@ -26,7 +26,7 @@ def named(name: str, *bases: type, **fields: Any) -> Any:
 
 
 def raised(error: BaseException, cause: BaseException) -> BaseException:
-    """The exception as it comes when it was raised from another."""
+    """Returns the exception chained to a cause."""
     try:
         raise error from cause
     except BaseException as found:
@@ -62,7 +62,7 @@ class Outcomes(unittest.TestCase):
                 several: (FAILURE, "connect", SERVICE),
                 raised(urllib.error.URLError(refused), refused): (FAILURE, "connect", SERVICE),
                 raised(ConnectionError("wrapped"), refused): (FAILURE, "connect", SERVICE),
-                # A name of the application's own says more.
+                # An application's own exception name is more specific.
                 raised(named("PaymentsDown"), refused): (FAILURE, "payments_down", SERVICE),
                 ConnectionError("Remote end closed connection"): (FAILURE, "connection_error", SERVICE),
             }
@@ -131,7 +131,7 @@ class Outcomes(unittest.TestCase):
                 named("ClientResponseError", status=429): (THROTTLED, "http_429", SERVICE),
                 named("ClientError", response={"ResponseMetadata": {"HTTPStatusCode": 503}}): (FAILURE, "http_503", SERVICE),
                 url_error: (FAILURE, "http_503", SERVICE),
-                # The answer was there, and no good.
+                # The answer arrived but was unusable.
                 named("ContentTypeError", status=200): (FAILURE, "content_type_error", SERVICE),
                 named("RequestException", response=None): (FAILURE, "request_exception", SERVICE),
                 named("NotReadyError", response=property(lambda _: 1 / 0)): (FAILURE, "not_ready_error", SERVICE),

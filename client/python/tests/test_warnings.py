@@ -1,4 +1,4 @@
-"""Processes that say which service they are: the agent learns who waits for whom."""
+"""Processes send their service name, so the agent learns which service depends on which."""
 
 from __future__ import annotations
 

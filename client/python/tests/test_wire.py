@@ -11,7 +11,7 @@ from .stage import ROOT
 
 
 class Package(unittest.TestCase):
-    """What pip is told."""
+    """The package metadata."""
 
     def test_it_has_the_version_of_the_agent(self) -> None:
         workspace = (ROOT.parent.parent / "Cargo.toml").read_text()
@@ -53,7 +53,7 @@ class Bytes(unittest.TestCase):
             "tell_used": [pack("nn", 10, 0), pack("nn", 10, 1) + pack("tnnn", "payments", 300, 7, 2)],
         }
         for name, requests in written.items():
-            # Behind four bytes of length and an id, of which each message has another.
+            # Skip the four length bytes and the id, which differs for each message.
             golden = [octets[4:] for each, octets in self.golden("requests.txt") if each == name]
             self.assertEqual([body[-len(request) :] for body, request in zip(golden, requests, strict=True)], requests)
             ids = [body[: -len(request)] for body, request in zip(golden, requests, strict=True)]
