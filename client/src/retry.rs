@@ -58,6 +58,9 @@ impl Service {
         self.entry().budget().earn();
         let mut attempt = 0;
         loop {
+            if deadline::is_over() {
+                return Err(CallError::Timeout(Duration::ZERO));
+            }
             let permit = self.acquire().await.map_err(CallError::Rejected)?;
             let may_retry = permit.may_retry();
             let mut outcome = Outcome::Timeout;
@@ -91,7 +94,7 @@ mod tests {
     use crate::transport::Connector;
 
     #[tokio::test(start_paused = true)]
-    async fn nothing_is_tried_again_for_who_has_stopped_waiting() {
+    async fn retries_end_at_the_deadline() {
         let client = Client::connect_with(Connector::path("/nowhere".as_ref()), &Options::default());
         let service = client.service("payments");
         for _ in 0..20 {
@@ -102,6 +105,15 @@ mod tests {
             assert!(matches!(ended, Err(CallError::Timeout(_))));
             assert!(began.elapsed() <= Duration::from_millis(200), "{:?}", began.elapsed());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_attempt_starts_after_the_deadline() {
+        let client = Client::connect_with(Connector::path("/nowhere".as_ref()), &Options::default());
+        let service = client.service("payments");
+        let ended = service.call_again(Attempts::default(), || async { Ok::<(), ()>(()) }, |_| CallReport::success());
+        let ended = deadline::within(Duration::ZERO, ended).await;
+        assert!(matches!(ended, Err(CallError::Timeout(Duration::ZERO))), "{ended:?}");
     }
 
     #[test]
