@@ -132,7 +132,8 @@ class Session:
         if self._version and self._lock.acquire(timeout=TURN_MAX):
             try:
                 if not self.is_over:
-                    self._tell_news(paths)
+                    # The reporting thread may have dropped an idle service while this one waited for the lock.
+                    self._tell_news(path for path in paths if path in self._tallies)
                     self._line.settimeout(0)
                     with suppress(BlockingIOError, BrokenPipeError):
                         self._push()

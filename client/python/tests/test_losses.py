@@ -69,6 +69,15 @@ class Losses(Stage):
         talk._hear(time.monotonic() + DEADLINE)
         self.assertEqual(answers, [(wire.DONE,)])
 
+    def test_a_failure_of_a_service_that_was_just_dropped_as_idle_raises_nothing(self):
+        ours, theirs = socket.socketpair()
+        self.addCleanup(theirs.close)
+        talk = session.Session(ours, lambda **_: None)
+        self.addCleanup(talk.end)
+        talk._version = 7
+        talk.tell_at_once("payments")
+        self.assertFalse(talk.is_over)
+
     def test_an_agent_that_stands_still_costs_the_deadline_once(self) -> None:
         agent = self.agent()
         client = self.client(agent, deadline=0.05)
