@@ -254,7 +254,7 @@ fn raise_files_max() {
     }
     let most = limit.maximum.map_or(FILES_WANTED, |most| FILES_WANTED.min(most));
     let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(most), ..limit });
-    if raised.is_err() || most < FILES_WANTED {
+    if raised.is_err() || most < FILES_NEEDED {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(most);
         tracing::warn!(
             limit,
@@ -342,8 +342,11 @@ fn host_name() -> String {
     if id.is_empty() { "node".to_owned() } else { id }
 }
 
-/// Open files for all connections, and some for the agent itself: sockets, a lock, the log, the runtime's own.
-const FILES_WANTED: u64 = CONNECTIONS_MAX as u64 + 64;
+/// Open files for the socket's connections, and some for the agent itself: sockets, a lock, the log, the runtime's own.
+const FILES_NEEDED: u64 = CONNECTIONS_MAX as u64 + 64;
+
+/// Adds room for HTTP connections, health checks and proxies at their limits. The systemd unit sets the same number.
+const FILES_WANTED: u64 = 4_096;
 
 /// Longest node id.
 const NODE_ID_MAX: usize = 64;

@@ -1,5 +1,6 @@
 //! More clients than one: as many as the agent takes, one more, and one that does not read.
 
+use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use breaker_agent::socket::server::{CONNECTIONS_MAX, KEPT_FOR_ROOT};
@@ -27,6 +28,9 @@ async fn as_many_as_it_takes_are_answered_and_one_more_is_told_so() {
     make_room();
     let plan = Plan::new("crowded", "").flags(&["--gossip-listen", "off"]).files_max(FILES_USUAL);
     let agent = plan.start();
+    // HTTP connections need files too, and must not use up those of the socket's clients.
+    let http = agent.socket().with_extension("http.sock");
+    let _http: Vec<_> = (0..200).map(|_| UnixStream::connect(&http).expect("the agent serves HTTP")).collect();
     let places = CONNECTIONS_MAX + if rustix::process::geteuid().is_root() { KEPT_FOR_ROOT } else { 0 };
     let mut crowd: Vec<Frames> = (0..places).map(|_| agent.connect()).collect();
     for client in &mut crowd {
