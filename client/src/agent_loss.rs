@@ -28,9 +28,10 @@ pub enum OnAgentLoss {
 #[derive(Debug, Default)]
 pub(crate) struct LastRejection(Mutex<Option<(Instant, Rejected)>>);
 
-/// Logs that calls go unguarded, at most once a minute. A missing agent is logged only once until one is found.
+/// Logs that the agent does not answer, at most once a minute. A missing agent is logged only once until one is found.
 #[derive(Debug, Default)]
 pub(crate) struct LossAlarm {
+    policy: OnAgentLoss,
     /// The time of the last warning, in seconds since the first plus one; 0 before the first.
     last: AtomicU64,
     first: std::sync::OnceLock<Instant>,
@@ -79,6 +80,10 @@ impl LastRejection {
 }
 
 impl LossAlarm {
+    pub(crate) fn new(policy: OnAgentLoss) -> Self {
+        Self { policy, ..Self::default() }
+    }
+
     pub(crate) fn ring(&self, now: Instant, why: &AskError) {
         let seconds = now.saturating_duration_since(*self.first.get_or_init(|| now)).as_secs() + 1;
         let is_due = |last: u64| (last == 0 || seconds >= last + EVERY_SECONDS).then_some(seconds);
@@ -96,7 +101,11 @@ impl LossAlarm {
             AskError::NoAgent(_) => "start `breakerd`, or name its socket by BREAKERD_SOCKET or in the program",
             _ => "`breakerctl status` says how it is",
         };
-        tracing::warn!(%why, advice, "the breaker's agent does not answer; calls go on without it");
+        let effect = match self.policy {
+            OnAgentLoss::Open | OnAgentLoss::LastKnown(_) => "calls go on without it",
+            OnAgentLoss::Closed => "calls are refused until it does",
+        };
+        tracing::warn!(%why, advice, "the breaker's agent does not answer; {effect}");
     }
 
     /// An agent was found.

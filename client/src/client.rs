@@ -89,7 +89,7 @@ impl Client {
         let (queue, requests) = mpsc::channel(options.queue_len());
         let tally = Arc::new(LiveCounters::default());
         let page = MappedPage::empty().expect("there are addresses for a page");
-        let alarm = Arc::new(LossAlarm::default());
+        let alarm = Arc::new(LossAlarm::new(options.on_agent_loss));
         let link = ConnectionTask::new(connector.clone(), requests, options, &page, &tally, &alarm);
         let shared = ClientInner {
             queue,
