@@ -306,7 +306,7 @@ impl Gossip {
         }
         let writes: Vec<_> = std::iter::from_fn(|| self.publisher.next(now)).collect();
         if !writes.is_empty() {
-            writes.iter().for_each(|_| self.setup.counters.gossip_writes.one());
+            self.setup.counters.gossip_writes.add(writes.len() as u64);
             chitchat.write(&writes, &self.pace, now).await;
         }
         if writes.iter().any(Write::is_urgent) {

@@ -22,7 +22,7 @@ impl Gossip {
     /// Runs one incarnation without chitchat.
     pub(super) async fn run_static(&mut self, peers: &[GivenPeer], shutdown: &CancellationToken) -> StopReason {
         self.members = peers.iter().take(PEERS_MAX).map(member).collect();
-        peers.iter().skip(PEERS_MAX).for_each(|_| self.setup.counters.gossip_beyond_limits.one());
+        self.setup.counters.gossip_beyond_limits.add(peers.len().saturating_sub(PEERS_MAX) as u64);
         let mut tasks = GossipTasks::spawn(self.task_setup(), StatePlane::Absent);
         tasks.update_members(&self.members);
         self.driver.members_changed();

@@ -118,7 +118,7 @@ impl Memory {
 
     fn at(&mut self, machine: usize) -> (&mut Machine, &mut Executor) {
         let machine = self.machines.get_mut(machine).expect("invariant: machines are numbered from 0");
-        let executor = self.executors.get_mut(machine.executor).expect("invariant: every machine is in a room");
+        let executor = self.executors.get_mut(machine.executor).expect("invariant: every machine has an executor");
         (machine, executor)
     }
 }

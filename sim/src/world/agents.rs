@@ -188,10 +188,10 @@ impl AgentStates {
     }
 
     pub(crate) fn host_notice(&mut self, at: Duration, host: usize, notice: HostNotice) {
-        let breaker = self.hosts.entry(host).or_default();
+        let agent = self.hosts.entry(host).or_default();
         match notice {
-            HostNotice::Deaf(deaf) => breaker.deaf_since = deaf.then_some(at),
-            HostNotice::Sick(sick) => breaker.sick_since = sick.then_some(at),
+            HostNotice::Deaf(deaf) => agent.deaf_since = deaf.then_some(at),
+            HostNotice::Sick(sick) => agent.sick_since = sick.then_some(at),
         }
     }
 }

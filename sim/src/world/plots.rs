@@ -54,7 +54,7 @@ fn letter(facts: &Facts, host: usize) -> char {
         HostStatus::Paused => return 'P',
         HostStatus::Up => {}
     }
-    if facts.agents.host(host).is_some_and(|place| place.deaf_since.is_some()) {
+    if facts.agents.host(host).is_some_and(|agent| agent.deaf_since.is_some()) {
         return 'D';
     }
     let letters = facts.agents.paths(host).map(|(_, place)| match place.state {

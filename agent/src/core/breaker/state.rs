@@ -139,6 +139,11 @@ impl State {
 }
 
 impl StateKind {
+    /// Whether an operator has forced it open or disabled it. Such a host does not count as a caller in the cluster.
+    pub fn is_held(self) -> bool {
+        matches!(self, Self::ForcedOpen | Self::Disabled)
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Closed => "closed",

@@ -77,8 +77,7 @@ impl<'a> EligibleCallers<'a> {
             in_opening: opening.is_some(),
             myself: true,
         };
-        let is_held =
-            service.is_some_and(|service| matches!(service.state(), StateKind::ForcedOpen | StateKind::Disabled));
+        let is_held = service.is_some_and(|service| service.state().is_held());
         let is_fit = !is_held && !cluster.is_sick();
         let mut inside = BTreeMap::new();
         let ours = opening.filter(|_| is_fit).map(Opening::number);

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{OwnSpans, SPANS, span};
 use crate::core::digest::RATES_MAX;
 use crate::core::name::ServiceName;
@@ -44,9 +43,7 @@ impl Promises {
             return;
         }
         self.renewed = Some(now);
-        let own = services
-            .taken()
-            .filter(|(_, service)| !matches!(service.state(), StateKind::ForcedOpen | StateKind::Disabled));
+        let own = services.taken().filter(|(_, service)| !service.state().is_held());
         let rated = own.map(|(place, service)| (service.evidence.spans.rate(now), place, service));
         let mut busiest: Vec<(u32, u32, &Service)> = rated.filter(|(rate, ..)| *rate > 0).collect();
         busiest.sort_by(|(a, _, one), (b, _, other)| (b, &one.name).cmp(&(a, &other.name)));

@@ -36,7 +36,7 @@ impl Invariant for NotAgainstOwnCalls {
         let ClusterNotice::Entered { number, from: None, judged, .. } = notice else { return None };
         let remembered = judged.span.mul_f64(FORGOTTEN) + REPORT_DELAY;
         let known_since = before.since.max(facts.truth.host(*host).since);
-        let is_sick = facts.agents.host(*host).is_some_and(|breaker| breaker.sick_since.is_some());
+        let is_sick = facts.agents.host(*host).is_some_and(|agent| agent.sick_since.is_some());
         if is_sick || known_since + remembered > at || facts.roster.covers(*path) != [*path] {
             return None;
         }

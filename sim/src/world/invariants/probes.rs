@@ -52,7 +52,7 @@ impl Invariant for ProbeBudget {
                 }
             }
             ClusterNotice::Probe { .. } => {
-                let deaf = facts.agents.host(*host).is_some_and(|breaker| breaker.deaf_since.is_some());
+                let deaf = facts.agents.host(*host).is_some_and(|agent| agent.deaf_since.is_some());
                 let alone = vec![Some(*host)];
                 let group = if deaf { alone } else { facts.truth.group(*host, Window::moment(at)) };
                 return self.probe(facts, at, *path, &group);

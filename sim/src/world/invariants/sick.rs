@@ -81,7 +81,7 @@ fn is_told(facts: &Facts, host: usize) -> bool {
     let often =
         |path: &crate::world::roster::PathId| facts.roster.rate(host, *path) >= RATE_MIN && facts.roster.is_top(*path);
     let calls = facts.roster.paths().filter(often).count();
-    let knows = facts.agents.host(host).is_some_and(|breaker| breaker.sick_since.is_some());
+    let knows = facts.agents.host(host).is_some_and(|agent| agent.sick_since.is_some());
     facts.truth.is_live(host) && !knows && calls >= SERVICES_MIN
 }
 

@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use super::Cutoff;
-use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, Spans, span};
 use crate::core::digest::{HostStatus, Stay, Testimony};
 use crate::core::name::HostId;
@@ -81,7 +80,7 @@ impl<'a> CallingPeer<'a> {
 
     /// Whether the peer's breaker is forced open or disabled.
     pub fn is_held(self) -> bool {
-        self.told.is_some_and(|(told, _)| matches!(told.digest.state, StateKind::ForcedOpen | StateKind::Disabled))
+        self.told.is_some_and(|(told, _)| told.digest.state.is_held())
     }
 }
 

@@ -1,6 +1,7 @@
 //! Which part of a peer's report is still evidence after an opening was closed here.
 
 use super::*;
+use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::SPANS;
 use crate::core::digest::{FailureDigest, Flags, Phase};
 use crate::core::name::ServiceName;
