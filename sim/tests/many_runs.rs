@@ -7,6 +7,9 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
+/// Ends a run soon after its outage.
+const SHORT: &str = "--set duration=16s";
+
 /// Runs `breaker-sim` with these words.
 fn breaker_sim(words: &str) -> Output {
     let program = env!("CARGO_BIN_EXE_breaker-sim");
@@ -46,7 +49,7 @@ fn hashes(file: &str) -> Vec<(u64, String)> {
 #[test]
 fn a_sweep_cut_short_goes_on_where_it_was_and_ends_as_if_it_had_not_been() {
     let out = fresh("sweep.jsonl");
-    let sweep = format!("sweep lone-host --seeds 1..4 --out {}", out.display());
+    let sweep = format!("sweep lone-host --seeds 1..4 {SHORT} --out {}", out.display());
     let page = printed(&sweep, 0);
     assert!(page.contains("lone-host     4       0") && page.contains("1 done twice"), "{page}");
     let whole = fs::read_to_string(&out).unwrap();
@@ -84,7 +87,7 @@ fn a_sweep_with_a_failure_says_which_and_ends_with_status_1() {
 
 #[test]
 fn a_comparison_has_a_column_for_each_mode_and_fits_in_80_columns() {
-    let page = printed("compare lone-host --seeds 2", 0);
+    let page = printed(&format!("compare lone-host --seeds 2 {SHORT}"), 0);
     assert!(page.lines().all(|line| line.chars().count() <= 80), "{page}");
     let titles: Vec<_> = page.lines().nth(2).unwrap().split_whitespace().collect();
     assert_eq!(titles, ["gossip", "local", "steps", "oracle"]);

@@ -40,6 +40,23 @@ impl Service {
             .expect("it is dead")
     }
 
+    /// As `calls`, but several times as fast, because consecutive successes are reported together.
+    fn usual_calls(&mut self, calls: u32, failing: u32) {
+        let mut left = calls;
+        while left > 0 {
+            // The number of successes before a failure has a geometric distribution.
+            let drawn = self.rng.random::<f64>().ln() / (1.0 - f64::from(failing) / 1_000.0).ln();
+            let successes = (drawn.abs() as u32).min(left - 1).min(6_000);
+            self.now = self.now + Duration::from_millis(100) * (successes + 1);
+            self.usual.note(self.now, Span { calls: successes, failed: 0 }, self.sensitivity, false);
+            let last = Span { calls: 1, failed: u32::from(successes == drawn.abs() as u32) };
+            if self.usual.note(self.now, last, self.sensitivity, false).is_some() {
+                return;
+            }
+            left -= successes + 1;
+        }
+    }
+
     /// Makes calls that fail at `failing` per thousand. Returns the number of failures until it trips.
     fn calls(&mut self, calls: u32, failing: u32) -> Option<u64> {
         (0..calls).find_map(|_| {
@@ -87,7 +104,7 @@ fn while_a_service_is_deployed_two_failures_trip_and_usual_ones_do_not() {
             // Ten minutes, after hours of other times.
             let tripped = service.calls(6_000, usual).is_some();
             service.is_deployed = false;
-            service.calls(60_000, usual);
+            service.usual_calls(60_000, usual);
             service.is_deployed = true;
             tripped
         });
