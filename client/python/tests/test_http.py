@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import importlib.util
 import os
 import socket
 import threading
-import unittest
 from collections.abc import Awaitable, Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
@@ -90,7 +88,6 @@ class Http(Stage):
         self.check_http(lambda client, url: asyncio.run(run(client, url)))
 
 
-@unittest.skipUnless(importlib.util.find_spec("requests"), "requests is not installed")
 class Requests(Http):
     """`BreakerAdapter`."""
 
@@ -133,7 +130,6 @@ class Requests(Http):
             self.assertEqual(host_of(requests.Request("GET", url).prepare()), name)
 
 
-@unittest.skipUnless(importlib.util.find_spec("httpx"), "httpx is not installed")
 class Httpx(Http):
     """`guard` and the transports."""
 
@@ -205,7 +201,6 @@ class Httpx(Http):
             self.assertEqual(host_of(httpx.Request("GET", url)), name)
 
 
-@unittest.skipUnless(importlib.util.find_spec("aiohttp"), "aiohttp is not installed")
 class Aiohttp(Http):
     """`guard` alone, since its functions return requests that are awaited or entered."""
 

@@ -14,9 +14,12 @@ from breakerd import page, session
 
 from .stage import ROOT, Stage, wait_for
 
+# Runs a command with an empty /run, so that it cannot find the machine's agent at the system socket. Needs root.
+WITHOUT_SYSTEM_AGENT = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs tmpfs /run && exec "$0" "$@"']
+
 CALLS = (
     "import os, sys, breakerd\n"
-    "if os.geteuid() == 0: os.setuid(65534)\n"
+    "os.setuid(65534)\n"
     "client = breakerd.Client(sys.argv[2] or None)\n"
     "for _ in range(int(sys.argv[1])):\n"
     "    with client.service('payments').acquire() as permit: assert not permit.guarded"
@@ -31,7 +34,7 @@ class Notices(Stage):
         places = {"XDG_RUNTIME_DIR": "", "TMPDIR": "/nowhere", "BREAKERD_SOCKET": ""}
         # Import first: the user `nobody` may be unable to read the package.
         ended = subprocess.run(
-            [sys.executable, "-c", CALLS, str(calls), path],
+            [*WITHOUT_SYSTEM_AGENT, sys.executable, "-c", CALLS, str(calls), path],
             cwd=ROOT,
             env={**os.environ, **places},
             capture_output=True,
@@ -63,9 +66,7 @@ class Strangers(Stage):
     """In a user namespace all unmapped users share one uid, which may equal the client's."""
 
     def test_a_directory_of_somebody_with_the_same_number_is_not_ones_own(self) -> None:
-        as_nobody = ["unshare", "--user", "--map-user=65534"]
-        if os.geteuid() or subprocess.run([*as_nobody, "true"], capture_output=True, check=False).returncode:
-            self.skipTest("only root can be somebody else, and only where namespaces are to be had")
+        as_nobody = [*WITHOUT_SYSTEM_AGENT, "unshare", "--user", "--map-user=65534"]
         agent = self.agent()
         agent.folder.chmod(0o755)
         directory = agent.folder / "breakerd-65534"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import concurrent.futures
 import errno
-import importlib.util
 import os
 import socket
 import subprocess
@@ -138,7 +137,6 @@ class Outcomes(unittest.TestCase):
             }
         )
 
-    @unittest.skipUnless(importlib.util.find_spec("grpc"), "grpc is not installed")
     def test_statuses_of_grpc_count_as_in_other_languages(self) -> None:
         import grpc
 

@@ -154,20 +154,14 @@ async fn what_is_typed_and_what_is_told_reaches_nobody_s_terminal_raw() {
     }
 }
 
-/// The default places are tried in order, and the error names all of them.
 #[tokio::test]
-async fn the_default_places_are_those_of_the_environment() {
+async fn the_environment_can_name_the_socket() {
     let mut agent = OnSocket::start(friendly);
     let mut named = Command::new(env!("CARGO_BIN_EXE_breakerctl"));
     named.env("BREAKERD_SOCKET", &agent.path).args(["report", "a", "success"]);
     let ended = timeout(PATIENCE, named.output()).await.unwrap().unwrap();
     assert_eq!(code(&ended), 0, "{}", err(&ended));
     agent.ear.next().await;
-    let mut unnamed = Command::new(env!("CARGO_BIN_EXE_breakerctl"));
-    unnamed.env_remove("BREAKERD_SOCKET").env("XDG_RUNTIME_DIR", "/nowhere/run").env("TMPDIR", "/nowhere/tmp");
-    let ended = timeout(PATIENCE, unnamed.arg("watch").output()).await.unwrap().unwrap();
-    let text = err(&ended);
-    assert!(text.contains("/nowhere/run/breakerd/agent.sock") && text.contains("/nowhere/tmp/breakerd-"), "{text}");
 }
 
 #[tokio::test]

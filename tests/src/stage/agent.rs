@@ -19,8 +19,10 @@ use super::binaries;
 use super::ctl::{Ended, program};
 use super::folder::Folder;
 use super::frames::Frames;
+use super::http::HttpClient;
 use super::namespaces::Space;
 use super::wait::{PATIENCE, wait_for, wait_until};
+use super::web::Web;
 
 /// How an agent is started.
 #[derive(Clone, Debug)]
@@ -35,6 +37,7 @@ pub struct Plan {
     space: Option<Space>,
     /// Its program; `None` for the one under test.
     breakerd: Option<PathBuf>,
+    environment: Vec<(String, String)>,
 }
 
 /// A running agent; killed on drop.
@@ -49,7 +52,8 @@ impl Plan {
     pub fn new(node: &str, config: &str) -> Self {
         let folder = Arc::new(Folder::new());
         let (node, config) = (node.to_owned(), config.to_owned());
-        Self { node, config, flags: Vec::new(), folder, files_max: None, space: None, breakerd: None }
+        let (flags, environment) = (Vec::new(), Vec::new());
+        Self { node, config, flags, folder, files_max: None, space: None, breakerd: None, environment }
     }
 
     /// On a host of its own, with everything that asks it.
@@ -71,6 +75,18 @@ impl Plan {
     /// Of another release.
     pub fn run_by(self, breakerd: &Path) -> Self {
         Self { breakerd: Some(breakerd.to_owned()), ..self }
+    }
+
+    /// With a wall clock that is this many seconds ahead of the machine's, or behind it.
+    ///
+    /// # Panics
+    /// If `faketime` is not installed.
+    pub fn clock_offset(mut self, seconds: i64) -> Self {
+        let library = Ended::of(program("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"])).well().out;
+        let offset = format!("{seconds:+}");
+        let variables = [("LD_PRELOAD", library.trim()), ("FAKETIME", &offset), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")];
+        self.environment.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        self
     }
 
     /// Its directory.
@@ -96,7 +112,7 @@ impl Plan {
             }
         };
         command.arg("--config").arg(config).arg("--socket").arg(self.socket()).args(["--node-id", &self.node]);
-        command.args(&self.flags).stdin(Stdio::null());
+        command.args(&self.flags).envs(self.environment.clone()).stdin(Stdio::null());
         command
     }
 
@@ -174,6 +190,17 @@ impl Agent {
     /// Runs `breakerctl`.
     pub fn ctl(&self, words: &[&str]) -> Ended {
         Ended::of(&mut self.ctl_command(words))
+    }
+
+    /// Calls `web` under `breakerctl run SERVICE`. The exit status is 7 if the connection fails, 22 for an HTTP error,
+    /// and 75 if the call is refused.
+    pub fn call(&self, service: &str, web: &Web) -> Ended {
+        Ended::of(self.ctl_command(&["run", service, "--"]).arg(&binaries().fetch).arg(web.url()))
+    }
+
+    /// A client of its HTTP socket.
+    pub fn http_socket(&self) -> HttpClient {
+        HttpClient::unix(&self.plan.folder.join("a.http.sock"))
     }
 
     /// Its status, as `breakerctl` has it.

@@ -20,6 +20,8 @@ pub struct Binaries {
     pub breakerd: PathBuf,
     /// The command line.
     pub breakerctl: PathBuf,
+    /// The HTTP client that the tests run as a guarded command.
+    pub fetch: PathBuf,
 }
 
 /// The programs, built from the sources as they are now.
@@ -31,7 +33,8 @@ pub fn binaries() -> &'static Binaries {
     BUILT.get_or_init(|| {
         // Building a test too enables the same features as `cargo test`, which avoids a rebuild.
         let folder = build(&["--bins", "--test", "tidy"]);
-        Binaries { breakerd: program(&folder, "breakerd"), breakerctl: program(&folder, "breakerctl") }
+        let [breakerd, breakerctl, fetch] = ["breakerd", "breakerctl", "fetch"].map(|name| program(&folder, name));
+        Binaries { breakerd, breakerctl, fetch }
     })
 }
 

@@ -1,8 +1,8 @@
 //! Some hosts with an agent each, a real service beside them, and what can happen to the network between them.
 //!
-//! Where the machine allows it the hosts are network namespaces on a bridge, and the service has one of its own. Where
-//! it does not, everything is on loopback and the agents hear each other through a relay: the same tests, in which a
-//! partition cuts hosts from each other but not from the service. Which of the two it was is said on standard error.
+//! The hosts are either network namespaces on a bridge, where the service has one of its own, or processes on loopback
+//! whose agents gossip through a relay. On loopback a partition separates hosts from each other, but not from the
+//! service. Namespaces need root and iproute2.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use super::folder::Folder;
 use super::namespaces::Network;
 use super::relay::Relay;
 use super::wait::wait_for;
-use super::web::{Web, curl};
+use super::web::Web;
 
 /// Some hosts with an agent each.
 #[derive(Debug)]
@@ -54,34 +54,24 @@ enum Between {
 }
 
 impl Hosts {
-    /// Three hosts whose agents have this in their configuration, beside gossip, and all see each other; on namespaces
-    /// where there are any.
+    /// Three hosts whose agents have this in their configuration, beside gossip, and all see each other.
     ///
     /// # Panics
-    /// If an agent does not start, or they do not find each other in time.
-    pub fn start(config: &str) -> Self {
-        let between = Between::any();
+    /// If namespaces cannot be created, an agent does not start, or the agents do not find each other in time.
+    pub fn start(ground: Ground, config: &str) -> Self {
+        let between = match ground {
+            Ground::Loopback => Between::Loopback(Relay::between(THREE)),
+            Ground::Namespaces => Between::namespaces(),
+        };
         Self::on(between, &[config; THREE])
     }
 
-    /// A host for each of these configurations, four at most, in namespaces; `None` where there are none.
+    /// A host for each of these configurations, four at most, in namespaces.
     ///
     /// # Panics
     /// As [`Hosts::start`].
-    pub fn in_namespaces(configs: &[&str]) -> Option<Self> {
-        Some(Self::on(Between::namespaces()?, configs))
-    }
-
-    /// The same on this ground; `None` where it is not to be had.
-    ///
-    /// # Panics
-    /// As [`Hosts::start`].
-    pub fn start_on(ground: Ground, config: &str) -> Option<Self> {
-        let between = match ground {
-            Ground::Loopback => Between::loopback(),
-            Ground::Namespaces => Between::namespaces()?,
-        };
-        Some(Self::on(between, &[config; THREE]))
+    pub fn in_namespaces(configs: &[&str]) -> Self {
+        Self::on(Between::namespaces(), configs)
     }
 
     fn on(between: Between, configs: &[&str]) -> Self {
@@ -95,14 +85,6 @@ impl Hosts {
         let hosts = Self { agents: agents.collect(), between, _folder: folder };
         wait_for("all hosts to see each other", || hosts.is_whole().then_some(()));
         hosts
-    }
-
-    /// What they are made of.
-    pub fn ground(&self) -> Ground {
-        match self.between {
-            Between::Namespaces(_) => Ground::Namespaces,
-            Between::Loopback(_) => Ground::Loopback,
-        }
     }
 
     /// A service all of them reach, on a host of its own where there are any. One for each test.
@@ -144,14 +126,8 @@ impl Hosts {
     }
 
     /// A call from one host to the service under this name, guarded by its agent.
-    ///
-    /// # Panics
-    /// If there is no curl, or it ends by a signal.
     pub fn call(&self, host: usize, name: &str, web: &Web) -> Ended {
-        let words = curl(&web.url());
-        let mut all = vec!["run", name, "--"];
-        all.extend(words.iter().map(String::as_str));
-        self.agents[host].ctl(&all)
+        self.agents[host].call(name, web)
     }
 
     /// Returns every host's status of a service.
@@ -205,26 +181,9 @@ impl Hosts {
 }
 
 impl Between {
-    fn any() -> Self {
-        Self::namespaces().unwrap_or_else(Self::loopback)
-    }
-
-    fn namespaces() -> Option<Self> {
-        match Network::new(SPACES) {
-            Ok(network) => {
-                say("hosts: network namespaces");
-                Some(Self::Namespaces(network))
-            }
-            Err(why) => {
-                say(&format!("hosts: no network namespaces here ({why})"));
-                None
-            }
-        }
-    }
-
-    fn loopback() -> Self {
-        say("hosts: loopback, through a relay");
-        Self::Loopback(Relay::between(THREE))
+    fn namespaces() -> Self {
+        let network = Network::new(SPACES);
+        Self::Namespaces(network.unwrap_or_else(|why| panic!("network namespaces need root and iproute2: {why}")))
     }
 
     /// Where one host's gossip is reached.

@@ -6,7 +6,7 @@
 //! removes what processes have left that are no more.
 //!
 //! Real kernels and real addresses are the point: a partition here is a port taken out of the bridge, and no agent is
-//! told of it. That takes root and `ip`; where there is neither, [`Network::new`] says so and the tests take loopback.
+//! told of it. That takes root and `ip`.
 
 use std::fs::{self, File};
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,6 +1,6 @@
-//! A real service over HTTP that can fail, vanish and come back, and the real client that calls it.
+//! A real service over HTTP that can fail, vanish and come back.
 //!
-//! The server speaks just enough HTTP/1.1 for curl: it reads a request's head, answers, and closes. It runs in a thread
+//! The server speaks just enough HTTP/1.1 for a client: it reads a request's head, answers, and closes. It runs in a thread
 //! of the test. Stopped, its port refuses connections as that of a dead process does; started again, it has the same
 //! port. It listens on 127.0.0.2, because clients' own ports are taken on 127.0.0.1 and might take this one meanwhile;
 //! or on a host of its own in a namespace: the socket is opened there, the thread need not be.
@@ -146,19 +146,8 @@ impl Drop for Web {
     }
 }
 
-/// The words of a call to the service with curl: fails on 500 (status 22) and on a dead port (status 7).
-///
-/// # Panics
-/// If there is no curl. A test that calls nothing real would prove nothing, so it does not pass either.
-pub fn curl(url: &str) -> [String; 6] {
-    let found =
-        std::env::var_os("PATH").is_some_and(|path| std::env::split_paths(&path).any(|dir| dir.join("curl").is_file()));
-    assert!(found, "curl is missing: these tests call a real service with it; `apt-get install curl`");
-    ["curl", "-sS", "--fail", "--max-time", "10", url].map(str::to_owned)
-}
-
 /// Its port on a host of its own, below those the system gives to clients.
 const PORT: u16 = 8_080;
 
-/// Longest head of a request that is read: curl's has some 80 bytes.
+/// Longest head of a request that is read: a client's has some 80 bytes.
 const HEAD_MAX: usize = 16 * 1024;

@@ -20,6 +20,7 @@ fn with_page(node: &str, seeds: &[std::net::SocketAddr], policy: &str) -> Plan {
 }
 
 #[test]
+#[ignore = "needs Chromium, chromedriver and curl"]
 fn a_trip_on_one_agent_is_on_the_page_of_another_within_a_second() {
     let policy = policy("failure_threshold: 5, recovery_timeout: 10m");
     let first = with_page("a", &[], &policy).start();
@@ -52,6 +53,7 @@ fn a_trip_on_one_agent_is_on_the_page_of_another_within_a_second() {
 }
 
 #[test]
+#[ignore = "needs Chromium, chromedriver and curl"]
 fn a_name_stays_text_and_an_override_asks_for_a_token() {
     let folder = Folder::new();
     let token = folder.write("token", "0123456789abcdef\n");

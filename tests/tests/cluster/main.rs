@@ -12,4 +12,5 @@ mod orders;
 mod outage;
 mod recording;
 mod recovery;
+mod upgrade;
 mod warnings;

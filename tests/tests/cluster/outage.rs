@@ -1,18 +1,11 @@
 //! A real service dies and comes back: one agent's breaker follows it, and the others show what they hear of that.
 
 use breaker_client::wire::{PeerDigest, State};
-use breaker_tests::stage::{Agent, Cluster, Ended, Web, curl, policy, wait_for};
+use breaker_tests::stage::{Agent, Cluster, Web, policy, wait_for};
 
 /// What an agent shows of the words of its peers on the service.
 fn peers(agent: &Agent) -> Vec<PeerDigest> {
     agent.service("shop").peers
-}
-
-fn call(agent: &Agent, web: &Web) -> Ended {
-    let words = curl(&web.url());
-    let mut all = vec!["run", "shop", "--"];
-    all.extend(words.iter().map(String::as_str));
-    agent.ctl(&all)
 }
 
 #[test]
@@ -20,13 +13,13 @@ fn what_one_agent_learns_of_an_outage_the_others_show_until_it_is_over() {
     let cluster = Cluster::start(3, &policy("failure_threshold: 4, recovery_timeout: 3s, success_threshold: 2"));
     let (caller, others) = cluster.agents.split_first().expect("there are three");
     let mut web = Web::start();
-    assert_eq!(call(caller, &web).well().out, "well\n");
+    assert_eq!(caller.call("shop", &web).well().out, "well\n");
 
     web.stop();
     for _ in 0..4 {
-        assert_eq!(call(caller, &web).code, 7, "curl's status for a refused connection");
+        assert_eq!(caller.call("shop", &web).code, 7, "the status for a refused connection");
     }
-    assert_eq!(call(caller, &web).code, 75, "the breaker refuses");
+    assert_eq!(caller.call("shop", &web).code, 75, "the breaker refuses");
     for other in others {
         let heard =
             wait_for("the others to show it", || peers(other).into_iter().find(|digest| digest.state == State::Open));
@@ -50,7 +43,7 @@ fn what_one_agent_learns_of_an_outage_the_others_show_until_it_is_over() {
         });
     }
     for _ in 0..2 {
-        assert_eq!(call(caller, &web).well().out, "well\n");
+        assert_eq!(caller.call("shop", &web).well().out, "well\n");
     }
     assert_eq!(caller.service("shop").state, State::Closed);
     for other in others {

@@ -1,6 +1,6 @@
 //! A rolling upgrade: agents of an older release beside those of today judge a service together, and bring it back together.
 //!
-//! `cargo run -p breaker-tests --example upgrade -- OLDER_BREAKERD`, which fails if they do not.
+//! `tests/second-tier` builds the released agents, and names their directory in `BREAKERD_RELEASES`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,14 +8,6 @@ use std::time::Duration;
 
 use breaker_client::wire::State;
 use breaker_tests::stage::{Agent, Folder, keyring, member, wait_for, wait_until};
-use clap::Parser;
-
-/// Run agents of an older release beside those of today
-#[derive(Clone, Debug, Parser)]
-struct Cli {
-    /// The older program
-    breakerd: PathBuf,
-}
 
 /// Own breakers that never trip: what opens is the cluster's doing.
 const POLICY: &str = "circuit_breaker: {failure_threshold: off, failure_criteria: {error_rate: off}}";
@@ -34,8 +26,28 @@ fn openings(agents: &[Agent]) -> Vec<Option<u64>> {
     agents.iter().map(opening).collect()
 }
 
-fn main() {
-    let before = Cli::parse().breakerd;
+/// The agent of a released commit.
+fn released(commit: &str) -> PathBuf {
+    let releases = std::env::var_os("BREAKERD_RELEASES").expect("BREAKERD_RELEASES is not set: run tests/second-tier");
+    let breakerd = PathBuf::from(releases).join(commit).join("breakerd");
+    assert!(breakerd.is_file(), "{} is missing: run tests/second-tier", breakerd.display());
+    breakerd
+}
+
+#[test]
+#[ignore = "needs the agent of release 29c3c7d"]
+fn agents_of_29c3c7d_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("29c3c7d");
+}
+
+#[test]
+#[ignore = "needs the agent of release acdfae3"]
+fn agents_of_acdfae3_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("acdfae3");
+}
+
+fn trip_and_recover_together(commit: &str) {
+    let before = released(commit);
     let folder = Folder::new();
     let ring = keyring(&folder, "ring");
     let mut agents: Vec<Agent> = Vec::new();

@@ -2,13 +2,14 @@
 
 use breaker_tests::stage::{Ground, Hosts, WebHealth, policy, wait_for};
 
-fn a_partition_separates_and_heals(hosts: &Hosts) {
+fn a_partition_separates_and_heals(ground: Ground) {
+    let hosts = Hosts::start(ground, &policy("failure_threshold: off"));
     let web = hosts.web();
     for host in 0..3 {
         assert_eq!(hosts.call(host, "shop", &web).well().out, "well\n");
     }
     web.be(WebHealth::Failing);
-    assert_eq!(hosts.call(0, "shop", &web).code, 22, "curl's status for a failed request");
+    assert_eq!(hosts.call(0, "shop", &web).code, 22, "the status for a failed request");
     assert_eq!(web.requests(), 4);
 
     hosts.isolate(2);
@@ -18,17 +19,4 @@ fn a_partition_separates_and_heals(hosts: &Hosts) {
     wait_for("all to hear each other again", || hosts.is_whole().then_some(()));
 }
 
-#[test]
-fn namespaces_are_hosts_with_a_network_between_them() {
-    // Where there are none, the reason was said, and the other test is the proof.
-    if let Some(hosts) = Hosts::start_on(Ground::Namespaces, &policy("failure_threshold: off")) {
-        assert_eq!(hosts.ground(), Ground::Namespaces);
-        a_partition_separates_and_heals(&hosts);
-    }
-}
-
-#[test]
-fn loopback_with_a_relay_can_be_partitioned_too() {
-    let hosts = Hosts::start_on(Ground::Loopback, &policy("failure_threshold: off")).expect("loopback is everywhere");
-    a_partition_separates_and_heals(&hosts);
-}
+on_each_ground!(a_partition_separates_and_heals);

@@ -1,7 +1,27 @@
 //! Several hosts, each with an address and an agent of its own, a real service between them, and a network that breaks.
 //!
 //! What one host learns is refused on all: that is tested here as its users have it, with real processes on real
-//! addresses (or on loopback, where namespaces are not to be had). Figures and odd cases belong to the simulator.
+//! addresses, and again on loopback. Figures and odd cases belong to the simulator.
+
+/// Runs each of these functions as two tests: on loopback, and in network namespaces.
+macro_rules! on_each_ground {
+    ($($test:ident),+ $(,)?) => {$(
+        mod $test {
+            use breaker_tests::stage::Ground;
+
+            #[test]
+            fn on_loopback() {
+                super::$test(Ground::Loopback);
+            }
+
+            #[test]
+            #[ignore = "needs root and iproute2"]
+            fn in_namespaces() {
+                super::$test(Ground::Namespaces);
+            }
+        }
+    )+};
+}
 
 mod ground;
 mod outage;
@@ -29,7 +49,7 @@ fn callers_trip(hosts: &Hosts, web: &mut Web) {
     for host in [0, 1] {
         // One host that fails opens nothing elsewhere: the second's calls are its own until it has failed as often.
         let codes: Vec<i32> = (0..ROW).map(|_| hosts.call(host, "shop", web).code).collect();
-        assert!(codes.iter().all(|code| *code == 7), "curl's status for a refused connection: {codes:?}");
+        assert!(codes.iter().all(|code| *code == 7), "the status for a refused connection: {codes:?}");
         assert_eq!(hosts.call(host, "shop", web).code, 75, "refused");
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Hosts, Impairment, wait_for, wait_until};
+use breaker_tests::stage::{Ground, Hosts, Impairment, wait_for, wait_until};
 
 use super::{callers_trip, config, peers, recover};
 
@@ -11,10 +11,9 @@ use super::{callers_trip, config, peers, recover};
 /// busy machine with two cores takes to see it; the agents need a few milliseconds.
 const SECONDS: Duration = Duration::from_secs(5);
 
-#[test]
-fn a_host_that_never_called_a_dead_service_refuses_it_and_all_let_calls_through_when_it_is_back() {
+fn a_host_that_never_called_a_dead_service_refuses_it_and_all_let_calls_through_when_it_is_back(ground: Ground) {
     // Open for 3 s at least: time to look at it before the first probe.
-    let hosts = Hosts::start(&config("6s"));
+    let hosts = Hosts::start(ground, &config("6s"));
     hosts.suffer(Impairment { delay_ms: 2, loss_percent: 5 });
     let (mut web, third) = (hosts.web(), &hosts.agents[2]);
     callers_trip(&hosts, &mut web);
@@ -41,10 +40,9 @@ fn a_host_that_never_called_a_dead_service_refuses_it_and_all_let_calls_through_
 }
 
 /// The stage's partition, in the middle of an outage.
-#[test]
-fn a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back() {
+fn a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back(ground: Ground) {
     // A long timeout, so that after the partition it learns from the existing opening, not a new one.
-    let hosts = Hosts::start(&config("60s"));
+    let hosts = Hosts::start(ground, &config("60s"));
     let (mut web, third) = (hosts.web(), &hosts.agents[2]);
     assert_eq!(hosts.call(2, "shop", &web).well().out, "well\n");
     hosts.isolate(2);
@@ -78,9 +76,8 @@ fn a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back
 }
 
 /// An outage that is over when the network is whole again leaves nobody behind.
-#[test]
-fn after_a_partition_and_an_outage_all_hosts_are_closed() {
-    let hosts = Hosts::start(&config("1s"));
+fn after_a_partition_and_an_outage_all_hosts_are_closed(ground: Ground) {
+    let hosts = Hosts::start(ground, &config("1s"));
     let mut web = hosts.web();
     callers_trip(&hosts, &mut web);
     wait_for("the third to refuse, too", || (hosts.call(2, "shop", &web).code == 75).then_some(()));
@@ -94,3 +91,9 @@ fn after_a_partition_and_an_outage_all_hosts_are_closed() {
         assert_eq!(agent.service("shop").state, State::Closed);
     }
 }
+
+on_each_ground!(
+    a_host_that_never_called_a_dead_service_refuses_it_and_all_let_calls_through_when_it_is_back,
+    a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back,
+    after_a_partition_and_an_outage_all_hosts_are_closed
+);

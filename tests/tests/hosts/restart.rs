@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_tests::stage::{Hosts, INTERVAL, wait_for, wait_until};
+use breaker_tests::stage::{Ground, Hosts, INTERVAL, wait_for, wait_until};
 
 use super::{callers_trip, config};
 
@@ -11,9 +11,8 @@ use super::{callers_trip, config};
 const PROMISED: Duration = Duration::from_millis(3_000 + INTERVAL.as_millis() as u64 * 22 / 10);
 const MACHINE: Duration = Duration::from_secs(1);
 
-#[test]
-fn a_host_killed_in_an_outage_refuses_again_without_failing_calls_of_its_own() {
-    let mut hosts = Hosts::start(&config("60s"));
+fn a_host_killed_in_an_outage_refuses_again_without_failing_calls_of_its_own(ground: Ground) {
+    let mut hosts = Hosts::start(ground, &config("60s"));
     let mut web = hosts.web();
     // A caller, too, so that most of the callers are in the opening when one of them comes back.
     assert_eq!(hosts.call(2, "shop", &web).well().out, "well\n");
@@ -32,3 +31,5 @@ fn a_host_killed_in_an_outage_refuses_again_without_failing_calls_of_its_own() {
     assert_eq!(agent.service("shop").window.total, 0, "no call of its own in this life");
     assert_eq!(hosts.call(0, "shop", &web).code, 75);
 }
+
+on_each_ground!(a_host_killed_in_an_outage_refuses_again_without_failing_calls_of_its_own);

@@ -1,7 +1,7 @@
 //! What an operator can do to a service, and who is an operator.
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, policy, wait_for};
+use breaker_tests::stage::{Agent, policy, require_root, wait_for};
 
 use super::users::{STRANGER, Visitor};
 
@@ -94,15 +94,13 @@ fn force_close_and_reset_close_and_only_reset_forgets_the_backoff() {
     assert_eq!(open_for(), 60);
 }
 
-/// The kernel supplies peer credentials, so this needs a second user, which only root can become. Without root, only
-/// the agent's own user is tested.
+/// The kernel supplies peer credentials, so this needs a second user, which only root can become.
 #[test]
+#[ignore = "needs root"]
 fn only_root_and_the_agents_own_user_are_operators() {
+    require_root();
     let agent = Agent::alone(&format!("socket: {{mode: \"0666\"}}\n{}", policy("failure_threshold: 2")));
     agent.ctl(&["force-open", "demo"]).well();
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
     let visitor = Visitor::to(&agent);
     let stranger = |words: &[&str]| visitor.ctl(STRANGER, STRANGER, words);
     for verb in ["force-open", "force-close", "disable", "metrics-only", "reset"] {

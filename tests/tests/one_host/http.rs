@@ -1,11 +1,10 @@
 //! HTTP and JSON: the lines of the page that describes it, who may do what, the stream of events, and schemathesis.
 
-use std::io::{BufRead, BufReader};
-use std::os::unix::fs::PermissionsExt;
+use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use breaker_tests::stage::{Agent, Ended, Plan, policy, wait_for};
+use breaker_tests::stage::{Agent, Ended, Folder, HttpClient, Plan, policy, require_root};
 use breaker_tests::tidy::root;
 use serde_json::{Value, json};
 
@@ -16,34 +15,14 @@ fn agent(config: &str) -> Agent {
     Plan::new("web-07", config).flags(&["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"]).start()
 }
 
-fn curl(words: &[&str]) -> Command {
-    let mut command = Command::new("curl");
-    command.args(["-sS", "--max-time", "10"]).args(words);
-    command
-}
-
 /// Asks by the socket; the answer with its status.
-fn ask(agent: &Agent, path: &str, body: Option<&Value>) -> (u64, Value) {
-    let socket = agent.plan().folder().join("a.http.sock");
-    let mut command = curl(&["--write-out", "\n%{http_code}", "--unix-socket"]);
-    command.arg(socket).arg(format!("http://agent{path}"));
-    answer(with_body(&mut command, body))
-}
-
-fn with_body<'a>(command: &'a mut Command, body: Option<&Value>) -> &'a mut Command {
-    match body {
-        Some(body) => command.args(["--json", &body.to_string()]),
-        None => command,
-    }
-}
-
-fn answer(command: &mut Command) -> (u64, Value) {
-    let ended = Ended::of(command).well();
-    let (body, status) = ended.out.rsplit_once('\n').expect("the status is the last line");
-    (status.parse().expect("a status"), serde_json::from_str(body).unwrap_or_else(|_| Value::from(body)))
+fn ask(agent: &Agent, path: &str, body: Option<&Value>) -> (u16, Value) {
+    let response = agent.http_socket().get_or_post(path, body).send();
+    (response.status, response.json())
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn every_line_of_the_manual_with_curl_works() {
     let agent = agent(&policy("failure_threshold: 3"));
     let page = std::fs::read_to_string(root().join("agent/docs/http.md")).expect("there is a page");
@@ -108,82 +87,85 @@ fn what_makes_no_sense_is_answered_with_what_is_wrong() {
     }
 }
 
-/// Users who can write to the socket may acquire and report, operators may do more, and the TCP address is read-only.
-#[test]
-fn each_door_gives_the_rights_it_should() {
-    let folder = breaker_tests::stage::Folder::new();
-    let token = folder.write("token", "0123456789abcdef\n");
-    let config = format!("socket: {{mode: '0666'}}\nhttp: {{token_file: '{}'}}\n", token.display());
-    let agent = agent(&config);
-    std::fs::set_permissions(agent.plan().folder().join("."), PermissionsExt::from_mode(0o755)).expect("it is ours");
-    let (socket, address) = (agent.plan().folder().join("a.http.sock"), agent.http());
+const READS: [&str; 7] =
+    ["/v1/services", "/v1/services/a", "/v1/members", "/v1/events", "/v1/config", "/v1/openapi.json", "/-/healthy"];
 
-    let reads =
-        ["/v1/services", "/v1/services/a", "/v1/members", "/v1/events", "/v1/config", "/v1/openapi.json", "/-/healthy"];
-    let asks =
-        [("/v1/acquire", json!({"service": "a"})), ("/v1/report", json!({"service": "a", "outcome": "success"}))];
-    // This agent has no keys, and says so to operators only.
-    let operates = [
+/// The requests of an application.
+fn calls() -> [(&'static str, Value); 2] {
+    [("/v1/acquire", json!({"service": "a"})), ("/v1/report", json!({"service": "a", "outcome": "success"}))]
+}
+
+/// The requests of an operator, and their status. The agent has no keys, and says so to operators only.
+fn operations() -> [(&'static str, Option<Value>, u16); 4] {
+    [
         ("/v1/operate", Some(json!({"service": "a", "action": "force_close"})), 200),
         ("/v1/reload", Some(json!({})), 200),
         ("/v1/keys", Some(json!({"change": {"use": {"id": "1"}}})), 400),
         ("/v1/keys", None, 400),
-    ];
-    let status = |by_socket: Option<u32>, words: &[&str], path: &str, body: Option<&Value>| {
-        let mut command = curl(&["--write-out", "\n%{http_code}"]);
-        command.args(words);
-        match by_socket {
-            Some(uid) => command.arg("--unix-socket").arg(&socket).arg(format!("http://agent{path}")).uid(uid).gid(uid),
-            None => command.arg(format!("{address}{path}")),
-        };
-        answer(with_body(&mut command, body)).0
+    ]
+}
+
+#[test]
+fn the_tcp_address_is_read_only_without_the_token() {
+    let folder = Folder::new();
+    let token = folder.write("token", "0123456789abcdef\n");
+    let agent = agent(&format!("http: {{token_file: '{}'}}\n", token.display()));
+    let http = HttpClient::tcp(&agent.http());
+    let anonymous = |path: &str, body: Option<&Value>| http.get_or_post(path, body).send().status;
+    let with_token = |path: &str, body: Option<&Value>| {
+        http.get_or_post(path, body).header("Authorization", "Bearer 0123456789abcdef").send().status
     };
-    let is_root = rustix::process::getuid().is_root();
-    let with_token = ["--header", "Authorization: Bearer 0123456789abcdef"];
-    for path in reads {
-        assert_eq!(status(None, &[], path, None), 200, "{path}");
-        assert!(!is_root || status(Some(USER), &[], path, None) == 200, "{path}");
+    for path in READS {
+        assert_eq!(anonymous(path, None), 200, "{path}");
     }
-    for (path, body) in &asks {
-        assert_eq!(status(None, &[], path, Some(body)), 401, "{path}");
-        assert_eq!(status(None, &with_token, path, Some(body)), 200, "{path}");
-        assert!(!is_root || status(Some(USER), &[], path, Some(body)) == 200, "{path}");
+    for (path, body) in &calls() {
+        assert_eq!((anonymous(path, Some(body)), with_token(path, Some(body))), (401, 200), "{path}");
     }
-    for (path, body, done) in &operates {
+    for (path, body, done) in &operations() {
         let (body, refused) = (body.as_ref(), if body.is_some() { 401 } else { 403 });
-        assert_eq!(status(None, &[], path, body), refused, "{path}");
-        assert_eq!(status(None, &with_token, path, body), *done, "{path}");
-        assert!(!is_root || status(Some(USER), &[], path, body) == 403, "{path}");
-        assert!(!is_root || status(Some(0), &[], path, body) == *done, "{path}");
+        assert_eq!((anonymous(path, body), with_token(path, body)), (refused, *done), "{path}");
     }
 }
 
-/// A reader of the stream of events, ended on drop.
-struct Stream(Child);
+#[test]
+#[ignore = "needs root and curl"]
+fn the_socket_lets_users_call_and_only_operators_operate() {
+    require_root();
+    let agent = agent("socket: {mode: '0666'}\n");
+    let status = |uid: u32, path: &str, body: Option<&Value>| -> u16 {
+        let mut curl = Command::new("curl");
+        curl.args(["-sS", "--max-time", "10", "--output", "/dev/null", "--write-out", "%{http_code}"]);
+        curl.arg("--unix-socket").arg(agent.plan().folder().join("a.http.sock")).arg(format!("http://agent{path}"));
+        curl.args(body.iter().flat_map(|body| ["--json".to_owned(), body.to_string()]));
+        Ended::of(curl.uid(uid).gid(uid)).well().out.parse().expect("a status")
+    };
+    for path in READS {
+        assert_eq!(status(USER, path, None), 200, "{path}");
+    }
+    for (path, body) in &calls() {
+        assert_eq!(status(USER, path, Some(body)), 200, "{path}");
+    }
+    for (path, body, done) in &operations() {
+        assert_eq!((status(USER, path, body.as_ref()), status(0, path, body.as_ref())), (403, *done), "{path}");
+    }
+}
+
+/// A reader of the stream of events.
+struct Stream(BufReader<Box<dyn Read + Send>>);
 
 impl Stream {
     fn begin(agent: &Agent, last: Option<&str>) -> Self {
-        let socket = agent.plan().folder().join("a.http.sock");
-        let mut command = Command::new("curl");
-        command.args(["-sSN", "--header", "Accept: text/event-stream", "--unix-socket"]).arg(socket);
+        let mut request = agent.http_socket().get("/v1/events").header("Accept", "text/event-stream");
         if let Some(last) = last {
-            command.args(["--header", &format!("Last-Event-ID: {last}")]);
+            request = request.header("Last-Event-ID", last);
         }
-        Self(command.arg("http://agent/v1/events").stdout(Stdio::piped()).spawn().expect("curl starts"))
+        Self(BufReader::new(request.stream()))
     }
 
     /// The next event.
     fn next(&mut self) -> Value {
-        let out = BufReader::with_capacity(1, self.0.stdout.as_mut().expect("it is piped"));
-        let line = out.lines().map(|line| line.expect("it is text")).find(|line| line.starts_with("data: "));
+        let line = (&mut self.0).lines().map(|line| line.expect("it is text")).find(|line| line.starts_with("data: "));
         serde_json::from_str(&line.expect("the stream goes on")["data: ".len()..]).expect("an event is JSON")
-    }
-}
-
-impl Drop for Stream {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -211,13 +193,14 @@ fn a_stream_ends_with_its_agent_and_does_not_keep_it() {
     stream.next();
     agent.signal(rustix::process::Signal::TERM);
     assert!(agent.wait_end(std::time::Duration::from_secs(3)).success());
-    wait_for("the end of the stream", || stream.0.try_wait().expect("it is our child"));
+    stream.0.read_to_end(&mut Vec::new()).expect("the stream ends");
 }
 
 /// Names have rules that no schema says, so valid data may be refused; everything else must be as the description has it.
 #[test]
+#[ignore = "needs schemathesis"]
 fn schemathesis_finds_no_answer_that_the_description_does_not_have() {
-    let folder = breaker_tests::stage::Folder::new();
+    let folder = Folder::new();
     let token = folder.write("token", "0123456789abcdef\n");
     let agent = agent(&format!("http: {{token_file: '{}'}}\n", token.display()));
     let mut command = Command::new("schemathesis");

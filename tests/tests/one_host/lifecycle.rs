@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::{Action, Request, Response};
-use breaker_tests::stage::{Agent, Ended, Folder, Frames, PATIENCE, Plan, policy, wait_for, wait_until};
+use breaker_tests::stage::{Agent, Ended, Folder, Frames, PATIENCE, Plan, policy, require_root, wait_for, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A service manager's patience, and the promise made to it.
@@ -71,12 +71,21 @@ fn what_is_in_the_way_and_no_socket_is_left_alone() {
     assert_eq!(fs::read_to_string(plan.socket()).ok().as_deref(), Some("somebody's file"));
 }
 
-/// A thread connects as fast as it can: whatever it finds at its first success was there before anyone could connect.
-/// Only root can give a file away, so others look at the mode alone.
 #[test]
-fn mode_and_owner_are_set_before_anyone_can_connect() {
-    let is_root = rustix::process::geteuid().is_root();
-    let owner = if is_root { ", owner: \"65534:65533\"" } else { "" };
+fn the_mode_is_set_before_anyone_can_connect() {
+    let own = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    access_is_set_before_anyone_can_connect("", own);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_owner_is_set_before_anyone_can_connect() {
+    require_root();
+    access_is_set_before_anyone_can_connect(", owner: \"65534:65533\"", (65_534, 65_533));
+}
+
+/// A thread connects as fast as it can: whatever it finds at its first success was there before anyone could connect.
+fn access_is_set_before_anyone_can_connect(owner: &str, expected: (u32, u32)) {
     for round in 0..20 {
         let plan = Plan::new("alone", &format!("socket: {{mode: \"0606\"{owner}}}")).flags(&["--gossip-listen", "off"]);
         let socket = plan.socket();
@@ -92,9 +101,7 @@ fn mode_and_owner_are_set_before_anyone_can_connect() {
         let agent = plan.start();
         let (mode, uid, gid) = looker.join().expect("the looker finds it");
         assert_eq!(mode, 0o606, "round {round}");
-        if is_root {
-            assert_eq!((uid, gid), (65_534, 65_533), "round {round}");
-        }
+        assert_eq!((uid, gid), expected, "round {round}");
         drop(agent);
     }
 }

@@ -22,6 +22,7 @@ mod permits;
 mod prometheus;
 mod python;
 mod readme;
+mod released_files;
 mod reload;
 mod replay;
 mod runbooks;

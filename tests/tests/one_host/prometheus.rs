@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::{BatchEntry, CallReport, Request};
-use breaker_tests::stage::{Agent, Ended, Folder, Plan, free_address, wait_for};
+use breaker_tests::stage::{Agent, Ended, Folder, HttpClient, Plan, free_address, wait_for};
 use breaker_tests::tidy::root;
 use serde_json::{Value, json};
 
@@ -69,6 +69,7 @@ fn dashboard() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs Prometheus and curl"]
 fn prometheus_reads_what_the_dashboard_and_the_alerts_ask_for() {
     let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
     let agent = Plan::new("web-07", CONFIG).flags(&flags).start();
@@ -104,6 +105,7 @@ fn prometheus_reads_what_the_dashboard_and_the_alerts_ask_for() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn the_alerts_pass_their_tests() {
     let mut promtool = Command::new("promtool");
     promtool.args(["test", "rules", "alerts.test.yaml"]).current_dir(root().join("agent/packaging/prometheus"));
@@ -125,10 +127,8 @@ fn many_services_are_read_without_keeping_a_call_waiting() {
         };
         client.ask(Request::ReportBatch { entries: (0..99).map(entry).collect() });
     }
-    let url = format!("{}/metrics", agent.http());
-    let read = std::thread::spawn(move || {
-        Ended::of(Command::new("curl").args(["-sS", "--max-time", "20"]).arg(&url)).well().out
-    });
+    let http = HttpClient::tcp(&agent.http());
+    let read = std::thread::spawn(move || http.get("/metrics").send().body);
     let (mut slowest, mut asked) = (Duration::ZERO, 0);
     while !read.is_finished() {
         let began = Instant::now();
@@ -136,7 +136,7 @@ fn many_services_are_read_without_keeping_a_call_waiting() {
         slowest = slowest.max(began.elapsed());
         asked += 1;
     }
-    let text = read.join().expect("curl does not panic");
+    let text = read.join().expect("the scrape succeeds");
     assert_eq!(text.matches(r#"state="closed"} 1"#).count(), 9_900);
     assert!(text.ends_with("# EOF\n") && asked > 20 && slowest.as_millis() < 50, "{asked} answers, {slowest:?}");
 }

@@ -7,17 +7,13 @@
 
 use std::process::Command;
 
-use breaker_tests::stage::{Ended, binaries};
+use breaker_tests::stage::{Ended, binaries, require_root};
 use breaker_tests::tidy::root;
 
 #[test]
+#[ignore = "needs root, unshare, and Python 3.10 with the dev group of pyproject.toml"]
 fn the_python_client_passes_its_own_tests() {
-    let is_new_enough = "import sys; sys.exit(sys.version_info < (3, 10))";
-    let python = Command::new("python3").args(["-c", is_new_enough]).status();
-    if !python.is_ok_and(|status| status.success()) {
-        println!("skipped: there is no python3, or it is older than 3.10");
-        return;
-    }
+    require_root();
     let mut tests = Command::new("python3");
     tests.args(["-m", "unittest", "discover", "-t", ".", "tests"]).current_dir(root().join("client/python"));
     // Nothing is left behind among the sources.

@@ -111,9 +111,14 @@ fn packages() -> Vec<Value> {
 fn what_the_readme_installs_is_there() {
     let (readme, packages) = (readme(), packages());
     let package = |name: &str| packages.iter().find(|package| package["name"] == name).expect(name);
-    let commands = readme.split("cargo install --locked --git URL ").skip(1);
-    let installed: Vec<&str> =
-        commands.flat_map(|names| names.split(['\n', '`']).next().unwrap_or_default().split(' ')).collect();
+    let commands = readme.split("cargo install --locked --path ").skip(1);
+    let folders = commands.filter_map(|rest| rest.split([' ', '\n', '`']).next());
+    let name_in = |folder: &str| {
+        let manifest = root().join(folder).join("Cargo.toml");
+        let is_there = |package: &&Value| package["manifest_path"].as_str().map(Path::new) == Some(&manifest);
+        packages.iter().find(is_there).and_then(|package| package["name"].as_str()).expect(folder)
+    };
+    let installed: Vec<&str> = folders.map(name_in).collect();
     assert_eq!(installed, ["breaker-agent", "breaker-client", "breaker-sim"]);
     for name in installed {
         let targets = package(name)["targets"].as_array().expect("it has targets");

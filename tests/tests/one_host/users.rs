@@ -1,7 +1,6 @@
 //! Access and identity of applications that run as other users than the agent.
 //!
-//! The kernel supplies peer credentials, so these tests must switch users, which only root can do. Without root they
-//! are skipped.
+//! The kernel supplies peer credentials, so these tests must switch users, which only root can do.
 
 use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt;
@@ -13,7 +12,7 @@ use std::time::Duration;
 
 use breaker_client::wire::State;
 use breaker_client::{Client, Connector, Options};
-use breaker_tests::stage::{Agent, Ended, Plan, binaries, wait_for};
+use breaker_tests::stage::{Agent, Ended, Plan, binaries, require_root, wait_for, without_system_agent};
 
 /// A user and a group that no system gives a name. Not 65534, which in a user namespace stands for all it does not know.
 pub(super) const STRANGER: u32 = 64_321;
@@ -45,10 +44,9 @@ impl Visitor {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
+    require_root();
     let by_group = format!("socket: {{owner: \"root:{APPS}\"}}");
     for (config, strangers, members, said) in [
         ("", false, false, "root only; socket.owner or socket.mode lets others in"),
@@ -66,10 +64,9 @@ fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn false_reports_of_one_user_refuse_a_service_to_him_alone() {
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
+    require_root();
     let agent = Agent::alone("socket: {mode: \"0666\"}");
     let client =
         Client::connect_with(Connector::path(&agent.socket()), &Options::with_deadline(Duration::from_secs(5)));
@@ -93,10 +90,9 @@ async fn false_reports_of_one_user_refuse_a_service_to_him_alone() {
 
 /// An agent first run as root and then as its own user must name the lock file that blocks it.
 #[test]
+#[ignore = "needs root"]
 fn an_agent_names_the_lock_that_one_of_another_user_has_left() {
-    if !rustix::process::geteuid().is_root() {
-        return;
-    }
+    require_root();
     let plan = Agent::alone("").plan().clone();
     let program = plan.folder().join("breakerd");
     std::fs::copy(&binaries().breakerd, &program).expect("it can be copied");
@@ -107,10 +103,9 @@ fn an_agent_names_the_lock_that_one_of_another_user_has_left() {
 
 /// The agent runs as `nobody` in a user namespace that maps no other user. To it everybody outside has its own number.
 #[test]
+#[ignore = "needs root and unshare"]
 fn whom_a_user_namespace_does_not_map_may_call_and_is_no_operator() {
-    if !can_be_nobody() {
-        return;
-    }
+    require_user_namespaces();
     let plan = Plan::new("alone", "socket: {mode: \"0666\"}").flags(&["--gossip-listen", "off"]);
     let agent = plan.command();
     let mut agent = as_nobody(agent.get_program()).args(agent.get_args()).spawn().expect("breakerd starts");
@@ -129,10 +124,9 @@ fn whom_a_user_namespace_does_not_map_may_call_and_is_no_operator() {
 /// A client runs as `nobody` in a user namespace. Where it would look for an agent of its own there is one already, in a directory
 /// of its own or of a stranger, who has the same number there.
 #[test]
+#[ignore = "needs root and unshare"]
 fn a_directory_of_somebody_with_the_same_number_is_not_ones_own() {
-    if !rustix::process::geteuid().is_root() || !can_be_nobody() {
-        return;
-    }
+    require_user_namespaces();
     let agent = Agent::alone("");
     let temporary = agent.plan().folder().path();
     let directory = temporary.join("breakerd-65534");
@@ -141,20 +135,32 @@ fn a_directory_of_somebody_with_the_same_number_is_not_ones_own() {
     for (owner, is_found) in [(0, true), (STRANGER, false)] {
         std::os::unix::fs::chown(&directory, Some(owner), None).expect("root may give it away");
         let mut command = as_nobody(binaries().breakerctl.as_os_str());
-        command.env_clear().env("TMPDIR", temporary).args(["--deadline", "10s", "status"]);
+        command.env("TMPDIR", temporary).args(["--deadline", "10s", "status"]);
         let ended = Ended::of(&mut command);
         assert_eq!(ended.out.contains("agent alone"), is_found, "of {owner}: {ended:?}");
     }
 }
 
+/// The default locations are tried in order, and the error names all of them.
+#[test]
+#[ignore = "needs root and unshare"]
+fn breakerctl_without_an_agent_names_every_default_location() {
+    let mut command = without_system_agent(&binaries().breakerctl);
+    let ended = Ended::of(command.env("XDG_RUNTIME_DIR", "/nowhere/run").env("TMPDIR", "/nowhere/tmp").arg("watch"));
+    for location in ["/run/breakerd/agent.sock", "/nowhere/run/breakerd/agent.sock", "/nowhere/tmp/breakerd-"] {
+        assert!(ended.err.contains(location), "{location}: {ended:?}");
+    }
+}
+
 /// A program as `nobody` in a user namespace that maps no other user.
 fn as_nobody(program: &OsStr) -> Command {
-    let mut command = Command::new("unshare");
+    let mut command = without_system_agent("unshare");
     command.args(["--user", "--map-user=65534"]).arg(program).stderr(Stdio::null());
     command
 }
 
 /// A container may not make namespaces.
-fn can_be_nobody() -> bool {
-    as_nobody("true".as_ref()).status().is_ok_and(|ended| ended.success())
+fn require_user_namespaces() {
+    let can_be_nobody = as_nobody("true".as_ref()).status().is_ok_and(|ended| ended.success());
+    assert!(can_be_nobody, "this test needs `unshare`, and permission to create user and mount namespaces");
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use breaker_tests::stage::{Agent, Ended, Plan, Web, curl, policy};
+use breaker_tests::stage::{Agent, Ended, Plan, Web, policy};
 use serde_json::Value;
 
 #[test]
@@ -241,12 +241,13 @@ fn months_are_not_minutes() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_list_of_kinds_catches_a_refused_connection_whoever_reports_it() {
     let agent = Agent::alone("circuit_breaker: {failure_threshold: 2, exceptions: [ConnectionRefusedError]}");
     let mut web = Web::start();
-    let words = curl(&web.url());
+    let url = web.url();
     web.stop();
-    let call = || agent.ctl(&[&["run", "shop", "--"][..], &words.each_ref().map(String::as_str)].concat()).code;
+    let call = || agent.ctl(&["run", "shop", "--", "curl", "-sS", "--fail", "--max-time", "10", &url]).code;
     assert_eq!([call(), call(), call()], [7, 7, 75]);
     for _ in 0..2 {
         agent.ctl(&["report", "mail", "failure", "--kind", "connect"]).well();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Web, WebHealth, curl, policy, wait_for, wait_until};
+use breaker_tests::stage::{Agent, Web, WebHealth, policy, wait_for, wait_until};
 
 /// Long beside the few processes that are started while the breaker must be Open.
 const RECOVERY: Duration = Duration::from_secs(2);
@@ -41,21 +41,15 @@ fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
 fn a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be() {
     let agent = Agent::alone(&policy("failure_threshold: 4, recovery_timeout: 2s, success_threshold: 2, ramp: off"));
     let mut web = Web::start();
-    let words = curl(&web.url());
-    let call = || {
-        let mut all = vec!["run", "shop", "--"];
-        all.extend(words.iter().map(String::as_str));
-        agent.ctl(&all)
-    };
-    assert_eq!(call().well().out, "well\n");
+    assert_eq!(agent.call("shop", &web).well().out, "well\n");
 
     web.be(WebHealth::Failing);
     for _ in 0..2 {
-        assert_eq!(call().code, 22, "curl's status for a failed request");
+        assert_eq!(agent.call("shop", &web).code, 22, "the status for a failed request");
     }
     web.stop();
     for _ in 0..2 {
-        assert_eq!(call().code, 7, "curl's status for a refused connection");
+        assert_eq!(agent.call("shop", &web).code, 7, "the status for a refused connection");
     }
     assert_eq!(web.requests(), 3);
     let opened = agent.service("shop");
@@ -63,10 +57,12 @@ fn a_real_service_that_dies_and_comes_back_is_called_no_more_than_it_should_be()
 
     web.be(WebHealth::Well);
     web.start_again();
-    assert_eq!(call().code, 75, "the service is well, and nobody knows yet");
+    assert_eq!(agent.call("shop", &web).code, 75, "the service is well, and nobody knows yet");
     assert_eq!(web.requests(), 3, "a refused call does not happen");
-    wait_until("the end of Open", RECOVERY + Duration::from_secs(2), || (call().code == 0).then_some(()));
-    assert_eq!(call().well().out, "well\n");
+    wait_until("the end of Open", RECOVERY + Duration::from_secs(2), || {
+        (agent.call("shop", &web).code == 0).then_some(())
+    });
+    assert_eq!(agent.call("shop", &web).well().out, "well\n");
     assert_eq!(agent.service("shop").state, State::Closed);
     assert_eq!(web.requests(), 5);
 }

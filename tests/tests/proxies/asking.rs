@@ -1,29 +1,23 @@
-//! What a proxy is answered that asks as nginx and Envoy do, seen with curl.
-
-use std::process::Command;
+//! What a proxy is answered that asks as nginx and Envoy do.
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Ended, Plan, policy, wait_for};
+use breaker_tests::stage::{Agent, HttpClient, Plan, policy, wait_for};
+use serde_json::json;
 
-/// The status, and the header that a refused or a permitted call has.
+/// The status, and the header that a refused or a permitted call has. An empty `service` sends no header.
 fn ask(agent: &Agent, path: &str, service: &str) -> (u16, String) {
-    let socket = agent.plan().folder().join("a.http.sock");
-    let mut curl = Command::new("curl");
-    curl.args(["-sS", "--max-time", "10", "-o", "/dev/null", "--unix-socket"]).arg(socket);
-    curl.args(["-H", &format!("x-breaker-service: {service}"), "-w"]);
-    curl.args(["%{http_code} %header{retry-after}%header{x-breaker-permit}"]);
-    let said = Ended::of(curl.arg(format!("http://agent/v1/proxies/{path}"))).well().out;
-    let (status, header) = said.split_once(' ').expect("it is written so");
-    (status.parse().expect("a status"), header.to_owned())
+    let request = agent.http_socket().get(&format!("/v1/proxies/{path}"));
+    let response = if service.is_empty() { request } else { request.header(SERVICE, service) }.send();
+    let headers = ["retry-after", "x-breaker-permit"].map(|name| response.header(name).unwrap_or_default());
+    (response.status, headers.concat())
 }
 
 fn report(agent: &Agent, permit: &str) {
-    let socket = agent.plan().folder().join("a.http.sock");
-    let body = format!("{{\"permit\": \"{permit}\", \"outcome\": \"success\"}}");
-    let mut curl = Command::new("curl");
-    curl.args(["-sS", "--fail", "--json", &body, "--unix-socket"]).arg(socket).arg("http://agent/v1/report");
-    let _ = Ended::of(&mut curl).well();
+    let response = agent.http_socket().post("/v1/report", &json!({"permit": permit, "outcome": "success"})).send();
+    assert_eq!(response.status, 200, "{response:?}");
 }
+
+const SERVICE: &str = "x-breaker-service";
 
 #[test]
 fn a_proxy_that_tells_nothing_is_given_no_permits() {
@@ -58,11 +52,8 @@ fn what_cannot_be_answered_refuses_no_call() {
     assert_eq!(ask(&agent, "envoy/acquire", "payments").0, 200);
     assert_eq!(ask(&agent, "envoy/acquire", "two words").0, 200);
     assert_eq!(ask(&agent, "envoy/acquire", "").0, 503);
-    let over_an_address = |path: &str| {
-        let mut curl = Command::new("curl");
-        curl.args(["-sS", "-o", "/dev/null", "-H", "x-breaker-service: payments", "-w", "%{http_code}"]);
-        Ended::of(curl.arg(format!("{}/v1/proxies/{path}", agent.http()))).well().out
-    };
-    assert_eq!(over_an_address("nginx/acquire"), "503", "there is only reading");
-    assert_eq!(over_an_address("envoy/health"), "503");
+    let http = HttpClient::tcp(&agent.http());
+    let over_an_address = |path: &str| http.get(&format!("/v1/proxies/{path}")).header(SERVICE, "payments").send();
+    assert_eq!(over_an_address("nginx/acquire").status, 503, "there is only reading");
+    assert_eq!(over_an_address("envoy/health").status, 503);
 }

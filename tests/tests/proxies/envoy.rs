@@ -31,11 +31,13 @@ pub(crate) fn envoy(places: &ProxyAddresses) -> Command {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn envoy_refuses_a_service_until_probes_succeed() {
     a_service_is_refused_until_probes_succeed(&Ground::start(envoy), REFUSED);
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
     let ground = Ground::start(envoy);
     ground.instances[0].be(WebHealth::Failing);
@@ -55,6 +57,7 @@ fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
 }
 
 #[test]
+#[ignore = "needs Envoy"]
 fn envoy_lets_calls_through_without_an_agent() {
     let mut ground = Ground::start(envoy);
     for signal in [Signal::STOP, Signal::KILL] {
@@ -81,6 +84,7 @@ fn envoy_lets_calls_through_without_an_agent() {
 }
 
 #[test]
+#[ignore = "needs Envoy and curl"]
 fn garbage_in_the_log_changes_nothing() {
     let mut http = None;
     let ground = Ground::start(|places| {

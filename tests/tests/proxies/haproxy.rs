@@ -150,6 +150,7 @@ fn address(web: &Web) -> String {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn a_service_that_dies_is_refused_within_one_check_and_comes_back_by_growing_weights() {
     let stage = Stage::start(&policy("recovery_timeout: 8s"));
     stage.call_until(200, PATIENCE);
@@ -182,6 +183,7 @@ fn a_service_that_dies_is_refused_within_one_check_and_comes_back_by_growing_wei
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn calls_go_on_when_the_agent_is_dead_or_silent() {
     let mut stage = Stage::start(&policy("failure_threshold: 10"));
     stage.call_until(200, PATIENCE);
@@ -212,6 +214,7 @@ fn calls_go_on_when_the_agent_is_dead_or_silent() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn a_server_that_an_operator_of_haproxy_drains_stays_drained() {
     let stage = Stage::start(&policy("failure_threshold: 10"));
     let name = address(&stage.webs[0]);
@@ -230,6 +233,7 @@ fn a_server_that_an_operator_of_haproxy_drains_stays_drained() {
 
 /// Also those before and after a reload, which begins HAProxy's counters anew.
 #[test]
+#[ignore = "needs HAProxy"]
 fn each_call_counts_once_whatever_it_met() {
     let counts_only = "failure_threshold: 1000, sliding_window: {size: 10m, minimum_throughput: 1000}";
     let mut stage = Stage::start(&policy(counts_only));
@@ -256,6 +260,7 @@ fn each_call_counts_once_whatever_it_met() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn garbage_on_the_port_disturbs_nobody() {
     let stage = Stage::start(&policy("failure_threshold: 10"));
     stage.call_until(200, PATIENCE);

@@ -1,7 +1,7 @@
 //! Four hosts: two call a service by the library, one has HAProxy, and one has Envoy and nginx, which nobody has used yet. The
 //! service dies and comes back. Then the same proxies with nothing but their own checks.
 //!
-//! What is measured is written to standard error. The hosts are network namespaces; where there are none, nothing is tried.
+//! What is measured is written to standard error. The hosts are network namespaces.
 
 use std::io::{BufRead, BufReader, Write, stderr};
 use std::net::{SocketAddr, TcpStream};
@@ -99,13 +99,14 @@ impl Drop for Proxy {
 }
 
 #[test]
+#[ignore = "needs root, iproute2, HAProxy, Envoy and nginx"]
 fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_back() {
     let folder = Folder::new();
     let at = |name: &str| folder.join(name).display().to_string();
     let haproxy_config =
         format!("{POLICY}proxies: {{agent_check: {{listen: 7375}}, haproxy: {{stats: {}}}}}", at("stats.sock"));
     let nginx_config = format!("{POLICY}proxies: {{nginx: {{log: {}}}}}", at("nginx.log"));
-    let Some(hosts) = Hosts::in_namespaces(&[POLICY, POLICY, &haproxy_config, &nginx_config]) else { return };
+    let hosts = Hosts::in_namespaces(&[POLICY, POLICY, &haproxy_config, &nginx_config]);
     let instances = hosts.instances();
     let addresses = instances
         .each_ref()

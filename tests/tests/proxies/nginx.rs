@@ -37,11 +37,13 @@ pub(crate) fn nginx(places: &ProxyAddresses) -> Command {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nginx_refuses_a_service_until_probes_succeed() {
     a_service_is_refused_until_probes_succeed(&Ground::start(nginx), REFUSED);
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn nginx_lets_calls_through_without_an_agent() {
     let mut ground = Ground::start(nginx);
     ground.agent.ctl(&["force-open", "payments"]).well();
@@ -58,6 +60,7 @@ fn nginx_lets_calls_through_without_an_agent() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn garbage_in_the_log_changes_nothing() {
     let mut log = None;
     let ground = Ground::start(|places| {

@@ -340,12 +340,20 @@ async fn a_private_directory_that_is_not_ours_alone_is_refused() {
     }
     fs::set_permissions(directory, fs::Permissions::from_mode(0o755)).unwrap();
     UnixSocket::bind(&place, OWN).unwrap();
+}
 
-    if own_uid() == 0 {
-        std::os::unix::fs::chown(directory, Some(12_345), None).unwrap();
-        fs::remove_file(directory.join("agent.sock.lock")).unwrap();
-        refuses("belongs to another user");
-    }
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_private_directory_of_another_user_is_refused() {
+    let scratch = Scratch::new();
+    let place = scratch.place_within("private", Directory::Private);
+    let directory = place.path.parent().unwrap();
+    fs::create_dir(directory).unwrap();
+    std::os::unix::fs::chown(directory, Some(12_345), None).expect("this test needs root");
+    let refusal = UnixSocket::bind(&place, OWN).unwrap_err();
+    assert!(matches!(refusal, BindError::DirectoryNotOurs { .. }), "{refusal}");
+    assert!(refusal.to_string().contains("belongs to another user"), "{refusal}");
+    assert!(!place.path.exists());
 }
 
 #[tokio::test]
