@@ -1,0 +1,63 @@
+# shellcheck shell=bash
+# Functions for the scripts in this directory and for .ci/run. Source it from the root of the repository.
+
+# Cargo's target directory. The scripts also keep their tools and caches there.
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+
+# Prints a command as a heading, runs it, and prints how long it took.
+step() {
+  local started=$SECONDS
+  printf '\n== %s\n' "$*"
+  "$@"
+  printf '== %d s\n' $((SECONDS - started))
+}
+
+fail() {
+  printf '%s: %s\n' "$0" "$*" >&2
+  exit 1
+}
+
+# Installs the Debian packages of missing programs. Each argument is PROGRAM:PACKAGE.
+install_packages() {
+  local pair missing=()
+  for pair in "$@"; do
+    command -v "${pair%%:*}" >/dev/null || missing+=("${pair#*:}")
+  done
+  ((${#missing[@]})) || return 0
+  command -v apt-get >/dev/null || fail "install these packages, or their equivalents on this system: ${missing[*]}"
+  step apt-get update -qq
+  step env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}"
+}
+
+# Puts a Python environment with the client's development tools first on the PATH.
+use_python_environment() {
+  local python=$target/python
+  python3 -c 'import sys; sys.exit(sys.version_info < (3, 10))' || fail "Python 3.10 or newer is required"
+  python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv:python3-venv
+  [ -x "$python/bin/pip" ] || python3 -m venv "$python"
+  export PATH="$python/bin:$PATH" RUFF_CACHE_DIR="$python/ruff" MYPY_CACHE_DIR="$python/mypy"
+  # Dependency groups need pip 25.1.
+  pip install --quiet --disable-pip-version-check 'pip>=25.1'
+  step pip install --quiet --group client/python/pyproject.toml:dev
+}
+
+# Puts the cargo subcommand NAME, at VERSION, on the PATH. It is built without optimization, because the build takes
+# much longer than the run.
+use_cargo_tool() {
+  local name=$1 version=$2
+  export PATH="$target/tools/bin:$PATH"
+  [[ $("$name" --version 2>/dev/null) == *" $version" ]] ||
+    step env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false \
+      cargo install --quiet --locked --debug --root "$target/tools" "$name@$version"
+}
+
+# Extracts the sources of a released commit into $target/releases/COMMIT/source.
+extract_release() {
+  local commit=$1 source=$target/releases/$1/source
+  git cat-file -e "$commit^{commit}" 2>/dev/null ||
+    fail "release $commit is not in this clone; run 'git fetch --unshallow'"
+  rm -rf "$source"
+  mkdir -p "$source"
+  # Cargo compares modification times. With those of the commit, it would take another release's build for this one.
+  git archive "$commit" | tar --extract --touch --directory "$source"
+}
