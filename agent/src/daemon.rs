@@ -29,8 +29,9 @@ use crate::core::guards::Guards;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
 use crate::driver::{self, Driver, Identity, LogFilter, Outlets};
-use crate::gossip::{self, AlertSource, GossipSetup, Membership, Notices, QuestionSource};
+use crate::gossip::{self, AlertSource, GossipSetup, Membership, QuestionSource};
 use crate::mail::{ALERTS_MAX, GossipNews, MAILBOX_MAX, Mail, PINGS_MAX, Published, QUESTIONS_MAX};
+use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
 use crate::seal::keyring::Ring;
@@ -152,10 +153,7 @@ pub async fn run<L: Listener>(
     let health = if gossip.is_some() { GossipHealth::Running } else { GossipHealth::Off };
     let state = Driver::new(config.clone(), identity.clone(), health, guards, outlets)
         .with_counters(counters.clone(), gossip.as_ref().map(|seam| seam.datagrams.clone()))
-        .with_notices({
-            let notices = notices.clone();
-            Box::new(move || notices.list())
-        });
+        .with_notices(notices.clone());
     let state = state.with_keys(gossip.as_ref().and_then(|seam| seam.keys.clone()));
     let (before, save) = memory.map(|memory| (memory.before, memory.save)).unzip();
     let state = match before.flatten() {

@@ -38,7 +38,7 @@ mod waiting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use breaker_client::wire::{GossipHealth, Permit, Reason, Request, RequestFrame, Response, ResponseFrame};
+use breaker_client::wire::{GossipHealth, Permit, Request, RequestFrame, Response, ResponseFrame};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::{Notify, mpsc, watch};
@@ -55,6 +55,7 @@ use crate::core::warnings::Warnings;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
 use crate::mail::{ConnectionId, Mail, PastKind, PeerQuestion, PingOrder, Published, RaisedAlert};
+use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
 use checks::HealthChecks;
@@ -125,9 +126,6 @@ pub struct Outlets {
 /// Sets the log filter from `RUST_LOG` syntax, or returns why it is invalid.
 pub type LogFilter = Box<dyn Fn(&str) -> Result<(), String> + Send>;
 
-/// Returns the current problems of another part of the agent.
-pub type NoticeSource = Box<dyn Fn() -> Vec<Reason> + Send>;
-
 /// The agent's state and everything that happens to it.
 pub struct Driver {
     engine: Engine,
@@ -139,7 +137,6 @@ pub struct Driver {
     proxies: Proxies,
     health_checks: HealthChecks,
     datagrams: Option<Arc<dyn Datagrams>>,
-    notice_sources: Vec<NoticeSource>,
     failures: Failures,
     warnings: Warnings,
     events: Events,
@@ -231,7 +228,6 @@ impl Driver {
             proxies: Proxies::default(),
             health_checks: HealthChecks::new(&identity.node, engine::seed(&config)),
             datagrams: None,
-            notice_sources: Vec::new(),
             failures: Failures::default(),
             warnings: Warnings::default(),
             events: Events::of(identity.incarnation),
@@ -249,6 +245,7 @@ impl Driver {
                 registry: Registry::new(settings),
                 members: MemberList::new(gossip, identity.incarnation),
                 counters: Arc::default(),
+                notices: Arc::default(),
                 published_at: MonoTime::START,
                 publish_at: MonoTime::START + PUBLISH_EVERY,
                 config,
@@ -267,9 +264,9 @@ impl Driver {
         self
     }
 
-    /// Adds a source of notices for the `Details` response.
-    pub fn with_notices(mut self, source: NoticeSource) -> Self {
-        self.notice_sources.push(source);
+    /// Uses the notices shared with the edges.
+    pub fn with_notices(mut self, notices: Arc<Notices>) -> Self {
+        self.engine.notices = notices;
         self
     }
 

@@ -38,7 +38,6 @@ mod static_members;
 mod tasks;
 
 pub use digest_wire::WORD_MAX;
-pub use notices::Notices;
 pub use setup::{AlertSource, GivenPeer, GossipSetup, Membership, QuestionSource};
 
 use std::sync::Arc;

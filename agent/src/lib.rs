@@ -19,6 +19,7 @@ pub mod gossip;
 pub mod history;
 pub mod http;
 pub mod mail;
+pub mod notices;
 pub mod observe;
 pub mod page;
 pub mod proxies;

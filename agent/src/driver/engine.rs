@@ -21,6 +21,7 @@ use crate::core::services::users::Caller;
 use crate::core::services::{SERVICES_MAX, Services, Turn};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
+use crate::notices::Notices;
 use crate::observe::Observed;
 
 pub(super) struct Engine {
@@ -30,6 +31,7 @@ pub(super) struct Engine {
     pub(super) rng: StdRng,
     pub(super) members: MemberList,
     pub(super) counters: Arc<Counters>,
+    pub(super) notices: Arc<Notices>,
     pub(super) outlets: Outlets,
     /// When this host last published its failure digests. `publish_at` is the next time.
     pub(super) published_at: MonoTime,

@@ -5,13 +5,13 @@ mod mesh;
 mod metrics;
 pub(super) mod status;
 
+use super::Driver;
 use super::checks::HealthChecks;
 use super::engine::Engine;
 use super::failures::Failures;
 use super::outage_ledger::Ledger;
 use super::proxies::Proxies;
 use super::under_way::UnderWay;
-use super::{Driver, NoticeSource};
 use crate::core::warnings::Warnings;
 use crate::datagram::Datagrams;
 
@@ -25,27 +25,15 @@ pub(super) struct Queries<'a> {
     ledger: &'a Ledger,
     health_checks: &'a HealthChecks,
     proxies: &'a Proxies,
-    notice_sources: &'a [NoticeSource],
     datagrams: Option<&'a dyn Datagrams>,
     connections: usize,
 }
 
 impl Driver {
     pub(super) fn queries(&self) -> Queries<'_> {
-        let Self { engine, under_way, failures, warnings, ledger, health_checks, proxies, notice_sources, .. } = self;
+        let Self { engine, under_way, failures, warnings, ledger, health_checks, proxies, .. } = self;
         let datagrams = self.datagrams.as_deref();
         let connections = self.connections.values().filter(|connection| connection.outbox.is_some()).count();
-        Queries {
-            engine,
-            under_way,
-            failures,
-            warnings,
-            ledger,
-            health_checks,
-            proxies,
-            notice_sources,
-            datagrams,
-            connections,
-        }
+        Queries { engine, under_way, failures, warnings, ledger, health_checks, proxies, datagrams, connections }
     }
 }

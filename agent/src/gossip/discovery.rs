@@ -11,6 +11,7 @@ use super::notices::Connectivity;
 use super::seeds::Seed;
 use super::{Gossip, URGENT_FAN_OUT};
 use crate::core::time::MonoTime;
+use crate::notices::Source;
 
 impl Gossip {
     /// Contacts the next named seed that is not a live peer. Chitchat does the same for literal seeds.
@@ -37,7 +38,7 @@ impl Gossip {
         if let Some(peer) = self.lost_peers.next(&self.members) {
             chitchat.gossip_with(peer);
         }
-        self.setup.notices.update(self.connectivity(chitchat, now).notices(), now);
+        self.setup.notices.update(Source::Gossip, self.connectivity(chitchat, now).notices(), now);
     }
 
     fn connectivity(&self, chitchat: &ChitchatNode, now: MonoTime) -> Connectivity<'_> {

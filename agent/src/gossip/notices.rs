@@ -2,14 +2,10 @@
 //!
 //! Two agents that cannot communicate cannot compare notes, so each reports what it sees: seeds that never answered,
 //! and unusable datagrams. Anyone can send those, so they are reported only if they come from a seed or no peer is
-//! live. Strangers therefore cause no notices in a working cluster. Each kind of notice is logged at most once in ten
-//! minutes.
-//!
-//! [`Connectivity::notices`] is pure; [`Notices`] shares and logs the result.
+//! live. Strangers therefore cause no notices in a working cluster.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::Reason;
@@ -17,19 +13,8 @@ use breaker_client::wire::Reason;
 use super::lost_peers::Missing;
 use super::seeds::Seed;
 use crate::core::name::HostId;
-use crate::core::time::MonoTime;
+use crate::notices::notice;
 use crate::seal::Refusal;
-
-/// The current notices, shared with the code that displays them.
-#[derive(Debug, Default)]
-pub struct Notices(Mutex<NoticeLog>);
-
-#[derive(Debug, Default)]
-struct NoticeLog {
-    now: Vec<Reason>,
-    /// When each kind was logged last.
-    logged: BTreeMap<String, MonoTime>,
-}
 
 /// What an agent sees of its cluster.
 #[derive(Clone, Debug)]
@@ -56,32 +41,6 @@ pub(super) struct Connectivity<'a> {
     pub(super) differing_settings: Vec<(HostId, Arc<str>)>,
     /// Another agent with the name of this one.
     pub(super) namesake: Option<SocketAddr>,
-}
-
-impl Notices {
-    /// Returns the current notices.
-    pub fn list(&self) -> Vec<Reason> {
-        self.lock().now.clone()
-    }
-
-    /// Replaces the notices and logs the new ones.
-    pub(super) fn update(&self, notices: Vec<Reason>, now: MonoTime) {
-        let mut told = self.lock();
-        for notice in &notices {
-            let logged = told.logged.get(&notice.code).copied();
-            if told.now.iter().all(|before| before.code != notice.code)
-                && logged.is_none_or(|at| now.since(at) >= LOGGED_EVERY)
-            {
-                tracing::warn!(code = notice.code, "{}", notice.text);
-                told.logged.insert(notice.code.clone(), now);
-            }
-        }
-        told.now = notices;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, NoticeLog> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Connectivity<'_> {
@@ -147,14 +106,14 @@ impl Connectivity<'_> {
                 ("clusters_differ", format!("belongs to {theirs} and this agent to {ours}: {mend}"))
             }
         };
-        reason(code, format!("{from} {text}"))
+        notice(code, format!("{from} {text}"))
     }
 
     fn namesake(&self) -> Option<Reason> {
         let (at, node) = (self.namesake?, self.node);
         let text =
             format!("another agent, at {at}, is called {node}, too, and neither sees the other: set node.id on each");
-        Some(reason("name_taken", text))
+        Some(notice("name_taken", text))
     }
 
     fn silent_seeds(&self) -> Option<Reason> {
@@ -172,7 +131,7 @@ impl Connectivity<'_> {
             "{answered} of {all} seeds ever answered; not {names}: check that breakerd runs there with the same keyring, and \
              that UDP passes both ways"
         );
-        Some(reason("seeds_unreached", text))
+        Some(notice("seeds_unreached", text))
     }
 
     fn name(&self, seed: &Seed) -> String {
@@ -193,7 +152,7 @@ impl Connectivity<'_> {
             more => format!(" (and {more} more agents have others)"),
         };
         let text = format!("{node} has {theirs}{more}, and this agent {}: write the same on all hosts", self.settings);
-        Some(reason("settings_differ", text))
+        Some(notice("settings_differ", text))
     }
 
     fn missing(&self) -> Option<Reason> {
@@ -203,19 +162,12 @@ impl Connectivity<'_> {
             "none of the {peers} peers known before is heard, the last one {since} ago: this agent decides alone, and goes on \
              trying them"
         );
-        Some(reason("peers_missing", text))
+        Some(notice("peers_missing", text))
     }
-}
-
-fn reason(code: &str, text: String) -> Reason {
-    Reason { code: code.to_owned(), text }
 }
 
 /// Most seeds named in one notice.
 const NAMED_MAX: usize = 3;
-
-/// The shortest time between log lines for one kind of notice.
-const LOGGED_EVERY: Duration = Duration::from_secs(600);
 
 #[cfg(test)]
 mod tests;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use super::notices::Notices;
 use crate::clock::Clock;
 use crate::counters::Counters;
 use crate::mail::{PeerQuestion, RaisedAlert};
+use crate::notices::Notices;
 use crate::seal::keyring::Keyring;
 
 /// Gossip's settings and its links to the rest of the agent.

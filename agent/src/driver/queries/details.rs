@@ -20,7 +20,7 @@ impl Queries<'_> {
         limit: u32,
     ) -> Result<Response, Failure> {
         let limit = answers::page_limit(limit)?;
-        let notices: Vec<Reason> = self.notice_sources.iter().flat_map(|source| source()).take(NOTICES_MAX).collect();
+        let notices: Vec<Reason> = self.engine.notices.list().into_iter().take(NOTICES_MAX).collect();
         if let Some(service) = service {
             let name = answers::name(service)?;
             let mut details = self.details_of(now, &name);

@@ -51,8 +51,7 @@ fn shadow_mode_is_told() {
 fn pages_show_each_service_once_and_every_notice() {
     let mut stand = Stand::new();
     let amiss = Reason { code: "wrong_key".to_owned(), text: "no peer has our key".to_owned() };
-    let told = amiss.clone();
-    stand.driver = stand.driver.with_notices(Box::new(move || vec![told.clone()]));
+    stand.driver.engine.notices.update(crate::notices::Source::Gossip, vec![amiss.clone()], MonoTime::START);
     let mut client = stand.connect(None);
     let names = ["a", "b", "c", "d", "e"];
     for name in names {

@@ -109,21 +109,6 @@ fn peers_that_are_all_missing_and_a_namesake_are_told() {
 }
 
 #[test]
-fn a_trouble_that_comes_and_goes_is_logged_once_in_ten_minutes() {
-    let notices = Notices::default();
-    let trouble = || vec![reason("keys_differ", "so".to_owned())];
-    let logged = |notices: &Notices| notices.lock().logged["keys_differ"];
-    for second in 0..LOGGED_EVERY.as_secs() {
-        let now = MonoTime::from_millis(second * 1_000);
-        notices.update(if second % 2 == 0 { trouble() } else { Vec::new() }, now);
-        assert_eq!((logged(&notices), notices.list().len()), (MonoTime::START, usize::from(second % 2 == 0)));
-    }
-    let later = MonoTime::START + LOGGED_EVERY;
-    notices.update(trouble(), later);
-    assert_eq!(logged(&notices), later);
-}
-
-#[test]
 fn settings_that_should_be_the_same_are_named_where_they_are_not() {
     let others = ["b", "c"].map(|node| (HostId::new(node), Arc::from("sustained 256ms")));
     let connectivity = Connectivity { differing_settings: others.into(), ..alone() };

@@ -19,8 +19,9 @@ use crate::core::digest::{Alert, FailureDigest, HostStatus, Liveness, Testimony,
 use crate::core::name::ServiceName;
 use crate::counters::Counters;
 use crate::datagram::{Datagrams, Udp};
-use crate::gossip::{GivenPeer, GossipSetup, Membership, Notices, run};
+use crate::gossip::{GivenPeer, GossipSetup, Membership, run};
 use crate::mail::{ALERTS_MAX, GossipNews, Mail, MemberView, Published, RaisedAlert};
+use crate::notices::Notices;
 use crate::seal::keyring::Keyring;
 
 pub(super) struct Agent {
