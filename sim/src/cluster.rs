@@ -5,7 +5,7 @@
 
 use std::error::Error;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use breaker_agent::config::{Config, Given, GivenBy, Overrides};
@@ -50,7 +50,7 @@ impl Cluster {
             clocks: if pauses { Clocks::Own } else { Clocks::Shared },
         };
         let mut fabric = Fabric::new(&plan, recorder);
-        let keyring = Keyring::generate(&mut rng);
+        let keyring = Arc::new(Mutex::new(Keyring::generate(&mut rng)));
         let services = scenario.services.keys().cloned();
         let addresses = services.map(|name| (name.clone(), fabric.port(&Endpoint::Service(name)).calls_address()));
         let news = News::default();
@@ -69,15 +69,18 @@ impl Cluster {
                 Mode::Gossip | Mode::Local | Mode::Steps => Some(AgentSetup {
                     config: Arc::new(config_of(number, &scenario.agent, run.mode, &fabric)?),
                     zone: scenario.zone_of(number).map(str::to_owned),
-                    keyring: keyring.clone(),
+                    keyring: Arc::clone(&keyring),
                     given: given.clone(),
                     guards: run.scenario.guards,
+                    clock_ahead_ms: scenario.clock_ahead_ms(number),
+                    is_polled: scenario.is_operated(),
                 }),
             };
             let setup = Setup {
                 agent,
                 chance: rng.random(),
                 starts_after: Duration::from_millis(rng.random_range(0..START_SPREAD_MS)),
+                joins_at: scenario.joins_at(number),
             };
             let port = Arc::clone(fabric.port(&Endpoint::Host(number)));
             let host = Arc::new(Host::new(number, port, setup, around.clone()));

@@ -6,7 +6,7 @@
 //!
 //! The order within a step is fixed: what is due, then all machines, then the world.
 //!
-//! **Invariant:** the engine decides nothing about a breaker and reads nothing from an agent but its counters.
+//! **Invariant:** the engine decides nothing about a breaker and reads nothing from an agent but its counters and status.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use std::time::Duration;
 use crate::cluster::Cluster;
 use crate::fabric::{STEP, Traffic};
 use crate::faults::{self, Act, HostAct, Timeline};
-use crate::host::PastIncarnation;
+use crate::host::{PastIncarnation, Task};
 use crate::outcome::{FaultOutcome, InvariantOutcome, Outcome};
-use crate::plan::Run;
+use crate::plan::{Command, Fault, FaultKind, Run, Scenario};
 use crate::scenario::{Broken, Failure};
 use crate::trace::Recorder;
 use crate::world::{Findings, HostChange, NetworkFacts, Turn, World};
@@ -133,7 +133,7 @@ impl<'a> Engine<'a> {
                 }
             }
             Act::Host { fault, host, act } => {
-                if self.act_on_host(now, host, act)
+                if self.act_on_host(now, fault, host, act)
                     && let Some(struck) = self.struck.get_mut(fault)
                 {
                     *struck += 1;
@@ -143,7 +143,7 @@ impl<'a> Engine<'a> {
     }
 
     /// Applies an act and returns whether it counts as a hit. Recoveries and acts with no effect do not.
-    fn act_on_host(&mut self, now: Duration, number: usize, act: HostAct) -> bool {
+    fn act_on_host(&mut self, now: Duration, fault: usize, number: usize, act: HostAct) -> bool {
         let Some(host) = self.cluster.hosts.get(number) else { return false };
         let (fabric, world) = (&mut self.cluster.fabric, &self.world);
         match act {
@@ -162,7 +162,7 @@ impl<'a> Engine<'a> {
             }
             HostAct::Pause => {
                 // That the fabric supports pauses was checked before the run.
-                let is_paused = fabric.is_up(number) && fabric.pause(number).is_ok();
+                let is_paused = fabric.is_up(number) && host.has_started() && fabric.pause(number).is_ok();
                 if is_paused {
                     world.host_changed(number, now, HostChange::Paused);
                 }
@@ -180,6 +180,19 @@ impl<'a> Engine<'a> {
                     host.restart_agent();
                 }
                 was_alive
+            }
+            HostAct::Stop => {
+                host.stop_agent();
+                false
+            }
+            HostAct::Operate => {
+                if let Some(Fault { what: FaultKind::Operator { command, .. }, lasts, .. }) =
+                    self.run.scenario.faults.get(fault)
+                {
+                    host.operate(Task { fault, command: command.clone(), lasting: *lasts });
+                }
+                // The world counts a hit when the agent accepts the command.
+                false
             }
         }
     }
@@ -249,7 +262,7 @@ impl<'a> Engine<'a> {
         let faults = faults.map(|(index, fault)| FaultOutcome { fault: faults::in_words(fault), bit: bit(index) });
         let faults = faults.collect();
         let mut invariants = findings.invariants;
-        invariants.push(no_bugs(&counters));
+        invariants.push(no_bugs(&counters, scenario));
         let mut metrics = self.spread();
         metrics.insert("datagrams_per_host_s".to_owned(), Some(facts.datagrams_per_host_s));
         metrics.extend(findings.metrics);
@@ -322,9 +335,12 @@ impl Meter {
 }
 
 /// Checks that the counters that only a bug can raise are zero.
-fn no_bugs(counters: &BTreeMap<String, u64>) -> InvariantOutcome {
+fn no_bugs(counters: &BTreeMap<String, u64>, scenario: &Scenario) -> InvariantOutcome {
     let count = |name: &&str| counters.get(*name).copied().unwrap_or_default();
-    let counted = NEVER.iter().find(|name| count(name) > 0);
+    let rotates = |fault: &Fault| matches!(fault.what, FaultKind::Operator { command: Command::RotateKeys, .. });
+    // Replayed datagrams may be sealed with a key that has been removed.
+    let is_expected = |name: &&str| *name == "seal_wrong_key" && scenario.faults.iter().any(rotates);
+    let counted = NEVER.iter().find(|name| count(name) > 0 && !is_expected(name));
     InvariantOutcome {
         name: "counters".to_owned(),
         says: "no agent counts what only a bug can cause".to_owned(),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::fabric::STEP;
+use crate::fabric::{STEP, host_name};
 use crate::plan::{FabricKind, Fault, FaultKind, Run};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +35,10 @@ pub enum HostAct {
     Resume,
     /// Its agent is told to stop, and started again.
     Restart,
+    /// Its agent is told to stop for good.
+    Stop,
+    /// An operator runs the fault's command on it.
+    Operate,
 }
 
 /// All acts of a run that are still to come.
@@ -125,6 +129,20 @@ impl Timeline {
                 }
                 Some(last + RESTART_MAX)
             }
+            FaultKind::Operator { host, .. } => {
+                self.add(fault.at, act(*host, HostAct::Operate));
+                end.or(Some(fault.at))
+            }
+            FaultKind::Leave { hosts } => {
+                for host in hosts {
+                    self.add(fault.at, Act::Ask(*host));
+                    self.add(fault.at + STEP, act(*host, HostAct::Stop));
+                    self.add(fault.at + RESTART_MAX, act(*host, HostAct::Crash));
+                }
+                Some(fault.at + RESTART_MAX)
+            }
+            // Hosts know their start time and their clock from the beginning.
+            FaultKind::Join { .. } | FaultKind::ClockSkew { .. } => Some(fault.at),
             FaultKind::ServiceDown { .. }
             | FaultKind::ServiceErrors { .. }
             | FaultKind::ServiceSlow { .. }
@@ -165,6 +183,10 @@ pub fn in_words(fault: &Fault) -> String {
         FaultKind::Pause { .. } => "pause".to_owned(),
         FaultKind::RollingRestart { .. } => "rolling_restart".to_owned(),
         FaultKind::GossipDead { .. } => "gossip_dead".to_owned(),
+        FaultKind::Operator { host, command } => format!("{command} on {}", host_name(*host)),
+        FaultKind::Join { .. } => "join".to_owned(),
+        FaultKind::Leave { .. } => "leave".to_owned(),
+        FaultKind::ClockSkew { .. } => "clock_skew".to_owned(),
     };
     let lasting = fault.lasts.map(|lasts| format!(" for {} s", lasts.as_secs_f64())).unwrap_or_default();
     format!("{what} at {} s{lasting}", fault.at.as_secs_f64())

@@ -8,6 +8,11 @@
 //! incarnation's datagrams. Agent, client and applications share one future, so the simulation notices if any of them
 //! ends or panics.
 
+mod operator;
+mod poll;
+
+pub use operator::Task;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::io;
@@ -20,7 +25,7 @@ use breaker_agent::checks::Pinger;
 use breaker_agent::clock;
 use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
-use breaker_agent::daemon::{self, GossipSeam, Seams};
+use breaker_agent::daemon::{self, GossipSeam, Reload, Seams};
 use breaker_agent::driver::Identity;
 use breaker_agent::gossip::{GivenPeer, Membership};
 use breaker_agent::http::Doors;
@@ -53,6 +58,8 @@ pub struct Host {
     stop: Notify,
     /// Requests a read of the agent's counters.
     ask: Notify,
+    /// Signals that an operator has a task here.
+    operate: Notify,
 }
 
 /// A host's parameters.
@@ -64,6 +71,8 @@ pub struct Setup {
     pub chance: u64,
     /// How long after the simulation the host starts: hosts of a cluster do not start in one moment.
     pub starts_after: Duration,
+    /// When the host joins the cluster, if it is not there from the beginning.
+    pub joins_at: Option<Duration>,
 }
 
 /// What an agent needs to know of its cluster.
@@ -72,12 +81,16 @@ pub struct AgentSetup {
     pub config: Arc<Config>,
     /// The failure domain it is in.
     pub zone: Option<String>,
-    /// The key gossip is sealed with.
-    pub keyring: Keyring,
+    /// The keyring that a new host is provisioned with. Operators update it when they rotate the keys.
+    pub keyring: Arc<Mutex<Keyring>>,
     /// The static peer list, including this host; `None` for discovery by gossip.
     pub given: Option<Arc<[GivenPeer]>>,
     /// Which protections are on.
     pub guards: Guards,
+    /// How far the wall clock is ahead, in milliseconds.
+    pub clock_ahead_ms: i64,
+    /// Whether the agent's status is read with its counters.
+    pub is_polled: bool,
 }
 
 /// What all hosts share.
@@ -102,6 +115,13 @@ struct HostState {
     /// The service that the agent is to be asked about.
     asked_about: Option<String>,
     remembered: Option<Remembered>,
+    /// The keyring file, written when the first agent starts.
+    keyring: Option<Keyring>,
+    /// Operators' tasks that have not begun.
+    tasks: Vec<Task>,
+    has_started: bool,
+    /// Whether the agent stays down when it stops.
+    is_leaving: bool,
 }
 
 /// The agent's current incarnation.
@@ -133,6 +153,10 @@ impl Host {
             past: Vec::new(),
             asked_about: None,
             remembered: None,
+            keyring: None,
+            tasks: Vec::new(),
+            has_started: false,
+            is_leaving: false,
         };
         Self {
             number,
@@ -143,6 +167,7 @@ impl Host {
             highest: Arc::new(AtomicU64::new(0)),
             stop: Notify::new(),
             ask: Notify::new(),
+            operate: Notify::new(),
         }
     }
 
@@ -156,9 +181,17 @@ impl Host {
     /// # Errors
     /// The error of whichever failed.
     pub async fn run(self: Arc<Self>) -> Ended {
-        if self.begin_machine_life() == 1 {
-            sleep(self.setup.starts_after).await;
+        let is_first = self.begin_machine_life() == 1;
+        match self.setup.joins_at {
+            Some(at) => sleep(at.saturating_sub(self.around.clock.now())).await,
+            None if is_first => sleep(self.setup.starts_after).await,
+            None => {}
         }
+        if self.lock().is_leaving {
+            return pending().await;
+        }
+        self.lock().has_started = true;
+        self.lock().tasks.clear();
         // Discard signals meant for the previous incarnation.
         let _ = (self.stop.notified().now_or_never(), self.ask.notified().now_or_never());
         let ended = match &self.setup.agent {
@@ -191,6 +224,23 @@ impl Host {
         self.stop.notify_one();
     }
 
+    /// Stops the agent for good.
+    pub fn stop_agent(&self) {
+        self.lock().is_leaving = true;
+        self.stop.notify_one();
+    }
+
+    /// Has an operator carry out a task here. It is lost if the host is down.
+    pub fn operate(&self, task: Task) {
+        self.lock().tasks.push(task);
+        self.operate.notify_one();
+    }
+
+    /// Whether the host has ever run.
+    pub fn has_started(&self) -> bool {
+        self.lock().has_started
+    }
+
     /// Whether an agent runs.
     pub fn is_alive(&self) -> bool {
         self.lock().life.is_some()
@@ -219,13 +269,15 @@ impl Host {
     /// Agents, one after the other, and the applications that ask them.
     async fn guarded(self: &Arc<Self>, agent: &AgentSetup) -> Ended {
         let seed = self.lock().rng.random();
-        let (client, link) = Client::unspawned(self.connector(), &Options { seed, ..Options::default() });
+        let (client, link) =
+            Client::unspawned(self.connector(APPLICATION_USER), &Options { seed, ..Options::default() });
         // The agent first: it must be there before it is asked.
         tokio::select! {
             biased;
             ended = self.agents(agent) => ended,
             ended = self.applications(Some(client.clone())) => ended,
-            ended = self.count(&client) => ended,
+            ended = self.count(agent, &client) => ended,
+            ended = self.operators(agent) => ended,
             () = link => Err("the client's task has ended".into()),
         }
     }
@@ -245,6 +297,9 @@ impl Host {
             self.end_incarnation();
             self.around.world.host_changed(self.number, self.around.clock.now(), HostChange::Crashed);
             sleep(RESTART_TAKES).await;
+            if self.lock().is_leaving {
+                return pending().await;
+            }
         }
     }
 
@@ -267,7 +322,7 @@ impl Host {
             http: Doors::default(),
             proxies: breaker_agent::proxies::Doors::default(),
             pinger: Some(self.pinger()),
-            reload: None,
+            reload: Some(agent.reload()),
             log: None,
             memory: None,
             watchdog: None,
@@ -285,7 +340,7 @@ impl Host {
     }
 
     /// Reads the agent's counters on each request.
-    async fn count(&self, client: &Client) -> Ended {
+    async fn count(&self, agent: &AgentSetup, client: &Client) -> Ended {
         loop {
             self.ask.notified().await;
             // If the agent is down, keep its last counters.
@@ -295,6 +350,11 @@ impl Host {
             let now = self.around.clock.now();
             if let Some(life) = &mut self.lock().life {
                 life.take(now, counters.chain([unguarded]).collect());
+            }
+            if agent.is_polled
+                && let Ok(status) = poll::status(client).await
+            {
+                self.around.world.polled(self.number, &status);
             }
             let asked_about = self.lock().asked_about.take();
             if let Some(service) = asked_about {
@@ -309,10 +369,11 @@ impl Host {
 
     fn gossip(&self, agent: &AgentSetup) -> io::Result<GossipSeam> {
         let highest = Arc::clone(&self.highest);
+        let keyring = self.lock().keyring.get_or_insert_with(|| agent.provisioned().clone()).clone();
         Ok(GossipSeam {
             datagrams: Arc::new(self.port.bind_gossip()?),
             advertise: self.port.gossip_address(),
-            keys: Some(Ring::of(&agent.keyring)),
+            keys: Some(Ring::of(&keyring)),
             keep_keys: Arc::new(|_| true),
             on_incarnation: Arc::new(move |raised| {
                 highest.fetch_max(raised, Ordering::Relaxed);
@@ -340,11 +401,11 @@ impl Host {
     }
 
     /// Reaches whatever agent runs at the time.
-    fn connector(self: &Arc<Self>) -> Connector {
+    fn connector(self: &Arc<Self>, user: u32) -> Connector {
         let host = Arc::downgrade(self);
         Connector::new(move || {
             let door = host.upgrade().and_then(|host| host.lock().door.clone());
-            let opening = door.map(|door| door.dial(Some(APPLICATION_USER)));
+            let opening = door.map(|door| door.dial(Some(user)));
             async move { opening.unwrap_or_else(|| Err(io::ErrorKind::NotFound.into())) }
         })
     }
@@ -368,7 +429,7 @@ impl Host {
             zone: agent.zone.clone(),
             seed,
             incarnation,
-            born_ms: 0,
+            born_ms: agent.wall_clock_ms(began),
             gossip_address: agent.config.gossip.on.value.then(|| self.port.gossip_address()),
             uid: None,
             operators: BTreeSet::new(),
@@ -397,12 +458,30 @@ fn counted(counters: &BTreeMap<String, u64>, name: &str) -> u64 {
 }
 
 impl AgentSetup {
+    /// What the host's wall clock shows at this simulated time, in milliseconds since 1970.
+    fn wall_clock_ms(&self, at: Duration) -> u64 {
+        (EPOCH_MS + u64::try_from(at.as_millis()).unwrap_or_default()).saturating_add_signed(self.clock_ahead_ms)
+    }
+
+    fn provisioned(&self) -> MutexGuard<'_, Keyring> {
+        self.keyring.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A reload reads the same configuration again.
+    fn reload(&self) -> Reload {
+        let config = Arc::clone(&self.config);
+        Reload { read: Arc::new(move || Ok(Config::clone(&config))), wanted: Arc::default() }
+    }
+
     /// How peers of this agent become known.
     fn membership(&self, node: &str) -> Membership {
         let others = |all: &Arc<[GivenPeer]>| all.iter().filter(|peer| peer.node != node).cloned().collect();
         self.given.as_ref().map_or(Membership::Gossiped, |all| Membership::Given(others(all)))
     }
 }
+
+/// The wall-clock time at which every run begins: a whole number of weeks since 1970, in 2025.
+const EPOCH_MS: u64 = 2_900 * 7 * 24 * 3_600_000;
 
 /// The user applications run as: not root, and not the agent's, which has none.
 const APPLICATION_USER: u32 = 1_000;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
+use breaker_client::wire::Action;
 
 /// What happens to a cluster, fully described but for the seed.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,6 +31,8 @@ pub struct Scenario {
     pub guards: Guards,
     /// Guards that the scenario switches and agents do not have any more.
     pub gone_guards: Vec<&'static str>,
+    /// Whether each host has a disk, from which its agent restores its state after a restart.
+    pub saved_state: bool,
 }
 
 /// Hosts that fail together.
@@ -131,6 +134,25 @@ pub enum FaultKind {
     RollingRestart { every: Duration },
     /// Gossip of these hosts is dead: its socket fails.
     GossipDead { hosts: Vec<usize> },
+    /// An operator runs a command on a host.
+    Operator { host: usize, command: Command },
+    /// These hosts start for the first time.
+    Join { hosts: Vec<usize> },
+    /// These hosts shut down and never return.
+    Leave { hosts: Vec<usize> },
+    /// The wall clocks of these hosts are ahead by this much for the whole run, or behind if it is negative.
+    ClockSkew { hosts: Vec<usize>, ahead_ms: i64 },
+}
+
+/// What an operator does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Overrides a service or announces its deploy, for the whole cluster. It lasts as long as its fault.
+    Order { action: Action, service: String },
+    /// Reloads the agent's configuration.
+    Reload,
+    /// Installs a new gossip key, makes it the primary key, and removes the old one.
+    RotateKeys,
 }
 
 /// Something with a network address.
@@ -194,6 +216,27 @@ impl Scenario {
         self.zones.iter().map(|zone| zone.hosts).sum()
     }
 
+    /// Whether the scenario has operators, saved state, skewed clocks or changes of membership. The status of every agent
+    /// is then polled and checked, and the run never ends early.
+    pub fn is_operated(&self) -> bool {
+        self.saved_state || self.faults.iter().any(|fault| fault.what.is_operational())
+    }
+
+    /// When a host starts for the first time, if it joins late.
+    pub fn joins_at(&self, host: usize) -> Option<Duration> {
+        let joins = |fault: &&Fault| matches!(&fault.what, FaultKind::Join { hosts } if hosts.contains(&host));
+        self.faults.iter().find(joins).map(|fault| fault.at)
+    }
+
+    /// How far a host's wall clock is ahead, in milliseconds.
+    pub fn clock_ahead_ms(&self, host: usize) -> i64 {
+        let ahead = |fault: &Fault| match &fault.what {
+            FaultKind::ClockSkew { hosts, ahead_ms } if hosts.contains(&host) => *ahead_ms,
+            _ => 0,
+        };
+        self.faults.iter().map(ahead).sum()
+    }
+
     /// The zone of a host.
     pub fn zone_of(&self, host: usize) -> Option<&str> {
         let mut first_of_next = 0;
@@ -202,6 +245,38 @@ impl Scenario {
             host < first_of_next
         });
         zone.and_then(|zone| zone.name.as_deref())
+    }
+}
+
+impl FaultKind {
+    /// Whether it belongs to the operation of a cluster, and affects neither services nor the network.
+    pub fn is_operational(&self) -> bool {
+        matches!(self, Self::Operator { .. } | Self::Join { .. } | Self::Leave { .. } | Self::ClockSkew { .. })
+    }
+}
+
+impl Command {
+    /// The actions that an order can have, by their names in a scenario.
+    pub const ACTIONS: [(&'static str, Action); 6] = [
+        ("force-open", Action::ForceOpen),
+        ("force-close", Action::ForceClose),
+        ("disable", Action::Disable),
+        ("metrics-only", Action::MetricsOnly),
+        ("reset", Action::Reset),
+        ("deploy", Action::Deploy),
+    ];
+}
+
+impl std::fmt::Display for Command {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Order { action, service } => {
+                let name = Self::ACTIONS.iter().find(|(_, known)| known == action).map_or("", |(name, _)| name);
+                write!(f, "{name} {service}")
+            }
+            Self::Reload => f.write_str("reload"),
+            Self::RotateKeys => f.write_str("rotate-keys"),
+        }
     }
 }
 

@@ -18,6 +18,7 @@ use std::time::Duration;
 use breaker_agent::datagram::Datagrams;
 use breaker_agent::observe::Observed;
 use breaker_client::Client;
+use breaker_client::wire::Action;
 use tokio::time::sleep;
 
 use crate::fabric::Ended;
@@ -33,6 +34,7 @@ pub(crate) mod ledger;
 mod metrics;
 mod openings;
 mod oracle;
+pub(crate) mod orders;
 mod pings;
 mod plots;
 pub(crate) mod roster;
@@ -41,7 +43,8 @@ mod state;
 mod trace_events;
 pub(crate) mod truth;
 
-pub use facts::{Findings, IncarnationFacts, NetworkFacts, Spent};
+pub use facts::{Findings, IncarnationFacts, NetworkFacts, Spent, Status};
+pub use orders::Reply;
 
 use callers::{Applications, CallsInFlight};
 use facts::WorldEvent;
@@ -151,8 +154,39 @@ impl World {
         state.facts.truth.host_changed(at, host, lives);
         if lives == HostChange::Started {
             state.facts.agents.begin(host);
+            state.count_start(host);
         }
         state.happened(at, &WorldEvent::HostChange { host, lives });
+    }
+
+    /// An operator sends a cluster-wide order to a host's agent. Returns its number, for [`World::replied`].
+    pub fn ordered(&self, host: usize, service: &str, action: Action, lasting: Option<Duration>) -> Option<usize> {
+        let at = self.now();
+        let facts = &mut self.lock().facts;
+        let path = facts.roster.find(service)?;
+        Some(facts.orders.add(orders::Order { at, host, path, action, lasting, reply: None }))
+    }
+
+    /// The agent answers an order.
+    pub fn replied(&self, order: Option<usize>, reply: Reply) {
+        let Some(order) = order else { return };
+        let at = self.now();
+        let mut state = self.lock();
+        state.facts.orders.reply(order, reply);
+        state.happened(at, &WorldEvent::Replied { order });
+    }
+
+    /// An agent has accepted the command of an operator fault, which counts as a hit.
+    pub fn accepted(&self, fault: usize) {
+        if let Some(bit) = self.lock().bit.get_mut(fault) {
+            *bit += 1;
+        }
+    }
+
+    /// An agent has shown its status.
+    pub fn polled(&self, host: usize, status: &Status) {
+        let at = self.now();
+        self.lock().happened(at, &WorldEvent::Polled { host, status });
     }
 
     /// A step of the simulation is over.

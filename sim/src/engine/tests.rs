@@ -21,6 +21,7 @@ fn plan(fabric: FabricKind, hosts: usize, faults: Vec<Fault>) -> Run {
     let scenario = Scenario {
         guards: Guards::ON,
         gone_guards: Vec::new(),
+        saved_state: false,
         name: "made-up".to_owned(),
         duration: secs(6),
         zones: vec![Zone { name: Some("east".to_owned()), hosts }],

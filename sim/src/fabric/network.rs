@@ -106,7 +106,11 @@ impl Network {
             | FaultKind::Liar { .. }
             | FaultKind::Crash { .. }
             | FaultKind::Pause { .. }
-            | FaultKind::RollingRestart { .. } => return false,
+            | FaultKind::RollingRestart { .. }
+            | FaultKind::Operator { .. }
+            | FaultKind::Join { .. }
+            | FaultKind::Leave { .. }
+            | FaultKind::ClockSkew { .. } => return false,
         };
         self.faults.insert(index, fault);
         true

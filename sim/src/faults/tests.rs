@@ -92,6 +92,7 @@ fn run(hosts: usize, fabric: FabricKind, faults: Vec<Fault>) -> Run {
     let scenario = Scenario {
         guards: Guards::ON,
         gone_guards: Vec::new(),
+        saved_state: false,
         name: "made-up".to_owned(),
         duration: secs(1),
         zones: vec![Zone { name: None, hosts }],

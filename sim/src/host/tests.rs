@@ -20,6 +20,7 @@ fn host(chance: u64) -> Host {
     let scenario = Scenario {
         guards: Guards::ON,
         gone_guards: Vec::new(),
+        saved_state: false,
         name: "made-up".to_owned(),
         duration: Duration::from_secs(1),
         zones: Vec::new(),
@@ -37,7 +38,7 @@ fn host(chance: u64) -> Host {
         news: News::default(),
         services: Arc::default(),
     };
-    let setup = Setup { agent: None, chance, starts_after: Duration::ZERO };
+    let setup = Setup { agent: None, chance, starts_after: Duration::ZERO, joins_at: None };
     Host::new(0, Arc::clone(fabric.port(&Endpoint::Host(0))), setup, around)
 }
 
@@ -45,7 +46,9 @@ fn agent() -> AgentSetup {
     AgentSetup {
         config: Arc::default(),
         zone: Some("east".to_owned()),
-        keyring: Keyring::generate(&mut StdRng::seed_from_u64(1)),
+        keyring: Arc::new(Mutex::new(Keyring::generate(&mut StdRng::seed_from_u64(1)))),
+        clock_ahead_ms: 0,
+        is_polled: false,
         given: None,
         guards: Guards::ON,
     }
@@ -104,4 +107,11 @@ fn an_agent_is_given_all_others_or_nobody() {
     assert_eq!(agent().membership("h1"), Membership::Gossiped);
     let given = AgentSetup { given: Some(["h0", "h1", "h2"].map(peer).into()), ..agent() };
     assert_eq!(given.membership("h1"), Membership::Given(vec![peer("h0"), peer("h2")]));
+}
+
+#[test]
+fn a_skewed_clock_shifts_the_start_time() {
+    let born =
+        |clock_ahead_ms| host(1).begin_life(&AgentSetup { clock_ahead_ms, ..agent() }, listener::in_memory().1).born_ms;
+    assert_eq!([born(-1_500), born(0), born(60_000)], [EPOCH_MS - 1_500, EPOCH_MS, EPOCH_MS + 60_000]);
 }

@@ -68,5 +68,6 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "partition" "partition-during-recovery" "one-way" "zone-outage" "mass-outage" "rolling-restart" "gossip-dead" "checks"
     "slow-callers" "two-hosts" "lone-host" "pause" "sick-in-outage" "quiet-caller" "recovery-lossy" "recovery-no-alerts" "recovery-split"
     "recovery-sick-host" "recovery-errors" "recovery-doubled" "recovery-mixed" "recovery-two" "recovery-impatient"
-    "recovery-patient" "recovery-hang"
+    "recovery-patient" "recovery-hang" "override-late-joiner" "override-partition" "override-idle-host" "override-restarts"
+    "key-rotation"
 };

@@ -12,6 +12,7 @@
 //!   - {service: payments, rate: 10/s, timeout: 500ms, retries: 2, hosts: [h0..h9]}
 //! faults:
 //!   - {at: 30s, for: 20s..60s, service_down: payments, mode: refuse}   # drawn from the seed
+//! saved_state: on                  # agents restart from their disks
 //! expect: {overshoot: 1.4, false_opens: 0, recovered: 25s}
 //! guards: {alerts: off}            # what the agents do without; no agent's own configuration has this key
 //! ```

@@ -12,7 +12,6 @@ use super::swarm::Draw;
 use breaker_agent::config::encoding::decoded;
 
 use super::file::{Changes, FILE_BYTES_MAX, File, ScenarioErrors, Set};
-use super::swarm;
 use crate::plan::{FabricKind, FaultKind, Mode, Run, Scenario};
 
 /// A run as the command line names it.
@@ -115,10 +114,7 @@ impl Request {
 
     fn text(&self, fabric: FabricKind) -> Result<String, RequestError> {
         match &self.scenario {
-            Source::BuiltIn(built_in) => {
-                let hosts = self.hosts.unwrap_or(swarm::HOSTS);
-                Ok(built_in.text(Draw { seed: self.seed, hosts, fabric }))
-            }
+            Source::BuiltIn(built_in) => Ok(built_in.text(Draw { seed: self.seed, hosts: self.hosts, fabric })),
             Source::File(path) => {
                 read_text(path).map_err(|error| RequestError::Unreadable { file: path.clone(), error })
             }

@@ -3,43 +3,55 @@
 //! It is written as the text of a scenario and read like any other, so that it can be seen, changed with `--set`, and
 //! cannot do what a file cannot. Only a few kinds of faults are drawn for each run (each with a probability of its own,
 //! drawn too): runs that have everything always all look alike. All faults are over by 35 s of 60, which leaves the time
-//! in which liveness must show.
+//! in which liveness must show. Half of the seeds add `operations`, and run longer.
 //!
 //! **Invariant:** the same seed, number of hosts and fabric give the same text.
 
+mod operations;
+
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use self::operations::Operations;
 use crate::plan::FabricKind;
 
 /// What `list` says of it.
-pub const ABOUT: &str = "The seed draws services, callers, faults and their strengths; all are over by 35 s.";
+pub const ABOUT: &str = "The seed draws services, callers, faults, operators, restarts and the length of the run.";
 
 /// How many hosts unless told otherwise.
-pub const HOSTS: usize = 10;
+const HOSTS: usize = 10;
+
+/// The same in a long run.
+const HOSTS_LONG: usize = 5;
 
 /// What a drawn scenario depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Draw {
     /// The seed of all randomness.
     pub seed: u64,
-    pub hosts: usize,
+    /// `None` lets the seed decide.
+    pub hosts: Option<usize>,
     /// On which network: not all do everything.
     pub fabric: FabricKind,
 }
 
 /// The scenario of a draw.
 pub fn text(draw: Draw) -> String {
+    let operations = Operations::draw(draw.seed);
+    let is_long = operations.as_ref().is_some_and(Operations::is_long);
     let mut swarm = Swarm {
         rng: StdRng::seed_from_u64(draw.seed ^ STREAM),
-        hosts: draw.hosts,
+        hosts: draw.hosts.unwrap_or(if is_long { HOSTS_LONG } else { HOSTS }),
+        is_long,
+        disturbed: BTreeSet::new(),
         can_pause: draw.fabric == FabricKind::Memory,
         services: 1,
         text: String::new(),
     };
-    swarm.write();
+    swarm.write(operations);
     swarm.text
 }
 
@@ -47,6 +59,10 @@ struct Swarm {
     rng: StdRng,
     hosts: usize,
     can_pause: bool,
+    /// A long run has few calls, to keep it cheap.
+    is_long: bool,
+    /// The hosts that a fault names.
+    disturbed: BTreeSet<usize>,
     services: usize,
     text: String,
 }
@@ -59,10 +75,10 @@ struct When {
 }
 
 impl Swarm {
-    fn write(&mut self) {
+    fn write(&mut self, mut operations: Option<Operations>) {
         let loss = *self.one_of(&[0, 0, 1, 5]);
         self.line("name: swarm");
-        self.line("duration: 60s");
+        self.line(&format!("duration: {}s", operations.as_ref().map_or(60, Operations::seconds)));
         match self.rng.random_range(0..3) {
             0 if self.hosts >= 6 => {
                 let (west, north) = (self.hosts / 3, self.hosts / 3);
@@ -72,21 +88,32 @@ impl Swarm {
         }
         let slowest = *self.one_of(&[3, 3, 10, 40]);
         self.line(&format!("link: {{latency: 1ms..{slowest}ms, loss: {loss}%}}"));
-        self.write_services();
+        self.write_services(operations.as_mut());
         self.write_faults();
+        for line in operations.map(|operations| operations.faults(self.hosts, &self.disturbed)).unwrap_or_default() {
+            self.line(&line);
+        }
     }
 
-    fn write_services(&mut self) {
-        self.services = *self.one_of(&[1, 1, 2, 4]);
+    fn write_services(&mut self, operations: Option<&mut Operations>) {
+        let services: &[usize] = if self.is_long { &[1] } else { &[1, 1, 2, 4] };
+        self.services = *self.one_of(services);
         self.line("services:");
         for service in 0..self.services {
             let capacity = *self.one_of(&[150, 200, 400]);
             let latency = *self.one_of(&[5, 20, 60]);
             self.line(&format!("  s{service}: {{capacity: {capacity}%, latency: {latency}ms, queue: 1s}}"));
         }
+        if operations.is_some() {
+            self.line(operations::SERVICE);
+        }
         self.line("callers:");
+        if let Some(operations) = operations {
+            self.line(&operations.callers(self.hosts));
+        }
+        let rates: &[&str] = if self.is_long { &["2/s", "5/s"] } else { &["1/s", "5/s", "10/s", "20/s"] };
         for service in 0..self.services {
-            let rate = *self.one_of(&["1/s", "5/s", "10/s", "20/s"]);
+            let rate = *self.one_of(rates);
             let retries = *self.one_of(&[0, 0, 1, 2]);
             self.line(&format!("  - {{service: s{service}, rate: {rate}, timeout: 500ms, retries: {retries}}}"));
         }
@@ -130,7 +157,9 @@ impl Swarm {
 
     /// Any but the first, which may be the sick one and must go on calling.
     fn host(&mut self) -> String {
-        format!("h{}", self.rng.random_range(1..self.hosts.max(2)).min(self.hosts - 1))
+        let host = self.rng.random_range(1..self.hosts.max(2)).min(self.hosts - 1);
+        self.disturbed.insert(host);
+        format!("h{host}")
     }
 
     fn one_of<'t, T>(&mut self, all: &'t [T]) -> &'t T {

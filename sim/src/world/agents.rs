@@ -111,6 +111,10 @@ impl BreakerState {
         }
         (self.state, self.since) = (transition.to, at);
         self.share = None;
+        if matches!(transition.to, StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly) {
+            // A host takes no part in an opening during an override.
+            self.stay = None;
+        }
         self.changes += 1;
         if let (StateKind::Open, Some(for_)) = (transition.to, transition.retry_after) {
             (self.open_until, self.open_for) = (at + for_, for_);

@@ -3,11 +3,12 @@
 //! The judge sees the facts and one event at a time. It never sees a queue or a generator, so it cannot use knowledge
 //! of the future.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{HostNotice, Notice};
 use breaker_agent::core::digest::Testimony;
+use breaker_client::wire::State;
 
 use crate::outcome::{InvariantOutcome, OpeningOutcome};
 use crate::series::Series;
@@ -15,6 +16,7 @@ use crate::series::Series;
 use super::HostChange;
 use super::agents::{AgentStates, BreakerState};
 use super::ledger::Ledger;
+use super::orders::Orders;
 use super::roster::{PathId, Roster};
 use super::truth::Truth;
 
@@ -55,6 +57,17 @@ pub struct Spent {
     pub values: u64,
 }
 
+/// What an agent shows to an operator.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    /// The state of each tracked service.
+    pub states: BTreeMap<String, State>,
+    /// The services with a deploy in progress.
+    pub deployed: BTreeSet<String>,
+    /// The names of the peers that it lists as live.
+    pub live_peers: BTreeSet<String>,
+}
+
 /// The results of the run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Findings {
@@ -64,7 +77,7 @@ pub struct Findings {
     pub invariants: Vec<InvariantOutcome>,
     /// Which breakers opened, and by what.
     pub openings: Vec<OpeningOutcome>,
-    /// The hit counts of service faults, sick hosts and liars; 0 for other faults.
+    /// The hit counts of the faults that the world applies or observes; 0 for the others.
     pub bit: Vec<u64>,
     /// What it looked like over time.
     pub series: Series,
@@ -76,6 +89,7 @@ pub(crate) struct Facts {
     pub(crate) truth: Truth,
     pub(crate) agents: AgentStates,
     pub(crate) ledger: Ledger,
+    pub(crate) orders: Orders,
 }
 
 /// An event. The facts already reflect it.
@@ -98,6 +112,10 @@ pub(crate) enum WorldEvent<'a> {
     Pinged { host: usize, path: PathId },
     /// A host starts, dies, stops or goes on.
     HostChange { host: usize, lives: HostChange },
+    /// An agent showed its status.
+    Polled { host: usize, status: &'a Status },
+    /// An agent answered the order with this number.
+    Replied { order: usize },
     /// A fault begins or ends.
     Fault,
     /// A bin is over.

@@ -17,8 +17,11 @@ use crate::outcome::InvariantOutcome;
 use crate::world::facts::{Facts, NetworkFacts, WorldEvent};
 
 mod alone;
+mod cause;
 mod closing;
 mod first_hand;
+mod latest_order;
+mod membership;
 mod network;
 mod numbers;
 mod permission;
@@ -70,6 +73,7 @@ impl Judge {
             Box::<numbers::Rising>::default(),
             Box::<numbers::NoEcho>::default(),
             Box::new(network::Budgets),
+            Box::<cause::HasCause>::default(),
             Box::<protection::Protected>::default(),
             Box::new(closing::Closing::of_the_well()),
             Box::<probes::InTime>::default(),
@@ -80,6 +84,8 @@ impl Judge {
             Box::new(sick::SickReport::default()),
             Box::new(closing::Closing::of_the_cured()),
             Box::new(alone::OwnBreakerOnly),
+            Box::<latest_order::LatestOrder>::default(),
+            Box::new(membership::AllHearEachOther),
         ];
         Self { judged: all.into_iter().map(|invariant| (invariant, None)).collect() }
     }

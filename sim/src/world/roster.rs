@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use breaker_agent::core::cluster::Authority;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::{Policy, RampPlan, Rate};
 
@@ -23,6 +24,11 @@ pub(crate) struct Roster {
     pub(crate) interval: Duration,
     /// Metrics that the scenario bounds itself; the invariants' bounds on them do not apply.
     pub(crate) bounded: BTreeSet<String>,
+    /// See [`Scenario::is_operated`](crate::plan::Scenario::is_operated).
+    pub(crate) is_operated: bool,
+    pub(crate) saved_state: bool,
+    /// Whether agents gossip and follow the cluster's orders.
+    pub(crate) follows_orders: bool,
     zones: Vec<Option<String>>,
     paths: Vec<PathSpec>,
     lines: Vec<(PathId, Callers)>,
@@ -78,6 +84,11 @@ impl Roster {
             mode: run.mode,
             interval: scenario.agent.gossip.interval.value,
             bounded: scenario.expect.keys().cloned().collect(),
+            is_operated: scenario.is_operated(),
+            saved_state: scenario.saved_state,
+            follows_orders: matches!(run.mode, Mode::Gossip | Mode::Steps)
+                && scenario.agent.gossip.on.value
+                && scenario.agent.cluster.authority.value == Authority::Authoritative,
             zones: (0..scenario.hosts()).map(|host| scenario.zone_of(host).map(str::to_owned)).collect(),
             paths: paths.collect(),
             lines: lines.collect(),
@@ -152,6 +163,11 @@ impl Roster {
     /// Calls of a path below which its rates are not judged.
     pub(crate) fn minimum(&self, path: PathId) -> u64 {
         self.at(path).policy.minimum_throughput
+    }
+
+    /// The longest time that a breaker stays Open after one failure.
+    pub(crate) fn open_max(&self, path: PathId) -> Duration {
+        self.at(path).policy.backoff.max
     }
 
     /// The shares in which a path comes back, where they are given.

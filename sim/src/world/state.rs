@@ -22,6 +22,7 @@ use super::ledger::Ledger;
 use super::metrics::MetricsCollector;
 use super::openings::Openings;
 use super::oracle::Oracle;
+use super::orders::Orders;
 use super::plots::HostStates;
 use super::roster::{PathId, Roster};
 use super::service::{Answer, Call, Condition, Note, ServiceQueue};
@@ -73,6 +74,7 @@ impl State {
                 roster,
                 agents: AgentStates::default(),
                 ledger: Ledger::default(),
+                orders: Orders::of(&run.scenario),
             },
         }
     }
@@ -174,6 +176,15 @@ impl State {
         let struck = self.struck(index).saturating_sub(before);
         if let Some(bit) = self.bit.get_mut(index) {
             *bit += struck;
+        }
+    }
+
+    /// Counts a host's start as a hit of the faults that delay it or skew its clock.
+    pub(super) fn count_start(&mut self, host: usize) {
+        for ((fault, ..), bit) in self.facts.truth.faults().zip(&mut self.bit) {
+            if let FaultKind::Join { hosts } | FaultKind::ClockSkew { hosts, .. } = &fault.what {
+                *bit += u64::from(hosts.contains(&host));
+            }
         }
     }
 

@@ -39,6 +39,7 @@ pub(crate) fn run(hosts: usize, services: &[&str], faults: Vec<Fault>) -> Run {
     let scenario = Scenario {
         guards: Guards::ON,
         gone_guards: Vec::new(),
+        saved_state: false,
         name: "stand".to_owned(),
         duration: Duration::from_secs(600),
         zones: vec![Zone { name: None, hosts }],

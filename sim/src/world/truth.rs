@@ -277,7 +277,11 @@ fn is_of_network(what: &FaultKind) -> bool {
         | FaultKind::Liar { .. }
         | FaultKind::Crash { .. }
         | FaultKind::Pause { .. }
-        | FaultKind::RollingRestart { .. } => false,
+        | FaultKind::RollingRestart { .. }
+        | FaultKind::Operator { .. }
+        | FaultKind::Join { .. }
+        | FaultKind::Leave { .. }
+        | FaultKind::ClockSkew { .. } => false,
     }
 }
 

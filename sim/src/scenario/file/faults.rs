@@ -21,6 +21,7 @@ use crate::plan::{Fault, FaultKind};
 use self::kinds::{KINDS, Kind, Length};
 
 mod kinds;
+mod operations;
 
 /// The context needed to read a fault.
 #[derive(Clone, Copy, Debug)]

@@ -14,7 +14,7 @@ use super::hosts::{Endpoints, REST, host_number};
 use super::services::{self, required};
 use super::word::{count, duration, plain_duration, share, word};
 use super::{Changes, agent, expect, faults};
-use crate::plan::{Callers, Link, Scenario, Zone};
+use crate::plan::{Callers, FaultKind, Link, Scenario, Zone};
 
 /// Reads a whole tree. The result is meaningless if any error was reported.
 pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) -> Option<Scenario> {
@@ -39,10 +39,13 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         expect,
         guards,
         gone_guards,
+        saved_state: false,
     };
     let places = services_and_callers(&top, &mut scenario, findings);
     let stage = faults::Stage { places: &places, duration: scenario.duration, seed: changes.seed };
     scenario.faults = top.found("faults").map(|found| faults::faults(&found, stage, findings)).unwrap_or_default();
+    let has_operators = scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Operator { .. }));
+    scenario.saved_state = top.found("saved_state").map_or(Some(has_operators), |found| switch(&found, findings))?;
     Some(scenario)
 }
 
@@ -159,16 +162,20 @@ fn guards(found: &Found<'_>, findings: &mut Findings) -> (Guards, Vec<&'static s
     let section = found.section(&known, findings);
     for name in known {
         let Some(found) = section.found(name) else { continue };
-        let is_on = word(&found, findings, "on or off", |scalar| match scalar.text.as_str() {
-            "on" => Some(true),
-            "off" => Some(false),
-            _ => None,
-        });
+        let is_on = switch(&found, findings);
         if let (Some(is_on), Some(guard)) = (is_on, guards.named(name)) {
             *guard = is_on;
         }
     }
     (guards, GONE.into_iter().filter(|name| section.found(name).is_some()).collect())
+}
+
+fn switch(found: &Found<'_>, findings: &mut Findings) -> Option<bool> {
+    word(found, findings, "on or off", |scalar| match scalar.text.as_str() {
+        "on" => Some(true),
+        "off" => Some(false),
+        _ => None,
+    })
 }
 
 /// Scenarios written for agents that had these guards still run.
@@ -186,8 +193,20 @@ const GONE: [&str; 11] = [
     "max_stay",
 ];
 
-const KEYS: &[&str] =
-    &["name", "duration", "hosts", "zones", "link", "agent", "services", "callers", "faults", "expect", "guards"];
+const KEYS: &[&str] = &[
+    "name",
+    "duration",
+    "hosts",
+    "zones",
+    "link",
+    "agent",
+    "services",
+    "callers",
+    "faults",
+    "expect",
+    "guards",
+    "saved_state",
+];
 
 /// The default: lossless links within one data centre.
 const LINK: Link = Link { latency_min: Duration::from_millis(1), latency_max: Duration::from_millis(3), loss: 0.0 };

@@ -71,7 +71,8 @@ fn the_swarm_is_another_with_each_seed_and_over_in_time() {
             let run = asked.run().unwrap_or_else(|error| panic!("{asked}: {error}"));
             assert_eq!(run, asked.run().unwrap(), "the same seed draws the same");
             let over = |fault: &crate::plan::Fault| fault.at + fault.lasts.unwrap_or_default();
-            assert!(run.scenario.faults.iter().all(|fault| over(fault).as_secs() < 36), "{asked}");
+            let end = if run.scenario.is_operated() { run.scenario.duration.as_secs() - 9 } else { 36 };
+            assert!(run.scenario.faults.iter().all(|fault| over(fault).as_secs() < end), "{asked}");
             kinds.extend(
                 run.scenario
                     .faults
@@ -82,7 +83,7 @@ fn the_swarm_is_another_with_each_seed_and_over_in_time() {
             texts.insert(format!("{:?}", run.scenario));
         }
     }
-    assert_eq!(kinds.len(), 16, "every kind of fault is drawn");
+    assert_eq!(kinds.len(), 20, "every kind of fault is drawn");
     assert!(texts.len() > 1_100, "{}", texts.len());
 }
 

@@ -75,6 +75,7 @@ fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
     let scenario = Scenario {
         guards: breaker_agent::core::guards::Guards::ON,
         gone_guards: Vec::new(),
+        saved_state: false,
         name: "calls".to_owned(),
         duration: Duration::from_secs(100),
         zones: vec![Zone { name: None, hosts: 1 }],

@@ -44,7 +44,8 @@ impl Invariant for Budgets {
     }
 
     fn finish(&mut self, facts: &Facts, _: Duration, network: &NetworkFacts) -> Option<String> {
-        let alerts = if facts.ledger.has_failures() { ALERTS_PER_SECOND } else { 0.0 };
+        // The ramp after an override sends reports too.
+        let alerts = if facts.ledger.has_failures() || !facts.orders.is_empty() { ALERTS_PER_SECOND } else { 0.0 };
         network.lives.iter().find_map(|life| {
             let alerts =
                 excess(&life.spent, alerts, |spent| spent.alerts).map(|excess| ("datagrams of alerts", excess));

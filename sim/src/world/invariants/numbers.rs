@@ -1,6 +1,6 @@
 //! S8 and S12: opening numbers only rise, and only because of calls.
 //!
-//! Within an incarnation a host enters rising numbers, so none twice. A host starts an opening above all numbers it has
+//! Within an incarnation a host enters rising numbers, so none twice, unless an operator intervened. A host starts an opening above all numbers it has
 //! heard, which shows from outside that its highest known number did not fall. And no opening starts after more than
 //! the longest span without calls, as one that fed on its own gossip would.
 
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice, WayIn};
+use breaker_agent::core::reason::Reason;
 
 use crate::world::HostChange;
 use crate::world::facts::{Facts, WorldEvent};
@@ -26,6 +27,8 @@ pub(super) struct Rising {
 struct KnownNumbers {
     entered: u64,
     heard: u64,
+    /// Whether it left its last opening without probes. It may then enter it again.
+    may_return: bool,
 }
 
 impl Invariant for Rising {
@@ -49,11 +52,23 @@ impl Invariant for Rising {
                 let before = *known;
                 known.entered = known.entered.max(*number);
                 let label = breaker_label(facts, *host, *path);
-                if *number <= before.entered {
+                known.may_return = false;
+                if *number < before.entered || *number == before.entered && !before.may_return {
                     return Some(format!("{label} entered opening {number} after {}", before.entered));
                 }
                 let is_stale = *how == WayIn::Started && *number <= before.heard;
                 is_stale.then(|| format!("{label} started opening {number} and had heard of {}", before.heard))
+            }
+            WorldEvent::Notice { host, path, notice: Notice::Cluster(ClusterNotice::Left { reason, .. }), .. } => {
+                self.known.entry((*host, *path)).or_default().may_return =
+                    !matches!(reason, Reason::ProbesSucceeded { .. });
+                None
+            }
+            WorldEvent::Notice { host, path, notice: Notice::Changed(change), .. }
+                if matches!(change.reason, Reason::Operator(_)) =>
+            {
+                self.known.entry((*host, *path)).or_default().may_return = true;
+                None
             }
             WorldEvent::Heard { host, testimony } => {
                 let stay = testimony.digest.stay?;

@@ -119,7 +119,8 @@ fn is_awaited(facts: &Facts, at: Duration, from: Absence, host: usize, path: Pat
         matches!(what, crate::plan::FaultKind::SickHost { hosts, .. } | crate::plan::FaultKind::Liar { hosts, .. } if hosts.contains(&host))
     });
     let knows_better = good.is_some_and(|good| good >= awaited.back);
-    if facts.truth.is_network_troubled(window) || sick || knows_better {
+    let is_overridden = facts.orders.on(path).next().is_some();
+    if facts.truth.is_network_troubled(window) || sick || knows_better || is_overridden {
         return false;
     }
     let Some(number) = most(facts, path) else { return at.saturating_sub(awaited.back) < SETTLING };

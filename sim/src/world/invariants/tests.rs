@@ -10,6 +10,7 @@ use crate::world::{HostChange, IncarnationFacts, Spent, Turn};
 
 mod first_hand;
 mod liveness;
+mod operators;
 mod ramp;
 mod safety;
 
@@ -52,8 +53,10 @@ fn a_run_in_which_nothing_happens_breaks_nothing() {
 #[test]
 fn every_invariant_is_in_the_result_once_and_says_what_it_is() {
     let names: Vec<String> = stand(2, vec![]).finish().invariants.into_iter().map(|it| it.name).collect();
-    let expected =
-        ["S1", "S2", "S4", "S5", "S6", "S7", "S8", "S12", "S13", "L1", "L2", "L3", "L4", "L5", "L6", "L7", "L8", "L9"];
+    let expected = [
+        "S1", "S2", "S4", "S5", "S6", "S7", "S8", "S12", "S13", "S14", "L1", "L2", "L3", "L4", "L5", "L6", "L7", "L8",
+        "L9", "L10", "L11",
+    ];
     assert_eq!(names, expected);
 }
 

@@ -89,6 +89,7 @@ fn is_done(facts: &Facts) -> bool {
     let mut faults = facts.truth.faults().peekable();
     let no_faults = faults.peek().is_none();
     !no_faults
+        && !facts.roster.is_operated
         && faults.all(|(fault, begun, ended)| match fault.what {
             FaultKind::Crash { .. } | FaultKind::RollingRestart { .. } => begun.is_some(),
             _ => ended.is_some(),

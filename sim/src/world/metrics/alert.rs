@@ -60,6 +60,8 @@ impl Alert {
             | WorldEvent::HostChange { .. }
             | WorldEvent::Fault
             | WorldEvent::Pinged { .. }
+            | WorldEvent::Polled { .. }
+            | WorldEvent::Replied { .. }
             | WorldEvent::Sweep => {}
         }
     }

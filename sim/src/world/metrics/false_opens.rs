@@ -42,6 +42,8 @@ impl FalseOpens {
             | WorldEvent::Host { .. }
             | WorldEvent::Heard { .. }
             | WorldEvent::Granted { .. }
+            | WorldEvent::Polled { .. }
+            | WorldEvent::Replied { .. }
             | WorldEvent::Fault
             | WorldEvent::Pinged { .. }
             | WorldEvent::Sweep => {}

@@ -64,6 +64,8 @@ impl Outage {
             | WorldEvent::Heard { .. }
             | WorldEvent::Granted { .. }
             | WorldEvent::Pinged { .. }
+            | WorldEvent::Polled { .. }
+            | WorldEvent::Replied { .. }
             | WorldEvent::Sweep => {}
         }
     }

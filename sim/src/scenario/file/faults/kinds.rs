@@ -9,6 +9,7 @@ use super::super::groups;
 use super::super::services::{required, service_named};
 use super::super::word::{duration, share, word};
 use super::Reader;
+use super::operations::{clock_skew, join, leave, operator};
 use crate::plan::{Down, FaultKind};
 
 /// A kind of fault.
@@ -48,6 +49,10 @@ pub(super) const KINDS: &[Kind] = &[
     Kind { key: "pause", beside: None, length: Length::Needed(PAUSE_NEEDS), read: pause },
     Kind { key: "rolling_restart", beside: None, length: Length::None(ROLLING_INSTEAD), read: rolling_restart },
     Kind { key: "gossip_dead", beside: None, length: Length::Free, read: gossip_dead },
+    Kind { key: "operator", beside: None, length: Length::Free, read: operator },
+    Kind { key: "join", beside: None, length: Length::None("write leave if the hosts go again"), read: join },
+    Kind { key: "leave", beside: None, length: Length::None("write crash if the hosts come back"), read: leave },
+    Kind { key: "clock_skew", beside: None, length: Length::None("it lasts for the whole run"), read: clock_skew },
 ];
 
 const CRASH_INSTEAD: &str = "write restart_after if the host comes back";

@@ -247,3 +247,18 @@ fn a_length_given_as_a_range_is_drawn_from_the_seed() {
         wrong_fault("at: 1s, for: 9s..3s, loss: 1%")
     );
 }
+
+#[test]
+fn operations_are_checked() {
+    for (fault, expected) in [
+        ("at: 1s, operator: {run: explode}", "expected force-open, force-close"),
+        ("at: 1s, operator: {run: force-open}", "expected the key service"),
+        ("at: 1s, for: 2s, operator: {run: reload}", "reload has no length"),
+        ("at: 1s, operator: {run: reload, service: a}", "reload takes no service"),
+        ("at: 1s, for: 2s, join: h1", "join has no length"),
+        ("at: 1s, clock_skew: {hosts: h1, ahead: 1h}", "expected 0s"),
+        ("at: 0s, clock_skew: {hosts: h1}", "expected either ahead or behind"),
+    ] {
+        assert!(wrong_fault(fault).contains(expected), "{fault}: {}", wrong_fault(fault));
+    }
+}

@@ -1,0 +1,17 @@
+//! Reads what an agent shows to an operator: the states of its services, its deploys and its live peers.
+
+use breaker_client::wire::{Presence, WithPeers};
+use breaker_client::{AskError, Client};
+
+use crate::world::Status;
+
+pub(super) async fn status(client: &Client) -> Result<Status, AskError> {
+    let services = client.status(WithPeers::No).await?.services;
+    let deployed = client.usual(None).await?.into_iter().filter(|usual| usual.deploy.is_some());
+    let live = client.members().await?.into_iter().filter(|member| member.presence == Presence::Live);
+    Ok(Status {
+        states: services.into_iter().map(|service| (service.service, service.state)).collect(),
+        deployed: deployed.map(|usual| usual.service).collect(),
+        live_peers: live.map(|member| member.node).collect(),
+    })
+}

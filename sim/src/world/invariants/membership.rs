@@ -1,0 +1,39 @@
+//! L11: hosts that can reach each other list each other as live.
+//!
+//! No key rotation, restart or change of membership may split the cluster for good.
+
+use std::time::Duration;
+
+use crate::fabric::host_name;
+use crate::world::facts::{Facts, WorldEvent};
+use crate::world::truth::Window;
+
+use super::Invariant;
+
+/// L11.
+pub(super) struct AllHearEachOther;
+
+impl Invariant for AllHearEachOther {
+    fn name(&self) -> &'static str {
+        "L11"
+    }
+
+    fn says(&self) -> &'static str {
+        "hosts that have been running and connected for 30 s list each other as live"
+    }
+
+    fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
+        let WorldEvent::Polled { host, status } = what else { return None };
+        let Facts { truth, roster, .. } = facts;
+        let is_settled = |host: &usize| truth.is_live(*host) && truth.host(*host).since + SETTLING <= at;
+        if !roster.follows_orders || !is_settled(host) || truth.is_network_troubled(Window::before(at, SETTLING)) {
+            return None;
+        }
+        let mut peers = truth.live().filter(|peer| peer != host).filter(is_settled).map(host_name);
+        let missing = peers.find(|peer| !status.live_peers.contains(peer))?;
+        Some(format!("{} does not list {missing} as live", host_name(*host)))
+    }
+}
+
+/// The time for the failure detector to trust a peer again after a long silence.
+const SETTLING: Duration = Duration::from_secs(30);

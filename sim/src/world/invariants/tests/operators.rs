@@ -1,0 +1,104 @@
+//! S14, L10 and L11.
+
+use std::time::Duration;
+
+use breaker_client::wire::{Action, State};
+
+use super::*;
+use crate::world::{Reply, Status};
+
+/// Three hosts with disks. The last never calls.
+fn operated(faults: Vec<Fault>) -> Stand {
+    let mut run = run(3, &["a"], faults);
+    run.scenario.saved_state = true;
+    run.scenario.callers[0].hosts = vec![0, 1];
+    Stand::of(&run)
+}
+
+fn order(stand: &Stand, host: usize, action: Action, seconds: Option<u64>, reply: Reply) {
+    let order = stand.world.ordered(host, "a", action, seconds.map(Duration::from_secs));
+    stand.world.replied(order, reply);
+}
+
+fn status(state: State) -> Status {
+    let live_peers = ["h0", "h1", "h2"].map(str::to_owned).into();
+    Status { states: [("a".to_owned(), state)].into(), live_peers, ..Status::default() }
+}
+
+fn shows(stand: &Stand, host: usize, state: State) -> &Stand {
+    stand.world.polled(host, &status(state));
+    stand
+}
+
+#[test]
+fn a_force_open_is_a_cause_only_while_it_lasts_and_if_it_was_not_refused() {
+    for (ms, reply, is_broken) in
+        [(10_000, Reply::Accepted, false), (11_000, Reply::Accepted, true), (1_000, Reply::Refused, true)]
+    {
+        let stand = operated(vec![]);
+        order(&stand, 0, Action::ForceOpen, Some(10), reply);
+        assert_eq!(breaks(shows(stand.until(ms), 2, State::ForcedOpen), "S14"), is_broken, "{ms} {reply:?}");
+    }
+}
+
+#[test]
+fn an_idle_host_must_close_after_an_override() {
+    for (ms, is_broken) in [(49_000, false), (51_000, true)] {
+        let stand = operated(vec![]);
+        order(&stand, 0, Action::ForceOpen, Some(10), Reply::Accepted);
+        shows(stand.until(10_000), 2, State::ForcedOpen);
+        assert_eq!(breaks(shows(stand.until(ms), 2, State::HalfOpen), "S14"), is_broken, "{ms}");
+    }
+}
+
+#[test]
+fn an_outage_is_a_cause_for_as_long_as_it_lasts() {
+    let stand = operated(vec![fault(0, 500, down())]);
+    stand.fault(0, Turn::Begins);
+    assert!(!breaks(shows(stand.until(400_000), 2, State::Open), "S14"));
+}
+
+#[test]
+fn an_order_must_arrive_within_the_settling_time_unless_the_network_is_cut() {
+    for (ms, is_cut, is_broken) in [(14_000, false, false), (15_000, false, true), (60_000, true, false)] {
+        let stand = operated(vec![fault(0, 100, partition(0..1, 1..3))]);
+        if is_cut {
+            stand.fault(0, Turn::Begins);
+        }
+        order(&stand, 0, Action::Disable, None, Reply::Accepted);
+        assert_eq!(breaks(shows(stand.until(ms), 1, State::Closed), "L10"), is_broken, "{ms}");
+    }
+}
+
+#[test]
+fn a_revoked_order_must_not_return_after_a_restart() {
+    let stand = operated(vec![]);
+    order(&stand, 0, Action::ForceOpen, None, Reply::Accepted);
+    order(stand.until(5_000), 1, Action::ForceClose, None, Reply::Accepted);
+    shows(stand.until(30_000), 2, State::Closed).lives(2, HostChange::Crashed).lives(2, HostChange::Started);
+    assert!(breaks(shows(&stand, 2, State::ForcedOpen), "L10"));
+}
+
+#[test]
+fn simultaneous_orders_may_resolve_either_way_but_the_same_way_everywhere() {
+    for (states, is_broken) in [
+        ([State::Disabled, State::Disabled], false),
+        ([State::ForcedOpen, State::ForcedOpen], false),
+        ([State::ForcedOpen, State::Disabled], true),
+    ] {
+        let stand = operated(vec![]);
+        order(&stand, 0, Action::ForceOpen, None, Reply::Accepted);
+        order(&stand, 1, Action::Disable, None, Reply::Accepted);
+        shows(stand.until(20_000), 0, states[0]);
+        assert_eq!(breaks(shows(&stand, 1, states[1]), "L10"), is_broken, "{states:?}");
+    }
+}
+
+#[test]
+fn a_running_peer_must_be_listed() {
+    for (ms, is_broken) in [(29_000, false), (30_000, true)] {
+        let stand = operated(vec![]);
+        stand.until(ms).world.polled(0, &Status { live_peers: ["h1".to_owned()].into(), ..Status::default() });
+        assert_eq!(breaks(&stand, "L11"), is_broken, "{ms}");
+    }
+}
