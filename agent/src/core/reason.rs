@@ -69,6 +69,10 @@ pub enum Reason {
     /// No real call has succeeded since.
     #[error("{} in a row, from {}", many(.failed, "failed health check"), many(.hosts, "host"))]
     ChecksFail { failed: u32, hosts: u32 },
+    #[error("no recent calls here, and peers or health checks find it healthy")]
+    RecoveredElsewhere,
+    #[error("no recent calls here, and no sign that it still fails")]
+    Unused,
     /// What it was before the agent was restarted.
     #[error("{0}")]
     Before(Arc<str>),
@@ -124,6 +128,8 @@ impl Reason {
             Self::RampFailed => "ramp_failed",
             Self::RampAdopted { .. } => "ramp_adopted",
             Self::ChecksFail { .. } => "health_check",
+            Self::RecoveredElsewhere => "recovered_elsewhere",
+            Self::Unused => "unused",
             Self::Before(_) => "before_restart",
         }
     }

@@ -12,6 +12,7 @@ mod changes;
 mod from_peers;
 mod health_checks;
 mod report;
+mod unused;
 
 use std::time::Duration;
 
@@ -35,6 +36,9 @@ pub struct Registry {
     open_ends: OpenEnds,
     untracked: u64,
     effects: Effects,
+    /// Where the scans for unused and for abandoned services continue.
+    review_cursor: usize,
+    eviction_cursor: usize,
 }
 
 /// Agent-wide settings.
@@ -116,6 +120,8 @@ impl Registry {
             open_ends: settings.open_ends,
             untracked: 0,
             effects: Effects::default(),
+            review_cursor: 0,
+            eviction_cursor: 0,
         }
     }
 
@@ -200,7 +206,7 @@ impl Registry {
     fn create(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<Option<u32>, Unserved> {
         let name = ServiceName::parse(service).map_err(Unserved::Name)?;
         Unserved::unless(turn.rulings.ruling(&name).is_admitted)?;
-        let created = self.services.create(turn.now, &name, turn.rulings);
+        let created = self.create_evicting(turn, &name);
         self.effects.decided.append(&mut self.services.vacated);
         if let Some(place) = created {
             // Existing peer reports may open it at once.

@@ -1,11 +1,12 @@
 //! The bounded store of tracked services. A service is found by name or by its *place*, its index in the store.
 //!
 //! Creating a service creates its ancestors. A full store evicts the least recently used idle service: one that is
-//! Closed, and has no opening, permit or child. Others are never evicted, or a flood of names could reset an Open
-//! breaker. The eviction queue is lazy: only idle services enter it, and a use does not move them. At its head, a
+//! Closed, and has no opening, permit or child. An Open breaker is evicted only if it is abandoned (`disuse`), or a
+//! flood of names could reset it. The eviction queue is lazy: only idle services enter it, and a use does not move them. At its head, a
 //! service that was used since is requeued, and one that is no longer idle is dropped until it is idle again.
 
 mod blame;
+mod disuse;
 pub mod index;
 pub mod opening;
 mod outlook;
@@ -29,6 +30,7 @@ use super::time::MonoTime;
 use index::{HashSeed, NameIndex};
 use users::Caller;
 
+pub use disuse::Elsewhere;
 pub use opening::OpeningView;
 pub use outlook::{Located, Outlook};
 pub use path::Path;
@@ -131,13 +133,35 @@ impl Services {
         slots.filter_map(|(place, service)| Some((u32::try_from(place).ok()?, service.as_ref()?)))
     }
 
+    /// Returns the occupied places among the next `count` from `cursor`, and advances it. It wraps around.
+    pub fn scan(&self, cursor: &mut usize, count: usize) -> impl Iterator<Item = u32> + use<'_> {
+        let (first, all) = (*cursor, self.slots.len().max(1));
+        let count = count.min(all);
+        *cursor = (first + count) % all;
+        let places = (first..first + count).filter_map(move |at| u32::try_from(at % all).ok());
+        places.filter(|place| self.get(*place).is_some())
+    }
+
+    /// How many more services fit without an eviction.
+    pub fn room(&self) -> usize {
+        self.limit.saturating_sub(self.tracked())
+    }
+
+    /// Evicts a service at once, if it is idle.
+    pub fn evict(&mut self, place: u32) {
+        if self.is_idle(place) {
+            self.remove(place);
+        }
+    }
+
     /// Marks a service as used, and queues it for eviction if it is idle.
     pub fn touch(&mut self, place: u32) {
         self.uses += 1;
         let (last_use, is_idle) = (self.uses, self.is_idle(place));
         let service = self.at_mut(place);
         service.last_use = last_use;
-        if is_idle && !std::mem::replace(&mut service.is_queued, true) {
+        if is_idle && service.queued_at.is_none() {
+            service.queued_at = Some(last_use);
             self.eviction_queue.insert((last_use, place));
         }
     }
@@ -199,9 +223,11 @@ impl Services {
     fn evict_one(&mut self) -> bool {
         while let Some((last_use, place)) = self.eviction_queue.pop_first() {
             if !self.is_idle(place) {
-                self.at_mut(place).is_queued = false;
+                self.at_mut(place).queued_at = None;
             } else if self.at(place).last_use > last_use {
-                self.eviction_queue.insert((self.at(place).last_use, place));
+                let last_use = self.at(place).last_use;
+                self.at_mut(place).queued_at = Some(last_use);
+                self.eviction_queue.insert((last_use, place));
             } else {
                 self.remove(place);
                 return true;
@@ -220,6 +246,9 @@ impl Services {
 
     fn remove(&mut self, place: u32) {
         self.arm(place, None);
+        if let Some(at) = self.at(place).queued_at {
+            self.eviction_queue.remove(&(at, place));
+        }
         let name = self.at(place).name.clone();
         self.index.remove(&name);
         self.names.remove(&name);

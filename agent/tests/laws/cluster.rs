@@ -10,4 +10,5 @@ mod paths;
 mod probing;
 mod ramps;
 mod strategies;
+mod unused;
 mod world;

@@ -42,6 +42,8 @@ pub(crate) struct Model {
     pub(crate) until: Option<MonoTime>,
     /// Open expired without demand.
     missed: bool,
+    /// HalfOpen began because an override ended.
+    released: bool,
     told: bool,
     generation: u64,
     calls: Vec<(MonoTime, Done)>,
@@ -82,6 +84,7 @@ impl Model {
             state: StateKind::Closed,
             until: None,
             missed: false,
+            released: false,
             told: false,
             generation: 0,
             calls: Vec::new(),
@@ -177,6 +180,7 @@ impl Model {
             self.entered = now;
             self.since = vec![None; 8];
             (self.missed, self.told) = (false, false);
+            self.released = why == "operator_hold_over";
             self.probes.clear();
             self.answered = 0;
             self.changes.push((now, from, to, why));
@@ -238,8 +242,18 @@ impl Model {
             StateKind::MetricsOnly if !self.told => [self.until, sustained].into_iter().flatten().min(),
             StateKind::Open if self.open_ends == OpenEnds::OnAcquire => None,
             StateKind::Open if self.missed => self.until.map(|until| until + Duration::from_secs(3_600)),
-            _ => self.until,
+            _ => self.until.into_iter().chain(self.unused_at()).min(),
         }
+    }
+
+    fn is_untried(&self) -> bool {
+        self.state == StateKind::HalfOpen && self.released && self.probes.is_empty()
+    }
+
+    /// When it closes after an override, for lack of calls.
+    fn unused_at(&self) -> Option<MonoTime> {
+        let last = self.entered.max(self.asked.unwrap_or_default());
+        (self.is_untried() && self.open_ends == OpenEnds::InTime).then(|| last + Duration::from_secs(10))
     }
 
     pub(crate) fn advance(&mut self, now: MonoTime) {
@@ -273,13 +287,8 @@ impl Model {
         let over = self.until.is_some_and(|until| at >= until);
         match self.state {
             // Nobody has asked for an hour.
-            StateKind::Open if self.missed => {
-                self.empty();
-                self.probes.clear();
-                (self.state, self.until, self.missed) = (StateKind::Closed, None, false);
-                (self.openings, self.healthy_since, self.last_wait) = (0, None, None);
-                self.generation += 1;
-            }
+            StateKind::Open if self.missed => self.close(at, "unused"),
+            StateKind::HalfOpen if !over => self.close(at, "unused"),
             StateKind::Open => {
                 let wanted = self.asked.is_some_and(|asked| at.since(asked) < Duration::from_secs(10));
                 if wanted { self.half_open(at, "recovery_timeout_over") } else { self.missed = true }
@@ -288,6 +297,7 @@ impl Model {
                 self.close(at, "max_wait_over");
             }
             StateKind::HalfOpen if !self.is_anybody_out() && self.all_went_well() => self.close(at, "probes_succeeded"),
+            StateKind::HalfOpen if !self.is_anybody_out() && self.is_untried() => self.close(at, "max_wait_over"),
             StateKind::HalfOpen => {
                 let wait = self.last_wait.unwrap_or(self.policy.recovery_timeout);
                 self.last_wait = Some(wait);

@@ -13,4 +13,5 @@ mod operators;
 mod permits;
 mod reopening;
 mod sustained;
+mod unused;
 mod users;

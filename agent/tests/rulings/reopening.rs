@@ -61,14 +61,13 @@ fn in_time_it_half_opens_by_itself_for_a_service_that_was_asked_for_in_the_last_
 
 // Addresses come and go, and a breaker that nobody asks would stay open, and be kept, for good.
 #[test]
-fn who_is_not_asked_for_in_an_hour_is_forgotten_without_a_word() {
+fn who_is_not_asked_for_in_an_hour_is_closed() {
     let mut stand = in_time(three_in_a_row());
     // It half-opens after a second, waits for a minute, and is open for a second more.
     stand.calls(S, Failure, 3).at_ms(3_661_999).advance();
     assert_eq!(stand.state(S), StateKind::Open);
-    let told = stand.notices.len();
     assert_eq!(stand.at_ms(3_662_000).advance().state(S), StateKind::Closed);
-    assert_eq!((stand.notices.len(), stand.registry.deadline()), (told, None));
+    assert_eq!((stand.changes().last().unwrap().reason.code(), stand.registry.deadline()), ("unused", None));
 }
 
 // A call to an instance is a call to the service.

@@ -25,7 +25,7 @@ pub struct Backoff {
     /// Since when the breaker has been Closed, if it is and has opened before.
     healthy_since: Option<MonoTime>,
     /// The planned duration of the last opening.
-    last: Option<Duration>,
+    pub(super) last: Option<Duration>,
 }
 
 impl Backoff {

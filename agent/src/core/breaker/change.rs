@@ -63,6 +63,10 @@ impl Breaker {
                 AfterMaxWait::Open if *out + *overdue == 0 && self.all_went_well() => {
                     self.recover_after_probes(now, rng)
                 }
+                // Nothing was tried since the override ended, so nothing has failed.
+                AfterMaxWait::Open if *out + *overdue == 0 && self.is_untried_after_override() => {
+                    self.close(now, Reason::MaxWaitOver)
+                }
                 AfterMaxWait::Open => {
                     let wait = self.backoff.repeat(&self.policy, rng);
                     self.enter(now, State::Open { until: now + wait }, Reason::MaxWaitOver)
@@ -83,6 +87,12 @@ impl Breaker {
             Verdict::Permits(_) => conditions::first_of(&self.policy, Subset::Probes, probes, 0).is_none(),
         };
         counts.total + answered > 0 && counts.failed == 0 && is_acceptable
+    }
+
+    /// Whether it is HalfOpen because an override ended, and no probe has been counted since.
+    pub fn is_untried_after_override(&self) -> bool {
+        let is_untried = matches!(&self.state, State::HalfOpen { probes, .. } if probes.counts().total == 0);
+        is_untried && self.reason == Some(Reason::OperatorHoldOver)
     }
 
     /// Rolls the window and evaluates the conditions again.
@@ -198,6 +208,15 @@ impl Breaker {
         self.generation = self.generation.wrapping_add(1);
         self.away_since = None;
         self.backoff = Backoff::default();
+    }
+
+    /// Closes without probes, because no call has come to make them. This is no verdict on the trip, so adaptive
+    /// detection learns nothing from it.
+    pub fn close_unused(&mut self, now: MonoTime, reason: Reason) -> Option<Notice> {
+        if let Some(usual) = &mut self.usual {
+            usual.confirm_trip();
+        }
+        self.close(now, reason)
     }
 
     pub(super) fn trip(&mut self, now: MonoTime, reason: Reason, rng: &mut dyn Rng) -> Option<Notice> {

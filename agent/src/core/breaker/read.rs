@@ -1,5 +1,7 @@
 //! Read-only accessors of a breaker.
 
+use std::time::Duration;
+
 use super::Breaker;
 use super::conditions::{self, Subset};
 use super::state::{Hold, State};
@@ -24,6 +26,16 @@ impl Breaker {
 
     pub fn since(&self) -> MonoTime {
         self.since
+    }
+
+    /// When it last left Closed, or else when it entered its state.
+    pub fn away_since(&self) -> MonoTime {
+        self.away_since.unwrap_or(self.since)
+    }
+
+    /// The planned duration of its last local Open.
+    pub fn last_wait(&self) -> Duration {
+        self.backoff.last.unwrap_or_default()
     }
 
     pub fn reason(&self) -> Option<&Reason> {

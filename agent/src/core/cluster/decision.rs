@@ -3,7 +3,7 @@
 //! The decision is a pure function of current knowledge ([`EligibleCallers::decide`]); `participant` applies it. There
 //! are three ways into an opening. By its own judgement a host starts one, or joins a peer's. Or it adopts one that
 //! enough peers are in. It enters none while it is overridden or its own calls succeed, and never re-enters a number it
-//! has left. The exception is an opening closed by hand during an outage: the host rejoins it as soon as a call fails.
+//! has left. The exception is an opening left without probes: the host rejoins it as soon as a call fails.
 //!
 //! **Invariant:** a host moves to higher numbers only, and leaves the last one only by closing it.
 
@@ -266,13 +266,12 @@ impl<'a> EligibleCallers<'a> {
 
     /// Whether an opening is over for this host.
     fn is_over(&self, number: u64) -> bool {
-        let OpeningNumbers { left, closed, closed_by_hand, .. } = self.numbers;
+        let OpeningNumbers { left, closed, left_unprobed, .. } = self.numbers;
         // Once one host has closed it the others soon will, though they have not said so yet. A host that is in an
         // opening itself may still join them.
         let others_close = self.opening.is_none() && number <= closed;
-        // An operator has closed it here and own calls have failed since: without the override this host would still be
-        // in it.
-        let goes_on = closed_by_hand == Some(number) && self.own.spans[SPANS - 1].failed > 0;
+        // This host left it without probes, and its own calls have failed since.
+        let goes_on = left_unprobed == Some(number) && self.own.spans[SPANS - 1].failed > 0;
         others_close || number <= left && !goes_on
     }
 

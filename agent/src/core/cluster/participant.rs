@@ -21,7 +21,6 @@ use crate::core::reason::Reason;
 use crate::core::recovery::probe_order::ProbeOrder;
 use crate::core::services::Service;
 use crate::core::services::opening::{Opening, OpeningEntry};
-use crate::core::services::testimony::OwnEvidence;
 use crate::core::time::MonoTime;
 
 /// A service with the cluster that it takes part in, for the time of one operation.
@@ -109,14 +108,20 @@ impl Participant<'_> {
         self.changes.push(SideEffect::Released);
     }
 
+    /// Closes a service that has no calls to probe with. Peers are not told that its opening closed.
+    pub fn close_unused(&mut self, reason: Reason) {
+        if let Some(opening) = self.service.evidence.opening.take().filter(|opening| !opening.is_closed()) {
+            let number = opening.number();
+            self.cluster.peers.numbers_mut(&self.service.name).leave_unused(number);
+            self.changes.push(SideEffect::Step(ClusterNotice::Left { number, reason: reason.clone() }));
+        }
+        self.changes.push(SideEffect::Own(self.service.breaker.close_unused(self.now, reason)));
+    }
+
     /// Applies the opening's timers.
     pub fn expire(&mut self) {
         if self.service.reported_until().is_some_and(|until| until <= self.now) {
             self.service.evidence.opening = None;
-            self.changes.push(SideEffect::Released);
-        } else if self.service.opening().is_some() && self.service.forgotten_at() <= self.now {
-            self.service.breaker.forget_all(self.now);
-            *self.service.evidence = OwnEvidence::default();
             self.changes.push(SideEffect::Released);
         } else if self.service.is_wanted(self.now) {
             self.half_open_if_over();
@@ -131,7 +136,12 @@ impl Participant<'_> {
         let is_over = held_until.is_some_and(|until| until <= self.now);
         let Some(opening) = self.service.evidence.opening.as_ref().filter(|_| is_over) else { return };
         let numbers = self.cluster.peers.of(&self.service.name).map(|known| known.numbers).unwrap_or_default();
-        if opening.is_closed() || opening.number() <= numbers.closed.max(numbers.left) {
+        if opening.is_closed() {
+            return;
+        }
+        if opening.number() <= numbers.closed.max(numbers.left) {
+            // Nothing else would end this stay, and it would keep the service from being evicted.
+            self.service.evidence.opening = None;
             return;
         }
         let (been, whole) = (opening.been(self.now), self.cluster.settings.recovery_timeout);

@@ -1,4 +1,4 @@
-//! What peers contribute to a recovery: whose turn it is to probe, their demand, and the delays in their ramps.
+//! What peers contribute to a recovery: whose turn it is to probe, their health and demand, and the delays in their ramps.
 //!
 //! Probes are a budget of the whole cluster. The next one goes to a real call on the host that is first in the order of
 //! probers, among those in the same opening whose callers want it; should that one not take it, twice as many hosts may every
@@ -8,12 +8,16 @@ use std::time::Duration;
 
 use super::Cluster;
 use super::peers::{CallingPeer, Cutoff};
+use super::quorum::QUORUM_MIN;
+use super::sick::{SEEN_IN, too_many};
 use crate::core::breaker::RampInputs;
+use crate::core::breaker::state::StateKind;
+use crate::core::calls::spans::{SPANS, aged};
 use crate::core::digest::{FailureDigest, Flags};
 use crate::core::name::ServiceName;
 use crate::core::recovery::ramp::PeerRamp;
-use crate::core::services::Service;
 use crate::core::services::opening::Opening;
+use crate::core::services::{Elsewhere, Service};
 use crate::core::time::MonoTime;
 
 impl Cluster {
@@ -59,6 +63,33 @@ impl Cluster {
             Some(_) | None => caller.fails(Cutoff::NONE),
         };
         wanted && !advisory && is_there
+    }
+
+    /// How a service fares on the peers that call it. Peers without recent calls say nothing, or idle hosts would keep
+    /// each other open.
+    pub(crate) fn health_elsewhere(&self, now: MonoTime, service: &Service) -> Elsewhere {
+        let (mut healthy, mut failing, mut in_opening) = (0, 0, 0);
+        for caller in self.fit_callers(now, &service.name) {
+            let Some((told, age)) = caller.told else {
+                healthy += 1;
+                continue;
+            };
+            let (digest, spans) = (&told.digest, aged(&told.digest.spans, age));
+            let is_open = matches!(digest.state, StateKind::Open | StateKind::HalfOpen);
+            // The shortest span that has calls is the most recent evidence.
+            let latest = spans[SEEN_IN..].iter().find(|span| span.calls > 0);
+            if is_open && (digest.flags.wanted || spans[SPANS - 1].failed > 0) {
+                failing += 1;
+                in_opening += usize::from(caller.stay().is_some());
+            } else if let Some(latest) = latest.filter(|_| !is_open) {
+                *(if too_many(service, *latest) { &mut failing } else { &mut healthy }) += 1;
+            }
+        }
+        match (healthy, failing) {
+            (0, 0) => Elsewhere::Unknown,
+            _ if healthy > failing && in_opening < QUORUM_MIN => Elsewhere::Healthy,
+            _ => Elsewhere::Failing,
+        }
     }
 
     /// Collects the inputs for a ramp, given the latency of the fastest probe.

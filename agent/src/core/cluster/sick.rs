@@ -111,7 +111,7 @@ fn fails(now: MonoTime, service: &Service) -> bool {
     service.opening().is_none() && is_failing()
 }
 
-fn too_many(service: &Service, seen: Span) -> bool {
+pub(super) fn too_many(service: &Service, seen: Span) -> bool {
     let threshold: Rate = service.breaker.policy().conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
     seen.failed > 0 && threshold.is_reached_by(seen.failed.into(), seen.calls.into())
 }
@@ -122,7 +122,7 @@ fn is_called(now: MonoTime, service: &Service) -> bool {
 }
 
 /// The 4 s span: recent, yet long enough for a service that is called once a second.
-const SEEN_IN: usize = 4;
+pub(super) const SEEN_IN: usize = 4;
 
 /// The one-minute span, in which a service must have been called to count. An unused breaker stays Open for an hour,
 /// and would keep the host sick for as long.

@@ -45,6 +45,8 @@ fn all() -> Vec<Reason> {
         Reason::RampFailed,
         Reason::RampAdopted { number: 3 },
         Reason::Saturated { most: 3 },
+        Reason::RecoveredElsewhere,
+        Reason::Unused,
     ]
 }
 

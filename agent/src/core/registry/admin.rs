@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::{Registry, ReportFate};
 use crate::core::breaker::Breaker;
 use crate::core::breaker::notice::Notice;
-use crate::core::breaker::snapshot::Snapshot;
+use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::Action;
 use crate::core::cluster::ClusterSettings;
 use crate::core::name::ServiceName;
@@ -92,6 +92,9 @@ impl Registry {
             WindowShape::Time { bucket, buckets } => Some(bucket * u32::try_from(buckets).unwrap_or(u32::MAX)),
             WindowShape::Count { .. } => None,
         };
+        if let SnapshotState::Away { left } = kept.place {
+            service.restored_after(away.saturating_sub(left));
+        }
         let kept = kept.after(away, window);
         service.totals = kept.totals;
         service.breaker.restore(turn.now, &kept, away);

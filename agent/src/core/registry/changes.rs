@@ -8,7 +8,7 @@ use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::{Participant, SideEffect};
 use crate::core::digest::Urgency;
-use crate::core::services::Turn;
+use crate::core::services::{Elsewhere, OpenEnds, Turn};
 
 impl Registry {
     /// Propagates a change caused by this host's own judgement or by an operator.
@@ -96,6 +96,9 @@ impl Registry {
         let notice = notice.or_else(|| self.services.trip_unless_child_to_blame(turn, place));
         self.own_change(turn, place, notice);
         self.take_part(turn, place, |part| part.expire());
+        if self.open_ends == OpenEnds::InTime {
+            self.review(turn, place, Elsewhere::Unknown);
+        }
         self.propagate(turn, place, None);
     }
 }

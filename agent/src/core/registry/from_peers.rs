@@ -42,10 +42,11 @@ impl Registry {
         }
     }
 
-    /// Replaces the list of members.
+    /// Replaces the list of members, and reviews unused services against what they report.
     pub fn update_members(&mut self, turn: &mut Turn<'_>, hosts: Vec<HostView>) {
         self.advance(turn);
         self.effects.host.extend(self.cluster.update_members(turn.now, hosts));
+        self.review_some(turn);
     }
 
     /// Has the cluster judge a service, and follows its decision.

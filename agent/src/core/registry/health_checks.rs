@@ -4,27 +4,27 @@
 //!   at these), or calls of others.
 //! - While pings fail and nobody calls, the service stays Open, so that the first call is refused too. After that call it is
 //!   probed at the usual time, because a check can be wrong.
-//! - A good ping closes nothing. It ends the waiting, so that the next real call probes.
+//! - A good ping ends the waiting, so that the next real call probes. It closes only a breaker that is unused.
 
 use super::Registry;
 use crate::core::breaker::state::State;
 use crate::core::name::ServiceName;
 use crate::core::reason::Reason;
-use crate::core::services::Turn;
+use crate::core::services::{Elsewhere, Turn};
 
 impl Registry {
     /// Handles a service whose pings all fail, with no successful local call since they began to.
     pub fn pings_fail(&mut self, turn: &mut Turn<'_>, name: &ServiceName, reason: Reason) {
         self.advance(turn);
         let Ok(Some(place)) = self.resolve(turn, name.as_str()) else { return };
+        let others_are_well = self.cluster.others_are_well(turn.now, self.services.at(place));
+        if !others_are_well {
+            self.services.at_mut(place).check_failed = Some(turn.now);
+        }
         let service = self.services.at(place);
         let notice = match service.breaker.state() {
-            State::Closed => {
-                if self.cluster.others_are_well(turn.now, service) {
-                    return;
-                }
-                self.services.at_mut(place).breaker.trip_for(turn.now, reason, turn.rng)
-            }
+            State::Closed | State::Open { .. } if others_are_well => return,
+            State::Closed => self.services.at_mut(place).breaker.trip_for(turn.now, reason, turn.rng),
             State::Open { .. } if service.last_asked.is_none_or(|at| at < service.breaker.since()) => {
                 self.services.at_mut(place).breaker.extend_open(turn.now);
                 None
@@ -46,10 +46,11 @@ impl Registry {
             opening.probes.end_wait();
             self.propagate(turn, place, None);
             self.take_part(turn, place, |part| part.expire());
-            return;
+        } else {
+            let is_open = service.breaker.half_open_due().is_some();
+            let notice = if is_open && is_wanted { service.breaker.half_open(turn.now) } else { None };
+            self.own_change(turn, place, notice);
         }
-        let is_open = service.breaker.half_open_due().is_some();
-        let notice = if is_open && is_wanted { service.breaker.half_open(turn.now) } else { None };
-        self.own_change(turn, place, notice);
+        self.review(turn, place, Elsewhere::Healthy);
     }
 }

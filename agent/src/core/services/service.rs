@@ -47,10 +47,14 @@ pub struct Service {
     pub under_way: u64,
     /// When it was last asked for.
     pub last_asked: Option<MonoTime>,
+    /// When its health check was last found failing.
+    pub check_failed: Option<MonoTime>,
+    /// How long it had been waiting for a probe when it was restored, including the agent's downtime.
+    pub unused_before: Duration,
     /// The number of its last use, among those of all services.
     pub last_use: u64,
-    /// Whether it is in the eviction queue.
-    pub is_queued: bool,
+    /// Its key in the eviction queue, if it is queued.
+    pub queued_at: Option<u64>,
     /// The level that was last published.
     pub decided: Option<Level>,
     /// Its currently scheduled deadline.
@@ -103,8 +107,10 @@ impl Service {
             in_flight: 0,
             under_way: 0,
             last_asked: None,
+            check_failed: None,
+            unused_before: Duration::ZERO,
             last_use: 0,
-            is_queued: false,
+            queued_at: None,
             decided: None,
             armed: None,
             totals: Totals::default(),
@@ -210,11 +216,6 @@ impl Service {
         self.last_asked.is_some_and(|at| now.since(at).as_secs() < DEMAND_SECONDS)
     }
 
-    /// When an opening without local demand is forgotten, because instances come and go.
-    pub fn forgotten_at(&self) -> MonoTime {
-        self.last_asked.unwrap_or_default().max(self.breaker.since()) + FORGOTTEN_AFTER
-    }
-
     /// When reporting a closed opening stops. It never stops during the ramp, which a new caller may need to adopt.
     pub fn reported_until(&self) -> Option<MonoTime> {
         let opening = self.evidence.opening.as_ref()?;
@@ -224,26 +225,15 @@ impl Service {
     /// The next time at which its breaker or its opening changes without a call.
     pub fn deadline(&self, now: MonoTime, ends: OpenEnds) -> Option<MonoTime> {
         let is_timed = ends == OpenEnds::InTime;
-        if self.opening().is_some() {
-            let until = self.breaker.state().refuses_until().filter(|until| *until > now);
-            return is_timed.then(|| until.unwrap_or_else(|| self.forgotten_at()));
-        }
-        let due = self.breaker.half_open_due().filter(|_| is_timed);
-        let open_over = due.into_iter().flat_map(|due| [due, due + FORGOTTEN_AFTER]).find(|at| *at > now);
-        self.breaker.deadline().or(open_over).into_iter().chain(self.reported_until()).min()
+        let open_until = self.breaker.state().refuses_until().filter(|_| self.state() == StateKind::Open);
+        let timed = open_until.into_iter().chain(self.reviews()).filter(|at| is_timed && *at > now);
+        timed.chain(self.breaker.deadline()).chain(self.reported_until()).min()
     }
 
     /// Fires the local breaker's due timer, outside a ramp.
     pub fn expire(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         let Some(due) = self.breaker.half_open_due() else { return self.breaker.expire(now, rng) };
-        if due <= now && self.is_wanted(now) {
-            return self.breaker.half_open(now);
-        }
-        if due + FORGOTTEN_AFTER <= now {
-            self.breaker.forget_all(now);
-            self.users.closed(now);
-        }
-        None
+        (due <= now && self.is_wanted(now)).then(|| self.breaker.half_open(now)).flatten()
     }
 
     /// Counts a call for its user, and opens the service if that user's calls alone trip the policy.
@@ -302,10 +292,6 @@ impl Service {
     }
 }
 
-/// A breaker is reset if it sees no acquire for this long after Open expired. Otherwise short-lived addresses would
-/// fill the store with breakers that stay Open for ever.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(3_600);
-
 /// How long an acquire counts as demand. A service with demand enters HalfOpen when Open expires; any other waits for
 /// the next acquire.
-const DEMAND_SECONDS: u64 = 10;
+pub(super) const DEMAND_SECONDS: u64 = 10;

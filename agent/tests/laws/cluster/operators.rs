@@ -93,18 +93,6 @@ fn after_an_operators_word_one_of_two_hosts_is_in_the_opening_again_unless_that_
 }
 
 #[test]
-fn an_opening_that_nobody_asks_for_is_forgotten_after_an_hour() {
-    let mut stand = host(|_| {});
-    fail_elsewhere(&mut stand, S, Some((4, Phase::Open)));
-    stand.refused(S);
-    stand.wait_ms(3_590_000).advance();
-    assert_ne!(effective(&stand, S), StateKind::Closed);
-    stand.wait_ms(20_000).advance();
-    assert_eq!(effective(&stand, S), StateKind::Closed);
-    assert!(stand.registry.digests(stand.now, 9).is_empty());
-}
-
-#[test]
 fn what_is_learned_from_a_service_in_an_opening_is_a_closed_breaker() {
     let (mut stand, mut copy) = (host(|_| {}), host(|_| {}));
     fail_elsewhere(&mut stand, S, Some((4, Phase::Open)));

@@ -49,8 +49,8 @@ pub struct OpeningNumbers {
     pub highest: u64,
     /// The highest that a peer reports as closed.
     pub closed: u64,
-    /// The one that an operator has closed here by hand, if none was left since.
-    pub closed_by_hand: Option<u64>,
+    /// The one that this host left without probes, by an operator's action or for lack of calls, if it left none since.
+    pub left_unprobed: Option<u64>,
     closed_here: Option<MonoTime>,
 }
 
@@ -196,8 +196,14 @@ impl OpeningNumbers {
     pub fn close_by_hand(&mut self, now: MonoTime) {
         if self.highest > 0 {
             self.close(now, self.highest);
-            self.closed_by_hand = Some(self.highest);
+            self.left_unprobed = Some(self.highest);
         }
+    }
+
+    /// Records that this host left an opening for lack of calls.
+    pub fn leave_unused(&mut self, number: u64) {
+        self.leave(number);
+        self.left_unprobed = Some(number);
     }
 
     pub fn cutoff(&self, now: MonoTime) -> Cutoff {
@@ -209,7 +215,7 @@ impl OpeningNumbers {
     pub fn leave(&mut self, number: u64) {
         self.hear(number);
         self.left = self.left.max(number);
-        self.closed_by_hand = None;
+        self.left_unprobed = None;
     }
 }
 
