@@ -7,7 +7,7 @@
 //! Timers always run on the runtime's clock, so a suspend delays them by its length. Overdue work is done on the next
 //! turn, at most half a second after the host resumes.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
@@ -16,7 +16,10 @@ use crate::core::time::MonoTime;
 
 /// The time since the agent started.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock(TimeSource);
+pub struct Clock {
+    source: TimeSource,
+    has_wall_clock: bool,
+}
 
 #[derive(Clone, Copy, Debug)]
 enum TimeSource {
@@ -29,34 +32,46 @@ enum TimeSource {
 impl Clock {
     /// Starts on the runtime's clock, for tests and simulations.
     pub fn start() -> Self {
-        Self(TimeSource::Runtime(Instant::now()))
+        Self { source: TimeSource::Runtime(Instant::now()), has_wall_clock: false }
     }
 
     /// Starts on the host's clock, which keeps running during suspend.
     pub fn of_host() -> Self {
-        Self::reading(since_boot)
+        Self { has_wall_clock: true, ..Self::reading(since_boot) }
     }
 
     /// Starts on a custom clock, which must be monotonic.
     pub fn reading(clock: fn() -> Duration) -> Self {
-        Self(TimeSource::Read { clock, start: clock() })
+        Self { source: TimeSource::Read { clock, start: clock() }, has_wall_clock: false }
     }
 
     pub fn now(self) -> MonoTime {
         MonoTime::START
-            + match self.0 {
+            + match self.source {
                 TimeSource::Runtime(start) => Instant::now().saturating_duration_since(start),
                 TimeSource::Read { clock, start } => clock().saturating_sub(start),
             }
     }
 
+    /// The host's wall clock in milliseconds since 1970; `None` in tests and simulations.
+    pub fn wall_ms(self) -> Option<u64> {
+        self.has_wall_clock.then(wall_ms)
+    }
+
     /// Converts `time` to a deadline for the runtime's timers.
     pub fn instant(self, time: MonoTime) -> Instant {
-        match self.0 {
+        match self.source {
             TimeSource::Runtime(start) => start + time.since(MonoTime::START),
             TimeSource::Read { .. } => Instant::now() + time.since(self.now()),
         }
     }
+}
+
+/// Milliseconds since 1970.
+#[expect(clippy::disallowed_methods, reason = "stamps, history and the length of a downtime need the wall clock")]
+pub fn wall_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn since_boot() -> Duration {

@@ -6,6 +6,7 @@
 //! If the driver or the server dies, the agent stops with an error and its supervisor starts a new one. If gossip dies,
 //! it is restarted in place, and breakers keep working meanwhile.
 
+mod persistence;
 mod tuning;
 mod upkeep;
 
@@ -40,9 +41,10 @@ use crate::socket::server;
 use crate::socket::session::Links;
 use crate::{http, proxies};
 
+pub use self::persistence::Persistence;
 use self::tuning::tune;
-pub use self::upkeep::{KeepKeys, Persistence, Reload, Watchdog};
-use self::upkeep::{feed_watchdog, keep_keys, reload_config, save_state};
+pub use self::upkeep::{Reload, Runner, Watchdog};
+use self::upkeep::{feed_watchdog, reload_config};
 
 /// Everything that differs between a real host and a simulation.
 pub struct Seams<L> {
@@ -81,7 +83,6 @@ pub struct GossipSeam {
     pub advertise: std::net::SocketAddr,
     /// Without keys, gossip is restricted to loopback addresses.
     pub keys: Option<Ring>,
-    pub keep_keys: KeepKeys,
     /// Called whenever gossip raises the incarnation, before the new one is used.
     pub on_incarnation: Arc<dyn Fn(u64) + Send + Sync>,
     pub membership: Membership,
@@ -144,6 +145,7 @@ pub async fn run<L: Listener>(
         page,
         happened: happened_to,
         reload: wanted,
+        save: memory.as_ref().map(|memory| Arc::clone(&memory.saver.wanted)),
         log,
         config: config_to,
     };
@@ -155,10 +157,9 @@ pub async fn run<L: Listener>(
         .with_counters(counters.clone(), gossip.as_ref().map(|seam| seam.datagrams.clone()))
         .with_notices(notices.clone());
     let state = state.with_keys(gossip.as_ref().and_then(|seam| seam.keys.clone()));
-    let (before, save) = memory.map(|memory| (memory.before, memory.save)).unzip();
-    let state = match before.flatten() {
-        Some((saved, away)) => state.remembering(saved, away),
-        None => state,
+    let (state, saver) = match memory {
+        Some(Persistence { loaded, away, saver }) => (state.restored(loaded, away), Some(saver)),
+        None => (state, None),
     };
     let mut driver = spawn_owned(driver::run(state, clock, received));
     let links = Links { mailbox: mailbox.clone(), counters: counters.clone(), shutdown: stop.clone(), page: shared };
@@ -170,13 +171,13 @@ pub async fn run<L: Listener>(
     let mut beside = spawn_owned(proxies::run(proxies, mailbox.clone(), stop.clone()));
     let _reading = reload.map(|reload| spawn_owned(reload_config(reload, mailbox.clone(), stop.clone())));
     let mut memory = JoinSet::new();
-    if let Some(save) = save {
-        memory.spawn(save_state(save, mailbox.clone(), stop.clone()));
+    let drained = CancellationToken::new();
+    if let Some(saver) = saver {
+        memory.spawn(saver.run(mailbox.clone(), stop.clone(), drained.clone()));
     }
     let _alive = watchdog.map(|watchdog| spawn_owned(feed_watchdog(watchdog, mailbox.clone(), stop.clone())));
     let mut talk = JoinSet::new();
     if let Some(seam) = gossip {
-        memory.spawn(keep_keys(Arc::clone(&seam.keep_keys), seam.keys.clone(), published.clone()));
         let gossip = GossipSupervisor {
             config,
             seam,
@@ -202,6 +203,7 @@ pub async fn run<L: Listener>(
     stop.cancel();
     let ended = timeout(STOP_MAX, async {
         tokio::join!(server.join_next(), talk.join_next(), web.join_next(), beside.join_next());
+        drained.cancel();
         // The mailbox closes when its last sender is dropped. The driver still applies the remaining mail.
         driver.join_next().await;
         while memory.join_next().await.is_some() {}

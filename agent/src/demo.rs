@@ -122,7 +122,6 @@ fn agent(
             datagrams,
             advertise,
             keys: None,
-            keep_keys: Arc::new(|_| true),
             on_incarnation: Arc::new(|_raised| {}),
             membership: Membership::Gossiped,
         }),

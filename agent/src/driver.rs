@@ -9,6 +9,7 @@
 //!
 //! [`run`] prefers mail to the timer. This cannot starve deadlines, because they are also handled before every mail.
 
+mod acknowledgements;
 pub mod answers;
 mod checks;
 mod cluster;
@@ -30,6 +31,7 @@ mod proxies;
 mod publish;
 mod queries;
 mod reload;
+mod replication;
 mod requests;
 mod restart;
 mod under_way;
@@ -54,10 +56,11 @@ use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
-use crate::mail::{ConnectionId, Mail, PastKind, PeerQuestion, PingOrder, Published, RaisedAlert};
+use crate::mail::{ConnectionId, Mail, PastKind, PingOrder, Published, RaisedAlert, ToPeers};
 use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
+use acknowledgements::Acknowledgements;
 use checks::HealthChecks;
 use drills::Drills;
 use engine::Engine;
@@ -70,6 +73,8 @@ use past::{Histories, PendingQuery};
 use proxies::Proxies;
 use publish::PUBLISH_EVERY;
 use reload::ReplyTo;
+use replication::Replicator;
+use restart::Saving;
 use under_way::UnderWay;
 use waiting::WaitingCalls;
 
@@ -84,7 +89,7 @@ pub struct Identity {
     pub seed: [u8; 32],
     /// Higher than that of any earlier run.
     pub incarnation: u64,
-    /// The wall-clock start time in milliseconds since 1970. Only for what people read.
+    /// The wall-clock start time in milliseconds since 1970. It moves when the wall clock is stepped.
     pub born_ms: u64,
     /// Where peers reach it, if it gossips.
     pub gossip_address: Option<std::net::SocketAddr>,
@@ -106,8 +111,8 @@ pub struct Outlets {
     pub published: watch::Sender<Published>,
     /// What gossip pushes.
     pub alerts: mpsc::Sender<RaisedAlert>,
-    /// What gossip asks all peers.
-    pub questions: mpsc::Sender<PeerQuestion>,
+    /// What gossip sends on the query plane.
+    pub questions: mpsc::Sender<ToPeers>,
     /// `None` disables health checks.
     pub pings: Option<mpsc::Sender<PingOrder>>,
     pub observer: Option<Observer>,
@@ -119,6 +124,8 @@ pub struct Outlets {
     pub config: watch::Sender<Arc<Config>>,
     /// Wakes the reload task; `None` if there is no configuration to reload.
     pub reload: Option<Arc<Notify>>,
+    /// Wakes the task that saves; `None` if no state is kept across restarts.
+    pub save: Option<Arc<Notify>>,
     /// Changes the log filter; `None` if the agent does not log.
     pub log: Option<LogFilter>,
 }
@@ -142,6 +149,11 @@ pub struct Driver {
     events: Events,
     ledger: Ledger,
     orders: Orders,
+    /// When an order was last refused at the limit.
+    overrides_refused_at: Option<MonoTime>,
+    replicator: Replicator,
+    saving: Saving,
+    acknowledgements: Acknowledgements,
     /// The gossip keys, if any are configured.
     keys: Option<Keys>,
     histories: Histories,
@@ -192,15 +204,18 @@ pub async fn run(mut driver: Driver, clock: Clock, mut mailbox: mpsc::Receiver<M
             biased;
             received = mailbox.recv_many(&mut mails, MAILS_A_TURN) => {
                 if received == 0 {
-                    // Publish once more, so that the latest key changes are saved.
-                    driver.publish(clock.now());
                     return;
                 }
                 let now = clock.now();
+                driver.engine.follow_wall_clock(now, clock);
                 mails.drain(..).for_each(|mail| driver.apply(now, mail));
                 driver.engine.counters.requests_ns.add(clock.now().as_nanos().saturating_sub(now.as_nanos()));
             }
-            () = tokio::time::sleep_until(wake) => driver.wake(clock.now()),
+            () = tokio::time::sleep_until(wake) => {
+                let now = clock.now();
+                driver.engine.follow_wall_clock(now, clock);
+                driver.wake(now);
+            }
         }
     }
 }
@@ -233,6 +248,10 @@ impl Driver {
             events: Events::of(identity.incarnation),
             ledger: Ledger::default(),
             orders: Orders::default(),
+            overrides_refused_at: None,
+            replicator: Replicator::default(),
+            saving: Saving::default(),
+            acknowledgements: Acknowledgements::default(),
             keys: None,
             histories: Histories::default(),
             drills: Drills::default(),
@@ -297,6 +316,12 @@ impl Driver {
                     Request::Incidents { service, cluster } => {
                         self.past(now, PastKind::Incidents, service.as_deref(), cluster, ReplyTo::Question(answer));
                     }
+                    request @ (Request::Operate { .. } | Request::Order { .. } | Request::ChangeKeys { .. }) => {
+                        if let Some((reply_to, response)) = self.command(now, asker, request, ReplyTo::Question(answer))
+                        {
+                            self.reply(reply_to, response);
+                        }
+                    }
                     request => {
                         let told = self.answer(now, asker, RequestFrame { id: 0, request });
                         let unsent = told.and_then(|told| answer.send(told.response).err());
@@ -325,7 +350,8 @@ impl Driver {
                 self.connections.remove(&connection);
             }
             Mail::Measure { after, answer } => drop(answer.send(self.queries().measures(now, after.as_ref()))),
-            Mail::Save { after, answer } => drop(answer.send(self.saved(now, after.as_ref()))),
+            Mail::Save { part, answer } => drop(answer.send(self.saved(now, &part))),
+            Mail::Saved { revision, result } => self.finish_save(now, revision, result),
             Mail::Pinged { service, ended } => self.health_checks.pinged(&mut self.engine, now, &service, &ended),
             Mail::Guide { proxy, service, answer } => {
                 drop(answer.send(self.proxies.guide(&mut self.engine, now, proxy, &service)));
@@ -347,10 +373,16 @@ impl Driver {
     /// When [`Self::wake`] must be called, unless mail arrives first.
     pub fn next_wake(&self) -> MonoTime {
         let beat = self.engine.outlets.page.as_ref().map(Page::next_beat);
-        [self.engine.registry.deadline(), self.health_checks.checks.deadline(), self.drills.deadline(), beat]
-            .into_iter()
-            .flatten()
-            .fold(self.engine.publish_at, MonoTime::min)
+        [
+            self.engine.registry.deadline(),
+            self.health_checks.checks.deadline(),
+            self.drills.deadline(),
+            beat,
+            self.acknowledgements.deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .fold(self.engine.publish_at, MonoTime::min)
     }
 
     fn advance(&mut self, now: MonoTime) {
@@ -368,6 +400,7 @@ impl Driver {
         if now >= self.engine.publish_at {
             self.publish(now);
         }
+        self.acknowledge(now);
     }
 
     fn uid(&self, connection: ConnectionId) -> Option<u32> {

@@ -10,6 +10,7 @@
 //!
 //! **Invariant:** every task here is noticed when it dies; nothing here decides anything about a breaker.
 
+mod agent_info;
 mod alerts;
 mod chitchat_node;
 mod compact;
@@ -298,7 +299,7 @@ impl Gossip {
             let mut published = self.published.borrow_and_update().clone();
             published.host.zone = published.host.zone.or_else(|| self.setup.zone.as_deref().map(Arc::from));
             if let Some(keys) = &published.keys {
-                self.transport.use_keys(keys.ring.keyring());
+                self.transport.use_keys(keys.ring.keyring_with(&keys.retiring));
             }
             let left_out = self.publisher.want(&published, now);
             self.setup.counters.gossip_unpublished.add(left_out as u64);

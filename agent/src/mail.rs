@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::config::{Config, HealthCheck};
 use crate::core::checks::{Mark, Pings};
-use crate::core::cluster::overrides::{Order, Subject};
+use crate::core::cluster::overrides::{Order, Replication, Subject};
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, HostView, Liveness, Testimony};
 use crate::core::drill::DrillStatus;
@@ -25,7 +25,7 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
 use crate::history::measures::MeasuresPage;
-use crate::seal::keyring::{KeysWord, Ring};
+use crate::seal::keyring::{KeyId, KeysWord, Ring};
 use crate::storage::saved::Saved;
 
 pub use self::proxies::{Guidance, PermittedCall, ProxiedCalls, ProxyKind, ProxyRefusal};
@@ -61,11 +61,14 @@ pub enum Mail {
         request: Request,
         answer: oneshot::Sender<Response>,
     },
-    /// Requests one page of the state to save.
-    Save {
-        /// Only services whose name sorts after this one.
-        after: Option<ServiceName>,
-        answer: oneshot::Sender<SavedPage>,
+    /// Requests state to save.
+    Save { part: SavePart, answer: oneshot::Sender<SavedPage> },
+    /// A save has ended.
+    Saved {
+        /// The revision of its first page.
+        revision: u64,
+        /// The error names the file and the cause.
+        result: Result<(), String>,
     },
     /// A reload has begun. Its result answers all reload requests received so far.
     Reading,
@@ -111,6 +114,13 @@ pub enum Mail {
     Permitted(PermittedCall),
     /// News from the cluster.
     Gossip(GossipNews),
+}
+
+/// What the driver sends to peers on the query plane.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ToPeers {
+    Question(PeerQuestion),
+    Replication { to: Vec<SocketAddr>, message: Box<Replication> },
 }
 
 /// Asks all peers for their history of one service, or of all.
@@ -164,12 +174,27 @@ pub struct PingOrder {
     pub check: HealthCheck,
 }
 
+/// Which state to save.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SavePart {
+    /// What operators have changed since the last save.
+    Commands,
+    /// The state that belongs to no service. It begins a complete save.
+    Agent,
+    /// The next services in order of name.
+    Services { after: Option<ServiceName> },
+}
+
 /// One page of the state to save.
 #[derive(Clone, Debug, Default)]
 pub struct SavedPage {
     pub saved: Saved,
-    /// Where the next page begins; `None` on the last.
+    /// Where the next page of services begins; `None` on the last.
     pub next: Option<ServiceName>,
+    /// The number of changes that have asked for a save so far.
+    pub revision: u64,
+    /// The gossip keys, unless this is a page of services.
+    pub keys: Option<Arc<Ring>>,
 }
 
 /// What gossip tells the driver.
@@ -197,8 +222,10 @@ pub enum GossipNews {
         incarnation: u64,
         word: HostStatus,
     },
-    /// A cluster-wide override.
-    Ordered(Box<Order>),
+    /// A cluster-wide override that `relay` publishes for agents without the register.
+    Ordered { relay: HostId, order: Box<Order> },
+    /// A message from a peer's override register.
+    Replication { from: SocketAddr, message: Box<Replication> },
     /// A peer's keys.
     Keys { host: HostId, word: KeysWord },
     /// A peer's ping results for an unhealthy service; `None` withdraws them.
@@ -234,6 +261,41 @@ pub struct MemberView {
     pub heard: Duration,
     /// How many failure digests it publishes.
     pub digests: usize,
+    pub agent: PeerAgent,
+}
+
+/// What is known about a peer's agent.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum PeerAgent {
+    /// None of its values has arrived, or membership is static.
+    #[default]
+    Unknown,
+    /// It is of a release without the override register.
+    Legacy,
+    Current(AgentInfo),
+}
+
+/// What an agent publishes about itself, as opposed to its services.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AgentInfo {
+    /// Its node id, if that is too long to be its id in gossip.
+    pub full_name: Option<Arc<str>>,
+    /// The checksum of its override register.
+    pub overrides: u64,
+    pub allows_drills: bool,
+    /// Whether its last save failed.
+    pub is_unsaved: bool,
+    /// By how many seconds its wall clock is ahead of the cluster time. Zero within the tolerance.
+    pub clock_skew_s: i64,
+}
+
+impl PeerAgent {
+    pub fn info(&self) -> Option<&AgentInfo> {
+        match self {
+            Self::Current(info) => Some(info),
+            Self::Unknown | Self::Legacy => None,
+        }
+    }
 }
 
 impl MemberView {
@@ -250,7 +312,9 @@ pub struct Published {
     pub digests: BTreeMap<ServiceName, FailureDigest>,
     /// Its own status.
     pub host: HostStatus,
-    /// The cluster-wide overrides that it relays.
+    /// `None` until the driver has published for the first time.
+    pub agent: Option<AgentInfo>,
+    /// The cluster-wide overrides that it publishes for agents without the register.
     pub orders: BTreeMap<Subject, Order>,
     /// The settings that should match on all hosts, as text.
     pub settings: Arc<str>,
@@ -270,6 +334,8 @@ pub struct Published {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishedKeys {
     pub ring: Arc<Ring>,
+    /// Removed keys that still open datagrams, because a peer has not confirmed their removal.
+    pub retiring: BTreeSet<KeyId>,
     /// Whether this host relays key changes, rather than only listing its keys.
     pub passes_on: bool,
 }
@@ -294,8 +360,8 @@ pub struct RaisedAlert {
 /// Most alerts queued for gossip. Further ones are dropped and counted, and the state plane repairs the loss.
 pub const ALERTS_MAX: usize = 1_024;
 
-/// Most questions that wait for gossip to ask them.
-pub const QUESTIONS_MAX: usize = 16;
+/// Most messages that wait for the query plane. One that is dropped is sent or asked for again.
+pub const QUESTIONS_MAX: usize = 256;
 
 /// Most queued pings. A ping that does not fit is retried after a quarter of its interval.
 pub const PINGS_MAX: usize = 256;

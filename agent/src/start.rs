@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use breaker_agent::checks;
-use breaker_agent::clock::Clock;
+use breaker_agent::clock::{self, Clock};
 use breaker_agent::config::{Config, Given, GivenBy, Overrides, Source};
 use breaker_agent::core::guards::Guards;
-use breaker_agent::daemon::{self, GossipSeam, Reload, Seams};
+use breaker_agent::daemon::{self, GossipSeam, Reload, Runner, Seams};
 use breaker_agent::datagram::{Datagrams, Udp};
 use breaker_agent::driver::{Identity, LogFilter};
 use breaker_agent::gossip::{self, Membership};
@@ -102,7 +102,7 @@ pub(crate) fn run(
         let gossip = gossip_seam(&config, &path).await?;
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed)?;
-        let born_ms = persistence::now_ms();
+        let born_ms = clock::wall_ms();
         let identity = Identity {
             node: config.node.id.value.as_ref().map(|id| id.as_str().to_owned()).unwrap_or_default(),
             zone: config.node.zone.value.as_ref().map(|zone| zone.as_str().to_owned()),
@@ -113,9 +113,9 @@ pub(crate) fn run(
             uid: Some(uid),
             operators: operators.map_err(|error| format!("socket.operators: {error}"))?.unwrap_or_default(),
         };
-        let memory = persistence::load(&path, &identity.node);
+        let memory = persistence::load(&path, &identity.node, born_ms);
         let stopped = systemd::notify_stopping(stop_signal()?);
-        let reload = Reload { read, wanted: Arc::new(Notify::new()) };
+        let reload = Reload { read, wanted: Arc::new(Notify::new()), runner: Runner::Blocking };
         tokio::spawn(on_hangup(signal(SignalKind::hangup())?, Arc::clone(&reload.wanted)));
         announce(&config, file, &path, gossip.as_ref().map(|gossip| gossip.advertise), &http, format, writer);
         systemd::ready();
@@ -204,7 +204,6 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
         datagrams: Arc::new(datagrams),
         advertise,
         keys,
-        keep_keys: persistence::keep_keys(socket),
         on_incarnation: Arc::new(move |raised| {
             if let Err(error) = incarnation::raise(&path, raised) {
                 tracing::warn!(%error, file = %path.display(), "cannot keep the raised incarnation");

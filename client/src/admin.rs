@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::client::Client;
+use crate::documents::Applied;
 use crate::error::AskError;
 use crate::watch::Watch;
 use crate::wire::{
@@ -231,14 +232,36 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer, or the agent did not do it.
     pub async fn operate_on(&self, operation: Operation, reach: Reach) -> Result<(), AskError> {
+        self.send_operation(operation, reach).await.map(drop)
+    }
+
+    /// Like [`Client::operate_on`], and returns on how many hosts the action is applied and whether it is on disk.
+    ///
+    /// # Errors
+    /// [`AskError`] if there is no answer, or the agent did not do it.
+    pub async fn apply(&self, operation: Operation, reach: Reach) -> Result<Applied, AskError> {
+        let members = if reach == Reach::Cluster { self.members().await? } else { Vec::new() };
+        let service = operation.service.clone();
+        let (unconfirmed, version) = self.send_operation(operation, reach).await?;
+        // An older agent does not wait for confirmations.
+        let unconfirmed = if version < CONFIRMS_SINCE { members.clone() } else { unconfirmed };
+        // The action has taken effect, so a failure to fetch the notices must not say otherwise.
+        let notices = self.details(Some(&service)).await.unwrap_or_default().notices;
+        Ok(Applied::new(&members, &unconfirmed, &notices))
+    }
+
+    /// Returns the members that have not confirmed the action, and the agent's protocol version.
+    async fn send_operation(&self, operation: Operation, reach: Reach) -> Result<(Vec<Member>, u16), AskError> {
         let Operation { service, action, lasting, reason } = operation;
         let for_ms = lasting.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
         let request = match reach {
             Reach::Host => Request::Operate { service, action, for_ms, reason },
             Reach::Cluster => Request::Order { service, action, for_ms, reason },
         };
-        match self.ask(request).await? {
-            Response::Done => Ok(()),
+        let answer = self.exchange(request, None, self.deadline().saturating_add(COMMAND_WAIT)).await?;
+        match answer.response {
+            Response::Done => Ok((Vec::new(), answer.version)),
+            Response::Members(unconfirmed) => Ok((unconfirmed, answer.version)),
             _ => Err(not_an_answer()),
         }
     }
@@ -270,7 +293,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer, or the agent gossips without keys.
     pub async fn keys(&self) -> Result<KeysPage, AskError> {
-        self.keys_page(Request::Keys).await
+        self.keys_page(Request::Keys, self.deadline()).await
     }
 
     /// Changes the cluster's gossip keys, and returns each host's keys once this host has applied the change. Needs the
@@ -279,7 +302,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer or nothing changed. A change that would lock hosts out needs `force`.
     pub async fn change_keys(&self, change: KeyChange, force: bool) -> Result<KeysPage, AskError> {
-        self.keys_page(Request::ChangeKeys { change, force }).await
+        self.keys_page(Request::ChangeKeys { change, force }, self.deadline().saturating_add(COMMAND_WAIT)).await
     }
 
     /// Reports fallback attempts, for programs that implement their own fallbacks.
@@ -379,8 +402,8 @@ impl Client {
         }
     }
 
-    async fn keys_page(&self, request: Request) -> Result<KeysPage, AskError> {
-        match self.ask(request).await? {
+    async fn keys_page(&self, request: Request, deadline: Duration) -> Result<KeysPage, AskError> {
+        match self.exchange(request, None, deadline).await?.response {
             Response::Keys(page) => Ok(page),
             _ => Err(not_an_answer()),
         }
@@ -404,6 +427,12 @@ impl Client {
 fn not_an_answer() -> AskError {
     AskError::protocol("its answer is of another kind than the question")
 }
+
+/// Added to the deadline of a command, because the agent waits up to 800 ms for its disk and its peers.
+const COMMAND_WAIT: Duration = Duration::from_secs(1);
+
+/// The first protocol version in which the agent reports confirmations.
+const CONFIRMS_SINCE: u16 = 14;
 
 /// Services asked for at a time; with the longest names and reasons some 130 fit in a frame.
 const PAGE_LIMIT: u32 = 100;

@@ -2,14 +2,15 @@
 //!
 //! Permits are strings: they use all 64 bits, which many readers of JSON do not have for numbers.
 
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use serde::Serialize;
 
 use crate::wire::{
-    Action, AgentStatus, CheckedService, Deploy, DetailsPage, Event, EventsPage, FirstFailure, HostProxy, KindCount,
-    Known, LimitExceeded, Mesh, PastEvent, PeerDigest, Permit, Quantiles, Reason, Rejection, Retry, ServiceDetails,
-    ServiceLatency, ServiceStatus, ServiceUsual, Standing, StatusPage, WarningStatus,
+    Action, AgentStatus, CheckedService, Deploy, DetailsPage, Event, EventsPage, FirstFailure, HostProxy, KeysPage,
+    KindCount, Known, LimitExceeded, Member, Mesh, PastEvent, PeerDigest, Permit, Presence, Quantiles, Reason,
+    Rejection, Retry, ServiceDetails, ServiceLatency, ServiceStatus, ServiceUsual, Standing, StatusPage, WarningStatus,
 };
 
 /// An agent and its services.
@@ -116,6 +117,69 @@ pub struct RefusedDocument<'a> {
     rejection: &'a Rejection,
     #[serde(flatten)]
     name: Option<NameDocument<'a>>,
+}
+
+/// The effect of an operator's action.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Applied {
+    /// The hosts that the action is for: this one, or all members that have not left.
+    pub hosts: u64,
+    /// Those of them that are known to have applied it.
+    pub applied: u64,
+    /// The others. An unreachable host applies the action when it is back.
+    pub unconfirmed: Vec<String>,
+    /// Why the action is not on this host's disk; `null` if it is.
+    pub unsaved: Option<String>,
+}
+
+impl Applied {
+    /// Summarizes an action from the member list before it, the members in its answer, and the agent's notices after it.
+    #[must_use]
+    pub fn new(members: &[Member], unconfirmed: &[Member], notices: &[Reason]) -> Self {
+        let peers = |members: &[Member]| -> BTreeSet<String> {
+            let is_peer = |member: &&Member| matches!(member.presence, Presence::Live | Presence::Silent);
+            members.iter().filter(is_peer).map(|member| member.node.clone()).collect()
+        };
+        let (known, unconfirmed) = (peers(members), peers(unconfirmed));
+        let applied = known.difference(&unconfirmed).count() as u64 + 1;
+        Self {
+            hosts: applied + unconfirmed.len() as u64,
+            applied,
+            unconfirmed: unconfirmed.into_iter().collect(),
+            unsaved: unsaved(notices).map(str::to_owned),
+        }
+    }
+}
+
+/// Why an agent with these notices has not saved its state, if it has not.
+#[must_use]
+pub fn unsaved(notices: &[Reason]) -> Option<&str> {
+    notices.iter().find(|notice| notice.code == "state_unsaved").map(|notice| notice.text.as_str())
+}
+
+/// What an operator did, and its effect.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct AppliedDocument<'a> {
+    /// The action.
+    #[serde(flatten)]
+    pub operated: OperatedDocument<'a>,
+    /// Its effect.
+    #[serde(flatten)]
+    pub applied: &'a Applied,
+}
+
+/// The keys after a change.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct ChangedKeysDocument<'a> {
+    /// Which hosts have which keys.
+    #[serde(flatten)]
+    pub page: &'a KeysPage,
+    /// Why the keys are not on this host's disk; `null` if they are.
+    pub unsaved: Option<&'a str>,
 }
 
 /// What an operator did.

@@ -44,6 +44,8 @@ pub(crate) enum ReplyTo {
 #[derive(Debug)]
 pub(crate) struct AgentReply {
     pub(crate) connection: ConnectionNumber,
+    /// The protocol version of that connection.
+    pub(crate) version: u16,
     pub(crate) response: Response,
 }
 

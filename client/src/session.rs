@@ -264,7 +264,7 @@ impl Session {
                 }
             }
             ReplyTo::Caller(caller) => {
-                let answer = AgentReply { connection: self.number, response: frame.response };
+                let answer = AgentReply { connection: self.number, version: self.version, response: frame.response };
                 if let Err(Ok(late)) = caller.send(Ok(answer)) {
                     self.give_back(&late);
                 }

@@ -313,7 +313,6 @@ impl Host {
             datagrams: Arc::new(self.port.bind_gossip()?),
             advertise: self.port.gossip_address(),
             keys: Some(Ring::of(&agent.keyring)),
-            keep_keys: Arc::new(|_| true),
             on_incarnation: Arc::new(move |raised| {
                 highest.fetch_max(raised, Ordering::Relaxed);
             }),

@@ -1,17 +1,15 @@
-//! Background tasks: saving state and keys, reloading the configuration, and feeding the watchdog.
+//! Background tasks: reloading the configuration, and feeding the watchdog.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{Request, Response};
-use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::time::{sleep, timeout};
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
-use crate::mail::{Mail, Published, SavedPage};
-use crate::seal::keyring::Ring;
-use crate::storage::saved::Saved;
+use crate::mail::Mail;
 
 /// A supervisor that kills the agent when its heartbeats stop.
 pub struct Watchdog {
@@ -21,12 +19,13 @@ pub struct Watchdog {
     pub feed: Box<dyn Fn() + Send>,
 }
 
-/// State that is kept across restarts.
-pub struct Persistence {
-    /// The state that the previous run saved, and its age.
-    pub before: Option<(Saved, Duration)>,
-    /// Saves the state. May block.
-    pub save: Arc<dyn Fn(Saved) + Send + Sync>,
+/// Where work that may block is done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Runner {
+    /// On another thread.
+    Blocking,
+    /// In place, which keeps a simulation deterministic.
+    Inline,
 }
 
 /// How to reload the configuration.
@@ -36,10 +35,21 @@ pub struct Reload {
     pub read: Arc<dyn Fn() -> Result<Config, String> + Send + Sync>,
     /// Signals that a reload was requested.
     pub wanted: Arc<Notify>,
+    pub runner: Runner,
 }
 
-/// Saves the operators' changes to the keyring and returns whether that succeeded. May block.
-pub type KeepKeys = Arc<dyn Fn(&Ring) -> bool + Send + Sync>;
+impl Runner {
+    /// Returns the result of `work`, or the message of its panic.
+    pub(super) async fn run<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        match self {
+            Self::Blocking => tokio::task::spawn_blocking(work).await.unwrap_or_else(|death| Err(death.to_string())),
+            Self::Inline => work(),
+        }
+    }
+}
 
 /// Feeds the watchdog for as long as the driver answers.
 pub(super) async fn feed_watchdog(watchdog: Watchdog, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
@@ -58,54 +68,6 @@ pub(super) async fn ask(mailbox: &mpsc::Sender<Mail>, request: Request) -> Optio
     answered.await.ok()
 }
 
-/// Saves the state twice a minute and at shutdown.
-pub(super) async fn save_state(
-    save: Arc<dyn Fn(Saved) + Send + Sync>,
-    mailbox: mpsc::Sender<Mail>,
-    stop: CancellationToken,
-) {
-    loop {
-        let goes_on = stop.run_until_cancelled(sleep(SAVE_EVERY)).await.is_some();
-        let Some(saved) = gather(&mailbox).await else { return };
-        let saved = Saved { ended: !goes_on, ..saved };
-        let save = Arc::clone(&save);
-        // `save` logs its own errors.
-        tokio::task::spawn_blocking(move || save(saved)).await.ok();
-        if !goes_on {
-            return;
-        }
-    }
-}
-
-/// Saves the keys whenever they change, until the driver stops. A failed write is retried.
-pub(super) async fn keep_keys(keep: KeepKeys, mut kept: Option<Ring>, mut published: watch::Receiver<Published>) {
-    while !matches!(timeout(SAVE_EVERY, published.changed()).await, Ok(Err(_gone))) {
-        let now = published.borrow_and_update().keys.as_ref().map(|keys| Arc::clone(&keys.ring));
-        if let Some(ring) = now.filter(|ring| kept.as_ref() != Some(&**ring)) {
-            let (keep, written) = (Arc::clone(&keep), Arc::clone(&ring));
-            if tokio::task::spawn_blocking(move || keep(&written)).await.unwrap_or_default() {
-                kept = Some(Ring::clone(&ring));
-            }
-        }
-    }
-}
-
-/// Collects the state to save, page by page. Returns `None` if the driver has stopped.
-async fn gather(mailbox: &mpsc::Sender<Mail>) -> Option<Saved> {
-    let ask = async |after| {
-        let (answer, answered) = oneshot::channel();
-        mailbox.send(Mail::Save { after, answer }).await.ok()?;
-        answered.await.ok()
-    };
-    let SavedPage { saved: mut all, mut next } = ask(None).await?;
-    while next.is_some() {
-        let page = ask(next).await?;
-        all.services.extend(page.saved.services);
-        next = page.next;
-    }
-    Some(all)
-}
-
 /// Reads the configuration on each reload request and hands it to the driver.
 pub(super) async fn reload_config(reload: Reload, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
     while stop.run_until_cancelled(reload.wanted.notified()).await.is_some() {
@@ -113,13 +75,9 @@ pub(super) async fn reload_config(reload: Reload, mailbox: mpsc::Sender<Mail>, s
             return;
         }
         let read = Arc::clone(&reload.read);
-        let read = tokio::task::spawn_blocking(move || read().map(Box::new)).await;
-        let read = read.unwrap_or_else(|death| Err(format!("reading the configuration failed: {death}")));
+        let read = reload.runner.run(move || read().map(Box::new)).await;
         if mailbox.send(Mail::Configure(read)).await.is_err() {
             return;
         }
     }
 }
-
-/// How often the state is saved, and so the most that a crash can lose.
-const SAVE_EVERY: Duration = Duration::from_secs(30);

@@ -23,7 +23,8 @@ impl Driver {
         match news {
             // Already consumed by `drills.hear`.
             GossipNews::Drill { .. } => {}
-            GossipNews::Ordered(order) => self.follow(now, *order),
+            GossipNews::Ordered { relay, order } => self.hear_legacy_order(now, &relay, *order),
+            GossipNews::Replication { from, message } => self.hear_replication(now, from, *message),
             GossipNews::Keys { host, word } => self.hear_keys(host, word),
             GossipNews::Heard { testimony, way } => registry.hear(&mut turn, &testimony, way),
             GossipNews::Withdrawn { host, service } => registry.withdrawn(&mut turn, &host, &service),
@@ -38,12 +39,14 @@ impl Driver {
                 registry.update_members(&mut turn, members.iter().map(MemberView::host).collect());
                 let peers = self.engine.registry.peers();
                 if let Some(keys) = &mut self.keys {
-                    keys.retain_members(peers);
+                    keys.update_members(now, self.engine.members.peers(), &members);
                 }
                 self.engine.members.update(now, members);
                 self.health_checks.checks.retain_members(peers);
                 self.proxies.retain_members(peers);
                 self.warnings.retain_members(peers);
+                self.reconcile(now);
+                self.drills.begin_announced(&mut self.engine, now);
             }
             GossipNews::Health { health, incarnation } => self.engine.members.update_health(health, incarnation),
         }

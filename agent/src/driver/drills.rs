@@ -36,6 +36,8 @@ pub(super) struct Drills {
     ongoing: Option<Ongoing>,
     /// Finished drills with their start times, oldest first.
     past: VecDeque<(Moment, DrillReport)>,
+    /// The latest drill that a peer has announced, until that peer is known to be live.
+    announced: Option<(HostId, DrillStatus, MonoTime)>,
     /// The time of the last check for a weekly drill.
     checked_at: MonoTime,
 }
@@ -50,10 +52,11 @@ struct Ongoing {
     peer_statuses: BTreeMap<HostId, DrillStatus>,
 }
 
-/// Randomly picks the share `part` of the hosts that call a service, and at least one.
+/// Randomly picks the share `part` of the hosts that call a service and allow drills, and at least one.
 fn draw_hosts(engine: &mut Engine, now: MonoTime, service: &ServiceName, part: Rate) -> BTreeSet<u32> {
     let callers = engine.registry.peers().callers(now, service);
-    let mut hosts: Vec<u32> = callers.filter(|caller| caller.rate > 0).map(|caller| mark(caller.host)).collect();
+    let callers = callers.filter(|caller| caller.rate > 0 && takes_part(engine, caller.host));
+    let mut hosts: Vec<u32> = callers.map(|caller| mark(caller.host)).collect();
     hosts.push(mark(&engine.me()));
     let wanted = (hosts.len() as u64 * u64::from(part.ppm())).div_ceil(1_000_000);
     let wanted = usize::try_from(wanted).unwrap_or(DRILLED_MAX).min(DRILLED_MAX);
@@ -62,6 +65,11 @@ fn draw_hosts(engine: &mut Engine, now: MonoTime, service: &ServiceName, part: R
         drawn.insert(hosts.swap_remove(engine.rng.next_u32() as usize % hosts.len()));
     }
     drawn
+}
+
+/// Whether a peer allows drills. An older agent does not say, and is assumed to.
+fn takes_part(engine: &Engine, host: &HostId) -> bool {
+    engine.members.peer(host).and_then(|peer| peer.agent.info()).is_none_or(|info| info.allows_drills)
 }
 
 impl Drills {
@@ -122,8 +130,8 @@ impl Drills {
         let me = engine.me();
         let is_due = |service: &ServiceName| {
             let callers = engine.registry.peers().callers(now, service);
-            let others: Vec<HostId> =
-                callers.filter(|caller| caller.rate > 0).map(|caller| caller.host.clone()).collect();
+            let callers = callers.filter(|caller| caller.rate > 0 && takes_part(engine, caller.host));
+            let others: Vec<HostId> = callers.map(|caller| caller.host.clone()).collect();
             self.is_due(now, service)
                 && histories.was_quiet(engine, now, service)
                 && is_carrier(1, service.as_str(), &me, &others)
@@ -144,8 +152,18 @@ impl Drills {
         Response::Drills(page(ongoing.chain(past), FRAME_MAX - PAGE_RESERVE, SHOWN_MAX).0)
     }
 
+    /// The drills to save, newest first. One that is still running is saved as ended by the restart.
+    pub(super) fn saved(&self, engine: &Engine, now: MonoTime) -> Vec<DrillReport> {
+        let current = self.ongoing.iter().map(|ongoing| {
+            let report = ongoing.final_report(now, &engine.me());
+            let why = format!("the agent on {} stopped", engine.identity.node);
+            if ongoing.drill.is_on() { DrillReport { state: DrillState::Broken { why }, ..report } } else { report }
+        });
+        current.chain(self.finished(now)).collect()
+    }
+
     /// The finished drills, newest first.
-    pub(super) fn finished(&self, now: MonoTime) -> Vec<DrillReport> {
+    fn finished(&self, now: MonoTime) -> Vec<DrillReport> {
         let past = self.past.iter().rev();
         past.map(|(began, report)| DrillReport { ago_ms: millis(began.age(now)), ..report.clone() }).collect()
     }
@@ -223,9 +241,10 @@ impl Drills {
         drill.advance(&mut engine.turn(now).1);
         let (is_over, service) = (!drill.is_on(), drill.plan.service.clone());
         let real = engine.services().view(service.as_str()).and_then(|view| trouble(now, view));
-        match real {
+        let is_off = engine.config.drills.value == Allowed::Off;
+        match real.or_else(|| is_off.then(|| format!("drills were switched off on {}", engine.identity.node))) {
+            _ if is_over => self.over(engine),
             Some(why) => self.break_off(engine, now, why),
-            None if is_over => self.over(engine),
             None => {}
         }
     }
@@ -269,11 +288,7 @@ impl Drills {
     fn archive(&mut self, engine: &Engine, now: MonoTime) {
         let Some(ongoing) = self.ongoing.take() else { return };
         let began = Moment::before(now, now.since(ongoing.drill.began));
-        let mut report = ongoing.report(now, &engine.me());
-        if !matches!(report.state, DrillState::Broken { .. }) {
-            report.state = DrillState::Over;
-        }
-        self.past.push_back((began, report));
+        self.past.push_back((began, ongoing.final_report(now, &engine.me())));
         while self.past.len() > PAST_MAX {
             self.past.pop_front();
         }
@@ -339,6 +354,7 @@ impl Drills {
     /// Passes gossip news to the drill. Returns the news unless it concerns only drills.
     pub(super) fn hear(&mut self, engine: &mut Engine, now: MonoTime, news: GossipNews) -> Option<GossipNews> {
         if let GossipNews::Drill { host, word } = news {
+            self.announced.take_if(|(starter, ..)| *starter == host);
             if let Some(word) = word {
                 self.hear_status(engine, now, host, *word);
             }
@@ -365,6 +381,14 @@ impl Drills {
         (!is_of_drill).then_some(news)
     }
 
+    /// Begins the announced drill if its starter has turned out to be live.
+    pub(super) fn begin_announced(&mut self, engine: &mut Engine, now: MonoTime) {
+        self.announced.take_if(|(.., at)| now.since(*at) >= ANNOUNCED_FOR);
+        if let Some((host, word, _)) = self.announced.take_if(|(host, ..)| is_live(engine, host)) {
+            self.hear_status(engine, now, host, word);
+        }
+    }
+
     fn hear_status(&mut self, engine: &mut Engine, now: MonoTime, host: HostId, word: DrillStatus) {
         let number = |ongoing: &Ongoing| ongoing.drill.plan.number;
         let is_known = self.ongoing.as_ref().is_some_and(|ongoing| number(ongoing) == word.number)
@@ -376,6 +400,11 @@ impl Drills {
             && !is_busy
             && engine.config.drills.value != Allowed::Off
         {
+            // The last value of a starter that crashed says "failing" until gossip forgets it.
+            if !is_live(engine, &host) {
+                self.announced = Some((host, word, now));
+                return;
+            }
             self.begin(engine, now, plan, host.clone(), uid);
             engine.publish_soon();
         }
@@ -395,7 +424,7 @@ impl Drills {
     /// The drill status to publish to peers.
     pub(super) fn status(&self, engine: &Engine) -> Option<DrillStatus> {
         let Ongoing { drill, started, .. } = self.ongoing.as_ref()?;
-        drill.word((started.0.as_str() == engine.identity.node).then_some(started.1))
+        drill.word((started.0 == engine.me()).then_some(started.1))
     }
 
     /// The failure digests of the drill's registry, to publish to peers.
@@ -408,6 +437,16 @@ impl Ongoing {
     /// Whether any peer is still failing calls or recovering.
     fn waits_for_others(&self) -> bool {
         self.peer_statuses.values().any(|word| matches!(word.stage, DrillStage::Failing | DrillStage::Recovering))
+    }
+
+    /// The report once no peer is waited for any more.
+    fn final_report(&self, now: MonoTime, me: &HostId) -> DrillReport {
+        let report = self.report(now, me);
+        if matches!(report.state, DrillState::Broken { .. }) {
+            report
+        } else {
+            DrillReport { state: DrillState::Over, ..report }
+        }
     }
 
     fn report(&self, now: MonoTime, me: &HostId) -> DrillReport {
@@ -456,6 +495,10 @@ impl Ongoing {
     }
 }
 
+fn is_live(engine: &Engine, host: &HostId) -> bool {
+    engine.members.peer(host).is_some_and(|peer| peer.liveness == Liveness::Live)
+}
+
 /// Forwards gossip news to the drill's registry.
 fn forward(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
     let meant = |name: &ServiceName| drill.plan.meant_by(name);
@@ -501,6 +544,9 @@ fn failed(service: &str) -> Rejection {
 
 /// Most drills remembered: more services than are drilled each week.
 const PAST_MAX: usize = 200;
+
+/// How long an announced drill waits for a sign of life from its starter.
+const ANNOUNCED_FOR: Duration = Duration::from_secs(5);
 
 /// Most drills shown.
 const SHOWN_MAX: usize = 20;

@@ -10,6 +10,7 @@ use rand::rngs::StdRng;
 
 use super::member_list::MemberList;
 use super::{Asker, Identity, Outlets, answers, encoding};
+use crate::clock::Clock;
 use crate::config::Config;
 use crate::core::cluster::ClusterSettings;
 use crate::core::cluster::peers::PeerTimeouts;
@@ -87,6 +88,18 @@ impl Engine {
         self.identity.born_ms + encoding::millis(now.since(MonoTime::START))
     }
 
+    /// Adopts a step of the wall clock. The clock is read only when a publish is due, which is once a second.
+    pub(super) fn follow_wall_clock(&mut self, now: MonoTime, clock: Clock) {
+        if now >= self.publish_at
+            && let Some(wall_ms) = clock.wall_ms()
+        {
+            let born_ms = wall_ms.saturating_sub(encoding::millis(clock.now().since(MonoTime::START)));
+            if born_ms.abs_diff(self.identity.born_ms) >= STEP_MIN_MS {
+                self.identity.born_ms = born_ms;
+            }
+        }
+    }
+
     pub(super) fn observe(&mut self, now: MonoTime, what: Observed<'_>) {
         if let Some(observer) = &mut self.outlets.observer {
             observer(now, what);
@@ -117,3 +130,6 @@ pub(super) fn seed(config: &Config) -> u64 {
 /// Shortest time between two publishes. Building the failure digests takes milliseconds, so thousands of trips in a
 /// second must be batched or the agent would do nothing else. A single trip after a quiet period goes out at once.
 pub(super) const PUBLISH_PAUSE: Duration = Duration::from_millis(50);
+
+/// The smallest change of the wall clock that is adopted. Each makes the next save rewrite all points in time.
+const STEP_MIN_MS: u64 = 250;

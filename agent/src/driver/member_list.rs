@@ -1,4 +1,4 @@
-//! The member list for display: the peers with their addresses and zones, and the health of gossip itself.
+//! The member list: the peers with their addresses, zones and agents, and the health of gossip itself.
 //!
 //! Peers' evidence about services lives in the registry; nothing here decides anything. Each update from gossip
 //! replaces the whole list, so gossip's limit bounds its size.
@@ -7,6 +7,7 @@ use breaker_client::wire::{GossipHealth, Member, Presence};
 
 use super::encoding::millis;
 use crate::core::digest::{HostView, Liveness};
+use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::mail::MemberView;
 
@@ -47,8 +48,9 @@ impl MemberList {
     /// All peers, in order of id.
     pub(super) fn members(&self, now: MonoTime) -> impl Iterator<Item = Member> + '_ {
         let since = now.since(self.told_at);
+        let has_room = self.members.len() <= FULL_NAMES_MAX;
         self.members.iter().map(move |member| Member {
-            node: member.node.to_string(),
+            node: full_name(member).filter(|_| has_room).unwrap_or(member.node.as_str()).to_owned(),
             zone: member.zone.as_deref().map(str::to_owned),
             address: member.address.to_string(),
             incarnation: member.incarnation,
@@ -62,6 +64,15 @@ impl MemberList {
         })
     }
 
+    /// All peers as gossip knows them, in order of id.
+    pub(super) fn peers(&self) -> &[MemberView] {
+        &self.members
+    }
+
+    pub(super) fn peer(&self, node: &HostId) -> Option<&MemberView> {
+        self.members.get(self.members.binary_search_by(|member| member.node.cmp(node)).ok()?)
+    }
+
     /// All peers, in the form that the core uses.
     pub(super) fn views(&self) -> Vec<HostView> {
         self.members.iter().map(MemberView::host).collect()
@@ -69,7 +80,14 @@ impl MemberList {
 
     /// The zone of a peer, where known.
     pub(super) fn zone_of(&self, node: &str) -> Option<&str> {
-        let place = self.members.binary_search_by(|member| member.node.as_str().cmp(node)).ok()?;
-        self.members.get(place)?.zone.as_deref()
+        self.peer(&HostId::new(node))?.zone.as_deref()
     }
 }
+
+/// The node id from which a peer's shorter id in gossip was made.
+fn full_name(member: &MemberView) -> Option<&str> {
+    member.agent.info()?.full_name.as_deref().filter(|name| HostId::new(name) == member.node)
+}
+
+/// Most members that are listed under their full node ids. That many of the longest fit in one answer.
+const FULL_NAMES_MAX: usize = 150;

@@ -1,8 +1,9 @@
 //! Operators' overrides, for this host or the whole cluster. Each is applied once, whether issued here or on a peer.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Response};
+use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Request, Response};
 
 use super::encoding::millis;
 use super::engine::Engine;
@@ -10,58 +11,136 @@ use super::{Asker, Driver, answers};
 use crate::commands;
 use crate::core::breaker::state::{Action, Hold};
 use crate::core::cluster::Authority;
-use crate::core::cluster::overrides::{Command, ORDERS_MAX, Order, TooMany};
-use crate::core::services::Unserved;
+use crate::core::cluster::overrides::{Command, Effect, ORDERS_MAX, Order, Subject, TooMany};
+use crate::core::digest::Liveness;
+use crate::core::name::HostId;
+use crate::core::reason::Operator;
 use crate::core::time::MonoTime;
+use crate::mail::PeerAgent;
+use crate::notices::{Source, notice};
 
 impl Driver {
-    /// Issues a cluster-wide override and applies it here.
-    pub(super) fn order(
+    /// Carries out an `Operate` or `Order` request. Returns the order if it is for the whole cluster. If this host cannot
+    /// apply it, nothing is recorded.
+    pub(super) fn operate(
         &mut self,
         now: MonoTime,
-        service: &str,
-        command: Command,
-        hold: Hold,
-    ) -> Result<Response, Failure> {
-        let service = answers::name(service)?;
-        if !self.engine.config.admits(&service) {
-            return Err(answers::failed(Unserved::Unknown));
-        }
+        asker: Asker<'_>,
+        request: Request,
+    ) -> Result<Option<Order>, Failure> {
+        let is_for_cluster = matches!(request, Request::Order { .. });
+        let (Request::Operate { service, action, for_ms, reason } | Request::Order { service, action, for_ms, reason }) =
+            request
+        else {
+            return Err(answers::failure(FailureCode::InvalidArgument, "this is not an override".to_owned()));
+        };
+        let (command, hold) = command(&self.engine, now, asker, action, for_ms, reason.as_deref())?;
         let order = Order {
-            service: service.clone(),
+            service: answers::name(&service)?,
             number: 0,
             host: self.engine.me(),
             uid: hold.uid,
             command,
-            reason: hold.reason,
+            reason: hold.reason.clone(),
             age: Duration::ZERO,
-            lasting: hold.until.map(|until| until.since(now)),
+            lasting: for_ms.map(Duration::from_millis),
+            is_expired: false,
         };
-        let said = self.orders.say(now, order).map_err(|TooMany| {
-            let text =
-                format!("operators have overridden {ORDERS_MAX} services in the whole cluster: that is the most");
-            answers::failure(FailureCode::Busy, text)
+        if !is_for_cluster {
+            self.act(now, &service, command.action(hold))?;
+            self.save_soon(Some(order.service.clone()));
+            self.orders.record_local(now, order);
+            return Ok(None);
+        }
+        let order = self.orders.stamp(now, self.cluster_ms(now), order).map_err(|TooMany| {
+            self.overrides_refused_at = Some(now);
+            self.engine.publish_soon();
+            answers::failure(FailureCode::Busy, too_many())
         })?;
+        self.act(now, &service, order.action(now))?;
+        self.save_soon(Some(order.service.clone()));
+        self.orders.record(now, order.clone());
         self.engine.publish_soon();
-        self.act(now, service.as_str(), said)
+        Ok(Some(order))
     }
 
-    /// Applies an override relayed by a peer, if it is new and the cluster is authoritative here.
-    pub(super) fn follow(&mut self, now: MonoTime, order: Order) {
-        let service = order.service.clone();
-        let (host, number) = (order.host.clone(), order.number);
-        let Some(action) = self.orders.hear(now, order) else { return };
+    /// Applies, saves and publishes a change that came from a peer.
+    pub(super) fn register_changed(&mut self, now: MonoTime) {
+        self.follow_register(now);
+        self.save_soon(None);
         self.engine.publish_soon();
+    }
+
+    /// The periodic work: marks expired orders, retries those that could not be applied, and updates the notices.
+    pub(super) fn maintain_overrides(&mut self, now: MonoTime) {
+        self.orders.expire(now);
+        let unapplied = self.follow_register(now);
+        self.reconcile(now);
+        let is_limited = self.overrides_refused_at.is_some_and(|at| now.since(at) < REFUSAL_SHOWN);
+        let limit = unapplied.or_else(|| is_limited.then(too_many)).map(|text| notice("limit_overrides", text));
+        let notices = limit.into_iter().chain(self.clock_notice(now)).collect();
+        self.engine.notices.update(Source::Overrides, notices, now);
+    }
+
+    /// The orders to publish on the state plane. There are none unless a member lacks the register.
+    pub(super) fn legacy_orders(&self, now: MonoTime) -> BTreeMap<Subject, Order> {
+        let peers = self.engine.members.peers();
+        if !peers.iter().any(|peer| peer.agent == PeerAgent::Legacy && peer.liveness != Liveness::Left) {
+            return BTreeMap::new();
+        }
+        let others: Vec<HostId> = self.replicas().map(|peer| peer.node.clone()).collect();
+        self.orders.for_legacy_peers(now, &self.engine.me(), &others)
+    }
+
+    /// Applies the register's pending changes, if the cluster is authoritative here. Returns a description of one that
+    /// found no room; it stays pending.
+    fn follow_register(&mut self, now: MonoTime) -> Option<String> {
         if self.engine.config.cluster.authority.value != Authority::Authoritative {
-            return;
+            return None;
         }
-        tracing::info!(%service, %host, number, "an operator's word for the whole cluster");
-        if let Err(failure) = self.act(now, service.as_str(), action) {
-            tracing::warn!(%service, why = failure.text, "an operator's word for the whole cluster is not followed");
+        let mut unapplied = None;
+        for (subject, effect) in self.orders.pending(now) {
+            let service = &subject.service;
+            if let Some(action) = self.action_of(now, &subject, &effect) {
+                if let Err(failure) = self.act(now, service.as_str(), action) {
+                    if failure.code == FailureCode::Busy {
+                        unapplied =
+                            Some(format!("the cluster-wide override of {service} is not applied: {}", failure.text));
+                    }
+                    continue;
+                }
+                if let Effect::Apply(Order { host, command, .. }) = &effect {
+                    tracing::info!(%service, %host, ?command, "applied a cluster-wide override");
+                }
+                self.save_soon(Some(service.clone()));
+            }
+            self.orders.settle(&subject, &effect);
         }
+        unapplied
     }
 
-    pub(super) fn act(&mut self, now: MonoTime, service: &str, action: Action) -> Result<Response, Failure> {
+    /// What an effect changes on this host's breaker, if anything.
+    fn action_of(&self, now: MonoTime, subject: &Subject, effect: &Effect) -> Option<Action> {
+        let ended = match effect {
+            Effect::Apply(order) => return Some(order.action(now)),
+            Effect::Keep => return None,
+            Effect::Lift(ended) => ended.as_ref(),
+        };
+        let breaker = &self.engine.services().view(subject.service.as_str())?.breaker;
+        if subject.is_deploy {
+            return breaker.deployed(now).map(|hold| Action::Deploy(Hold { until: Some(now), ..hold.clone() }));
+        }
+        let hold = breaker.state().hold()?;
+        Some(match ended {
+            Some(release) if !release.command.holds() => release.action(now),
+            _ => {
+                let said = Some("the cluster-wide override has ended".into());
+                Action::ForceClose(Some(Operator { uid: ended.map_or(hold.uid, |order| order.uid), said }))
+            }
+        })
+    }
+
+    fn act(&mut self, now: MonoTime, service: &str, action: Action) -> Result<Response, Failure> {
         let deploy = match &action {
             Action::Deploy(hold) => deploy_status(now, hold),
             _ => None,
@@ -76,8 +155,14 @@ impl Driver {
     }
 }
 
+fn too_many() -> String {
+    format!(
+        "the limit of {ORDERS_MAX} cluster-wide overrides and deploys in force is reached: end some, or override their parent service"
+    )
+}
+
 /// Validates an operator's command and the asker's right to give it. The hold carries its duration and reason.
-pub(super) fn command(
+fn command(
     engine: &Engine,
     now: MonoTime,
     asker: Asker<'_>,
@@ -107,3 +192,6 @@ pub(super) fn deploy_status(now: MonoTime, Hold { uid, reason, until }: &Hold) -
 
 /// Longest deploy. One that is not renewed for a day has been forgotten.
 const DEPLOY_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// How long a refusal at the limit stays a notice.
+const REFUSAL_SHOWN: Duration = Duration::from_secs(60);

@@ -16,8 +16,8 @@ use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::history::incidents;
 use crate::history::measures::Troubles;
-use crate::history::past::{self, Past, SavedPast};
-use crate::mail::{PastAnswer, PastKind, PeerQuestion};
+use crate::history::past::{self, Past};
+use crate::mail::{PastAnswer, PastKind, PeerQuestion, ToPeers};
 
 /// The history of each service that has one.
 #[derive(Debug, Default)]
@@ -105,7 +105,12 @@ impl Driver {
         let is_asked = cluster
             && self.engine.registry.peers().live().next().is_some()
             && self.pending_queries.len() < PENDING_QUERIES_MAX
-            && self.engine.outlets.questions.try_send(PeerQuestion { number, what, service }).is_ok();
+            && self
+                .engine
+                .outlets
+                .questions
+                .try_send(ToPeers::Question(PeerQuestion { number, what, service }))
+                .is_ok();
         if is_asked {
             self.pending_queries.insert(number, PendingQuery { waiting, since: now, own });
         } else {
@@ -134,8 +139,8 @@ impl Driver {
 }
 
 impl Histories {
-    pub(super) fn saved(&self, service: &ServiceName) -> Option<SavedPast> {
-        self.of.get(service)?.saved()
+    pub(super) fn saved(&self, service: &ServiceName) -> Option<Past> {
+        self.of.get(service).cloned()
     }
 
     pub(super) fn restore(&mut self, service: ServiceName, past: Past) {

@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Driver;
+use crate::config::Drills;
 use crate::core::calls::spans::span;
 use crate::core::cluster::overrides::{Order, Subject};
 use crate::core::digest::{FailureDigest, Stay};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::mail::Published;
+use crate::mail::{AgentInfo, Published};
 
 impl Driver {
     /// Does the periodic housekeeping and rebuilds the published state. Wakes gossip if it has changed.
@@ -20,6 +21,8 @@ impl Driver {
         self.engine.registry.reclaim(now, RECLAIM_PLACES);
         self.sample_history(now);
         self.end_warnings(now);
+        self.maintain_overrides(now);
+        self.flush_effects(now);
         self.drills.archive_if_due(&self.engine, now);
         self.drills.start_weekly(&mut self.engine, now, &self.histories);
         let digests = self.engine.registry.digests(now, DIGESTS_MAX);
@@ -30,14 +33,16 @@ impl Driver {
             .collect();
         let live: Vec<HostId> = self.engine.registry.peers().live().cloned().collect();
         let me = self.engine.me();
-        let orders = self.orders.passed_on(now, &me, &live);
-        let keys = self.keys.as_ref().map(|keys| keys.published(now, &me, &live));
+        let orders = self.legacy_orders(now);
+        let agent = Some(self.agent_info(now));
+        let keys = self.keys.as_mut().map(|keys| keys.published(now, &me, &live, self.engine.members.peers()));
         let host = self.engine.registry.cluster().status();
         self.health_checks.judge(&mut self.engine, now);
         let (pings, checks) = (self.health_checks.checks.told(), self.health_checks.checks.marks());
         let (proxies, waits) = (self.proxies.states(now), self.warnings.waits(now));
         let (settings, drill) = (self.settings(), self.drills.status(&self.engine));
-        let published = Published { digests, host, orders, settings, pings, checks, waits, proxies, drill, keys };
+        let published =
+            Published { digests, host, agent, orders, settings, pings, checks, waits, proxies, drill, keys };
         self.engine.outlets.published.send_if_modified(|before| {
             let modified = !says_the_same(before, &published);
             *before = published;
@@ -45,6 +50,17 @@ impl Driver {
         });
         self.engine.published_at = now;
         self.engine.publish_at = now + PUBLISH_EVERY;
+    }
+
+    fn agent_info(&self, now: MonoTime) -> AgentInfo {
+        let node = self.engine.identity.node.as_str();
+        AgentInfo {
+            full_name: (self.engine.me().as_str() != node).then(|| node.into()),
+            overrides: self.orders.checksum(),
+            allows_drills: self.engine.config.drills.value != Drills::Off,
+            is_unsaved: self.saving.has_failed(),
+            clock_skew_s: self.clock_skew_s(now),
+        }
     }
 
     /// The settings that should match on all hosts of a cluster, as text.
@@ -63,6 +79,7 @@ pub(super) fn says_the_same(before: &Published, after: &Published) -> bool {
         published.orders.values().map(of).collect()
     };
     before.host == after.host
+        && before.agent == after.agent
         && orders(before) == orders(after)
         && before.settings == after.settings
         && before.keys == after.keys

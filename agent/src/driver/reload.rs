@@ -108,6 +108,7 @@ impl Driver {
         let (registry, mut turn) = self.engine.turn(now);
         let begun_anew = registry.reconfigure(&mut turn, settings);
         self.health_checks.plan(&mut self.engine, now);
+        self.drills.advance(&mut self.engine, now);
         begun_anew
     }
 

@@ -11,7 +11,7 @@ use super::events::EventFilter;
 use super::failures::failing;
 use super::queries::Selection;
 use super::reload::ReplyTo;
-use super::{Asker, Driver, Watcher, answers, overrides};
+use super::{Asker, Driver, Watcher, answers};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};
 use crate::core::services::permits::{Holder, PermitId};
@@ -42,13 +42,9 @@ impl Driver {
             }
             Request::Members => Ok(self.queries().members(now)),
             Request::Watch => asker.connection().map(|connection| self.watch(now, connection, id)),
-            Request::Operate { service, action, for_ms, reason } => {
-                overrides::command(&self.engine, now, asker, action, for_ms, reason.as_deref())
-                    .and_then(|(command, hold)| self.act(now, &service, command.action(hold)))
-            }
-            Request::Order { service, action, for_ms, reason } => {
-                overrides::command(&self.engine, now, asker, action, for_ms, reason.as_deref())
-                    .and_then(|(command, hold)| self.order(now, &service, command, hold))
+            Request::Operate { .. } | Request::Order { .. } | Request::ChangeKeys { .. } => {
+                let reply_to = ReplyTo::Frame { connection: asker.connection?, id };
+                Ok(self.command(now, asker, request, reply_to)?.1)
             }
             Request::Locate { service } => self.locate(now, asker.caller(), &service),
             Request::TellUsed { services } => {
@@ -83,8 +79,7 @@ impl Driver {
             Request::EndDrill => self.drills.end(&mut self.engine, now, asker),
             Request::Drills => Ok(self.drills.list(&self.engine, now)),
             Request::TellFallbacks { uses } => self.take_fallbacks(&uses),
-            Request::Keys => self.keys(now, asker),
-            Request::ChangeKeys { change, force } => self.change_keys(now, asker, &change, force),
+            Request::Keys => self.keys(asker),
             Request::Log { filter } => self.log(asker, &filter),
             Request::Hosts { service } => self.queries().hosts(now, &service),
             Request::Mesh { service } => self.queries().mesh(now, service.as_deref()),
@@ -244,7 +239,7 @@ impl Driver {
     }
 
     /// The version of the protocol that the asker's connection speaks.
-    fn version(&self, asker: Asker<'_>) -> Option<u16> {
+    pub(super) fn version(&self, asker: Asker<'_>) -> Option<u16> {
         Some(self.connections.get(&asker.connection?)?.version)
     }
 

@@ -1,39 +1,126 @@
 //! State kept across restarts: exported page by page while the agent runs, and restored at startup.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Driver;
-use crate::core::breaker::snapshot::Snapshot;
+use super::encoding::millis_up;
+use super::keys::Keys;
+use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
+use crate::core::breaker::state::StateKind;
+use crate::core::cluster::overrides::{Command, Order};
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
-use crate::history::past::Past;
-use crate::mail::SavedPage;
-use crate::storage::saved::{Saved, SavedOrder, SavedService};
+use crate::mail::{SavePart, SavedPage};
+use crate::notices::{Source, notice};
+use crate::storage::Loaded;
+use crate::storage::saved::{Saved, SavedService, SavedShard};
 
-impl Driver {
-    /// The next page of services to save. The first page also holds the state that belongs to no service.
-    pub(super) fn saved(&self, now: MonoTime, after: Option<&ServiceName>) -> SavedPage {
-        let (kept, next) = self.engine.services().kept(now, after, SAVED_AT_ONCE);
-        let service = |kept: &Snapshot| {
-            let mut service = SavedService::of(kept, self.ledger.troubles_of(&kept.service));
-            service.past = self.histories.saved(&kept.service);
-            service.with_incidents(self.ledger.incidents(now, Some(&kept.service), &self.failures))
-        };
-        let services = kept.iter().map(service).collect();
-        let mut saved = Saved { services, ..Saved::default() };
-        if after.is_none() {
-            saved.node.clone_from(&self.engine.identity.node);
-            saved.orders = self.orders.kept(now).iter().map(SavedOrder::of).collect();
-            saved.drills = self.drills.finished(now);
-            (saved.life, saved.told, saved.events) = self.events.saved(now);
-        }
-        SavedPage { saved, next }
+/// What has yet to be saved at once, and how saving goes.
+#[derive(Debug, Default)]
+pub(super) struct Saving {
+    /// The number of changes that have asked for a save.
+    revision: u64,
+    /// The revision of the last save that ended, well or not.
+    attempted: u64,
+    /// The services that those changes concern.
+    services: BTreeSet<ServiceName>,
+    /// Why the last save failed.
+    failure: Option<String>,
+    /// Whether a command was answered before the save in progress had ended.
+    is_late: bool,
+    /// Why the state of the previous run was not loaded.
+    set_aside: Option<String>,
+}
+
+impl Saving {
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
     }
 
-    /// Restores state that was saved `away` ago.
-    pub fn remembering(mut self, saved: Saved, away: Duration) -> Self {
+    pub(super) fn attempted(&self) -> u64 {
+        self.attempted
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.failure.is_some()
+    }
+}
+
+impl Driver {
+    /// Asks for an immediate save of the overrides, the keys and `service`.
+    pub(super) fn save_soon(&mut self, service: Option<ServiceName>) {
+        match &self.engine.outlets.save {
+            Some(save) => {
+                self.saving.revision += 1;
+                self.saving.services.extend(service);
+                save.notify_one();
+            }
+            None => self.keys.iter_mut().for_each(Keys::release_latest),
+        }
+    }
+
+    pub(super) fn saved(&mut self, now: MonoTime, part: &SavePart) -> SavedPage {
+        // With a whole number of milliseconds, an unchanged point in time is saved as the same number each time.
+        let now = MonoTime::from_millis(millis_up(now.since(MonoTime::START)));
+        let mut page = SavedPage { revision: self.saving.revision, ..SavedPage::default() };
+        let saved = &mut page.saved;
+        saved.at_ms = self.engine.unix_ms(now);
+        if let SavePart::Services { after } = part {
+            let (snapshots, next) = self.engine.services().kept(now, after.as_ref(), SERVICES_PER_PAGE);
+            saved.services = snapshots.iter().map(|snapshot| self.saved_service(now, snapshot)).collect();
+            return SavedPage { next, ..page };
+        }
+        let changed = std::mem::take(&mut self.saving.services);
+        saved.shards = self.orders.snapshots(now, *part == SavePart::Commands).iter().map(SavedShard::of).collect();
+        if *part == SavePart::Agent {
+            saved.node.clone_from(&self.engine.identity.node);
+            saved.drills = self.drills.saved(&self.engine, now);
+            (saved.life, saved.told, saved.events) = self.events.saved(now);
+        } else {
+            for name in changed {
+                match self.engine.services().snapshot(now, &name) {
+                    Some(snapshot) => saved.services.push(self.saved_service(now, &snapshot)),
+                    None => saved.removed.push(name),
+                }
+            }
+        }
+        SavedPage { keys: self.keys.as_mut().map(Keys::begin_save), ..page }
+    }
+
+    pub(super) fn finish_save(&mut self, now: MonoTime, revision: u64, result: Result<(), String>) {
+        let has_changed = self.saving.failure.is_some() != result.is_err();
+        if has_changed && result.is_ok() {
+            tracing::info!("the state is saved again");
+        }
+        self.saving.attempted = revision;
+        self.saving.is_late &= revision < self.saving.revision;
+        self.saving.failure = result.err();
+        if self.keys.as_mut().is_some_and(Keys::finish_save) || has_changed {
+            self.engine.publish_soon();
+        }
+        self.update_storage_notices(now);
+    }
+
+    /// Raises the notice for a command that is answered before it is on disk.
+    pub(super) fn report_late_save(&mut self, now: MonoTime) {
+        self.saving.is_late = true;
+        self.update_storage_notices(now);
+    }
+
+    /// Restores what the previous run saved `away` ago.
+    pub fn restored(mut self, Loaded { saved, set_aside }: Loaded, away: Duration) -> Self {
+        self.saving.set_aside = set_aside;
+        self.update_storage_notices(MonoTime::START);
+        if let Some(saved) = saved {
+            self.restore(saved, away);
+        }
+        self
+    }
+
+    fn restore(&mut self, saved: Saved, away: Duration) {
         let now = MonoTime::START;
-        self.orders.restore(now, saved.orders.into_iter().filter_map(|order| order.order(away)).collect());
+        saved.shards.into_iter().for_each(|shard| self.orders.restore(shard.snapshot(away)));
         // After a crash, events since the last save are lost, and their ids must not be reused.
         let life = if saved.ended { saved.life } else { self.engine.identity.incarnation };
         self.events.restore(life, saved.told, saved.events, away);
@@ -42,18 +129,77 @@ impl Driver {
             let (past, incidents) = (service.past.take(), service.take_incidents());
             let Some((kept, troubles)) = service.kept() else { continue };
             if let Some(past) = past {
-                self.histories.restore(kept.service.clone(), Past::restored(&past));
+                self.histories.restore(kept.service.clone(), *past);
             }
             self.ledger.restore_incidents(&self.engine, &kept.service, kept.totals.ended.all(), incidents, away);
             if let Some(troubles) = troubles {
                 self.ledger.restore(&self.engine, &kept.service, troubles);
             }
+            self.adopt_override(&kept, away);
             let (registry, mut turn) = self.engine.turn(now);
             registry.restore(&mut turn, kept, away);
         }
-        self
+        // A breaker's snapshot has no deploy.
+        for subject in self.orders.deploys() {
+            let followed = self.orders.followed(now, &subject).filter(|(order, _)| order.is_in_force());
+            if let Some((order, is_for_cluster)) = followed {
+                let action = if is_for_cluster { order.action(now) } else { order.command.action(order.hold(now)) };
+                let (registry, mut turn) = self.engine.turn(now);
+                // It fails only for a service that is no longer admitted.
+                registry.operate(&mut turn, subject.service.as_str(), action).ok();
+            }
+        }
+    }
+
+    /// Records an override that no saved command explains as a local one, because format 1 has no local commands. Older
+    /// orders that arrive later then leave it alone.
+    fn adopt_override(&mut self, kept: &Snapshot, away: Duration) {
+        let SnapshotState::Held { state, uid, said, left } = &kept.place else { return };
+        let order = Order {
+            service: kept.service.clone(),
+            number: 0,
+            host: self.engine.me(),
+            uid: *uid,
+            command: match state {
+                StateKind::Disabled => Command::Disable,
+                StateKind::MetricsOnly => Command::MetricsOnly,
+                _ => Command::ForceOpen,
+            },
+            reason: said.clone(),
+            age: away,
+            lasting: *left,
+            is_expired: false,
+        };
+        if !self.orders.explains(&order.subject()) {
+            self.orders.record_local(MonoTime::START, order);
+        }
+    }
+
+    fn saved_service(&self, now: MonoTime, snapshot: &Snapshot) -> SavedService {
+        let name = &snapshot.service;
+        let mut service = SavedService::of(snapshot, self.ledger.troubles_of(name));
+        service.past = self.histories.saved(name).map(Box::new);
+        service.with_incidents(self.ledger.incidents(now, Some(name), &self.failures))
+    }
+
+    fn update_storage_notices(&self, now: MonoTime) {
+        let Saving { failure, is_late, set_aside, .. } = &self.saving;
+        let failure = failure.as_ref().map(|why| {
+            format!(
+                "cannot save to {why}; overrides, key changes and history since the last save are lost at a restart"
+            )
+        });
+        let late = is_late.then(|| "the disk is slow: the latest override or key change is not saved yet".to_owned());
+        let unsaved = failure.or(late).map(|text| notice("state_unsaved", text));
+        let set_aside = set_aside.as_ref().filter(|_| now.since(MonoTime::START) < SET_ASIDE_SHOWN);
+        let set_aside =
+            set_aside.map(|why| notice("state_set_aside", format!("this agent started without saved state. {why}")));
+        self.engine.notices.update(Source::Storage, unsaved.into_iter().chain(set_aside).collect(), now);
     }
 }
 
 /// Services per page, which keeps the driver busy for a fraction of a millisecond.
-const SAVED_AT_ONCE: usize = 256;
+const SERVICES_PER_PAGE: usize = 128;
+
+/// How long after the start a file that was set aside stays a notice.
+const SET_ASIDE_SHOWN: Duration = Duration::from_secs(3_600);

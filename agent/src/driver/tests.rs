@@ -15,9 +15,11 @@ mod drills;
 mod events;
 mod evidence;
 mod failures;
+mod keys;
 mod latency;
 mod ledger;
 mod operators;
+mod overrides;
 mod proxies;
 mod reload;
 mod status;
@@ -34,7 +36,8 @@ use breaker_client::wire::{
 };
 
 use super::*;
-use crate::mail::OUTBOX_MAX;
+use crate::mail::{OUTBOX_MAX, SavePart};
+use crate::storage::Loaded;
 
 /// The user the agent of these tests runs as.
 const AGENT: u32 = 998;
@@ -56,6 +59,7 @@ struct Stand {
     alerts: mpsc::Receiver<RaisedAlert>,
     /// What is to be pinged.
     pings: mpsc::Receiver<PingOrder>,
+    to_peers: mpsc::Receiver<ToPeers>,
     /// What an observer saw, and when.
     seen: Arc<Mutex<Vec<(MonoTime, String)>>>,
     connections: u64,
@@ -80,9 +84,13 @@ impl Stand {
 
     /// With a configuration, and with peers or without.
     fn start(yaml: &str, gossip: GossipHealth) -> Self {
+        Self::named("me", yaml, gossip)
+    }
+
+    fn named(node: &str, yaml: &str, gossip: GossipHealth) -> Self {
         let config = Config::load(yaml, "test.yaml").unwrap();
         let identity = Identity {
-            node: "me".to_owned(),
+            node: node.to_owned(),
             zone: Some("here".to_owned()),
             seed: [7; 32],
             incarnation: 3,
@@ -97,20 +105,22 @@ impl Stand {
         let sink = seen.clone();
         let observer: Observer = Box::new(move |at, what| sink.lock().unwrap().push((at, format!("{what:?}"))));
         let (pings_to, pings) = mpsc::channel(crate::mail::PINGS_MAX);
+        let (questions, to_peers) = mpsc::channel(crate::mail::QUESTIONS_MAX);
         let outlets = Outlets {
             published: published_to,
             pings: Some(pings_to),
             alerts: alerts_to,
-            questions: mpsc::channel(1).0,
+            questions,
             observer: Some(observer),
             page: None,
             happened: watch::channel(0).0,
             config: watch::channel(Arc::new(Config::default())).0,
             reload: None,
+            save: None,
             log: None,
         };
         let driver = Driver::new(Arc::new(config), identity, gossip, Guards::ON, outlets);
-        Self { driver, now: MonoTime::START, published, alerts, pings, seen, connections: 0 }
+        Self { driver, now: MonoTime::START, published, alerts, pings, to_peers, seen, connections: 0 }
     }
 
     /// What the observer has seen since the last look.
@@ -132,6 +142,17 @@ impl Stand {
         let service = from.map(|name| ServiceName::parse(name).unwrap());
         self.driver.apply(self.now, Mail::Question { uid, service, request, answer });
         answered.try_recv().expect("it is answered at once")
+    }
+
+    /// Everything that a complete save has, as the next run loads it.
+    fn saved(&mut self) -> Loaded {
+        let mut saved = self.driver.saved(self.now, &SavePart::Agent).saved;
+        saved.services = self.driver.saved(self.now, &SavePart::Services { after: None }).saved.services;
+        Loaded { saved: Some(saved), set_aside: None }
+    }
+
+    fn notices(&self) -> Vec<String> {
+        self.driver.engine.notices.list().into_iter().map(|notice| notice.code).collect()
     }
 
     fn disconnect(&mut self, client: &Client) {

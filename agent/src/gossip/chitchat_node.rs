@@ -17,8 +17,9 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::entry::{
-    BYE, DRILL, HOST, KEYS, PROXIES, SETTINGS, WAITS, checks_key, checks_value, digest_key, digest_value, drill_value,
-    host_value, keys_value, order_key, order_value, pings_key, pings_value, proxies_value, value_bytes, waits_value,
+    AGENT, BYE, DRILL, HOST, KEYS, PROXIES, SETTINGS, WAITS, agent_value, checks_key, checks_value, digest_key,
+    digest_value, drill_value, host_value, keys_value, order_key, order_value, pings_key, pings_value, proxies_value,
+    value_bytes, waits_value,
 };
 use super::heartbeat::{HeartbeatPace, HeartbeatSample};
 use super::own_pause::OwnPause;
@@ -134,6 +135,7 @@ impl ChitchatNode {
                         Write::Order { order, held } => {
                             state.set(order_key(&order.subject()), order_value(order, pace.stamp(sample, *held)));
                         }
+                        Write::Agent(info) => state.set(AGENT, agent_value(info)),
                         Write::Keys(word) => state.set(KEYS, keys_value(word)),
                         Write::Settings(words) => state.set(SETTINGS, words),
                         Write::Pings(service, Some(pings)) => state.set(pings_key(service), pings_value(*pings)),

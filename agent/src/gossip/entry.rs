@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! d/SERVICE        a failure digest: base64 of bincode, at most DIGEST_VALUE_MAX characters
-//! o/SERVICE        a cluster-wide override
-//! deploy/SERVICE   the service is being deployed
+//! agent            the checksum of its override register, and its own condition
+//! o/SERVICE        a cluster-wide override, for agents without the register
+//! deploy/SERVICE   the service is being deployed, likewise
 //! host             the host's status: base64 of bincode, at most HOST_VALUE_MAX characters
 //! settings         settings that should match on all hosts, as readable text
 //! keys             the agent's gossip keys, and changes to them
@@ -26,6 +27,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use breaker_client::wire::{ProxyKind, ProxyState};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::agent_info::WireAgent;
 use super::digest_wire::{Malformed, WireDigest, decode, encode};
 use super::drill::WireDrill;
 use super::heartbeat::{Stamp, WireStamp};
@@ -39,6 +41,7 @@ use crate::core::digest::{FailureDigest, HostStatus};
 use crate::core::drill::DrillStatus;
 use crate::core::name::ServiceName;
 use crate::core::warnings::Waits;
+use crate::mail::AgentInfo;
 use crate::seal::keyring::KeysWord;
 
 /// A decoded key and value.
@@ -54,6 +57,7 @@ pub(super) enum KeyValue {
         order: Order,
         stamp: Stamp,
     },
+    Agent(AgentInfo),
     Host(HostStatus),
     /// Its settings that should be the same on all hosts.
     Settings(Arc<str>),
@@ -82,6 +86,7 @@ impl KeyValue {
     pub(super) fn read(key: &str, value: &str) -> Result<Self, Malformed> {
         match key {
             HOST => Ok(Self::Host(read::<WireHost>(value, HOST_VALUE_MAX)?.into_status()?)),
+            AGENT => Ok(Self::Agent(read::<WireAgent>(value, AGENT_VALUE_MAX)?.into_info()?)),
             BYE => Ok(Self::Bye),
             SETTINGS if value.len() <= SETTINGS_MAX => Ok(Self::Settings(value.into())),
             SETTINGS => Err(Malformed),
@@ -182,6 +187,10 @@ pub(super) fn order_value(order: &Order, stamp: Stamp) -> String {
     write(&WireOrder::of(order, stamp))
 }
 
+pub(super) fn agent_value(info: &AgentInfo) -> String {
+    write(&WireAgent::of(info))
+}
+
 pub(super) fn keys_value(word: &KeysWord) -> String {
     write(&WireKeys::of(word))
 }
@@ -220,6 +229,11 @@ fn read<T: DeserializeOwned>(value: &str, chars_max: usize) -> Result<T, Malform
     }
     decode(&STANDARD_NO_PAD.decode(value).or(Err(Malformed))?)
 }
+
+pub(super) const AGENT: &str = "agent";
+
+/// Longest `agent` value in base64: the longest node id, and three numbers.
+const AGENT_VALUE_MAX: usize = 400;
 
 pub(super) const HOST: &str = "host";
 

@@ -121,6 +121,7 @@ mod tests {
             liveness,
             heard: Duration::ZERO,
             digests: 0,
+            agent: Default::default(),
         }
     }
 

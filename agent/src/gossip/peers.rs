@@ -99,6 +99,11 @@ impl PeerTable {
         let counters = Arc::clone(&self.counters);
         let interval = self.interval;
         let Some(peer) = self.present(who, now) else { return };
+        // When chitchat resends a whole state, it forgets the heartbeat until the next exchange. Ages are estimated from
+        // the heartbeat, so every value would look new.
+        if progress.heartbeat == 0 {
+            return;
+        }
         let before = std::mem::replace(&mut peer.progress, progress);
         // The first heartbeat seen does not count as an advance.
         if before.heartbeat > 0 && progress.heartbeat > before.heartbeat {
@@ -151,7 +156,7 @@ impl PeerTable {
                 (PeerChange::Keys, peer) => {
                     peer.and_then(|peer| peer.keys.clone()).map(|word| GossipNews::Keys { host: node.clone(), word })
                 }
-                (PeerChange::Order(subject), peer) => peer.and_then(|peer| peer.ordered(subject, now)),
+                (PeerChange::Order(subject), peer) => peer.and_then(|peer| peer.ordered(node, subject, now)),
                 (PeerChange::Pings(service), peer) => Some(GossipNews::Pings {
                     host: node.clone(),
                     service: service.clone(),

@@ -1,7 +1,7 @@
 //! Schedules writes to the state plane: at most four a second, the most important first.
 //!
 //! Every write reaches every host, so two hundred failing services must not be written at once, nor counts on every
-//! call. Overrides, keys and drills go first, then urgent changes of the host's status, and pings. Failure digests
+//! call. The agent's own condition, overrides, keys and drills go first, then urgent changes of the host's status, and pings. Failure digests
 //! follow that are withdrawn, new or in another state; then new counts, one a second, the stalest first. Otherwise the
 //! host's status is written twice a minute, and more often just after a start.
 //!
@@ -32,7 +32,7 @@ use crate::core::name::ServiceName;
 use crate::core::recovery::probes::Probes;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
-use crate::mail::{ProxyKind, Published};
+use crate::mail::{AgentInfo, ProxyKind, Published};
 use crate::seal::keyring::KeysWord;
 
 /// The values to publish, and those already written.
@@ -41,6 +41,9 @@ pub(super) struct Publisher {
     wanted: BTreeMap<ServiceName, WantedDigest>,
     written: BTreeMap<ServiceName, WrittenDigest>,
     host: HostWriting,
+    agent: TrackedValue<AgentInfo>,
+    /// When `agent` was last written.
+    agent_at: Option<MonoTime>,
     orders: OrderWriting,
     settings: TrackedValue<Arc<str>>,
     keys: TrackedValue<KeysWord>,
@@ -72,6 +75,7 @@ pub(super) enum Write {
     },
     /// Withdraws a service's failure digest.
     Delete(ServiceName),
+    Agent(AgentInfo),
     Host(RoundedStatus),
     /// A cluster-wide override, and its age.
     Order {
@@ -99,7 +103,7 @@ impl Write {
         match self {
             Self::Digest { digest, held } => is_entry(digest, *held),
             Self::Order { .. } | Self::Keys(_) | Self::Drill(_) => true,
-            Self::Delete(_) | Self::Host(_) | Self::DropOrder(_) | Self::Settings(_) => false,
+            Self::Agent(_) | Self::Delete(_) | Self::Host(_) | Self::DropOrder(_) | Self::Settings(_) => false,
             Self::Pings(..) | Self::Checks(..) | Self::Proxies(_) | Self::Waits(_) => false,
         }
     }
@@ -143,6 +147,7 @@ impl Publisher {
     /// Sets the values to publish. Returns the number of services left out.
     pub(super) fn want(&mut self, published: &Published, now: MonoTime) -> usize {
         self.host.want(RoundedStatus::of(&published.host));
+        self.agent.wanted.clone_from(&published.agent);
         self.orders.want(&published.orders, now);
         self.settings.wanted = Some(Arc::clone(&published.settings)).filter(|settings| !settings.is_empty());
         self.pings.wanted.clone_from(&published.pings);
@@ -173,8 +178,8 @@ impl Publisher {
             return None;
         }
         let write = self
-            .orders
-            .next(now)
+            .next_agent(now)
+            .or_else(|| self.orders.next(now))
             .or_else(|| self.keys.next().map(Write::Keys))
             .or_else(|| self.drill.next().map(Write::Drill))
             .or_else(|| self.host_if(Need::Urgent, now))
@@ -198,6 +203,7 @@ impl Publisher {
     pub(super) fn restart(&mut self, now: MonoTime) {
         self.written.clear();
         self.host.restart(now);
+        (self.agent.written, self.agent_at) = (None, None);
         self.orders.restart();
         self.settings.written = None;
         self.keys.written = None;
@@ -206,6 +212,16 @@ impl Publisher {
         self.proxies.written = None;
         self.waits.written = None;
         self.drill.written = None;
+    }
+
+    /// Writes at most once a second, so that a burst of overrides does not starve the failure digests.
+    fn next_agent(&mut self, now: MonoTime) -> Option<Write> {
+        if self.agent_at.is_some_and(|at| now.since(at) < Duration::from_secs(1)) {
+            return None;
+        }
+        let info = self.agent.next()?;
+        self.agent_at = Some(now);
+        Some(Write::Agent(info))
     }
 
     fn host_if(&mut self, need: Need, now: MonoTime) -> Option<Write> {

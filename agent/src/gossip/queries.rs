@@ -1,6 +1,6 @@
-//! Queries that one agent sends to all peers, to show the history of the whole cluster.
+//! The query plane: direct messages that replicate overrides, and queries for the history of the whole cluster.
 //!
-//! A query goes to every live peer. Peers that do not answer within [`ANSWERED_WITHIN`] are left out. The answers are
+//! The driver repeats replication messages that get lost. A query goes to every live peer. Peers that do not answer within [`ANSWERED_WITHIN`] are left out. The answers are
 //! only displayed, and only the requester waits for them.
 //!
 //! ```text
@@ -20,9 +20,10 @@ use tokio::time::{Instant, sleep_until};
 use super::QuestionSource;
 use super::alerts::{ClusterTag, Neighbour};
 use super::digest_wire::{decode, encode};
+use super::overrides::WireReplication;
 use super::socket::Inbound;
 use crate::core::name::ServiceName;
-use crate::mail::{Mail, PastAnswer, PastKind, PeerQuestion};
+use crate::mail::{GossipNews, Mail, PastAnswer, PastKind, PeerQuestion, ToPeers};
 use crate::seal::{Plane, SealedTransport};
 
 /// The task that sends and answers queries.
@@ -42,6 +43,7 @@ enum QueryMessage {
     PastAnswer { number: u64, page: PastPage },
     Incidents { number: u64, service: Option<String> },
     IncidentsAnswer { number: u64, page: IncidentsPage },
+    Replication(WireReplication),
 }
 
 /// A query that awaits answers.
@@ -65,10 +67,15 @@ impl QueryTask {
                 biased;
                 Some(inbound) = self.inbox.recv() => self.hear(&inbound, &mut pending).await,
                 () = sleep_until(until.unwrap_or_else(Instant::now)), if until.is_some() => {}
-                Some(question) = questions.recv() => {
-                    let (number, asked) = self.ask(question).await;
-                    pending.insert(number, asked);
-                }
+                Some(outgoing) = questions.recv() => match outgoing {
+                    ToPeers::Question(question) => {
+                        let (number, asked) = self.ask(question).await;
+                        pending.insert(number, asked);
+                    }
+                    ToPeers::Replication { to, message } => {
+                        self.send(&to, &QueryMessage::Replication(WireReplication::of(*message))).await;
+                    }
+                },
                 else => return,
             }
             let is_over =
@@ -88,14 +95,11 @@ impl QueryTask {
         let PeerQuestion { number, what, service } = question;
         let peers: Vec<_> = self.live.borrow().iter().map(|peer| peer.address).collect();
         let service = service.map(|service| service.to_string());
-        let message = self.encoded(&match what {
+        let message = match what {
             PastKind::Figures => QueryMessage::Past { number, service },
             PastKind::Incidents => QueryMessage::Incidents { number, service },
-        });
-        for peer in &peers {
-            // Fails only if the seal forbids the message, which it counts.
-            let _ = self.transport.send(Plane::Question, *peer, &message).await;
-        }
+        };
+        self.send(&peers, &message).await;
         (
             number,
             PendingQuery {
@@ -126,6 +130,12 @@ impl QueryTask {
                 let page = IncidentsPage { hosts: 1, answered: 1, ..page };
                 take(pending, number, received.from, PastAnswer::Incidents(page));
             }
+            Ok(QueryMessage::Replication(message)) => {
+                if let Ok(message) = message.into_message() {
+                    let news = GossipNews::Replication { from: received.from, message: Box::new(message) };
+                    let _ = self.news.try_send(Mail::Gossip(news));
+                }
+            }
             Err(_malformed) => {}
         }
     }
@@ -142,11 +152,15 @@ impl QueryTask {
             Ok(PastAnswer::Incidents(page)) => QueryMessage::IncidentsAnswer { number, page },
             Err(_gone) => return,
         };
-        let _ = self.transport.send(Plane::Question, to, &self.encoded(&message)).await;
+        self.send(&[to], &message).await;
     }
 
-    fn encoded(&self, message: &QueryMessage) -> Vec<u8> {
-        [&self.cluster.bytes()[..], &encode(message)].concat()
+    async fn send(&self, peers: &[SocketAddr], message: &QueryMessage) {
+        let bytes = [&self.cluster.bytes()[..], &encode(message)].concat();
+        for peer in peers {
+            // Fails only if the seal forbids the message, which it counts.
+            let _ = self.transport.send(Plane::Question, *peer, &bytes).await;
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use crate::clock::Clock;
 use crate::counters::Counters;
-use crate::mail::{PeerQuestion, RaisedAlert};
+use crate::mail::{RaisedAlert, ToPeers};
 use crate::notices::Notices;
 use crate::seal::keyring::Keyring;
 
@@ -40,7 +40,7 @@ pub struct GossipSetup {
     pub notices: Arc<Notices>,
     /// Alerts to send at once.
     pub alerts: AlertSource,
-    /// Queries to send to all peers.
+    /// Messages to send on the query plane.
     pub questions: QuestionSource,
     /// The agent's clock, which also stamps the alerts.
     pub clock: Clock,
@@ -52,7 +52,7 @@ pub struct GossipSetup {
 pub type AlertSource = Arc<tokio::sync::Mutex<mpsc::Receiver<RaisedAlert>>>;
 
 /// The receiver of queries, shared for the same reason.
-pub type QuestionSource = Arc<tokio::sync::Mutex<mpsc::Receiver<PeerQuestion>>>;
+pub type QuestionSource = Arc<tokio::sync::Mutex<mpsc::Receiver<ToPeers>>>;
 
 /// How peers become known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

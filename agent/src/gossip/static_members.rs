@@ -16,7 +16,7 @@ use super::tasks::{GossipTasks, StatePlane};
 use super::{GivenPeer, Gossip, StopReason, TURN_MAX};
 use crate::core::digest::{ANY_LIFE, Liveness};
 use crate::core::name::HostId;
-use crate::mail::MemberView;
+use crate::mail::{MemberView, PeerAgent};
 
 impl Gossip {
     /// Runs one incarnation without chitchat.
@@ -60,5 +60,6 @@ fn member(peer: &GivenPeer) -> MemberView {
         liveness: Liveness::Live,
         heard: Duration::ZERO,
         digests: 0,
+        agent: PeerAgent::Unknown,
     }
 }

@@ -2,33 +2,38 @@
 //!
 //! There are four independent rows of buckets (*stretches* in the protocol): 12 of five minutes, 24 of an hour, 7 of a
 //! day, 5 of a week. They are aligned to the wall clock (UTC), so the buckets of all hosts line up. An empty bucket
-//! takes no memory; a service that is called all the time takes 4.7 KB.
+//! takes no memory, and finished ones are kept encoded: a service that is called all the time takes about 1.7 KB.
+//!
+//! The clock never decides what is dropped. A row drops its least recently used bucket when it is full, so a wrong clock
+//! only hides history until it is corrected.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use breaker_client::wire::{Cost, FIGURES, Figures, IncidentReport, PastPage, STRETCHES, Stretch};
-use serde::{Deserialize, Serialize};
+use breaker_client::wire::{
+    Cost, FIGURES, Figures, IncidentReport, PastPage, STRETCHES, Stretch, from_bytes, to_bytes,
+};
+use serde::Deserialize;
 
 use super::incidents::merge_overlapping;
 
-/// The history of one service.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The history of one service. It deserializes from format 1 of the state file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "FirstFormat")]
 pub struct Past {
     /// The cumulative counts at the last sample.
     before: [u64; FIGURES],
-    rows: [Vec<TimeBucket>; STRETCHES.len()],
+    /// The bucket of each row that was last added to.
+    current: [Option<TimeBucket>; ROWS],
+    /// The other buckets of each row, encoded, the least recently used first. Empty if there are none.
+    finished: [Arc<[u8]>; ROWS],
 }
 
-/// A bucket, numbered from 1970.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct TimeBucket {
-    number: u64,
-    figures: Figures,
-}
+/// A bucket's number, counted from 1970, and its figures.
+type TimeBucket = (u64, [u64; FIGURES]);
 
-/// The saved form of a [`Past`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedPast {
+#[derive(Deserialize)]
+struct FirstFormat {
     before: [u64; FIGURES],
     /// Each bucket's row, number and figures.
     stretches: Vec<(usize, u64, [u64; FIGURES])>,
@@ -45,69 +50,84 @@ impl Past {
         new.iter_mut().zip(self.before).for_each(|(new, before)| *new = since(*new, before));
         self.before = counted;
         if new != [0; FIGURES] {
-            self.add(now, Figures::of(new));
+            (0..ROWS).for_each(|row| self.add(row, now / STRETCHES[row].0, new));
         }
     }
 
-    /// All non-empty buckets.
+    /// All non-empty buckets within the rows' periods.
     pub fn stretches(&self, now: u64) -> impl Iterator<Item = Stretch> {
-        STRETCHES.iter().zip(&self.rows).flat_map(move |((lasting_ms, most), buckets)| {
-            let stretch = move |bucket: &TimeBucket| Stretch {
-                lasting_ms: *lasting_ms,
-                ago: (now / lasting_ms).saturating_sub(bucket.number),
-                figures: bucket.figures,
+        STRETCHES.into_iter().enumerate().flat_map(move |(row, (lasting_ms, most))| {
+            let stretch = move |(number, figures): TimeBucket| {
+                let ago = (now / lasting_ms).checked_sub(number).filter(|ago| *ago < most)?;
+                Some(Stretch { lasting_ms, ago, figures: Figures::of(figures) })
             };
-            buckets.iter().map(stretch).filter(|stretch| stretch.ago < *most)
+            self.finished_buckets(row).into_iter().chain(self.current[row]).filter_map(stretch)
         })
     }
 
-    /// The form to save; `None` if nothing was ever counted.
-    pub fn saved(&self) -> Option<SavedPast> {
-        let of_row = |(row, buckets): (usize, &Vec<TimeBucket>)| -> Vec<_> {
-            buckets.iter().map(|bucket| (row, bucket.number, bucket.figures.numbers())).collect()
-        };
-        let stretches = self.rows.iter().enumerate().flat_map(of_row).collect();
-        (self.before != [0; FIGURES]).then_some(SavedPast { before: self.before, stretches })
+    /// The parts to save: first the one that changes with every call, then each row's finished buckets.
+    pub fn parts(&self) -> [Arc<[u8]>; PARTS] {
+        let [minutes, hours, days, weeks] = self.finished.clone();
+        [encode(&(self.before, self.current)), minutes, hours, days, weeks]
     }
 
-    pub fn restored(saved: &SavedPast) -> Self {
-        let mut past = Self { before: saved.before, ..Self::default() };
-        for (row, number, figures) in &saved.stretches {
-            if let Some(buckets) = past.rows.get_mut(*row) {
-                buckets.push(TimeBucket { number: *number, figures: Figures::of(*figures) });
+    /// Restores one of [`Past::parts`]. Returns `None` if it is invalid.
+    pub fn restore_part(&mut self, part: usize, bytes: &[u8]) -> Option<()> {
+        match part.checked_sub(1) {
+            None => (self.before, self.current) = from_bytes(bytes).ok()?,
+            Some(row) => {
+                from_bytes::<Vec<TimeBucket>>(bytes).ok().filter(|buckets| buckets.len() <= BUCKETS_MAX)?;
+                *self.finished.get_mut(row)? = bytes.into();
             }
         }
-        past.fill_weeks();
+        Some(())
+    }
+
+    fn finished_buckets(&self, row: usize) -> Vec<TimeBucket> {
+        from_bytes(&self.finished[row]).unwrap_or_default()
+    }
+
+    fn add(&mut self, row: usize, number: u64, new: [u64; FIGURES]) {
+        let counted = match self.current[row] {
+            None => [0; FIGURES],
+            Some((current, figures)) if current == number => figures,
+            Some(current) => {
+                let mut buckets = self.finished_buckets(row);
+                let resumed = buckets.iter().position(|bucket| bucket.0 == number).map(|at| buckets.remove(at));
+                buckets.push(current);
+                self.set_finished(row, &buckets);
+                resumed.unwrap_or_default().1
+            }
+        };
+        self.current[row] = Some((number, Figures::of(counted).and(Figures::of(new)).numbers()));
+    }
+
+    fn set_finished(&mut self, row: usize, buckets: &[TimeBucket]) {
+        let dropped = buckets.len().saturating_sub(STRETCHES[row].1 as usize + SPARE_BUCKETS - 1);
+        self.finished[row] = if buckets.is_empty() { Arc::default() } else { encode(&&buckets[dropped..]) };
+    }
+}
+
+impl From<FirstFormat> for Past {
+    fn from(FirstFormat { before, stretches }: FirstFormat) -> Self {
+        let mut past = Self { before, ..Self::default() };
+        let buckets_of =
+            |row| stretches.iter().filter(move |bucket| bucket.0 == row).map(|bucket| (bucket.1, bucket.2));
+        for row in 0..ROWS {
+            let mut buckets: Vec<TimeBucket> = buckets_of(row).collect();
+            past.current[row] = buckets.pop();
+            past.set_finished(row, &buckets);
+        }
+        // The earliest files have no weeks.
+        if past.current[ROWS - 1].is_none() {
+            buckets_of(ROWS - 2).for_each(|(day, figures)| past.add(ROWS - 1, day / 7, figures));
+        }
         past
     }
+}
 
-    /// Derives the weeks from the days, for state files that have no weeks.
-    fn fill_weeks(&mut self) {
-        let [.., days, weeks] = &mut self.rows;
-        if weeks.is_empty() {
-            for TimeBucket { number, figures } in days {
-                match weeks.last_mut().filter(|week| week.number == *number / 7) {
-                    Some(week) => week.figures = week.figures.and(*figures),
-                    None => weeks.push(TimeBucket { number: *number / 7, figures: *figures }),
-                }
-            }
-        }
-    }
-
-    fn add(&mut self, now: u64, new: Figures) {
-        for ((lasting, most), buckets) in STRETCHES.iter().zip(&mut self.rows) {
-            let number = now / lasting;
-            // A clock that was set back must not leave buckets out of order.
-            buckets.retain(|bucket| bucket.number <= number && number - bucket.number < *most);
-            match buckets.last_mut().filter(|bucket| bucket.number == number) {
-                Some(bucket) => bucket.figures = bucket.figures.and(new),
-                None => {
-                    buckets.reserve_exact(1);
-                    buckets.push(TimeBucket { number, figures: new });
-                }
-            }
-        }
-    }
+fn encode(value: &impl serde::Serialize) -> Arc<[u8]> {
+    to_bytes(value).expect("invariant: numbers have an encoding").into()
 }
 
 /// Adds up buckets of the same length and age.
@@ -134,6 +154,17 @@ pub fn together(pages: impl IntoIterator<Item = PastPage>) -> PastPage {
     all.incidents = merge_overlapping(incidents).into_iter().map(|report| report.incident).collect();
     all
 }
+
+const ROWS: usize = STRETCHES.len();
+
+/// The number of [`Past::parts`].
+pub const PARTS: usize = ROWS + 1;
+
+/// Buckets kept beyond a row's period, so that those of a wrong clock displace none that are still shown.
+const SPARE_BUCKETS: usize = 2;
+
+/// More than any row holds.
+const BUCKETS_MAX: usize = 64;
 
 #[cfg(test)]
 mod tests;

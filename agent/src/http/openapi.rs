@@ -1,7 +1,9 @@
 //! The description of this interface for programs: OpenAPI 3.1, with the schemas of the very types that are read and written.
 
 use axum::response::Response as Answer;
-use breaker_client::documents::{AnswerDocument, EventsDocument, ExplainedDocument, OperatedDocument, StatusDocument};
+use breaker_client::documents::{
+    AnswerDocument, AppliedDocument, ChangedKeysDocument, EventsDocument, ExplainedDocument, StatusDocument,
+};
 use breaker_client::wire::{IncidentsPage, KeysPage, PastPage, Receipt, Reloaded};
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
@@ -71,7 +73,7 @@ pub(super) fn openapi() -> Value {
     path("/v1/report", "post", writes::<Report, Receipt>(all, "report", "How a call went."));
     path("/v1/operate", "post", {
         let what = "Overrides the breaker of a service, or lets it go on by itself. For operators.";
-        writes::<Operate, OperatedDocument<'_>>(all, "operate", what)
+        writes::<Operate, AppliedDocument<'_>>(all, "operate", what)
     });
     path("/v1/reload", "post", {
         let what = "Has the configuration read again; what is wrong with it changes nothing. For operators.";
@@ -81,7 +83,11 @@ pub(super) fn openapi() -> Value {
         reads::<KeysPage>(all, "keys", "Which hosts have which keys of gossip. For operators.", &[])
     });
     path("/v1/keys", "post", {
-        writes::<ChangeKeys, KeysPage>(all, "change_keys", "Changes the keys of gossip on all hosts. For operators.")
+        writes::<ChangeKeys, ChangedKeysDocument<'_>>(
+            all,
+            "change_keys",
+            "Changes the keys of gossip on all hosts. For operators.",
+        )
     });
     let problem = all.subschema_for::<Problem>();
     json!({

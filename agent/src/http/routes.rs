@@ -12,7 +12,10 @@ use axum::http::StatusCode;
 use axum::response::Response as Answer;
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
-use breaker_client::documents::{AnswerDocument, ExplainedDocument, NameDocument, OperatedDocument, StatusDocument};
+use breaker_client::documents::{
+    AnswerDocument, Applied, AppliedDocument, ChangedKeysDocument, ExplainedDocument, NameDocument, OperatedDocument,
+    StatusDocument, unsaved,
+};
 use breaker_client::explain::explain;
 use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, Verdict, WithPeers};
 use tokio::time::timeout;
@@ -167,16 +170,16 @@ async fn operate(
     } else {
         Request::Operate { service: named, action, for_ms, reason: why }
     };
-    match context.ask(asker, request).await? {
-        Response::Done => json(&OperatedDocument {
-            service: &service,
-            action,
-            for_ms,
-            reason: reason.as_deref(),
-            name: details.services.first().map(NameDocument::of),
-        }),
-        _ => Err(Problem::bug()),
-    }
+    let members = if cluster { context.members(asker).await? } else { Vec::new() };
+    let unconfirmed = match context.ask(asker, request).await? {
+        Response::Done => Vec::new(),
+        Response::Members(unconfirmed) => unconfirmed,
+        _ => return Err(Problem::bug()),
+    };
+    let applied = Applied::new(&members, &unconfirmed, &context.notices(asker).await.unwrap_or_default());
+    let name = details.services.first().map(NameDocument::of);
+    let operated = OperatedDocument { service: &service, action, for_ms, reason: reason.as_deref(), name };
+    json(&AppliedDocument { operated, applied: &applied })
 }
 
 async fn reload(State(context): State<ApiContext>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
@@ -200,7 +203,10 @@ async fn change_keys(
 ) -> Result<Answer, Problem> {
     let ChangeKeys { change, force } = body(wanted)?;
     match context.ask(asker, Request::ChangeKeys { change, force }).await? {
-        Response::Keys(page) => json(&page),
+        Response::Keys(page) => {
+            let notices = context.notices(asker).await.unwrap_or_default();
+            json(&ChangedKeysDocument { page: &page, unsaved: unsaved(&notices) })
+        }
         _ => Err(Problem::bug()),
     }
 }

@@ -4,35 +4,14 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use breaker_agent::daemon::{KeepKeys, Persistence};
+use breaker_agent::daemon::Persistence;
 use breaker_agent::seal::keyring::{Keyring, Ring};
-use breaker_agent::storage::replace::{PRIVATE, replace};
-use breaker_agent::storage::saved::{self, Saved};
+use breaker_agent::storage;
 
-/// Loads the state file of this node. A damaged file is set aside.
-pub(super) fn load(socket: &Path, node: &str) -> Persistence {
-    let path = path(socket, "state");
-    let before = match saved::read(&path) {
-        // State saved under another node id does not describe this host.
-        Ok(saved) => saved.filter(|saved| saved.node == node),
-        Err(error) => {
-            set_aside(&path, &error.to_string());
-            None
-        }
-    };
-    let away = |saved: Saved| {
-        let away = Duration::from_millis(now_ms().saturating_sub(saved.at_ms));
-        (saved, away)
-    };
-    let save = move |saved| {
-        if let Err(error) = saved::write(&path, &Saved { at_ms: now_ms(), ..saved }) {
-            tracing::warn!(%error, file = %path.display(), "cannot write down what is to outlive this agent");
-        }
-    };
-    Persistence { before: before.map(away), save: Arc::new(save) }
+/// Opens the state file of this node.
+pub(super) fn load(socket: &Path, node: &str, now_ms: u64) -> Persistence {
+    Persistence::in_files(path(socket, "state"), path(socket, "keys"), node, now_ms)
 }
 
 /// Applies the operators' saved changes to the configured keyring. A damaged file of changes is set aside.
@@ -41,7 +20,7 @@ pub(super) fn keys(socket: &Path, file: &Keyring) -> Ring {
     let changes = match std::fs::read_to_string(&path) {
         Ok(changes) => changes,
         Err(error) => {
-            if error.kind() != ErrorKind::NotFound {
+            if ![ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()) {
                 set_aside(&path, &error.to_string());
             }
             return Ring::of(file);
@@ -61,22 +40,6 @@ pub(super) fn keys(socket: &Path, file: &Keyring) -> Ring {
     ring
 }
 
-/// Returns the function that saves key changes.
-pub(super) fn keep_keys(socket: &Path) -> KeepKeys {
-    let path = path(socket, "keys");
-    Arc::new(move |ring| {
-        let kept = ring.changes().map_or(Ok(()), |changes| replace(&path, &changes, PRIVATE));
-        if let Err(error) = &kept {
-            tracing::error!(
-                %error,
-                file = %path.display(),
-                "cannot keep the keys of gossip: after a restart this agent may be locked out; trying again"
-            );
-        }
-        kept.is_ok()
-    })
-}
-
 /// Describes the saved key changes, for `config show`.
 pub(super) fn changed_keys(socket: &Path, file: &Keyring) -> Option<[String; 2]> {
     let beside = socket.with_extension("keys");
@@ -92,11 +55,7 @@ pub(super) fn changed_keys(socket: &Path, file: &Keyring) -> Option<[String; 2]>
 }
 
 fn set_aside(path: &Path, why: &str) {
-    let mut aside = path.as_os_str().to_owned();
-    aside.push(".damaged");
-    let moved = std::fs::rename(path, &aside).is_ok();
-    let aside = if moved { PathBuf::from(aside).display().to_string() } else { "where it was".to_owned() };
-    tracing::warn!(why, file = %path.display(), aside, "what the last life left cannot be read; beginning without");
+    tracing::warn!("{}", storage::set_aside(path, ".damaged", why));
 }
 
 fn path(socket: &Path, kind: &str) -> PathBuf {
@@ -106,11 +65,4 @@ fn path(socket: &Path, kind: &str) -> PathBuf {
         (Some(directory), Some(name)) => Path::new(&directory).join(name),
         _ => beside,
     }
-}
-
-/// Milliseconds since 1970.
-#[expect(clippy::disallowed_methods, reason = "how long an agent was away only the wall clock can tell")]
-pub(super) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

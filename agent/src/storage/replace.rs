@@ -1,25 +1,46 @@
 //! Files that are replaced, never rewritten: a crash leaves the old or the new one.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// Atomically replaces a file. The new one has the permissions `mode`, less the umask.
+/// Atomically replaces a file, and syncs it and its directory. The new one has the permissions `mode`, less the umask.
 ///
 /// # Errors
-/// Any I/O error. The file is then unchanged.
+/// Any I/O error. The file is then the old or the new one.
 pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    // In the same directory, because a rename is atomic only within one file system.
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".new");
+    let mut file = create_replacement(path, mode)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    install_replacement(path)
+}
+
+/// Creates the file that [`install_replacement`] moves to `path`. It is in the same directory, because a rename is atomic
+/// only within one file system.
+pub(super) fn create_replacement(path: &Path, mode: u32) -> io::Result<File> {
+    let beside = with_suffix(path, ".new");
     // A temporary file left by a crash may have wider permissions.
     fs::remove_file(&beside)
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&beside)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&beside, path)
+    OpenOptions::new().read(true).write(true).create_new(true).mode(mode).open(&beside)
+}
+
+pub(super) fn install_replacement(path: &Path) -> io::Result<()> {
+    fs::rename(with_suffix(path, ".new"), path)?;
+    sync_directory(path)
+}
+
+pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+/// Makes a rename to `path` survive a power loss.
+fn sync_directory(path: &Path) -> io::Result<()> {
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// Atomically replaces a file, keeping its owner and permissions.
@@ -39,7 +60,8 @@ pub fn replace_alike(path: &Path, text: &str) -> io::Result<()> {
         .and_then(|()| fchown(&file, Some(found.uid()), Some(found.gid())))
         .and_then(|()| file.set_permissions(found.permissions()))
         .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&beside, &path));
+        .and_then(|()| fs::rename(&beside, &path))
+        .and_then(|()| sync_directory(&path));
     if written.is_err() {
         fs::remove_file(&beside).ok();
     }

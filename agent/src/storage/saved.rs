@@ -1,33 +1,27 @@
-//! The state that an agent keeps across restarts, and its file format.
+//! The state that an agent keeps across restarts.
 //!
-//! The file has a line `breakerd-state 1 CHECKSUM` and then one JSON document. The checksum is FNV-1a of the document,
-//! in hexadecimal. The types here define the format: the core's types may change freely, but these may only gain
-//! optional fields.
+//! The types here define what both formats of the state file contain (`first_format`, `records`). The core's types may
+//! change freely, but these may only gain optional fields. All ages and remaining times refer to [`Saved::at_ms`].
 
-use std::fs::File;
-use std::io::{self, Read};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{Action, Cost, DrillReport, Incident, IncidentReport, PastEvent};
 use serde::{Deserialize, Serialize};
 
-use super::replace::{PRIVATE, replace};
 use crate::commands;
 use crate::core::breaker::adaptive::{Hour, UsualSnapshot};
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::{OutcomeCounts, Totals};
-use crate::core::cluster::overrides::Order;
-use crate::core::fnv::Fnv;
+use crate::core::cluster::overrides::{Order, ShardSnapshot, ShardState, Subject};
 use crate::core::name::{HostId, ServiceName};
 use crate::history::measures::Troubles;
-use crate::history::past::SavedPast;
+use crate::history::past::Past;
 
-/// The whole saved state.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+/// The saved state, or a page of it.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Saved {
     /// When it was written, by the wall clock, in milliseconds since 1970.
@@ -36,22 +30,25 @@ pub struct Saved {
     pub ended: bool,
     pub node: String,
     pub services: Vec<SavedService>,
-    /// Cluster-wide overrides.
-    pub orders: Vec<SavedOrder>,
+    /// Services that have no state to save any more.
+    #[serde(skip)]
+    pub removed: Vec<ServiceName>,
+    /// The override register.
+    #[serde(rename = "orders", deserialize_with = "orders_of_first_format")]
+    pub shards: Vec<SavedShard>,
     /// The incarnation in the events' ids.
     pub life: u64,
     /// The total number of events so far.
     pub told: u64,
     pub events: Vec<PastEvent>,
     /// The last drills, the newest first.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub drills: Vec<DrillReport>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SavedService {
-    name: String,
+    pub(super) name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     away_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,13 +62,14 @@ pub struct SavedService {
     /// The number of timed calls, and their total duration in microseconds.
     took: [u64; 2],
     /// Its history over the last weeks.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub past: Option<SavedPast>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing)]
+    pub past: Option<Box<Past>>,
+    #[serde(skip_serializing)]
     incidents: Vec<Incident>,
     /// The first cause and the cost of each incident.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing)]
     costs: Vec<(Option<String>, Cost)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     troubles: Option<Troubles>,
     #[serde(skip_serializing_if = "Option::is_none")]
     usual: Option<SavedUsual>,
@@ -103,9 +101,21 @@ enum SavedState {
     MetricsOnly,
 }
 
-/// A cluster-wide override.
+/// A shard of the override register.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SavedShard {
+    pub(super) index: usize,
+    horizon: u64,
+    orders: Vec<SavedOrder>,
+    /// Services, each with whether the subject is its deploy.
+    pending: Vec<(String, bool)>,
+    local: Vec<SavedOrder>,
+}
+
+/// An override.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct SavedOrder {
+struct SavedOrder {
     service: String,
     number: u64,
     host: String,
@@ -114,6 +124,8 @@ pub struct SavedOrder {
     reason: Option<String>,
     age_ms: u64,
     lasting_ms: Option<u64>,
+    #[serde(default)]
+    is_expired: bool,
 }
 
 impl SavedService {
@@ -163,6 +175,16 @@ impl SavedService {
             troubles,
             usual: usual.as_ref().map(SavedUsual::of),
         }
+    }
+
+    /// The time for which it stays Open or overridden, if that is limited.
+    pub(super) fn remaining_ms(&mut self) -> Option<&mut u64> {
+        self.held.as_mut().and_then(|held| held.left_ms.as_mut()).or(self.away_ms.as_mut())
+    }
+
+    /// The length of its baseline's history, if it has one.
+    pub(super) fn known_ms(&mut self) -> Option<&mut u64> {
+        self.usual.as_mut().map(|usual| &mut usual.known_ms)
     }
 
     pub fn with_incidents(self, reports: Vec<IncidentReport>) -> Self {
@@ -232,8 +254,46 @@ impl SavedUsual {
     }
 }
 
+impl SavedShard {
+    pub fn of(ShardSnapshot { state, pending, local }: &ShardSnapshot) -> Self {
+        Self {
+            index: state.index,
+            horizon: state.horizon,
+            orders: state.orders.iter().map(SavedOrder::of).collect(),
+            pending: pending.iter().map(|subject| (subject.service.to_string(), subject.is_deploy)).collect(),
+            local: local.iter().map(SavedOrder::of).collect(),
+        }
+    }
+
+    /// Converts to a snapshot that has aged by `away`. Entries with an invalid service name are left out.
+    pub fn snapshot(self, away: Duration) -> ShardSnapshot {
+        let aged = |orders: Vec<SavedOrder>| orders.into_iter().filter_map(|order| order.order(away)).collect();
+        let subject = |(service, is_deploy): &(String, bool)| {
+            Some(Subject { service: ServiceName::heard(service).ok()?, is_deploy: *is_deploy })
+        };
+        ShardSnapshot {
+            state: ShardState { index: self.index, horizon: self.horizon, orders: aged(self.orders) },
+            pending: self.pending.iter().filter_map(subject).collect(),
+            local: aged(self.local),
+        }
+    }
+
+    pub(super) fn ages_ms(&mut self) -> impl Iterator<Item = &mut u64> {
+        self.orders.iter_mut().chain(&mut self.local).map(|order| &mut order.age_ms)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        *self == Self { index: self.index, ..Self::default() }
+    }
+}
+
+/// Format 1 has one list of orders. They are sorted into their shards when they are restored.
+fn orders_of_first_format<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<SavedShard>, D::Error> {
+    Ok(vec![SavedShard { orders: Vec::deserialize(input)?, ..SavedShard::default() }])
+}
+
 impl SavedOrder {
-    pub fn of(order: &Order) -> Self {
+    fn of(order: &Order) -> Self {
         Self {
             service: order.service.to_string(),
             number: order.number,
@@ -243,13 +303,13 @@ impl SavedOrder {
             reason: order.reason.as_deref().map(str::to_owned),
             age_ms: millis(order.age),
             lasting_ms: order.lasting.map(millis),
+            is_expired: order.is_expired,
         }
     }
 
-    /// Converts to an override that has aged by `away`; `None` if the service name is invalid.
-    pub fn order(self, away: Duration) -> Option<Order> {
+    fn order(self, away: Duration) -> Option<Order> {
         Some(Order {
-            service: ServiceName::parse(&self.service).ok()?,
+            service: ServiceName::heard(&self.service).ok()?,
             number: self.number,
             host: HostId::new(&self.host),
             uid: self.uid,
@@ -257,47 +317,11 @@ impl SavedOrder {
             reason: self.reason.map(Arc::from),
             age: Duration::from_millis(self.age_ms) + away,
             lasting: self.lasting_ms.map(Duration::from_millis),
+            is_expired: self.is_expired,
         })
     }
-}
-
-/// Replaces the state file.
-///
-/// # Errors
-/// Any I/O error. The file is then unchanged.
-pub fn write(path: &Path, saved: &Saved) -> io::Result<()> {
-    let document = serde_json::to_string(saved)?;
-    replace(path, &format!("{HEAD}{:016x}\n{document}\n", Fnv::of(document.as_bytes()).value()), PRIVATE)
-}
-
-/// Reads the file; `None` if there is none.
-///
-/// # Errors
-/// Any I/O error; [`io::ErrorKind::InvalidData`] if the file is damaged.
-pub fn read(path: &Path) -> io::Result<Option<Saved>> {
-    let file = match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        opened => opened?,
-    };
-    let mut text = String::new();
-    file.take(BYTES_MAX).read_to_string(&mut text)?;
-    let invalid = || io::Error::from(io::ErrorKind::InvalidData);
-    let (head, document) = text.trim_end().split_once('\n').ok_or_else(invalid)?;
-    let checksum = head.strip_prefix(HEAD).and_then(|sum| u64::from_str_radix(sum.trim_end(), 16).ok());
-    if checksum != Some(Fnv::of(document.as_bytes()).value()) {
-        return Err(invalid());
-    }
-    Ok(Some(serde_json::from_str(document)?))
 }
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
-
-const HEAD: &str = "breakerd-state 1 ";
-
-/// Largest file that is read: ten times what 10,000 services with long names take.
-const BYTES_MAX: u64 = 64 << 20;
-
-#[cfg(test)]
-mod tests;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use breaker_client::Client;
+use breaker_client::documents::{ChangedKeysDocument, unsaved};
 use breaker_client::wire::{KeyChange, KeyText, KeysPage};
 use tokio::time::{Instant, sleep};
 
@@ -55,7 +56,12 @@ pub(crate) async fn keys(client: &Client, keys: &Keys, output: &Output) -> Resul
         sleep(LOOKED_EVERY).await;
         page = client.keys().await?;
     }
-    output.answer(|screen| table(&page, screen), &page)?;
+    let notices = client.details(None).await.unwrap_or_default().notices;
+    let document = ChangedKeysDocument { page: &page, unsaved: unsaved(&notices) };
+    output.answer(|screen| table(&page, screen), &document)?;
+    if let Some(why) = document.unsaved {
+        output.note(&format!("warning: {why}"));
+    }
     if !keys.is_done(&page, &given) {
         output.note("not all hosts have followed yet: look again with `breakerctl keys list`");
     }

@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use breaker_client::documents::{AnswerDocument, EventDocument, EventsDocument, ExplainedDocument};
+use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, EventsDocument, ExplainedDocument};
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
 use breaker_client::wire::{DetailsPage, Rejection, Verdict};
@@ -225,10 +225,14 @@ async fn show_members(client: &Client, output: &Output) -> Result<Exit, CliError
 
 async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let operation = verb.operation().expect("invariant: the verbs that are left are operations");
-    let (details, done) = knowing(client, &operation.service, client.operate_on(operation.clone(), verb.reach())).await;
-    done.map_err(|error| unserved(error, &details))?;
-    let document = view::operated_document(&operation, details.services.first());
-    output.answer(|_| view::operated(&operation, verb.reach()), &document)?;
+    let (details, applied) = knowing(client, &operation.service, client.apply(operation.clone(), verb.reach())).await;
+    let applied = applied.map_err(|error| unserved(error, &details))?;
+    let operated = view::operated_document(&operation, details.services.first());
+    let text = |_| view::operated(&operation, verb.reach(), &applied);
+    output.answer(text, &AppliedDocument { operated, applied: &applied })?;
+    if let Some(why) = &applied.unsaved {
+        output.note(&format!("warning: {why}"));
+    }
     note_unknown(&operation.service, &details, output);
     Ok(Exit::Ok)
 }

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use breaker_client::documents::{NameDocument, OperatedDocument};
+use breaker_client::documents::{Applied, NameDocument, OperatedDocument};
 use breaker_client::text::visible;
 use breaker_client::wire::{
     Action, Deploy, Event, EventsPage, LimitExceeded, Member, Permit, Presence, Reason, Receipt, Rejection, Reloaded,
@@ -56,7 +56,7 @@ pub(crate) fn receipt(receipt: &Receipt) -> &'static str {
 }
 
 /// What an operator's action did.
-pub(crate) fn operated(operation: &Operation, reach: Reach) -> String {
+pub(crate) fn operated(operation: &Operation, reach: Reach, applied: &Applied) -> String {
     let what = match operation.action {
         Action::ForceOpen => "refuses every call",
         Action::Disable => "lets every call through and records nothing",
@@ -71,11 +71,22 @@ pub(crate) fn operated(operation: &Operation, reach: Reach) -> String {
         None if holds => " until another action".to_owned(),
         None => String::new(),
     };
-    let place = match reach {
-        Reach::Host => "on this host",
-        Reach::Cluster => "on all hosts of the cluster",
-    };
-    format!("{} {what} {place}{until}\n", visible(&operation.service))
+    let service = visible(&operation.service);
+    match reach {
+        Reach::Host => format!("{service} {what} on this host{until}\n"),
+        Reach::Cluster => format!("{service} {what} in the cluster{until}\n{}", confirmations(applied)),
+    }
+}
+
+/// On how many hosts an action is applied, and which have not confirmed it.
+fn confirmations(Applied { hosts, applied, unconfirmed, .. }: &Applied) -> String {
+    let counted = format!("applied on {applied} of {hosts} hosts");
+    if unconfirmed.is_empty() {
+        return counted + "\n";
+    }
+    let mut names: Vec<String> = unconfirmed.iter().take(NAMED_MAX).map(|name| visible(name).to_string()).collect();
+    names.extend((unconfirmed.len() > NAMED_MAX).then(|| format!("{} more", unconfirmed.len() - NAMED_MAX)));
+    format!("{counted}; not confirmed by {}. An unreachable host applies it when it is back.\n", names.join(", "))
 }
 
 pub(crate) fn operated_document<'a>(
@@ -194,6 +205,9 @@ fn presence(presence: Presence) -> Cell {
         Presence::Left => Cell::inked("left", Ink::Special),
     }
 }
+
+/// Most hosts named in one line.
+const NAMED_MAX: usize = 5;
 
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,11 @@ use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
 impl Services {
+    /// Returns one service's snapshot, or `None` if it has nothing to save.
+    pub fn snapshot(&self, now: MonoTime, name: &ServiceName) -> Option<Snapshot> {
+        kept(now, self.view(name.as_str())?)
+    }
+
     /// Returns snapshots of up to `most` services after `after`, and the cursor for the next page (`None` at the end).
     pub fn kept(
         &self,

@@ -107,6 +107,7 @@ fn what_peers_ping_is_known_to_a_host_without_the_check() {
         liveness: Liveness::Live,
         heard: Duration::ZERO,
         digests: 0,
+        agent: Default::default(),
     };
     stand.hear(GossipNews::Members(hosts.iter().map(member).collect()));
     let service = ServiceName::parse(S).unwrap();

@@ -7,7 +7,7 @@ use crate::core::digest::{HostStatus, Liveness};
 use crate::core::drill::{DrillCounts, DrillPlan, DrillStage, DrillStatus, mark};
 use crate::core::name::HostId;
 use crate::core::policy::Rate;
-use crate::mail::{GossipNews, MemberView};
+use crate::mail::{AgentInfo, GossipNews, MemberView, PeerAgent};
 
 const ALL: Faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 1_000_000, for_ms: 10_000 };
 
@@ -56,6 +56,7 @@ fn peer(node: &str, liveness: Liveness) -> MemberView {
         liveness,
         heard: Duration::ZERO,
         digests: 0,
+        agent: Default::default(),
     }
 }
 
@@ -181,6 +182,7 @@ fn a_host_takes_part_in_the_drill_of_a_peer_and_ends_with_it() {
         seen: DrillCounts::default(),
     };
     let hear = |stand: &mut Stand, word| {
+        stand.hear(GossipNews::Members(vec![peer("a", Liveness::Live)]));
         stand.hear(GossipNews::Drill { host: HostId::new("a"), word: Some(Box::new(word)) });
     };
     for (yaml, hosts, is_drilled) in [(POLICY, ["me"], true), (POLICY, ["b"], false), ("", ["me"], false)] {
@@ -221,4 +223,53 @@ fn where_the_configuration_says_so_each_service_has_one_a_week_after_its_quietes
         }
     }
     assert_eq!(began, [28, 28 + 24 * 7, 28 + 24 * 14], "when that hour is over");
+}
+
+#[test]
+fn switching_drills_off_ends_a_drill() {
+    let (mut stand, mut app, mut operator) = stand(POLICY);
+    stand.ask(&mut operator, drill(ALL));
+    stand.driver.apply(stand.now, Mail::Configure(Ok(Box::default())));
+    assert_eq!(reason(&stand.acquire(&mut app, S)), None);
+    let why = "drills were switched off on me".to_owned();
+    assert_eq!(newest(stand.ask(&mut operator, Request::Drills)).state, DrillState::Broken { why });
+}
+
+#[test]
+fn only_hosts_that_allow_drills_are_drawn() {
+    let (mut stand, mut app, mut operator) = stand(POLICY);
+    let off = |node| MemberView { agent: PeerAgent::Current(AgentInfo::default()), ..peer(node, Liveness::Live) };
+    stand.hear(GossipNews::Members(["a", "b", "c"].map(off).into()));
+    for node in ["a", "b", "c"] {
+        let word = HostStatus { rates: vec![(ServiceName::parse(S).unwrap(), 50_000)], ..HostStatus::default() };
+        stand.hear(GossipNews::Said { host: HostId::new(node), incarnation: 1, word });
+    }
+    assert_eq!(newest(stand.ask(&mut operator, drill(ALL))).drilled, 1);
+    assert_eq!(reason(&stand.acquire(&mut app, S)), Some(DRILL));
+}
+
+#[test]
+fn the_drill_of_a_host_that_is_not_live_begins_only_if_it_soon_is() {
+    let (mut starter, _app, mut operator) = stand(POLICY);
+    starter.ask(&mut operator, drill(ALL));
+    let word = starter.driver.drills.status(&starter.driver.engine).map(Box::new);
+    for (silence, expected) in [(SECOND, Some(DRILL)), (SECOND * 5, None)] {
+        let (mut stand, mut app, _operator) = stand(POLICY);
+        stand.hear(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
+        stand.hear(GossipNews::Drill { host: HostId::new("a"), word: word.clone() });
+        assert_eq!(reason(&stand.acquire(&mut app, S)), None);
+        stand.pass(silence);
+        stand.hear(GossipNews::Members(vec![peer("a", Liveness::Live)]));
+        assert_eq!(reason(&stand.acquire(&mut app, S)), expected, "{silence:?}");
+    }
+}
+
+#[test]
+fn a_restart_keeps_the_drill_that_has_just_ended() {
+    let (mut stand, _app, mut operator) = stand(POLICY);
+    stand.ask(&mut operator, drill(ALL));
+    let ended = newest(stand.ask(&mut operator, Request::EndDrill));
+    let mut next = Stand::with(POLICY);
+    next.driver = next.driver.restored(stand.saved(), Duration::ZERO);
+    assert_eq!(newest(next.question(None, None, Request::Drills)), ended);
 }

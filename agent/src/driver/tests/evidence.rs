@@ -75,6 +75,7 @@ fn member(node: &str, zone: Option<&str>) -> MemberView {
         liveness: Liveness::Live,
         heard: SECOND,
         digests: 0,
+        agent: Default::default(),
     }
 }
 

@@ -75,9 +75,9 @@ fn what_an_opening_spares_goes_on_after_a_restart() {
     let mut stand = Stand::with("circuit_breaker: {backoff: {jitter: none}}");
     let mut client = stand.connect(Some(USER));
     stand.trip(&mut client, S);
-    let saved = stand.driver.saved(stand.now, None).saved;
+    let saved = stand.saved();
     let mut stand = Stand::with("circuit_breaker: {backoff: {jitter: none}}");
-    stand.driver = stand.driver.remembering(saved, SECOND);
+    stand.driver = stand.driver.restored(saved, SECOND);
     let mut client = stand.connect(Some(USER));
     let refuse = |stand: &mut Stand, client: &mut Client| {
         (0..4).for_each(|_| assert!(matches!(stand.acquire(client, S), Response::Rejected(_))));

@@ -147,6 +147,7 @@ fn view(number: usize, zone: Option<&str>) -> MemberView {
         liveness: Liveness::Silent,
         heard: SECOND,
         digests: usize::MAX,
+        agent: Default::default(),
     }
 }
 

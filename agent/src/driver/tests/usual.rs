@@ -133,9 +133,14 @@ fn a_peer_s_deploy_is_one_here_too() {
         reason: None,
         age: SECOND,
         lasting: Some(60 * SECOND),
+        is_expired: false,
     };
-    stand.hear(crate::mail::GossipNews::Ordered(Box::new(order(Command::MetricsOnly))));
-    stand.hear(crate::mail::GossipNews::Ordered(Box::new(order(Command::Deploy))));
+    stand.hear(crate::mail::GossipNews::Ordered {
+        relay: HostId::new("peer"),
+        order: Box::new(order(Command::MetricsOnly)),
+    });
+    stand
+        .hear(crate::mail::GossipNews::Ordered { relay: HostId::new("peer"), order: Box::new(order(Command::Deploy)) });
     let deploy = stand.usual(&mut client, Some(S)).remove(0).deploy.expect("it is being deployed");
     assert_eq!((deploy.uid, deploy.ends_in_ms), (7, 59_000));
     assert_eq!(stand.service(&mut client, S).state, State::MetricsOnly, "that holds as well");

@@ -11,7 +11,7 @@ use breaker_client::wire::ProxyState;
 use super::{NodeRef, NodeValue, NodeVersions};
 use crate::core::calls::spans::aged;
 use crate::core::checks::{CHECKS_MAX, Mark, Pings};
-use crate::core::cluster::overrides::{ORDERS_MAX, Order, Subject};
+use crate::core::cluster::overrides::{LEGACY_ORDERS_MAX, Order, Subject};
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, HostStatus, Liveness, Testimony};
 use crate::core::drill::DrillStatus;
@@ -22,7 +22,7 @@ use crate::counters::Counters;
 use crate::gossip::digest_wire::Malformed;
 use crate::gossip::entry::{KeyValue, pinged_of, service_of};
 use crate::gossip::publisher::PUBLISHED_MAX;
-use crate::mail::{GossipNews, MemberView, ProxyKind};
+use crate::mail::{GossipNews, MemberView, PeerAgent, ProxyKind};
 use crate::seal::keyring::KeysWord;
 
 #[derive(Debug)]
@@ -35,6 +35,7 @@ pub(super) struct Peer {
     pub(super) first_seen: MonoTime,
     pub(super) liveness: Liveness,
     pub(super) word: Option<HostStatus>,
+    agent: PeerAgent,
     /// The services that it publishes failure digests for. The driver keeps their contents.
     pub(super) digests: BTreeMap<ServiceName, LatestDigest>,
     /// Overrides not yet delivered to the driver, and when they were read.
@@ -113,6 +114,7 @@ impl Peer {
             first_seen: now,
             liveness: Liveness::Silent,
             word: None,
+            agent: PeerAgent::Unknown,
             digests: BTreeMap::new(),
             orders: BTreeMap::new(),
             settings: None,
@@ -151,13 +153,17 @@ impl Peer {
                     let digest = FailureDigest { spans, ..digest };
                     changed.extend(self.take(PendingDigest { digest, age, read: reading.now }, counters));
                 }
-                Ok(KeyValue::Order { order, stamp }) if self.orders.len() < ORDERS_MAX => {
+                Ok(KeyValue::Order { order, stamp }) if self.orders.len() < LEGACY_ORDERS_MAX => {
                     let order = Order { age: stamp.age(reading.heartbeat), ..order };
                     changed.insert(PeerChange::Order(order.subject()));
                     self.orders.insert(order.subject(), (order, reading.now));
                 }
                 Ok(KeyValue::Order { .. }) => counters.gossip_beyond_limits.one(),
+                Ok(KeyValue::Agent(info)) => self.agent = PeerAgent::Current(info),
                 Ok(KeyValue::Host(word)) => {
+                    if self.agent == PeerAgent::Unknown {
+                        self.agent = PeerAgent::Legacy;
+                    }
                     self.word = Some(word);
                     changed.insert(PeerChange::Host);
                 }
@@ -232,6 +238,7 @@ impl Peer {
             liveness: self.liveness,
             heard: self.silence(now),
             digests: self.digests.len(),
+            agent: self.agent.clone(),
         }
     }
 
@@ -239,6 +246,7 @@ impl Peer {
     pub(super) fn matches_view(&self, view: &MemberView) -> bool {
         (self.zone(), self.address, self.incarnation) == (view.zone.as_ref(), view.address, view.incarnation)
             && (self.liveness, self.digests.len()) == (view.liveness, view.digests)
+            && self.agent == view.agent
     }
 
     fn zone(&self) -> Option<&Arc<str>> {
@@ -279,10 +287,10 @@ impl Peer {
     }
 
     /// Returns the undelivered override for a subject, if any.
-    pub(super) fn ordered(&self, subject: &Subject, now: MonoTime) -> Option<GossipNews> {
+    pub(super) fn ordered(&self, node: &HostId, subject: &Subject, now: MonoTime) -> Option<GossipNews> {
         let (order, read) = self.orders.get(subject)?;
         let age = order.age.saturating_add(now.since(*read));
-        Some(GossipNews::Ordered(Box::new(Order { age, ..order.clone() })))
+        Some(GossipNews::Ordered { relay: node.clone(), order: Box::new(Order { age, ..order.clone() }) })
     }
 
     /// Updates the liveness. A peer that has left cannot return in the same incarnation.

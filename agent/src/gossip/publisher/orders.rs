@@ -25,12 +25,14 @@ impl OrderWriting {
         self.written.clear();
     }
 
-    /// Returns the next write and marks it as done.
+    /// Returns the next write and marks it as done. The latest override goes first.
     pub(super) fn next(&mut self, now: MonoTime) -> Option<Write> {
         let is_written = |(subject, order): &(&Subject, &Order)| {
             self.written.get(*subject) == Some(&(order.number, order.host.clone()))
         };
-        if let Some((subject, order)) = self.wanted.iter().find(|entry| !is_written(entry)) {
+        if let Some((subject, order)) =
+            self.wanted.iter().filter(|entry| !is_written(entry)).min_by_key(|(_, order)| order.age)
+        {
             self.written.insert(subject.clone(), (order.number, order.host.clone()));
             return Some(Write::Order { order: order.clone(), held: now.since(self.at) + order.age });
         }

@@ -32,6 +32,7 @@ fn at(millis: u64) -> MonoTime {
 /// The keys of all writes that may be made now; a deletion's begins with a minus.
 fn writes(publisher: &mut Publisher, now: MonoTime) -> Vec<String> {
     let key = |write| match write {
+        Write::Agent(_) => "agent".to_owned(),
         Write::Digest { digest, .. } => digest.service.to_string(),
         Write::Delete(service) => format!("-{service}"),
         Write::Host(_) => "host".to_owned(),
@@ -235,6 +236,7 @@ fn an_operators_word_goes_first_and_once_until_there_is_a_newer_one() {
         reason: None,
         age: Duration::ZERO,
         lasting: None,
+        is_expired: false,
     };
     let with = |orders: Vec<Order>| Published {
         orders: orders.into_iter().map(|order| (order.subject(), order)).collect(),

@@ -246,7 +246,7 @@ impl Seen {
                 let key = (host.as_str().to_owned(), digest.service.clone());
                 self.heard.insert(key, Heard { incarnation, age, digest });
             }
-            GossipNews::Ordered(_) | GossipNews::Keys { .. } => {}
+            GossipNews::Ordered { .. } | GossipNews::Replication { .. } | GossipNews::Keys { .. } => {}
             GossipNews::Pings { .. }
             | GossipNews::Checks { .. }
             | GossipNews::Proxies { .. }

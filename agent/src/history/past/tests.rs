@@ -27,26 +27,42 @@ proptest! {
             past.note(now, calls(all));
             happened.push((now, more));
         }
-        let restored = Past::restored(&past.saved().unwrap_or_default());
+        let mut restored = Past::default();
+        for (part, bytes) in past.parts().iter().enumerate().filter(|(_, bytes)| !bytes.is_empty()) {
+            restored.restore_part(part, bytes).unwrap();
+        }
         for (row, (length, most)) in STRETCHES.iter().enumerate() {
             let is_within = |at: u64| now / length - at / length < *most;
             let expected = happened.iter().filter(|(at, _)| is_within(*at)).map(|(_, calls)| calls).sum::<u64>();
             prop_assert_eq!((sum(&past, now, row), sum(&restored, now, row)), (expected, expected));
-            prop_assert!(past.rows[row].len() as u64 <= *most);
+            prop_assert!(past.finished_buckets(row).len() < *most as usize + SPARE_BUCKETS);
         }
     }
 }
 
 #[test]
 fn weeks_are_made_of_days_where_none_were_kept() {
-    let (mut past, day) = (Past::default(), STRETCHES[2].0);
-    let monday = 20_000 / 7 * 7;
-    (0..10).for_each(|ago| past.note((monday + ago) * day, calls(ago + 1)));
-    let mut saved = past.saved().unwrap();
-    saved.stretches.retain(|(row, ..)| *row < 3);
-    let restored = Past::restored(&saved);
-    assert_eq!(sum(&restored, (monday + 9) * day, 3), 7, "all that the days still tell");
-    assert_eq!(restored.rows[3].len(), 2);
+    let days = (20_003..20_010).map(|day| (2, day, calls(1).numbers()));
+    let past = Past::from(FirstFormat { before: calls(7).numbers(), stretches: days.collect() });
+    assert_eq!(sum(&past, 20_009 * STRETCHES[2].0, 3), 7);
+    assert_eq!(past.finished_buckets(3).len(), 1, "the days span two weeks");
+}
+
+#[test]
+fn a_wrong_clock_hides_history_and_erases_none() {
+    let (day, five_minutes) = (STRETCHES[2].0, STRETCHES[0].0);
+    let (mut past, mut now, mut all) = (Past::default(), 20_000 * day, 0);
+    for _ in 0..40 * day / five_minutes {
+        (now, all) = (now + five_minutes, all + 1);
+        past.note(now, calls(all));
+    }
+    let shown = |past: &Past| [0, 1, 2, 3].map(|row| sum(past, now, row));
+    let before = shown(&past);
+    past.note(now - 400 * day, calls(all + 1));
+    assert_eq!(sum(&past, now - 400 * day, 3), 1);
+    past.note(now + 400 * day, calls(all + 2));
+    past.note(now, calls(all + 3));
+    assert_eq!(shown(&past), before.map(|calls| calls + 1));
 }
 
 #[test]

@@ -84,9 +84,14 @@ impl Ring {
 
     /// The keys to work with, the one that seals first.
     pub fn keyring(&self) -> Keyring {
+        self.keyring_with(&BTreeSet::new())
+    }
+
+    /// Like [`Ring::keyring`], with those of the removed keys that are in `retiring`.
+    pub fn keyring_with(&self, retiring: &BTreeSet<KeyId>) -> Keyring {
         let seals = self.seals();
-        let mut keys: Vec<Key> =
-            self.keys.keys().filter(|id| self.has(**id)).map(|id| self.keys[id].key.clone()).collect();
+        let ids = self.keys.keys().filter(|id| self.has(**id) || retiring.contains(id));
+        let mut keys: Vec<Key> = ids.map(|id| self.keys[id].key.clone()).collect();
         keys.sort_by_key(|key| key.id != seals);
         Keyring { keys }
     }

@@ -126,7 +126,13 @@ fn a_receipt_says_what_became_of_the_report() {
 
 #[test]
 fn an_action_says_what_it_did_and_for_how_long() {
-    let of = |action, lasting| operated(&Operation { service: "a".into(), action, lasting, reason: None }, Reach::Host);
+    let of = |action, lasting| {
+        operated(
+            &Operation { service: "a".into(), action, lasting, reason: None },
+            Reach::Host,
+            &Applied::new(&[], &[], &[]),
+        )
+    };
     assert_eq!(of(Action::ForceOpen, Some(Duration::from_secs(600))), "a refuses every call on this host for 10m\n");
     assert_eq!(of(Action::MetricsOnly, None), "a records and never refuses on this host until another action\n");
     assert_eq!(of(Action::ForceClose, None), "a is closed, and automatic from now on on this host\n");

@@ -1,14 +1,21 @@
-//! Cluster-wide overrides, received in any order, late, twice, and by hosts that started later.
+//! The register under any order of delivery, after absences, at its limits, and beside agents without it.
 
 use proptest::prelude::*;
 
 use super::*;
+use crate::core::name::ServiceName;
 
 const S: &str = "payments";
 
-fn order(host: &str, command: Command, lasting: Option<u64>) -> Order {
+const EPOCH_MS: u64 = 1_800_000_000_000;
+
+fn at(seconds: u64) -> MonoTime {
+    MonoTime::from_millis(seconds * 1_000)
+}
+
+fn order(service: &str, host: &str, command: Command, lasting: Option<u64>) -> Order {
     Order {
-        service: ServiceName::parse(S).unwrap(),
+        service: ServiceName::parse(service).unwrap(),
         number: 0,
         host: HostId::new(host),
         uid: 7,
@@ -16,116 +23,228 @@ fn order(host: &str, command: Command, lasting: Option<u64>) -> Order {
         reason: None,
         age: Duration::ZERO,
         lasting: lasting.map(Duration::from_secs),
+        is_expired: false,
     }
 }
 
-fn at(seconds: u64) -> MonoTime {
-    MonoTime::START + Duration::from_secs(seconds)
+fn issue(orders: &mut Orders, second: u64, order: Order) -> Order {
+    let order = orders.stamp(at(second), EPOCH_MS + second * 1_000, order).unwrap();
+    orders.record(at(second), order.clone());
+    order
 }
 
-/// The order that a host relays if it is a carrier of everything.
-fn told(orders: &Orders, now: MonoTime) -> Option<Order> {
-    orders.passed_on(now, &HostId::new("me"), &[]).into_values().next()
+/// `to` fetches everything that `from` has differently.
+fn pull(to: &mut Orders, from: &Orders, second: u64) {
+    for first in 0..SHARDS {
+        from.differences(at(second), &to.checksums(), first)
+            .into_iter()
+            .for_each(|state| _ = to.merge(at(second), state));
+    }
 }
 
-/// Whichever way orders travel, all hosts end with the same one.
+/// Carries out the pending changes and returns them.
+fn effects(orders: &mut Orders, second: u64) -> Vec<Effect> {
+    let pending = orders.pending(at(second));
+    pending.iter().for_each(|(subject, effect)| orders.settle(subject, effect));
+    pending.into_iter().map(|(_, effect)| effect).collect()
+}
+
+fn latest(orders: &Orders, second: u64, service: &str) -> Option<Order> {
+    let subject = order(service, "a", Command::Reset, None).subject();
+    orders.shard(&subject).entries.get(&subject).map(|entry| entry.order_at(at(second)))
+}
+
+/// Names that share the shard of [`S`].
+fn neighbours() -> impl Iterator<Item = String> {
+    let index = |name: &str| index_of(&order(name, "a", Command::Reset, None).subject());
+    (0..).map(|number| format!("s{number}")).filter(move |name| index(name) == index(S))
+}
+
 #[test]
-fn the_order_in_which_words_are_heard_does_not_matter() {
-    proptest!(ProptestConfig::with_cases(64), |(words in prop::collection::vec((1..4_u64, 0..3_usize, 0..5_usize), 1..8), seed in 0..1_000_usize)| {
-        let commands = [Command::ForceOpen, Command::Disable, Command::MetricsOnly, Command::ForceClose, Command::Reset];
-        let words: Vec<Order> = words
-            .iter()
-            // A host issues only one order per number.
-            .map(|(number, host, _)| Order { number: *number, ..order(["a", "b", "c"][*host], commands[(*number as usize + host) % 5], None) })
-            .collect();
-        let (mut one, mut other) = (Orders::default(), Orders::default());
-        words.iter().for_each(|word| drop(one.hear(at(9), word.clone())));
-        (0..words.len()).for_each(|n| drop(other.hear(at(9), words[(n * 7 + seed) % words.len()].clone())));
-        words.iter().for_each(|word| drop(other.hear(at(9), word.clone())));
-        prop_assert_eq!(told(&one, at(9)), told(&other, at(9)));
+fn all_hosts_end_with_the_latest_command_whoever_meets_whom() {
+    let commands = [Command::ForceOpen, Command::Disable, Command::MetricsOnly, Command::ForceClose, Command::Reset];
+    let step = (0..3_usize, 0..3_usize, prop::option::of((0..3_usize, 0..5_usize)));
+    proptest!(ProptestConfig::with_cases(48), |(steps in prop::collection::vec(step, 1..16))| {
+        let mut hosts = vec![Orders::default(); 3];
+        let mut last = BTreeMap::new();
+        for (second, (host, other, command)) in (1..).zip(steps) {
+            if let Some((service, command)) = command {
+                let service = format!("s{service}");
+                let issued = order(&service, &format!("h{host}"), commands[command], None);
+                last.insert(service, issue(&mut hosts[host], second, issued).number);
+            } else {
+                let other = hosts[other].clone();
+                pull(&mut hosts[host], &other, second);
+            }
+        }
+        for (to, from) in [(0, 1), (0, 2), (1, 0), (2, 0)] {
+            let from = hosts[from].clone();
+            pull(&mut hosts[to], &from, 99);
+        }
+        for host in &hosts {
+            prop_assert_eq!(host.checksum(), hosts[0].checksum());
+            for (service, number) in &last {
+                prop_assert_eq!(latest(host, 99, service).map(|order| order.number), Some(*number));
+            }
+        }
     });
 }
 
 #[test]
-fn a_host_that_starts_later_follows_what_holds_and_not_what_is_over() {
+fn a_command_wins_over_one_that_its_host_knows_even_if_its_clock_is_behind() {
+    let mut orders = Orders::default();
+    let first = issue(&mut orders, 9_000, order(S, "z", Command::ForceOpen, None));
+    let second = orders.stamp(at(9_001), 5, order(S, "a", Command::ForceClose, None)).unwrap();
+    assert_eq!(second.number, first.number + 1);
+}
+
+#[test]
+fn a_late_host_applies_the_remaining_time_and_nothing_after_the_end() {
     let mut first = Orders::default();
-    first.say(at(100), order("a", Command::ForceOpen, Some(60))).unwrap();
-    let heard = told(&first, at(130)).unwrap();
-    assert_eq!((heard.number, heard.age), (1, Duration::from_secs(30)));
+    issue(&mut first, 100, order(S, "a", Command::ForceOpen, Some(60)));
     let mut late = Orders::default();
-    let Some(Action::ForceOpen(hold)) = late.hear(at(1), heard.clone()) else { panic!("it holds") };
-    assert_eq!(hold.until, Some(at(31)));
-    assert!(hold.reason.unwrap().contains("said on a"));
-    assert_eq!(late.hear(at(2), heard), None, "it is followed once");
-    assert_eq!(Orders::default().hear(at(1), told(&first, at(160)).unwrap()), None);
+    pull(&mut late, &first, 130);
+    let [Effect::Apply(applied)] = &effects(&mut late, 130)[..] else { panic!("it is in force") };
+    assert_eq!(applied.hold(at(130)).until, Some(at(160)));
+    pull(&mut late, &first, 131);
+    assert_eq!(effects(&mut late, 131), [], "it is applied once");
+
+    let mut later = Orders::default();
+    pull(&mut later, &first, 160);
+    assert!(matches!(effects(&mut later, 160)[..], [Effect::Lift(_)]));
 }
 
 #[test]
-fn what_is_taken_back_is_taken_back_once_from_those_who_had_it_or_lived() {
+fn a_wrong_age_neither_prolongs_an_order_nor_ends_it_for_others() {
     let mut first = Orders::default();
-    first.say(at(100), order("a", Command::ForceOpen, None)).unwrap();
-    let opened = told(&first, at(100)).unwrap();
-    first.say(at(200), order("a", Command::ForceClose, None)).unwrap();
-    let closed = told(&first, at(260)).unwrap();
+    let issued = issue(&mut first, 0, order(S, "a", Command::ForceOpen, Some(60)));
+    let mut too_old = Orders::default();
+    too_old.merge_order(at(1), Order { age: Duration::from_secs(9_999), ..issued.clone() });
+    too_old.expire(at(30));
+    pull(&mut first, &too_old, 30);
+    assert!(latest(&first, 30, S).unwrap().is_in_force());
 
-    let mut cut_off = Orders::default();
-    cut_off.hear(at(10), opened.clone());
-    assert!(matches!(cut_off.hear(at(20), closed.clone()), Some(Action::ForceClose(_))), "it still had it");
-    assert_eq!(cut_off.hear(at(21), opened), None, "and does not get it back");
-    let mut newcomer = Orders::default();
-    assert_eq!(newcomer.hear(at(5), closed.clone()), None, "it was not there");
-    assert!(matches!(Orders::default().hear(at(60), closed), Some(Action::ForceClose(_))), "it was");
+    let mut too_young = Orders::default();
+    too_young.merge_order(at(50), issued);
+    effects(&mut too_young, 50);
+    assert!(first.expire(at(62)));
+    pull(&mut too_young, &first, 62);
+    assert!(matches!(effects(&mut too_young, 62)[..], [Effect::Lift(_)]));
 }
 
 #[test]
-fn words_outlive_the_host_where_they_were_said_and_few_carry_each() {
-    let hosts: Vec<HostId> = (0..100).map(|n| HostId::new(&format!("host-{n}"))).collect();
+fn an_old_release_only_lifts_an_override() {
+    let mut first = Orders::default();
+    issue(&mut first, 100, order(S, "a", Command::ForceClose, None));
+    for (second, is_applied) in [(109, true), (110, false)] {
+        let mut peer = Orders::default();
+        pull(&mut peer, &first, second);
+        assert_eq!(matches!(effects(&mut peer, second)[..], [Effect::Apply(_)]), is_applied, "{second}");
+    }
+}
+
+#[test]
+fn a_local_command_stands_against_an_earlier_order_that_arrives_later() {
+    let (mut first, mut isolated) = (Orders::default(), Orders::default());
+    let opened = issue(&mut first, 10, order(S, "a", Command::ForceOpen, None));
+    isolated.record_local(at(20), order(S, "b", Command::Disable, None));
+    pull(&mut isolated, &first, 30);
+    assert_eq!(effects(&mut isolated, 30), [Effect::Keep]);
+    assert_eq!(isolated.is_applied(&opened), Some(false));
+    let closed = issue(&mut first, 40, order(S, "a", Command::ForceClose, None));
+    assert_eq!(isolated.is_applied(&closed), None);
+    pull(&mut isolated, &first, 41);
+    assert!(matches!(effects(&mut isolated, 41)[..], [Effect::Apply(_)]));
+    assert_eq!(isolated.is_applied(&closed), Some(true));
+}
+
+#[test]
+fn a_revoked_order_does_not_return_after_its_tombstone_was_dropped() {
+    let (mut present, mut absent) = (Orders::default(), Orders::default());
+    let mut names = neighbours();
+    let lasting = names.next().unwrap();
+    issue(&mut present, 1, order(&lasting, "a", Command::Disable, None));
+    issue(&mut present, 2, order(S, "a", Command::ForceOpen, None));
+    pull(&mut absent, &present, 2);
+    effects(&mut absent, 2);
+    issue(&mut present, 3, order(S, "a", Command::ForceClose, None));
+    for (second, name) in (4..).zip(names.take(SHARD_MAX)) {
+        issue(&mut present, second, order(&name, "a", Command::Reset, None));
+    }
+    assert_eq!(latest(&present, 999, S), None);
+
+    pull(&mut present, &absent, 999);
+    assert_eq!(effects(&mut present, 999), []);
+    pull(&mut absent, &present, 999);
+    assert!(effects(&mut absent, 999).contains(&Effect::Lift(None)));
+    assert_eq!(absent.checksum(), present.checksum());
+    let mut new = Orders::default();
+    pull(&mut new, &present, 999);
+    assert!(latest(&new, 999, &lasting).unwrap().is_in_force(), "an order in force outlives the horizon");
+}
+
+#[test]
+fn only_orders_in_force_count_towards_the_limit() {
     let mut orders = Orders::default();
-    orders.say(at(1), order("host-7", Command::Disable, None)).unwrap();
-    let carriers = |hosts: &[HostId]| {
-        let carries = |me: &&HostId| {
+    let of = |number: usize, command| order(&format!("s{number}"), "a", command, None);
+    for number in 0..ORDERS_MAX {
+        issue(&mut orders, 1, Order { lasting: Some(Duration::from_secs(60)), ..of(number, Command::ForceOpen) });
+    }
+    let stamp = |second, order| orders.stamp(at(second), EPOCH_MS, order).map(drop);
+    assert_eq!(stamp(2, of(ORDERS_MAX, Command::ForceOpen)), Err(TooMany));
+    assert_eq!(stamp(2, of(ORDERS_MAX, Command::ForceClose)), Ok(()));
+    assert_eq!(stamp(2, of(0, Command::Disable)), Ok(()), "it replaces one");
+    assert_eq!(stamp(61, of(ORDERS_MAX, Command::ForceOpen)), Ok(()));
+}
+
+#[test]
+fn snapshots_restore_the_same_register() {
+    let mut orders = Orders::default();
+    issue(&mut orders, 0, order(S, "a", Command::ForceOpen, Some(60)));
+    orders.merge_order(at(0), Order { number: 5, ..order("cart", "b", Command::Deploy, Some(9)) });
+    orders.record_local(at(0), order("mail", "a", Command::Disable, None));
+    let mut restored = Orders::default();
+    orders.snapshots(at(0), true).into_iter().for_each(|snapshot| restored.restore(snapshot));
+    assert_eq!(orders.snapshots(at(0), true), []);
+    assert_eq!(restored.snapshots(at(0), false), orders.snapshots(at(0), false));
+    assert_eq!(restored.checksum(), orders.checksum());
+}
+
+#[test]
+fn invalid_stamps_and_shards_are_ignored() {
+    let mut orders = Orders::default();
+    let valid = Order { number: 1, ..order(S, "a", Command::ForceOpen, None) };
+    let index = index_of(&valid.subject());
+    assert!(!orders.merge_order(at(0), Order { number: u64::MAX, ..valid.clone() }));
+    assert!(!orders.merge(at(0), ShardState { index: (index + 1) % SHARDS, horizon: 0, orders: vec![valid] }));
+    assert!(!orders.merge(at(0), ShardState { index, horizon: u64::MAX, orders: Vec::new() }));
+    assert!(!orders.merge(at(0), ShardState { index: SHARDS, horizon: 1, orders: Vec::new() }));
+}
+
+#[test]
+fn a_new_command_of_a_legacy_agent_wins_and_a_stale_one_does_not() {
+    let old = HostId::new("old");
+    let counted = |age| Order { number: 1, age: Duration::from_secs(age), ..order(S, "old", Command::ForceOpen, None) };
+    let mut orders = Orders::default();
+    issue(&mut orders, 100, order(S, "a", Command::ForceClose, None));
+    let clock = EPOCH_MS + 200_000;
+    assert!(!orders.merge_legacy(at(200), clock, &old, counted(150)));
+    assert!(!orders.merge_legacy(at(200), clock, &HostId::new("carrier"), counted(0)));
+    assert!(orders.merge_legacy(at(200), clock, &old, counted(1)));
+    assert!(!orders.merge_legacy(at(201), clock, &old, counted(1)), "it is the same command");
+}
+
+#[test]
+fn few_hosts_publish_an_order_for_legacy_agents_and_none_after_its_end() {
+    let hosts: Vec<HostId> = (0..100).map(|number| HostId::new(&format!("host-{number}"))).collect();
+    let mut orders = Orders::default();
+    issue(&mut orders, 1, order(S, "gone", Command::Disable, Some(60)));
+    let publishers = |second| {
+        let publishes = |me: &&HostId| {
             let others: Vec<HostId> = hosts.iter().filter(|host| host != me).cloned().collect();
-            !orders.passed_on(at(2), me, &others).is_empty()
+            !orders.for_legacy_peers(at(second), me, &others).is_empty()
         };
-        hosts.iter().filter(carries).count()
+        hosts.iter().filter(publishes).count()
     };
-    assert!((3..=4).contains(&carriers(&hosts)));
-    let without: Vec<HostId> = hosts.iter().filter(|host| host.as_str() != "host-7").cloned().collect();
-    assert_eq!(carriers(&without), 3);
-}
-
-#[test]
-fn there_is_an_end_to_how_many_are_kept_and_for_how_long() {
-    let mut orders = Orders::default();
-    let of = |n: usize| Order {
-        service: ServiceName::parse(&format!("s{n}")).unwrap(),
-        ..order("a", Command::ForceOpen, Some(60))
-    };
-    for n in 0..ORDERS_MAX {
-        orders.say(at(1), of(n)).unwrap();
-    }
-    assert_eq!(orders.say(at(2), of(ORDERS_MAX)), Err(TooMany));
-    assert!(orders.say(at(2), of(0)).is_ok(), "another word on the same service");
-    assert!(matches!(orders.hear(at(2), Order { number: 1, ..of(ORDERS_MAX) }), Some(Action::ForceOpen(_))));
-    assert_eq!(orders.hear(at(2), Order { number: u64::MAX, ..of(1) }), None);
-    assert_eq!(orders.kept(at(30)).len(), ORDERS_MAX);
-    let week = 7 * 24 * 3_600;
-    assert!(orders.say(at(week + 100), of(ORDERS_MAX)).is_ok(), "the others ended a week ago");
-}
-
-#[test]
-fn a_word_that_ended_over_a_week_ago_is_neither_followed_nor_passed_on_nor_restored() {
-    let week = 7 * 24 * 3_600;
-    let now = at(10 * week);
-    for (command, lasting, age) in [(Command::ForceClose, None, week), (Command::ForceOpen, Some(60), week + 60)] {
-        let old = Order { number: 1, age: Duration::from_secs(age), ..order("a", command, lasting) };
-        let young = Order { age: Duration::from_secs(age - 1), ..old.clone() };
-        let mut orders = Orders::default();
-        assert_eq!(orders.hear(now, old.clone()), None);
-        orders.restore(now, vec![old]);
-        assert_eq!(orders.kept(now), []);
-        orders.hear(now, young);
-        assert!(told(&orders, now).is_some());
-        assert_eq!(told(&orders, now + Duration::from_secs(1)), None);
-    }
+    assert_eq!((publishers(60), publishers(61)), (CARRIERS, 0));
 }

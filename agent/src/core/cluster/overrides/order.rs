@@ -1,0 +1,135 @@
+//! One command of an operator, and what it does to a breaker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::core::breaker::state::{Action, Hold};
+use crate::core::name::{HostId, ServiceName};
+use crate::core::time::{Moment, MonoTime};
+
+/// An override of one service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Order {
+    pub service: ServiceName,
+    /// Its stamp: the cluster time at which it was issued, in milliseconds since 1970, or the previous stamp of its
+    /// subject plus one if that is higher. Agents without the register count from one.
+    pub number: u64,
+    /// The host where it was issued.
+    pub host: HostId,
+    /// The user who issued it.
+    pub uid: u32,
+    pub command: Command,
+    pub reason: Option<Arc<str>>,
+    /// How long ago it was issued.
+    pub age: Duration,
+    /// How long it lasts from being issued; `None` until it is replaced.
+    pub lasting: Option<Duration>,
+    /// Whether some host has known it for its whole duration. It has then ended, whatever its age says.
+    pub is_expired: bool,
+}
+
+/// The key of an order. A later order replaces an earlier one with the same subject.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Subject {
+    pub service: ServiceName,
+    /// Whether it announces a deploy rather than overrides the state.
+    pub is_deploy: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Command {
+    /// Refuse every call.
+    ForceOpen,
+    /// Let every call through and record nothing.
+    Disable,
+    /// Record and report, never refuse.
+    MetricsOnly,
+    /// Close now, automatic from then on.
+    ForceClose,
+    /// As force-close, and forget the backoff.
+    Reset,
+    /// The service is being deployed: it trips sooner where detection is adaptive.
+    Deploy,
+}
+
+/// An order with its times on this host's monotonic clock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    /// Its `age` is not maintained; see [`Entry::order_at`].
+    pub(super) order: Order,
+    pub(super) issued: Moment,
+    /// When this host may mark it as expired. This ignores the order's age, which a restart with a wrong clock
+    /// falsifies, so that no such host can end an override for the others.
+    pub(super) expires: Option<MonoTime>,
+}
+
+impl Command {
+    /// Whether it stays in force until it expires or is revoked.
+    pub fn holds(self) -> bool {
+        matches!(self, Self::ForceOpen | Self::Disable | Self::MetricsOnly | Self::Deploy)
+    }
+
+    /// Returns the matching breaker action.
+    pub fn action(self, hold: Hold) -> Action {
+        match self {
+            Self::ForceOpen => Action::ForceOpen(hold),
+            Self::Disable => Action::Disable(hold),
+            Self::MetricsOnly => Action::MetricsOnly(hold),
+            Self::ForceClose => Action::ForceClose(Some(hold.word())),
+            Self::Reset => Action::Reset(Some(hold.word())),
+            Self::Deploy => Action::Deploy(hold),
+        }
+    }
+}
+
+impl Order {
+    pub fn subject(&self) -> Subject {
+        Subject { service: self.service.clone(), is_deploy: self.command == Command::Deploy }
+    }
+
+    /// The higher stamp wins. The other fields only break ties, in the same way on all hosts.
+    pub(super) fn rank(&self) -> (u64, &HostId, Command, Option<Duration>) {
+        (self.number, &self.host, self.command, self.lasting)
+    }
+
+    /// Whether all hosts agree that it has no effect any more.
+    pub(super) fn has_ended(&self) -> bool {
+        self.is_expired || !self.command.holds()
+    }
+
+    /// Returns the action that applies it on a host, as a cluster-wide override.
+    pub fn action(&self, now: MonoTime) -> Action {
+        let given = self.reason.as_deref().map(|reason| format!("{reason} ")).unwrap_or_default();
+        let reason = Some(Arc::from(format!("{given}(for the whole cluster, said on {})", self.host)));
+        self.command.action(Hold { reason, ..self.hold(now) })
+    }
+
+    pub fn hold(&self, now: MonoTime) -> Hold {
+        let until = self.lasting.map(|lasting| now + lasting.saturating_sub(self.age));
+        Hold { uid: self.uid, reason: self.reason.clone(), until }
+    }
+
+    /// Whether it holds and has time left.
+    pub fn is_in_force(&self) -> bool {
+        !self.has_ended() && self.lasting.is_none_or(|lasting| self.age < lasting)
+    }
+}
+
+impl Entry {
+    pub(super) fn new(now: MonoTime, order: Order) -> Self {
+        let expires = order.lasting.map(|lasting| now + lasting + EXPIRY_MARGIN);
+        Self { issued: Moment::before(now, order.age), expires, order }
+    }
+
+    /// Returns the order with its current age.
+    pub(super) fn order_at(&self, now: MonoTime) -> Order {
+        Order { age: self.issued.age(now), ..self.order.clone() }
+    }
+
+    pub(super) fn is_in_force(&self, now: MonoTime) -> bool {
+        !self.order.has_ended() && self.order.lasting.is_none_or(|lasting| self.issued.age(now) < lasting)
+    }
+}
+
+/// The delay before an order is marked as expired. It lets each host end the override on its own timer first.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(2);

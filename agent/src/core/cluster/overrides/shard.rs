@@ -1,0 +1,149 @@
+//! One shard of the register: the latest order of each subject whose name hashes to it.
+//!
+//! An ended order stays as a tombstone, so that a host that was absent cannot bring back what it replaced. Tombstones
+//! are bounded by number, not by time. When the oldest is dropped, its stamp becomes the shard's *horizon*. An order at
+//! or below a host's horizon that the host does not have was replaced there, and every host drops it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::order::{Entry, Order, Subject};
+use crate::core::fnv::Fnv;
+use crate::core::time::{Moment, MonoTime};
+
+/// The replicated part of a shard, as hosts exchange it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShardState {
+    pub index: usize,
+    pub horizon: u64,
+    pub orders: Vec<Order>,
+}
+
+/// A shard with what this host alone knows, as it is saved.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ShardSnapshot {
+    pub state: ShardState,
+    /// The subjects whose order this host has yet to apply.
+    pub pending: Vec<Subject>,
+    /// The commands for this host alone.
+    pub local: Vec<Order>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Shard {
+    pub(super) entries: BTreeMap<Subject, Entry>,
+    pub(super) horizon: u64,
+    /// Equal on hosts with equal entries and horizon. Zero for an empty shard.
+    pub(super) checksum: u64,
+    /// The earliest time at which an entry is marked as expired.
+    next_expiry: Option<MonoTime>,
+    pub(super) pending: BTreeSet<Subject>,
+    /// The latest command for this host alone, for each subject, unless a later order has replaced it.
+    pub(super) local: BTreeMap<Subject, Entry>,
+    /// Whether it changed since it was last saved.
+    pub(super) is_modified: bool,
+}
+
+impl Shard {
+    /// Merges one order. Returns whether anything changed.
+    pub(super) fn merge_order(&mut self, now: MonoTime, order: Order) -> bool {
+        self.insert(now, order);
+        self.refresh()
+    }
+
+    /// Merges a peer's whole shard. Returns whether anything changed.
+    pub(super) fn merge(&mut self, now: MonoTime, ShardState { horizon, orders, .. }: ShardState) -> bool {
+        let theirs: BTreeSet<Subject> = orders.iter().map(Order::subject).collect();
+        orders.into_iter().for_each(|order| self.insert(now, order));
+        let is_replaced =
+            |subject: &Subject, entry: &mut Entry| entry.order.number <= horizon && !theirs.contains(subject);
+        let replaced = self.entries.extract_if(.., is_replaced).filter(|(_, entry)| entry.is_in_force(now));
+        self.pending.extend(replaced.map(|(subject, _)| subject));
+        self.horizon = self.horizon.max(horizon);
+        self.refresh()
+    }
+
+    /// Marks the entries whose time is over. Returns whether there were any.
+    pub(super) fn expire(&mut self, now: MonoTime) -> bool {
+        let is_due = |expires: Option<MonoTime>| expires.is_some_and(|expires| expires <= now);
+        if !is_due(self.next_expiry) {
+            return false;
+        }
+        self.entries.values_mut().for_each(|entry| entry.order.is_expired |= is_due(entry.expires));
+        self.refresh()
+    }
+
+    pub(super) fn record_local(&mut self, now: MonoTime, order: Order) {
+        self.local.insert(order.subject(), Entry::new(now, order));
+        if self.local.len() > LOCAL_MAX {
+            let oldest = self.local.iter().min_by_key(|(_, entry)| entry.issued).map(|(subject, _)| subject.clone());
+            oldest.and_then(|subject| self.local.remove(&subject));
+        }
+        self.is_modified = true;
+    }
+
+    /// Whether a command for this host alone was given after `issued`.
+    pub(super) fn has_later_local(&self, subject: &Subject, issued: Option<Moment>) -> bool {
+        self.local.get(subject).is_some_and(|local| issued.is_none_or(|issued| local.issued >= issued))
+    }
+
+    pub(super) fn state(&self, now: MonoTime, index: usize) -> ShardState {
+        let orders = self.entries.values().map(|entry| entry.order_at(now)).collect();
+        ShardState { index, horizon: self.horizon, orders }
+    }
+
+    pub(super) fn snapshot(&self, now: MonoTime, index: usize) -> ShardSnapshot {
+        ShardSnapshot {
+            state: self.state(now, index),
+            pending: self.pending.iter().cloned().collect(),
+            local: self.local.values().map(|entry| entry.order_at(now)).collect(),
+        }
+    }
+
+    fn insert(&mut self, now: MonoTime, order: Order) {
+        let subject = order.subject();
+        match self.entries.get_mut(&subject) {
+            None if order.number <= self.horizon => {}
+            Some(known) if known.order.rank() > order.rank() => {}
+            Some(known) if known.order.rank() == order.rank() => {
+                if order.is_expired && known.is_in_force(now) {
+                    self.pending.insert(subject);
+                }
+                known.order.is_expired |= order.is_expired;
+            }
+            _ => {
+                self.entries.insert(subject.clone(), Entry::new(now, order));
+                self.pending.insert(subject);
+            }
+        }
+    }
+
+    /// Enforces the size limit, and updates the derived fields. Returns whether the checksum changed.
+    pub(super) fn refresh(&mut self) -> bool {
+        while self.entries.len() > SHARD_MAX {
+            let oldest = self.entries.iter().min_by_key(|(_, entry)| (!entry.order.has_ended(), entry.order.number));
+            let Some((subject, number)) = oldest.map(|(subject, entry)| (subject.clone(), entry.order.number)) else {
+                break;
+            };
+            if self.entries.remove(&subject).is_some_and(|entry| !entry.order.has_ended()) {
+                self.pending.insert(subject);
+            }
+            self.horizon = self.horizon.max(number);
+        }
+        let unmarked = self.entries.values().filter(|entry| !entry.order.is_expired);
+        self.next_expiry = unmarked.filter_map(|entry| entry.expires).min();
+        let hash = |Entry { order, .. }: &Entry| {
+            let names = Fnv::of(order.service.as_str().as_bytes()).with(b" ").with(order.host.as_str().as_bytes());
+            names.with(&order.number.to_le_bytes()).with(&[order.command as u8, order.is_expired.into()]).mixed()
+        };
+        let checksum = self.entries.values().map(hash).fold(self.horizon, u64::wrapping_add);
+        let has_changed = std::mem::replace(&mut self.checksum, checksum) != checksum;
+        self.is_modified |= has_changed;
+        has_changed
+    }
+}
+
+/// Most orders in a shard, tombstones included. With the longest names and reasons they fit in one message.
+pub const SHARD_MAX: usize = 80;
+
+/// Most local commands remembered in a shard: about one for each service that an agent can track.
+const LOCAL_MAX: usize = 160;

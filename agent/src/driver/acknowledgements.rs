@@ -1,0 +1,175 @@
+//! Answers to operators' commands. A command takes effect at once. Its answer waits until it is on disk and, if it is for
+//! the whole cluster, until the live peers have confirmed it.
+//!
+//! The wait is bounded. A save that fails or is late raises a notice first, which clients show with the answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use breaker_client::wire::{FRAME_MAX, Member, Presence, Request, Response};
+
+use super::encoding::{PAGE_RESERVE, page};
+use super::reload::ReplyTo;
+use super::{Asker, Driver};
+use crate::core::cluster::overrides::{Order, Replication, Subject};
+use crate::core::digest::Liveness;
+use crate::core::name::HostId;
+use crate::core::time::MonoTime;
+use crate::mail::PeerAgent;
+
+/// The commands that are not complete, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Acknowledgements {
+    waiting: Vec<Waiting>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    /// `None` if the command was answered at once.
+    reply_to: Option<ReplyTo>,
+    response: Response,
+    /// The revision that must be saved.
+    revision: u64,
+    deadline: MonoTime,
+    push: Option<Push>,
+}
+
+/// An order on its way to the peers.
+#[derive(Debug)]
+struct Push {
+    order: Order,
+    issued: MonoTime,
+    unanswered: BTreeMap<HostId, SocketAddr>,
+    applied: BTreeSet<HostId>,
+    next_attempt: MonoTime,
+}
+
+impl Acknowledgements {
+    pub(super) fn deadline(&self) -> Option<MonoTime> {
+        let next = |waiting: &Waiting| {
+            let push = waiting.push.as_ref().filter(|push| !push.unanswered.is_empty());
+            push.map_or(waiting.deadline, |push| push.next_attempt.min(waiting.deadline))
+        };
+        self.waiting.iter().map(next).min()
+    }
+
+    /// Records a peer's answer to a push.
+    pub(super) fn confirm(&mut self, host: &HostId, subject: &Subject, number: u64, is_applied: bool) {
+        let pushes = self.waiting.iter_mut().filter_map(|waiting| waiting.push.as_mut());
+        for push in pushes.filter(|push| push.order.number == number && push.order.subject() == *subject) {
+            if push.unanswered.remove(host).is_some() && is_applied {
+                push.applied.insert(host.clone());
+            }
+        }
+    }
+}
+
+impl Driver {
+    /// Carries out an override or a key change. Returns the answer unless it is deferred.
+    pub(super) fn command(
+        &mut self,
+        now: MonoTime,
+        asker: Asker<'_>,
+        request: Request,
+        reply_to: ReplyTo,
+    ) -> Option<(ReplyTo, Response)> {
+        let done = match request {
+            Request::ChangeKeys { change, force } => self.change_keys(asker, &change, force).map(|page| (page, None)),
+            request => self.operate(now, asker, request).map(|order| (Response::Done, order)),
+        };
+        let (response, order) = match done {
+            Ok(done) => done,
+            Err(failure) => return Some((reply_to, Response::Failed(failure))),
+        };
+        let push = order.map(|order| self.push_of(now, order));
+        let mut waiting =
+            Waiting { reply_to: None, response, revision: self.saving.revision(), deadline: now + ANSWER_MAX, push };
+        // Past the limit, the periodic exchange replicates the order, and the answer lists every peer as unconfirmed.
+        let is_full = self.acknowledgements.waiting.len() >= WAITING_MAX;
+        if is_full || waiting.is_complete(self.saving.attempted()) {
+            let can_list = self.can_wait(asker);
+            return Some((reply_to, if can_list { self.response_of(now, waiting) } else { waiting.response }));
+        }
+        let answer = if self.can_wait(asker) {
+            waiting.reply_to = Some(reply_to);
+            None
+        } else {
+            Some((reply_to, waiting.response.clone()))
+        };
+        if waiting.reply_to.is_some() || waiting.push.is_some() {
+            self.acknowledgements.waiting.push(waiting);
+        }
+        answer
+    }
+
+    /// Pushes orders to the peers that have not answered, and answers the commands that are complete or overdue.
+    pub(super) fn acknowledge(&mut self, now: MonoTime) {
+        if self.acknowledgements.waiting.is_empty() {
+            return;
+        }
+        for mut waiting in std::mem::take(&mut self.acknowledgements.waiting) {
+            if now < waiting.deadline && !waiting.is_complete(self.saving.attempted()) {
+                waiting.push.iter_mut().for_each(|push| self.push_if_due(now, push));
+                self.acknowledgements.waiting.push(waiting);
+            } else if let Some(reply_to) = waiting.reply_to.take() {
+                let response = self.response_of(now, waiting);
+                self.reply(reply_to, response);
+            }
+        }
+    }
+
+    /// Whether the asker expects a deferred answer. Older client libraries give up after 5 ms.
+    fn can_wait(&self, asker: Asker<'_>) -> bool {
+        self.version(asker).is_none_or(|version| version >= DEFERRED_SINCE)
+    }
+
+    fn push_of(&self, now: MonoTime, order: Order) -> Push {
+        let peers = self.engine.members.peers().iter();
+        let peers = peers.filter(|peer| peer.liveness == Liveness::Live && peer.agent != PeerAgent::Legacy);
+        let unanswered = peers.map(|peer| (peer.node.clone(), peer.address)).collect();
+        Push { order, issued: now, unanswered, applied: BTreeSet::new(), next_attempt: now }
+    }
+
+    fn push_if_due(&self, now: MonoTime, push: &mut Push) {
+        if now >= push.next_attempt && !push.unanswered.is_empty() {
+            push.next_attempt = now + PUSH_INTERVAL;
+            let order = Order { age: now.since(push.issued), ..push.order.clone() };
+            let message = Replication::Push { order, cluster_ms: self.cluster_ms(now) };
+            self.replicate(push.unanswered.values().copied().collect(), message);
+        }
+    }
+
+    /// The answer to a command: for an order, the members that have not confirmed it, if there are any.
+    fn response_of(&mut self, now: MonoTime, waiting: Waiting) -> Response {
+        if self.saving.attempted() < waiting.revision {
+            self.report_late_save(now);
+        }
+        let Some(push) = waiting.push else { return waiting.response };
+        let is_unconfirmed =
+            |member: &Member| member.presence != Presence::Left && !push.applied.contains(&HostId::new(&member.node));
+        let unconfirmed = self.engine.members.members(now).filter(is_unconfirmed);
+        match page(unconfirmed, FRAME_MAX - PAGE_RESERVE, usize::MAX).0 {
+            unconfirmed if unconfirmed.is_empty() => waiting.response,
+            unconfirmed => Response::Members(unconfirmed),
+        }
+    }
+}
+
+impl Waiting {
+    fn is_complete(&self, attempted: u64) -> bool {
+        attempted >= self.revision && self.push.as_ref().is_none_or(|push| push.unanswered.is_empty())
+    }
+}
+
+/// The longest wait for the disk and the peers. Clients close a connection that is silent for a second.
+const ANSWER_MAX: Duration = Duration::from_millis(800);
+
+/// The time between pushes to a peer that has not answered.
+const PUSH_INTERVAL: Duration = Duration::from_millis(150);
+
+/// Most commands that wait at once: all that one connection can have in flight.
+const WAITING_MAX: usize = 1_024;
+
+/// The first protocol version in which these answers are deferred.
+const DEFERRED_SINCE: u16 = 14;

@@ -1,0 +1,103 @@
+//! Key changes that could split the cluster or get lost in a restart.
+
+use breaker_client::wire::{KeyChange, KeyText};
+
+use super::*;
+use crate::core::digest::Liveness;
+use crate::core::name::HostId;
+use crate::mail::{AgentInfo, GossipNews, MemberView, PeerAgent};
+use crate::seal::keyring::{Keyring, Ring};
+
+/// A host and its peer `b`. Both seal with the first key, and an operator has installed the second.
+struct Pair {
+    stand: Stand,
+    peer: Ring,
+    second: Keyring,
+}
+
+fn keyring(seed: u8) -> Keyring {
+    Keyring::generate(&mut StdRng::from_seed([seed; 32]))
+}
+
+impl Pair {
+    fn new() -> Self {
+        let (mut ring, second) = (Ring::of(&keyring(1)), keyring(2));
+        ring.install(second.sealing()).unwrap();
+        let mut stand = Stand::start("", GossipHealth::Running);
+        stand.driver = stand.driver.with_keys(Some(ring.clone()));
+        let mut pair = Self { stand, peer: ring, second };
+        pair.see_peer(Liveness::Live, false);
+        pair
+    }
+
+    fn see_peer(&mut self, liveness: Liveness, is_unsaved: bool) {
+        let (node, address) = (HostId::new("b"), "127.0.0.1:9".parse().unwrap());
+        let agent = PeerAgent::Current(AgentInfo { is_unsaved, ..AgentInfo::default() });
+        let heard = Duration::ZERO;
+        let view = MemberView { node, zone: None, address, incarnation: 1, liveness, heard, digests: 0, agent };
+        self.stand.hear(GossipNews::Members(vec![view]));
+        self.stand.hear(GossipNews::Keys { host: HostId::new("b"), word: self.peer.word(true) });
+    }
+
+    fn id(&self) -> String {
+        self.second.sealing().id().to_string()
+    }
+
+    /// Returns the text of the refusal, if the change is refused.
+    fn change(&mut self, change: KeyChange, force: bool) -> Option<String> {
+        match self.stand.question(Some(0), None, Request::ChangeKeys { change, force }) {
+            Response::Failed(failure) => Some(failure.text),
+            _ => None,
+        }
+    }
+
+    /// How many keys open datagrams.
+    fn accepted(&mut self) -> usize {
+        self.stand.pass(SECOND);
+        let keys = self.stand.published.borrow().keys.clone().unwrap();
+        keys.ring.keyring_with(&keys.retiring).keys().count()
+    }
+}
+
+#[test]
+fn a_key_is_not_removed_while_a_member_that_has_it_is_unreachable() {
+    let mut pair = Pair::new();
+    let remove = KeyChange::Remove { id: pair.id() };
+    pair.see_peer(Liveness::Silent, false);
+    assert!(pair.change(remove.clone(), false).unwrap().contains("lock out b (silent)"));
+    pair.stand.hear(GossipNews::Members(Vec::new()));
+    assert!(pair.change(remove.clone(), false).is_some(), "gossip has forgotten it, but it may return");
+    assert_eq!(pair.change(remove, true), None);
+    assert_eq!(pair.accepted(), 1);
+}
+
+#[test]
+fn a_removed_key_is_accepted_until_every_member_has_followed() {
+    let mut pair = Pair::new();
+    assert_eq!(pair.change(KeyChange::Remove { id: pair.id() }, false), None);
+    assert_eq!(pair.accepted(), 2);
+    pair.peer.remove(pair.second.sealing().id()).unwrap();
+    pair.see_peer(Liveness::Live, false);
+    assert_eq!(pair.accepted(), 1);
+}
+
+#[test]
+fn a_key_that_a_member_cannot_save_is_not_used() {
+    let mut pair = Pair::new();
+    pair.see_peer(Liveness::Live, true);
+    assert!(pair.change(KeyChange::Use { id: pair.id() }, false).unwrap().contains("b (cannot save)"));
+}
+
+#[test]
+fn a_change_is_published_only_after_its_save() {
+    let mut pair = Pair::new();
+    pair.stand.driver.engine.outlets.save = Some(Arc::default());
+    let mut root = pair.stand.connect(Some(0));
+    let change = KeyChange::Install { keyring: KeyText(keyring(3).to_string()) };
+    pair.stand.send(&mut root, [Request::ChangeKeys { change, force: false }]);
+    assert_eq!(pair.accepted(), 2);
+    let page = pair.stand.driver.saved(pair.stand.now, &SavePart::Commands);
+    assert_eq!(page.keys.unwrap().keyring().keys().count(), 3);
+    pair.stand.driver.apply(pair.stand.now, Mail::Saved { revision: page.revision, result: Ok(()) });
+    assert_eq!(pair.accepted(), 3);
+}

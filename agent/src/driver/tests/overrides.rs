@@ -1,0 +1,203 @@
+//! Cluster-wide overrides between drivers, and when a command is answered.
+
+use std::net::SocketAddr;
+
+use super::*;
+use crate::core::digest::Liveness;
+use crate::core::name::HostId;
+use crate::mail::{GossipNews, MemberView, PeerAgent};
+
+const EPOCH_MS: u64 = 1_800_000_000_000;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Drivers that exchange members and messages in steps of 100 ms, unless one is isolated.
+struct Hosts {
+    stands: Vec<Stand>,
+    isolated: Option<usize>,
+}
+
+fn address(host: usize) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], u16::try_from(host).unwrap()))
+}
+
+fn order(action: WireAction, for_ms: Option<u64>) -> Request {
+    Request::Order { service: S.into(), action, for_ms, reason: None }
+}
+
+impl Hosts {
+    /// One host for each wall clock.
+    fn start(clocks_ms: &[u64]) -> Self {
+        let mut hosts = Self { stands: Vec::new(), isolated: None };
+        clocks_ms.iter().for_each(|clock_ms| hosts.join(*clock_ms));
+        hosts.pass(SECOND * 3);
+        hosts
+    }
+
+    fn join(&mut self, clock_ms: u64) {
+        let mut stand = Stand::named(&format!("h{}", self.stands.len()), "", GossipHealth::Running);
+        stand.driver.engine.identity.born_ms = clock_ms;
+        self.stands.push(stand);
+    }
+
+    fn connected(&self, one: usize, other: usize) -> bool {
+        self.isolated.is_none_or(|isolated| isolated != one && isolated != other)
+    }
+
+    fn pass(&mut self, time: Duration) {
+        for _ in 0..time.as_millis() / 100 {
+            for host in 0..self.stands.len() {
+                let view = |peer: usize| MemberView {
+                    node: HostId::new(&format!("h{peer}")),
+                    zone: None,
+                    address: address(peer),
+                    incarnation: 1,
+                    liveness: if self.connected(host, peer) { Liveness::Live } else { Liveness::Silent },
+                    heard: Duration::ZERO,
+                    digests: 0,
+                    agent: self.stands[peer]
+                        .published
+                        .borrow()
+                        .agent
+                        .clone()
+                        .map_or(PeerAgent::Unknown, PeerAgent::Current),
+                };
+                let members = (0..self.stands.len()).filter(|peer| *peer != host).map(view).collect();
+                self.stands[host].hear(GossipNews::Members(members));
+            }
+            while (0..self.stands.len()).filter(|host| self.deliver(*host)).count() > 0 {}
+            self.stands.iter_mut().for_each(|stand| stand.pass(SECOND / 10));
+        }
+    }
+
+    /// Delivers one message of a host. Returns whether it had one.
+    fn deliver(&mut self, host: usize) -> bool {
+        let Ok(ToPeers::Replication { to, message }) = self.stands[host].to_peers.try_recv() else { return false };
+        for peer in to.iter().map(|to| usize::from(to.port())) {
+            if self.connected(host, peer) {
+                self.stands[peer].hear(GossipNews::Replication { from: address(host), message: message.clone() });
+            }
+        }
+        true
+    }
+
+    /// Gives a command, lets a second pass, and returns the hosts that have not confirmed it.
+    fn command(&mut self, host: usize, request: Request) -> Vec<String> {
+        let mut root = self.stands[host].connect(Some(0));
+        self.stands[host].send(&mut root, [request]);
+        self.pass(SECOND);
+        match root.read().remove(0).response {
+            Response::Done => Vec::new(),
+            Response::Members(unconfirmed) => unconfirmed.into_iter().map(|member| member.node).collect(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn states(&mut self) -> Vec<State> {
+        let state = |stand: &mut Stand| {
+            let mut client = stand.connect(None);
+            stand.service(&mut client, S).state
+        };
+        self.stands.iter_mut().map(state).collect()
+    }
+}
+
+#[test]
+fn the_latest_command_wins_after_a_partition_whatever_one_clock_says() {
+    for wrong_ms in [EPOCH_MS, 0, EPOCH_MS + 30 * DAY_MS] {
+        for (first, second) in [(2, 0), (0, 2)] {
+            let mut hosts = Hosts::start(&[EPOCH_MS, EPOCH_MS, wrong_ms]);
+            hosts.isolated = Some(2);
+            assert!(!hosts.command(first, order(WireAction::ForceOpen, None)).is_empty());
+            hosts.command(second, order(WireAction::Disable, None));
+            hosts.isolated = None;
+            hosts.pass(SECOND);
+            assert_eq!(hosts.states(), [State::Disabled; 3], "{wrong_ms} {first}");
+            let expected = if wrong_ms == EPOCH_MS { Vec::new() } else { vec!["clock_skew"] };
+            assert!(hosts.stands.iter().all(|stand| stand.notices() == expected), "{wrong_ms}");
+        }
+    }
+}
+
+#[test]
+fn a_timed_override_ends_everywhere_at_once_and_never_returns() {
+    let mut hosts = Hosts::start(&[EPOCH_MS, EPOCH_MS + DAY_MS]);
+    assert_eq!(hosts.command(0, order(WireAction::Disable, Some(10_000))), [""; 0]);
+    hosts.join(0);
+    hosts.pass(SECOND * 9 - SECOND / 10);
+    assert_eq!(hosts.states(), [State::Disabled; 3]);
+    hosts.pass(SECOND / 10);
+    assert_eq!(hosts.states(), [State::Closed; 3]);
+    hosts.join(0);
+    for _ in 0..50 {
+        hosts.pass(SECOND / 10);
+        assert_eq!(hosts.states(), [State::Closed; 4]);
+    }
+    let checksum = |stand: &Stand| stand.driver.orders.checksum();
+    assert!(hosts.stands.iter().all(|stand| checksum(stand) == checksum(&hosts.stands[0])));
+}
+
+#[test]
+fn a_host_that_missed_a_timed_override_lifts_the_one_before_it() {
+    let mut hosts = Hosts::start(&[EPOCH_MS; 3]);
+    hosts.command(0, order(WireAction::ForceOpen, None));
+    hosts.isolated = Some(2);
+    assert_eq!(hosts.command(0, order(WireAction::Disable, Some(500))), ["h2"]);
+    hosts.isolated = None;
+    hosts.pass(SECOND);
+    assert_eq!(hosts.states(), [State::Closed; 3]);
+}
+
+#[test]
+fn an_order_that_this_host_refuses_does_not_spread_and_one_of_a_peer_waits_for_room() {
+    let mut hosts = Hosts::start(&[EPOCH_MS; 2]);
+    let mut root = hosts.stands[0].connect(Some(0));
+    operators::fill(&mut hosts.stands[0], &mut root);
+    assert_eq!(refused(&hosts.stands[0].ask(&mut root, order(WireAction::Disable, None))), FailureCode::Busy);
+    assert_eq!(hosts.stands[0].driver.orders.checksum(), hosts.stands[1].driver.orders.checksum());
+
+    assert_eq!(hosts.command(1, order(WireAction::ForceOpen, None)), ["h0"]);
+    assert!(hosts.stands[0].notices().contains(&"limit_overrides".to_owned()));
+    hosts.stands[0].ask(&mut root, operate("s7", WireAction::Reset));
+    hosts.pass(SECOND * 2);
+    assert_eq!(hosts.states(), [State::ForcedOpen; 2]);
+}
+
+#[test]
+fn a_restart_keeps_a_deploy_and_a_later_local_command() {
+    let mut hosts = Hosts::start(&[EPOCH_MS; 2]);
+    hosts.command(0, order(WireAction::Deploy, Some(60_000)));
+    hosts.isolated = Some(1);
+    hosts.command(0, order(WireAction::ForceOpen, None));
+    hosts.command(1, operate(S, WireAction::Disable));
+    let saved = hosts.stands.pop().unwrap().saved();
+    hosts.join(EPOCH_MS + 6_000);
+    let mut restarted = hosts.stands.pop().unwrap();
+    restarted.driver = restarted.driver.restored(saved, Duration::ZERO);
+    assert!(restarted.driver.engine.services().view(S).unwrap().breaker.deployed(restarted.now).is_some());
+    hosts.stands.push(restarted);
+    hosts.isolated = None;
+    hosts.pass(SECOND * 3);
+    assert_eq!(hosts.stands[0].driver.orders.checksum(), hosts.stands[1].driver.orders.checksum());
+    assert_eq!(hosts.states(), [State::ForcedOpen, State::Disabled]);
+}
+
+#[test]
+fn a_command_is_answered_when_it_is_saved_or_with_a_notice() {
+    let mut stand = Stand::new();
+    stand.driver.engine.outlets.save = Some(Arc::default());
+    let mut root = stand.connect(Some(0));
+    for (result, notices) in [(Ok(()), 0), (Err("agent.state: no space".to_owned()), 1), (Ok(()), 0)] {
+        let earlier = stand.driver.saved(stand.now, &SavePart::Commands).revision;
+        stand.send(&mut root, [operate(S, WireAction::ForceOpen)]);
+        stand.driver.apply(stand.now, Mail::Saved { revision: earlier, result: Ok(()) });
+        assert_eq!(root.read(), [], "that save began before the command");
+        let page = stand.driver.saved(stand.now, &SavePart::Commands);
+        assert_eq!((page.saved.services.len(), page.saved.shards.len()), (1, 1));
+        stand.driver.apply(stand.now, Mail::Saved { revision: page.revision, result });
+        assert_eq!((root.read().remove(0).response, stand.notices().len()), (Response::Done, notices));
+    }
+    stand.send(&mut root, [operate(S, WireAction::Disable)]);
+    stand.pass(SECOND);
+    assert_eq!((root.read().len(), stand.notices()), (1, vec!["state_unsaved".to_owned()]), "the disk hangs");
+}
