@@ -1,6 +1,6 @@
 //! A cluster-wide override is applied and lifted on all hosts, including those that start later.
 
-use breaker_client::wire::{ServiceStatus, State};
+use breaker_client::wire::{Presence, ServiceStatus, State};
 use breaker_tests::stage::{Agent, Cluster, member, policy, wait_for};
 use rustix::process::Signal;
 
@@ -12,7 +12,7 @@ fn is(agent: &Agent, service: &str, state: State) -> Option<ServiceStatus> {
 fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_said() {
     let mut cluster = Cluster::start(3, &policy("failure_threshold: 5"));
     let said = cluster.agents[0].ctl(&["force-open", "pay", "--cluster", "--for", "1h", "--reason", "deploy"]).well();
-    assert_eq!(said.out, "pay refuses every call on all hosts of the cluster for 1h\n");
+    assert!(said.out.starts_with("pay refuses every call in the cluster for 1h\napplied on "), "{}", said.out);
     for agent in &cluster.agents {
         let held =
             wait_for("all to refuse it", || is(agent, "pay", State::ForcedOpen)).operator.expect("it is an operator's");
@@ -50,4 +50,28 @@ fn a_host_that_only_listens_does_not_follow() {
     wait_for("the others to follow the newer word", || {
         is(&third, "pay", State::MetricsOnly).and(is(&first, "pay", State::MetricsOnly))
     });
+}
+
+#[test]
+fn the_answer_counts_the_hosts_and_one_that_was_down_does_not_bring_a_revoked_override_back() {
+    let mut cluster = Cluster::start(3, "");
+    let mut absent = cluster.agents.pop().expect("there are three");
+    let first = &cluster.agents[0];
+    let command = |verb: &str| first.ctl(&["--format", "json", verb, "pay", "--cluster"]).well().json();
+    // On a busy machine a confirmation can come too late.
+    wait_for("all to confirm", || (command("force-open")["applied"] == 3).then_some(()));
+    absent.signal(Signal::STOP);
+    wait_for("it to be missed", || {
+        first.members().iter().any(|member| member.presence == Presence::Silent).then_some(())
+    });
+    absent.kill();
+    let answer =
+        wait_for("the others to confirm", || Some(command("force-close")).filter(|answer| answer["applied"] == 2));
+    assert_eq!((&answer["hosts"], &answer["unconfirmed"][0]), (&3.into(), &"c".into()), "{answer}");
+
+    absent.start_again();
+    wait_for("it to follow", || is(&absent, "pay", State::Closed));
+    assert!(cluster.agents.iter().all(|agent| is(agent, "pay", State::Closed).is_some()));
+    let events = first.ctl(&["events", "pay"]).well().out;
+    assert_eq!(events.lines().count(), 2, "it was opened and closed once: {events}");
 }

@@ -77,3 +77,30 @@ fn trip_and_recover_together(commit: &str) {
     });
     assert!(openings(&agents).iter().all(|number| number.is_none_or(|number| number == 1)), "no second opening");
 }
+
+#[test]
+#[ignore = "needs the agent of release acdfae3"]
+fn overrides_pass_between_agents_of_acdfae3_and_current_ones() {
+    let old = member("old", None, &[], "").run_by(&released("acdfae3")).start();
+    let new = member("new", None, &[old.gossip_address()], "").start();
+    let all_are = |agents: &[&Agent], state| {
+        wait_for("all to follow", || agents.iter().all(|agent| agent.service("pay").state == state).then_some(()));
+    };
+    let steps = [
+        (&old, "force-open", State::ForcedOpen),
+        (&old, "disable", State::Disabled),
+        (&new, "metrics-only", State::MetricsOnly),
+        (&old, "force-close", State::Closed),
+        (&new, "force-open", State::ForcedOpen),
+    ];
+    for (agent, verb, state) in steps {
+        agent.ctl(&[verb, "pay", "--cluster", "--reason", "upgrade"]).well();
+        all_are(&[&old, &new], state);
+    }
+    let late_old = member("late-old", None, &[new.gossip_address()], "").run_by(&released("acdfae3")).start();
+    let late_new = member("late-new", None, &[old.gossip_address()], "").start();
+    all_are(&[&late_old, &late_new], State::ForcedOpen);
+    late_new.ctl(&["disable", "pay", "--cluster", "--for", "5s"]).well();
+    all_are(&[&old, &new, &late_old], State::Disabled);
+    all_are(&[&old, &new, &late_old, &late_new], State::Closed);
+}

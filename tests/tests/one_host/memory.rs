@@ -70,18 +70,52 @@ fn a_damaged_file_is_set_aside_and_another_hosts_is_not_taken() {
     agent.signal(Signal::TERM);
     agent.wait_end(Duration::from_secs(5));
     let file = agent.plan().folder().join("a.state");
-    let text = fs::read_to_string(&file).expect("it was written");
-    fs::write(&file, text.replace("dead", "died")).expect("it is ours");
+    let bytes = fs::read(&file).expect("it was written");
+    fs::write(&file, &bytes[..bytes.len() / 2]).expect("it is ours");
     agent.start_again();
     assert_eq!(agent.service("dead").state, State::Closed);
     assert!(agent.log().contains("a.state.damaged"), "{}", agent.log());
     assert!(agent.plan().folder().join("a.state.damaged").exists());
 
-    let other = Plan::new("other", "").flags(&["--gossip-listen", "off"]).start();
-    drop(agent);
-    fs::write(other.plan().folder().join("a.state"), text).expect("it is ours");
-    let mut other = other;
-    other.kill();
-    other.start_again();
+    let other = Plan::new("other", "").flags(&["--gossip-listen", "off"]);
+    other.folder().write("a.state", bytes);
+    let other = other.start();
     assert_eq!(other.service("dead").state, State::Closed);
+    let notice = other.notices().remove(0);
+    assert!(notice.code == "state_set_aside" && notice.text.contains("this agent is other"), "{notice:?}");
+}
+
+#[test]
+fn acknowledged_commands_survive_a_crash() {
+    let mut agent = Agent::alone("");
+    agent.ctl(&["force-open", "old"]).well();
+    restart(&mut agent);
+    for words in [&["force-close", "old"][..], &["force-open", "new"], &["disable", "all", "--cluster"]] {
+        // On a busy machine the answer can come first, and then says so.
+        wait_for("it to be saved", || (!agent.ctl(words).well().err.contains("not saved")).then_some(()));
+    }
+    agent.kill();
+    agent.start_again();
+    let states = ["old", "new", "all"].map(|service| agent.service(service).state);
+    assert_eq!(states, [State::Closed, State::ForcedOpen, State::Disabled]);
+}
+
+#[test]
+fn a_state_file_that_cannot_be_written_shows_in_the_answer_and_the_status() {
+    let plan = Plan::new("a", "").flags(&["--gossip-listen", "off"]);
+    // No file can be created under this name, whoever runs the test.
+    let obstacle = plan.folder().join("a.state.new");
+    fs::create_dir(&obstacle).expect("it is ours");
+    let mut agent = plan.start();
+    wait_for("the notice", || agent.notices().iter().find(|notice| notice.code == "state_unsaved").map(drop));
+    let answer = agent.ctl(&["force-open", "pay"]).well();
+    assert!(answer.err.contains("warning: cannot save to") && answer.err.contains("a.state"), "{answer:?}");
+    assert_eq!(agent.service("pay").state, State::ForcedOpen);
+
+    fs::remove_dir(&obstacle).expect("it is ours");
+    agent.ctl(&["disable", "cart"]).well();
+    wait_for("the notice to go", || agent.notices().is_empty().then_some(()));
+    agent.kill();
+    agent.start_again();
+    assert_eq!(agent.service("pay").state, State::ForcedOpen, "it was saved later");
 }

@@ -81,6 +81,8 @@ fn overrides_keys_and_records_of_acdfae3_are_kept() {
         assert!(!agent.log().contains("damaged"), "{}", agent.log());
         restart(&mut agent);
     }
+    let previous = fs::read_to_string(agent.plan().folder().join("a.state.v1")).expect("it is kept for a downgrade");
+    assert_eq!(previous, read("agent.state"));
 }
 
 #[test]

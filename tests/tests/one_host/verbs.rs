@@ -259,7 +259,7 @@ fn a_list_of_kinds_catches_a_refused_connection_whoever_reports_it() {
 fn a_deploy_is_told_and_ends() {
     let agent = Agent::alone("");
     let said = agent.ctl(&["deploy", "payments", "--for", "1h", "--reason", "release 1.2"]).well();
-    assert_eq!(said.out, "payments is being deployed on all hosts of the cluster for 1h\n");
+    assert_eq!(said.out, "payments is being deployed in the cluster for 1h\napplied on 1 of 1 hosts\n");
     assert!(agent.ctl(&["status", "payments"]).well().out.contains("release 1.2"));
     assert!(agent.ctl(&["events", "payments"]).well().out.contains("is being deployed, for 60m, by uid "));
     let document = agent.ctl(&["--format", "json", "status", "payments"]).json();

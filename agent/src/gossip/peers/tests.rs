@@ -164,6 +164,16 @@ fn a_digest_is_told_when_written_and_rewritten_and_withdrawn_and_not_in_between(
 }
 
 #[test]
+fn a_resent_state_is_read_only_once_its_heartbeat_is_known() {
+    let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
+    b.fails("pay", 1, 7).progress.heartbeat = 0;
+    assert_eq!(cluster.turn(&[&b]), [""; 0]);
+    b.progress.heartbeat = 2_001;
+    assert_eq!(cluster.turn(&[&b]), ["b.1 pay 7"]);
+    assert_eq!(cluster.ages, [Duration::from_millis(100_007)]);
+}
+
+#[test]
 fn what_a_host_says_of_itself_is_told_when_written_and_in_each_life_anew() {
     let (mut cluster, mut b) = (Cluster::new(), Somebody::new("b", 1));
     b.says("eu", &[("pay", 3)]);
