@@ -11,7 +11,7 @@
 
 # Who this agent is. A change needs a restart.
 node:
-  # Its name among the agents, 1 to 64 of A-Z a-z 0-9 . _ - and different on
+  # Its name among the agents, 1 to 253 of A-Z a-z 0-9 . _ - and different on
   # every host; default: the host's name. Short ones keep gossip small.
   #   id: web-07
   # The failure domain it is in, such as a rack or an availability zone.

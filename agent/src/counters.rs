@@ -143,8 +143,10 @@ counters! {
     gossip_away_dropped,
     /// Messages not sent because chitchat was catching up on the rounds it missed during a pause.
     gossip_away_unsent,
-    /// Times the list of known incarnations grew to where chitchat will soon fail.
+    /// Times the member list became too full for all running hosts.
     gossip_size_alarms,
+    /// Superseded or silent incarnations evicted from a full member list.
+    gossip_members_evicted,
 
     /// Datagrams handed to the socket.
     seal_sent,

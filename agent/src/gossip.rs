@@ -6,7 +6,7 @@
 //! members and their values), and sends the changes to the driver without waiting for it. Each incarnation also runs
 //! `Dispatch`, the alert plane, for news that cannot wait for chitchat. With static membership, chitchat does not run.
 //!
-//! `chitchat_node` and `socket` are the only files that import chitchat.
+//! Only `chitchat_node`, `socket` and the files that bound its member list (`gate`, `listing`, `roster`) import chitchat.
 //!
 //! **Invariant:** every task here is noticed when it dies; nothing here decides anything about a breaker.
 
@@ -19,9 +19,11 @@ mod dispatch;
 mod drill;
 mod driver_news;
 mod entry;
+mod gate;
 mod heartbeat;
 mod host_status;
 mod keys;
+mod listing;
 mod lost_peers;
 mod notices;
 mod overrides;
@@ -31,6 +33,7 @@ mod pings;
 mod publisher;
 mod queries;
 mod restarts;
+mod roster;
 mod seeds;
 mod setup;
 mod socket;
@@ -52,7 +55,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use self::alerts::ClusterTag;
-use self::chitchat_node::{ChitchatNode, ChitchatSetup, ChitchatStats, DIGEST_BYTES_MAX};
+use self::chitchat_node::{ChitchatNode, ChitchatSetup};
 use self::driver_news::{DriverNews, Waited};
 use self::heartbeat::{HeartbeatPace, HeartbeatSample};
 use self::lost_peers::LostPeers;
@@ -103,7 +106,8 @@ struct Gossip {
     news: mpsc::Sender<Mail>,
     own_pause: Arc<OwnPause>,
     rng: StdRng,
-    is_near_size_limit: bool,
+    /// Whether running hosts did not fit in the member list when the notices were last updated.
+    is_full: bool,
     /// When the last unscheduled exchange began.
     gossiped_at: Option<MonoTime>,
 }
@@ -156,7 +160,7 @@ impl Gossip {
             driver: DriverNews::new(news.clone()),
             news,
             rng,
-            is_near_size_limit: false,
+            is_full: false,
             gossiped_at: None,
             setup,
         }
@@ -257,9 +261,8 @@ impl Gossip {
             return None;
         }
         self.publish(chitchat, now).await;
-        let ChitchatStats { digest_bytes, heartbeat } = chitchat.observe(&mut self.peers, now).await;
+        let heartbeat = chitchat.observe(&mut self.peers, now).await;
         self.pace.note(HeartbeatSample { at: now, heartbeat });
-        self.watch_size(digest_bytes);
         if self.peers.show(&mut self.members, now) {
             tasks.update_members(&self.members);
             self.driver.members_changed();
@@ -322,16 +325,6 @@ impl Gossip {
         self.gossiped_at = Some(now);
         let live: Vec<_> = self.peers.live().collect();
         live.sample(&mut self.rng, URGENT_FAN_OUT).for_each(|peer| chitchat.gossip_with(*peer));
-    }
-
-    /// Warns once when chitchat's list of incarnations nears the size that crashes it.
-    fn watch_size(&mut self, digest_bytes: usize) {
-        let is_near = digest_bytes * 10 >= DIGEST_BYTES_MAX * 7;
-        if is_near && !self.is_near_size_limit {
-            self.setup.counters.gossip_size_alarms.one();
-            tracing::warn!(digest_bytes, limit = DIGEST_BYTES_MAX, "this cluster is too large for one pool of gossip");
-        }
-        self.is_near_size_limit = is_near;
     }
 
     fn raise_above(&mut self, incarnation: u64) {

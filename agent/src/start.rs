@@ -337,8 +337,7 @@ fn announce(
 fn host_name() -> String {
     let name = rustix::system::uname();
     let name = name.nodename().to_string_lossy();
-    let id: String =
-        name.chars().filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c)).take(NODE_ID_MAX).collect();
+    let id: String = name.chars().filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c)).collect();
     if id.is_empty() { "node".to_owned() } else { id }
 }
 
@@ -347,6 +346,3 @@ const FILES_NEEDED: u64 = CONNECTIONS_MAX as u64 + 64;
 
 /// Adds room for HTTP connections, health checks and proxies at their limits. The systemd unit sets the same number.
 const FILES_WANTED: u64 = 4_096;
-
-/// Longest node id.
-const NODE_ID_MAX: usize = 64;

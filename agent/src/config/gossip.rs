@@ -4,7 +4,7 @@
 //! machine until an address and a keyring are set. Port 7373 is arbitrary, but avoids those of Serf, Consul and Docker
 //! (7946, 8301).
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use super::setting::{ScalarSetting, Setting, Shown, Wrong, texts};
 use super::source::{Flag, Overrides, Source, Sourced};
 use super::tree::{Scalar, ScalarKind, Value, quoted};
 use super::unit::{Between, millis};
+use crate::core::name::HOST_NAME_MAX;
 
 /// How this agent gossips.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,11 +159,11 @@ impl ScalarSetting for Seed {
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        let text = &scalar.text;
+        let text = &bracketed(&scalar.text);
         let (host, port) = text.rsplit_once(':').ok_or(Wrong::Else)?;
         let port_good = port.bytes().all(|b| b.is_ascii_digit()) && port.parse::<u16>().is_ok_and(|port| port > 0);
         let name = |b: u8| b.is_ascii_alphanumeric() || b".-_".contains(&b);
-        let is_name = (1..=HOST_MAX).contains(&host.len()) && host.bytes().all(name);
+        let is_name = (1..=HOST_NAME_MAX).contains(&host.len()) && host.bytes().all(name);
         let is_address = text.parse::<SocketAddr>().is_ok_and(|address| !address.ip().is_unspecified());
         let looks_like_address = host.bytes().all(|b| b.is_ascii_digit() || b == b'.');
         let good = port_good && (is_address || is_name && !looks_like_address);
@@ -180,11 +181,19 @@ impl ScalarSetting for SocketAddr {
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        scalar.text.parse().map_err(|_not_an_address| Wrong::Else)
+        bracketed(&scalar.text).parse().map_err(|_not_an_address| Wrong::Else)
     }
 
     fn shown(&self) -> Shown {
         Shown::Text(self.to_string())
+    }
+}
+
+/// Adds the brackets to an IPv6 address with a port. Kubernetes expands `$(ADDRESS):7373` without them.
+fn bracketed(text: &str) -> String {
+    match text.rsplit_once(':') {
+        Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
+        _ => text.to_owned(),
     }
 }
 
@@ -239,9 +248,6 @@ pub const INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Most seeds: one that answers is enough, and each unknown name is a look-up at the start.
 pub const SEEDS_MAX: usize = 100;
-
-/// Longest host name: what the name system allows.
-const HOST_MAX: usize = 253;
 
 /// Longest path: Linux's `PATH_MAX`.
 const PATH_MAX: usize = 4_095;

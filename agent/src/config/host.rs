@@ -12,12 +12,13 @@ use super::section::Found;
 use super::setting::{ScalarSetting, Shown, Wrong};
 use super::source::{Flag, Overrides, Sourced};
 use super::tree::{Scalar, ScalarKind, Value};
+use crate::core::name::HOST_NAME_MAX;
 
 /// This agent's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeSettings {
     /// Its id in gossip; the caller gives the host's name where nothing is written.
-    pub id: Sourced<Option<PlainName>>,
+    pub id: Sourced<Option<PlainName<HOST_NAME_MAX>>>,
     /// The failure domain it is in.
     pub zone: Sourced<Option<PlainName>>,
 }
@@ -35,9 +36,9 @@ pub struct SocketSettings {
     pub operators: Sourced<Option<Principal>>,
 }
 
-/// A short name: 1 to 64 of `A-Z a-z 0-9 . _ -`.
+/// A name: 1 to `MAX` of `A-Z a-z 0-9 . _ -`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PlainName(String);
+pub struct PlainName<const MAX: usize = PLAIN_NAME_MAX>(String);
 
 /// The permission bits of a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +126,7 @@ impl Default for SocketSettings {
     }
 }
 
-impl PlainName {
+impl<const MAX: usize> PlainName<MAX> {
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -136,15 +137,15 @@ impl PlainName {
     }
 }
 
-impl ScalarSetting for PlainName {
+impl<const MAX: usize> ScalarSetting for PlainName<MAX> {
     fn expected() -> String {
-        format!("1 to {PLAIN_NAME_MAX} of A-Z a-z 0-9 . _ -")
+        format!("1 to {MAX} of A-Z a-z 0-9 . _ -")
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
         let text = &scalar.text;
         let plain = text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
-        if plain && (1..=PLAIN_NAME_MAX).contains(&text.len()) { Ok(Self(text.clone())) } else { Err(Wrong::Else) }
+        if plain && (1..=MAX).contains(&text.len()) { Ok(Self(text.clone())) } else { Err(Wrong::Else) }
     }
 
     fn shown(&self) -> Shown {
@@ -254,7 +255,7 @@ impl ScalarSetting for SocketPath {
 
 const OF_SOCKET: &[&str] = &["path", "mode", "owner", "operators"];
 
-/// Longest id, zone, cluster, user or group: ids travel in every gossip message.
+/// Longest zone, cluster, user or group.
 pub(super) const PLAIN_NAME_MAX: usize = 64;
 
 /// Longest path of a Unix socket: what Linux's `sockaddr_un` holds beside its closing zero.

@@ -101,7 +101,7 @@ impl ScalarSetting for Address {
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
         let port = scalar.text.parse::<u16>().map(|port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port));
-        port.or_else(|_no_port| scalar.text.parse()).map(Self).map_err(|_neither| Wrong::Else)
+        port.or_else(|_no_port| ScalarSetting::parse(scalar)).map(Self)
     }
 
     fn shown(&self) -> Shown {

@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 pub use invisible::invisible_in;
 
+use super::fnv::Fnv;
+
 /// The path of a service: one to [`SEGMENTS_MAX`] segments joined by `/`, at most [`NAME_MAX`] bytes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServiceName(Arc<str>);
@@ -100,13 +102,20 @@ impl fmt::Display for ServiceName {
     }
 }
 
+/// Identifies a host in the cluster: its name, shortened to at most [`HOST_ID_MAX`] bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostId(Arc<str>);
 
 impl HostId {
-    /// An id; the caller has checked it.
-    pub fn new(id: &str) -> Self {
-        Self(id.into())
+    /// Returns the id for a name that the caller has checked. A long name becomes its beginning, `~` and a hash of the
+    /// whole name. No configured name contains `~`, and an id is its own id.
+    pub fn new(name: &str) -> Self {
+        if name.len() <= HOST_ID_MAX {
+            return Self(name.into());
+        }
+        let hash = format!("~{:016x}", Fnv::of(name.as_bytes()).value());
+        let beginning = &name[..name.floor_char_boundary(HOST_ID_MAX - hash.len())];
+        Self([beginning, &hash].concat().into())
     }
 
     pub fn as_str(&self) -> &str {
@@ -131,6 +140,12 @@ impl fmt::Display for HostId {
         f.write_str(&self.0)
     }
 }
+
+/// Longest host id in bytes. Every gossip exchange lists the ids of all hosts, and 500 must fit in one message.
+pub const HOST_ID_MAX: usize = 64;
+
+/// Longest host name in bytes: the limit of DNS, and of node names in Kubernetes.
+pub const HOST_NAME_MAX: usize = 253;
 
 /// Longest name in bytes: a digest that carries the name must stay within 300 bytes.
 pub const NAME_MAX: usize = 200;

@@ -1,9 +1,8 @@
 //! One incarnation of chitchat: starts it, reads and writes its state, and detects its death.
 //!
 //! These facts about chitchat 0.11.2 shape the file:
-//! - Its task panics when the list of incarnations nears a datagram's size, or on malformed state from a key holder.
-//!   Only the termination watcher reveals that.
-//! - It keeps dead incarnations for the grace period, so ours is short.
+//! - Its task panics when the list of incarnations nears a datagram's size, so [`Gate`] bounds the list.
+//! - It also panics on malformed state from a key holder. Only the termination watcher reveals that.
 //! - It resolves names in an unsupervised task, so it gets only addresses.
 //! - It has no leave message, so we use a key.
 //! - Its timer catches up on every missed turn. So a long pause restarts it, and a short one briefly mutes its socket.
@@ -12,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chitchat::{ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState, spawn_chitchat};
+use chitchat::{ChitchatHandle, ChitchatId, NodeState, spawn_chitchat};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -20,6 +19,7 @@ use super::entry::{
     BYE, DRILL, HOST, KEYS, PROXIES, SETTINGS, WAITS, checks_key, checks_value, digest_key, digest_value, drill_value,
     host_value, keys_value, order_key, order_value, pings_key, pings_value, proxies_value, value_bytes, waits_value,
 };
+use super::gate::{Echo, Gate};
 use super::heartbeat::{HeartbeatPace, HeartbeatSample};
 use super::own_pause::OwnPause;
 use super::peers::{NodeIdentity, NodeRef, NodeValue, NodeVersions, PeerTable};
@@ -41,19 +41,12 @@ pub(super) struct ChitchatSetup {
     pub(super) counters: Arc<Counters>,
 }
 
-pub(super) struct ChitchatStats {
-    /// The size of chitchat's list of incarnations.
-    pub(super) digest_bytes: usize,
-    /// Our own heartbeat.
-    pub(super) heartbeat: u64,
-}
-
 /// A running chitchat. Dropping it stops it without a goodbye.
 pub(super) struct ChitchatNode {
     handle: ChitchatHandle,
     tasks: JoinSet<()>,
     exchanges: watch::Receiver<u64>,
-    wakes: Arc<Notify>,
+    gate: Arc<Gate>,
     resolved: watch::Receiver<Vec<Seed>>,
     counters: Arc<Counters>,
 }
@@ -63,36 +56,27 @@ impl ChitchatNode {
     pub(super) async fn begin(setup: ChitchatSetup) -> Result<Self, String> {
         let ChitchatSetup { me, cluster, seeds, interval, transport, inbox, own_pause, counters } = setup;
         let (exchanges, exchanges_ended) = watch::channel(0);
+        let id = ChitchatId::new(me.node.as_str(), me.incarnation, me.address);
+        let gate = Arc::new(Gate::new(id, cluster.clone(), interval, Arc::clone(&counters)));
         let socket = SealedSocket {
-            cluster: cluster.clone(),
+            cluster,
             transport,
             inbox,
+            gate: Arc::clone(&gate),
+            unread: None,
+            echo: Echo::default(),
             exchanges,
             own_pause,
             counters: Arc::clone(&counters),
         };
-        let config = ChitchatConfig {
-            listen_addr: me.address,
-            chitchat_id: ChitchatId::new(me.node.as_str(), me.incarnation, me.address),
-            cluster_id: cluster,
-            gossip_interval: interval,
-            seed_nodes: seeds.addresses.iter().map(ToString::to_string).collect(),
-            failure_detector_config: failure_detector(interval),
-            marked_for_deletion_grace_period: TOMBSTONE_LIFE,
-            catchup_callback: None,
-            // Otherwise chitchat copies every node's state on each change, for watchers that we do not use.
-            extra_liveness_predicate: Some(Box::new(|_| false)),
-        };
-        let handle = spawn_chitchat(config, Vec::new(), &ChitchatTransport::new(socket))
+        let handle = spawn_chitchat(gate.config(&seeds.addresses), Vec::new(), &ChitchatTransport::new(socket))
             .await
             .map_err(|error| error.to_string())?;
-        let wakes = Arc::new(Notify::new());
-        let waker = Arc::clone(&wakes);
-        handle.with_chitchat(|chitchat| wake_on_values(chitchat, &waker)).await;
+        gate.attach(handle.chitchat()).await;
         let mut tasks = JoinSet::new();
         let (resolver, resolved) = watch::channel(Vec::new());
         tasks.spawn(resolve(seeds.names, me.address, resolver));
-        Ok(Self { handle, tasks, exchanges: exchanges_ended, wakes, resolved, counters })
+        Ok(Self { handle, tasks, exchanges: exchanges_ended, gate, resolved, counters })
     }
 
     /// Waits until one of the tasks ends and returns the reason.
@@ -111,7 +95,12 @@ impl ChitchatNode {
 
     /// Notified when a peer's value arrives.
     pub(super) fn wakes(&self) -> Arc<Notify> {
-        Arc::clone(&self.wakes)
+        self.gate.wakes()
+    }
+
+    /// The number of running hosts that do not fit in the member list.
+    pub(super) fn excluded(&self, now: MonoTime) -> usize {
+        self.gate.excluded(now)
     }
 
     /// Writes values for peers to read.
@@ -149,19 +138,17 @@ impl ChitchatNode {
             .await;
     }
 
-    /// Passes the state of every known node to `peers`.
-    pub(super) async fn observe(&self, peers: &mut PeerTable, now: MonoTime) -> ChitchatStats {
+    /// Passes the state of every known node to `peers`, and returns our own heartbeat.
+    pub(super) async fn observe(&self, peers: &mut PeerTable, now: MonoTime) -> u64 {
         self.handle
             .with_chitchat(|chitchat| {
-                let mut digest_bytes = 0;
                 for (id, state) in chitchat.node_states() {
-                    digest_bytes += digest_len(id);
                     let (incarnation, address) = (id.generation_id, id.gossip_advertise_addr);
                     let who = NodeRef { node: &id.node_id, incarnation, address };
                     peers.observe(who, progress(state), values(state), now);
                 }
                 peers.settle(now);
-                ChitchatStats { digest_bytes, heartbeat: chitchat.self_node_state().heartbeat().into() }
+                chitchat.self_node_state().heartbeat().into()
             })
             .await
     }
@@ -197,11 +184,6 @@ impl Drop for ChitchatNode {
     }
 }
 
-fn wake_on_values(chitchat: &chitchat::Chitchat, waker: &Arc<Notify>) {
-    let waker = Arc::clone(waker);
-    chitchat.subscribe_event("", move |_| waker.notify_one()).forever();
-}
-
 fn progress(state: &NodeState) -> NodeVersions {
     NodeVersions {
         heartbeat: state.heartbeat().into(),
@@ -215,36 +197,5 @@ fn values(state: &NodeState) -> impl Iterator<Item = NodeValue<'_>> {
     visible.map(|(key, versioned)| NodeValue { key, value: &versioned.value, version: versioned.version })
 }
 
-/// Bytes chitchat needs for one incarnation in every exchange: two for the id's length, the id, generation, address,
-/// heartbeat and two versions.
-fn digest_len(id: &ChitchatId) -> usize {
-    let address = if id.gossip_advertise_addr.is_ipv4() { 5 + 2 } else { 17 + 2 };
-    2 + id.node_id.len() + 8 + address + 3 * 8
-}
-
-/// Tuned to tolerate pauses, not for speed: it only selects chitchat's partners, and `PeerTable` decides liveness. A
-/// peer counts as dead after eight times its usual gap between heartbeats.
-fn failure_detector(interval: Duration) -> FailureDetectorConfig {
-    FailureDetectorConfig {
-        phi_threshold: 8.0,
-        // The samples are most of chitchat's memory per peer, and a hundred are enough.
-        sampling_window_size: 100,
-        max_interval: interval * 10,
-        initial_interval: interval,
-        dead_node_grace_period: DEAD_LIFE,
-    }
-}
-
-/// Bytes at which chitchat's list of known incarnations kills its task.
-pub(super) const DIGEST_BYTES_MAX: usize = 65_507;
-
 /// How long a goodbye may take: a peer that does not answer by then is not waited for.
 pub(super) const LEAVE_MAX: Duration = Duration::from_millis(500);
-
-/// How long dead incarnations are known (half of it in exchanges): a day of restarts, chitchat's default, would fill
-/// its datagram.
-const DEAD_LIFE: Duration = Duration::from_secs(600);
-
-/// How long a deleted value is remembered, so that peers learn of it one by one. At most 240 at the permitted rate of
-/// writes; a peer cut off for longer gets the whole state anew.
-const TOMBSTONE_LIFE: Duration = Duration::from_secs(60);

@@ -247,11 +247,11 @@ const WHOLE: u8 = 0;
 const COMPACT: u8 = 1;
 
 /// What each message of chitchat 0.11 begins with, its version included.
-const MAGIC: [u8; 3] = [0x53, 0xB0, 0];
+pub(super) const MAGIC: [u8; 3] = [0x53, 0xB0, 0];
 
 /// The kinds that begin with a list.
-const SYN: u8 = 0;
-const SYN_ACK: u8 = 1;
+pub(super) const SYN: u8 = 0;
+pub(super) const SYN_ACK: u8 = 1;
 
 #[cfg(test)]
 mod tests;

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, Spans};
 use crate::core::digest::{FailureDigest, Flags, Phase, RampStatus, Stay};
-use crate::core::name::ServiceName;
+use crate::core::name::{HOST_ID_MAX, ServiceName};
 use crate::core::policy::Rate;
 use crate::core::recovery::probes::Probes;
 use crate::core::recovery::ramp::{DELAY_CLASSES, Delays};
@@ -252,8 +252,8 @@ fn sums(more: [(u32, u32); SPANS]) -> Result<Spans, Malformed> {
     Ok(spans)
 }
 
-/// Longest node or zone name in bytes. Every exchange carries the names of all known nodes.
-pub const WORD_MAX: usize = 64;
+/// Longest host id or zone name in bytes.
+pub const WORD_MAX: usize = HOST_ID_MAX;
 
 #[cfg(test)]
 pub(crate) mod tests;

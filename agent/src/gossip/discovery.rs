@@ -38,7 +38,11 @@ impl Gossip {
         if let Some(peer) = self.lost_peers.next(&self.members) {
             chitchat.gossip_with(peer);
         }
-        self.setup.notices.update(Source::Gossip, self.connectivity(chitchat, now).notices(), now);
+        let connectivity = self.connectivity(chitchat, now);
+        let is_full = connectivity.excluded > 0;
+        self.setup.notices.update(Source::Gossip, connectivity.notices(), now);
+        self.setup.counters.gossip_size_alarms.add(u64::from(is_full && !self.is_full));
+        self.is_full = is_full;
     }
 
     fn connectivity(&self, chitchat: &ChitchatNode, now: MonoTime) -> Connectivity<'_> {
@@ -62,6 +66,7 @@ impl Gossip {
             // The driver has not published our settings yet.
             differing_settings: if settings.is_empty() { Vec::new() } else { self.peers.differing_settings(&settings) },
             namesake: self.peers.namesake().filter(|_| self.restarts.is_clashing(now)),
+            excluded: chitchat.excluded(now),
         }
     }
 }

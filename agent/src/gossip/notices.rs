@@ -41,6 +41,8 @@ pub(super) struct Connectivity<'a> {
     pub(super) differing_settings: Vec<(HostId, Arc<str>)>,
     /// Another agent with the name of this one.
     pub(super) namesake: Option<SocketAddr>,
+    /// Running hosts that do not fit in the member list.
+    pub(super) excluded: usize,
 }
 
 impl Connectivity<'_> {
@@ -54,7 +56,7 @@ impl Connectivity<'_> {
                 notices.push(notice);
             }
         }
-        let others = [self.namesake(), self.silent_seeds(), self.missing(), self.settings_differ()];
+        let others = [self.namesake(), self.excluded(), self.silent_seeds(), self.missing(), self.settings_differ()];
         notices.extend(others.into_iter().flatten());
         notices
     }
@@ -114,6 +116,15 @@ impl Connectivity<'_> {
         let text =
             format!("another agent, at {at}, is called {node}, too, and neither sees the other: set node.id on each");
         Some(notice("name_taken", text))
+    }
+
+    fn excluded(&self) -> Option<Reason> {
+        let (live, excluded) = (self.live.len(), self.excluded);
+        let text = format!(
+            "the member list is full with {live} live peers, so this agent ignores the state of {excluded} more: split \
+             the cluster with gossip.cluster, or shorten node.id"
+        );
+        (excluded > 0).then(|| notice("limit_members", text))
     }
 
     fn silent_seeds(&self) -> Option<Reason> {

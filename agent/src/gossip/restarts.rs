@@ -47,8 +47,7 @@ const HEALTHY_UPTIME: Duration = Duration::from_secs(60);
 /// The first backoff: long enough for a burst of bad input to pass, and well under the second in which peers miss us.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// The longest backoff. Each incarnation costs peers an entry for ten minutes, and sixty fill a sixteenth of chitchat's
-/// datagram.
+/// The longest backoff. Each incarnation costs peers an entry in their member lists for up to ten minutes.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// How long a name clash is remembered.

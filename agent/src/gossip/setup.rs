@@ -14,7 +14,7 @@ use crate::seal::keyring::Keyring;
 
 /// Gossip's settings and its links to the rest of the agent.
 pub struct GossipSetup {
-    /// This agent's id. It must be unique in the cluster, and short because every exchange lists all ids.
+    /// This agent's name, which must be unique in the cluster. Peers know it by its `HostId`.
     pub node: String,
     /// The failure domain it is in.
     pub zone: Option<String>,

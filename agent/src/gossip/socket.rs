@@ -13,6 +13,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 
 use super::compact::{compress, decompress};
+use super::gate::{Echo, Gate};
 use super::own_pause::{InputAge, OwnPause};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
@@ -28,6 +29,11 @@ pub(super) struct SealedSocket {
     pub(super) cluster: String,
     pub(super) transport: Arc<SealedTransport>,
     pub(super) inbox: mpsc::Receiver<Received>,
+    pub(super) gate: Arc<Gate>,
+    /// The message at the gate. Chitchat cancels `recv` whenever its timer fires, which must not lose it.
+    pub(super) unread: Option<Received>,
+    /// For the answer to the last message, which is the next one that chitchat sends.
+    pub(super) echo: Echo,
     /// The number of exchanges completed. After each, the peer has our state.
     pub(super) exchanges: watch::Sender<u64>,
     pub(super) own_pause: Arc<OwnPause>,
@@ -107,17 +113,29 @@ impl Transport for ChitchatTransport {
     }
 }
 
+impl SealedSocket {
+    /// Decodes a message and passes it through the gate. Trailing bytes are rejected.
+    async fn read(&self, small: &[u8]) -> Option<(ChitchatMessage, Echo)> {
+        let (message, echo) = self.gate.filter(decompress(small).ok()?, self.transport.now()).await;
+        let mut bytes = message.as_slice();
+        let message = ChitchatMessage::deserialize(&mut bytes).ok()?;
+        bytes.is_empty().then_some((message, echo))
+    }
+}
+
 #[async_trait]
 impl Socket for SealedSocket {
     /// Never fails: an unsent message counts as lost, and gossip retries anyway.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
+        let echo = std::mem::take(&mut self.echo);
         // After a pause chitchat makes up for the turns it missed, all in a moment.
         if self.own_pause.look(self.transport.now()) == InputAge::Stale {
             self.counters.gossip_away_unsent.one();
             return Ok(());
         }
         let ends_exchange = matches!(message, ChitchatMessage::Ack { .. });
-        let refused = self.transport.send(Plane::State, to, &compress(&message.serialize_to_vec())).await.is_err();
+        let small = compress(&echo.add_to(message.serialize_to_vec()));
+        let refused = self.transport.send(Plane::State, to, &small).await.is_err();
         if ends_exchange && !refused {
             self.exchanges.send_modify(|ended| *ended += 1);
         }
@@ -126,16 +144,22 @@ impl Socket for SealedSocket {
 
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         loop {
-            let received = self.inbox.recv().await.ok_or_else(|| anyhow::anyhow!("the transport is no longer read"))?;
-            let Some(message) = read(&received.message) else {
+            if self.unread.is_none() {
+                self.unread = self.inbox.recv().await;
+            }
+            let received = self.unread.as_ref().ok_or_else(|| anyhow::anyhow!("the transport is no longer read"))?;
+            let (from, read) = (received.from, self.read(&received.message).await);
+            self.unread = None;
+            let Some((message, echo)) = read else {
                 self.counters.gossip_unreadable.one();
-                self.transport.refuse(received.from, Refusal::NotUnderstood);
+                self.transport.refuse(from, Refusal::NotUnderstood);
                 continue;
             };
             if let Some(theirs) = other_cluster(&message, &self.cluster) {
-                self.transport.refuse(received.from, Refusal::OtherCluster(theirs));
+                self.transport.refuse(from, Refusal::OtherCluster(theirs));
             }
-            return Ok((received.from, message));
+            self.echo = echo;
+            return Ok((from, message));
         }
     }
 }
@@ -149,13 +173,6 @@ fn other_cluster(message: &ChitchatMessage, ours: &str) -> Option<Option<String>
         ChitchatMessage::BadCluster => Some(None),
         _ => None,
     }
-}
-
-/// Decodes a message, rejecting trailing bytes.
-fn read(small: &[u8]) -> Option<ChitchatMessage> {
-    let message = decompress(small).ok()?;
-    let mut bytes = message.as_slice();
-    ChitchatMessage::deserialize(&mut bytes).ok().filter(|_| bytes.is_empty())
 }
 
 /// Letters shown of another cluster's name.

@@ -2,6 +2,7 @@
 
 mod alerts;
 mod apart;
+mod churn;
 mod cluster;
 mod fabric;
 mod hostile;
@@ -241,26 +242,6 @@ async fn a_hundred_thousand_malformed_datagrams_leave_gossip_as_it_was() {
             agent.shut_down().await;
         }
     }
-}
-
-/// A key holder can reach chitchat's limit by listing enough incarnations. The agent warns first, and survives it.
-#[tokio::test(start_paused = true)]
-async fn a_list_of_incarnations_too_long_for_chitchat_is_told_before_and_survived_after() {
-    let fabric = Fabric::default();
-    let [mut a, _b, _c] = Agent::three(&fabric, Some(&key(1)));
-    a.until(|seen| seen.live(["b", "c"])).await;
-    // No exchange with others, who would pass the list on and back.
-    fabric.freeze(true);
-    let insider = hostile::Insider::new(&fabric, key(1));
-    insider.send(&a, &hostile::syn(0..740)).await;
-    assert_eq!(a.counted("gossip_size_alarms"), 0);
-    insider.send(&a, &hostile::syn(740..760)).await;
-    assert_eq!(a.counted("gossip_size_alarms"), 1);
-    insider.send(&a, &hostile::syn(760..1_080)).await;
-    a.until(|seen| (seen.health == Some((GossipHealth::Running, 2))).then_some(())).await;
-    assert_eq!((a.counted("gossip_deaths"), a.raised()), (1, vec![2]));
-    fabric.freeze(false);
-    a.until(|seen| seen.live(["b", "c"])).await;
 }
 
 #[tokio::test(start_paused = true)]

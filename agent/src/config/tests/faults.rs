@@ -257,7 +257,7 @@ fn gossip_beyond_loopback_needs_a_key_and_sense() {
     let loopback =
         "breakerd.yaml:1:17: gossip.seeds: 10.0.0.2:1 is beyond loopback, where gossip.listen (127.0.0.1:7373) is not";
     assert_eq!(faults("gossip: {seeds: ['10.0.0.2:1'], keyring: k}"), [loopback]);
-    for seed in ["10.0.0.1", "a b:1", ":1", "1.2.3:4", "host:0", "host:70000", "0.0.0.0:1", "::1:5"] {
+    for seed in ["10.0.0.1", "a b:1", ":1", "1.2.3:4", "host:0", "host:70000", "0.0.0.0:1", "::1"] {
         assert_eq!(faults(&format!("gossip: {{seeds: ['{seed}']}}")).len(), 1, "{seed}");
     }
 }
@@ -280,7 +280,7 @@ fn what_flags_and_variables_say_is_checked_with_the_file() {
     };
     let expected = [
         "--seed: expected a host and a port such as 10.0.0.5:7373, got 'nowhere'",
-        "BREAKERD_NODE_ID: expected 1 to 64 of A-Z a-z 0-9 . _ -, got 'a b'",
+        "BREAKERD_NODE_ID: expected 1 to 253 of A-Z a-z 0-9 . _ -, got 'a b'",
     ];
     assert_eq!(errors(&wrong), expected);
     let off = Overrides { gossip_listen: given("off", GivenBy::CommandLine), ..Overrides::default() };

@@ -66,7 +66,9 @@ fn settings_of_the_host_have_their_limits() {
         assert_eq!(faults(&bad).len(), 1, "{bad}");
     };
     let id = |n| format!("node: {{id: {}}}", "n".repeat(n));
-    between(id(64), id(65));
+    between(id(253), id(254));
+    let zone = |n| format!("node: {{zone: {}}}", "n".repeat(n));
+    between(zone(64), zone(65));
     between(id(1), "node: {id: ''}".to_owned());
     let path = |n: usize| format!("socket: /{}", "s".repeat(n - 1));
     between(path(107), path(108));
@@ -211,5 +213,18 @@ proptest! {
         let path = super::super::layer::PATHS[key];
         let open: String = path.iter().map(|step| format!("{{{step}: ")).collect();
         exercise(format!("circuit_breaker: {open}{value}{}", "}".repeat(path.len())).as_bytes());
+    }
+}
+
+#[test]
+fn an_ipv6_address_needs_a_port_but_no_brackets() {
+    let config = load(
+        "gossip: {listen: 'fd00:10:244::5:7373', seeds: ['fd00::6:7373'], keyring: ring}\nhttp: {listen: '::1:7374'}",
+    );
+    assert_eq!(config.gossip.listen.value, "[fd00:10:244::5]:7373".parse().unwrap());
+    assert_eq!(config.gossip.seeds.value[0].as_str(), "[fd00::6]:7373");
+    assert_eq!(config.http.listen.value, "[::1]:7374".parse().ok());
+    for wrong in ["::1", "fd00::5", "fd00::5:beef", "fd00::5:70000"] {
+        assert_eq!(faults(&format!("gossip: {{listen: '{wrong}', keyring: ring}}")).len(), 1, "{wrong}");
     }
 }

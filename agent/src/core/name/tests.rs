@@ -1,6 +1,6 @@
 //! Names at their limits: standing on each, and one step past it.
 
-use super::{NAME_MAX, NameError, SEGMENTS_MAX, ServiceName};
+use super::{HOST_ID_MAX, HOST_NAME_MAX, HostId, NAME_MAX, NameError, SEGMENTS_MAX, ServiceName};
 
 fn error(text: &str) -> Option<NameError> {
     ServiceName::parse(text).err()
@@ -76,4 +76,16 @@ fn what_shows_between_others_is_part_of_the_writing() {
     }
     assert!(error("می\u{200c}").is_some(), "at a word's end it parts nothing");
     assert!(error("pay👩\u{200d}ments").is_some());
+}
+
+/// Hosts of different releases must derive the same id, so the hash is fixed.
+#[test]
+fn a_long_host_name_becomes_a_distinct_id_that_is_its_own_id() {
+    let fits = "n".repeat(HOST_ID_MAX);
+    assert_eq!(HostId::new(&fits).as_str(), fits);
+    let [one, two] = ["1", "2"].map(|end| HostId::new(&format!("{}{end}", "n".repeat(HOST_NAME_MAX - 1))));
+    assert_eq!(one.as_str(), format!("{}~078435b46fbe2c6c", "n".repeat(47)));
+    assert_ne!(one, two);
+    assert_eq!(HostId::new(one.as_str()), one);
+    assert_eq!(HostId::new(&"ä".repeat(40)).as_str().len(), HOST_ID_MAX - 1);
 }

@@ -26,6 +26,7 @@ fn alone() -> Connectivity<'static> {
         settings: "sustained 64ms".into(),
         differing_settings: Vec::new(),
         namesake: None,
+        excluded: 0,
     }
 }
 

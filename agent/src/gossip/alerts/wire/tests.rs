@@ -96,7 +96,7 @@ fn a_malformed_entry_spoils_no_other_and_a_broken_frame_ends_the_message() {
     assert_eq!(read(tag(), &half_a_length).map(|told| told.is_ok()).collect::<Vec<_>>(), [true, false]);
     for host in [String::new(), "\u{1b}[2J".to_owned(), "h".repeat(65)] {
         let mut told = told(Audience::All, usual());
-        told.testimony.host = HostId::new(&host);
+        told.testimony.host = HostId::from(std::sync::Arc::from(host.as_str()));
         assert_eq!(results(&[written(&told, Duration::ZERO).unwrap()]), [false], "{host:?}");
     }
 }
