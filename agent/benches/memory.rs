@@ -1,16 +1,14 @@
 //! How much memory a real `breakerd` takes: at rest, with many services, with many connections, under a flood of names.
 //!
 //! A table instead of criterion: what is measured is a size, not a time. Each line is a process of its own, the one users
-//! run, asked over its socket; the figures are the kernel's (`VmRSS`, and `RssAnon` of it, which leaves out the pages of
-//! the program itself). Gossip is on, as it is by default. The targets are what a guest on a host may take.
+//! run, asked over its socket; the figures are the kernel's. The targets apply to private memory (`RssAnon`). Resident
+//! memory (`VmRSS`) adds the program's own pages, which the kernel can reclaim. Gossip is on, as it is by default.
 #![expect(clippy::print_stdout, reason = "a benchmark prints")]
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::thread::sleep;
-use std::time::Duration;
 
 use breaker_client::wire::{
     CallReport, ClientCodec, HELLO_LEN, Hold, Permit, Pick, Request, RequestFrame, Response, ResponseFrame, VERSIONS,
@@ -27,11 +25,8 @@ fn main() {
     }
     let hard = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: hard, maximum: hard }).expect("up to the hard limit is allowed");
-    println!("\n{:<44} {:>8} {:>6} {:>6}", "one breakerd", "services", "RSS", "anon");
-    line("at rest", Some(15), |_| {
-        sleep(SETTLED_AFTER);
-        Vec::new()
-    });
+    println!("\n{:<44} {:>8} {:>8} {:>8}", "one breakerd", "services", "resident", "private");
+    line("at rest", Some(5), |_| Vec::new());
     line("10,000 services, acquire + report each", Some(60), |agent| {
         touch(agent, (0..SERVICES).map(flat), CallReport::success)
     });
@@ -45,6 +40,7 @@ fn main() {
         }
         lines
     });
+    line("10,000 idle HTTP connections", Some(30), |agent| (0..HTTP_CONNECTIONS).map(|_| agent.probe()).collect());
     line("100,000 names one after the other", Some(60), |agent| {
         touch(agent, (0..10 * SERVICES).map(flat), CallReport::success)
     });
@@ -52,21 +48,21 @@ fn main() {
 }
 
 /// Starts an agent, does something with it, prints how large it is then.
-fn line(name: &str, target_mb: Option<u64>, act: impl FnOnce(&Agent) -> Vec<Connection>) {
+fn line(name: &str, target_mb: Option<u64>, act: impl FnOnce(&Agent) -> Vec<UnixStream>) {
     let agent = Agent::start();
     let lines = act(&agent);
     let services = agent.services();
-    let (rss, anon) = (agent.kilobytes("VmRSS"), agent.kilobytes("RssAnon"));
+    let (resident, private) = (agent.kilobytes("VmRSS"), agent.kilobytes("RssAnon"));
     let mb = |kilobytes: u64| kilobytes as f64 / 1024.0;
     let judgement = target_mb.map_or_else(String::new, |target| {
-        format!(" <= {target} {}", if rss <= target * 1024 { "met" } else { "MISSED" })
+        format!(" <= {target} {}", if private <= target * 1024 { "met" } else { "MISSED" })
     });
-    println!("{name:<44} {services:>8} {:>6.1} {:>6.1}{judgement}", mb(rss), mb(anon));
+    println!("{name:<44} {services:>8} {:>8.1} {:>8.1}{judgement}", mb(resident), mb(private));
     drop(lines);
 }
 
 /// Calls every service once, on a connection that stays open.
-fn touch(agent: &Agent, services: impl Iterator<Item = String>, how: fn() -> CallReport) -> Vec<Connection> {
+fn touch(agent: &Agent, services: impl Iterator<Item = String>, how: fn() -> CallReport) -> Vec<UnixStream> {
     let mut line = agent.connect();
     let services: Vec<String> = services.collect();
     for services in services.chunks(PIPELINED) {
@@ -83,7 +79,7 @@ fn touch(agent: &Agent, services: impl Iterator<Item = String>, how: fn() -> Cal
         });
         line.ask(reports.collect());
     }
-    vec![line]
+    vec![line.stream]
 }
 
 /// A running `breakerd`, killed when dropped.
@@ -107,6 +103,16 @@ impl Agent {
 
     fn connect(&self) -> Connection {
         Connection::open(&self.directory.join("agent.sock"))
+    }
+
+    /// Sends a liveness probe and returns its HTTP connection, still open.
+    fn probe(&self) -> UnixStream {
+        let mut stream = connect(&self.directory.join("http.sock"));
+        stream.write_all(b"GET /-/healthy HTTP/1.1\r\nhost: agent\r\n\r\n").expect("the agent reads");
+        let mut response = [0; 512];
+        let length = stream.read(&mut response).expect("the agent answers");
+        assert!(response[..length].starts_with(b"HTTP/1.1 200"), "the probe succeeds");
+        stream
     }
 
     fn services(&self) -> u64 {
@@ -140,9 +146,7 @@ struct Connection {
 
 impl Connection {
     fn open(path: &Path) -> Self {
-        // Until the agent listens.
-        let stream = std::iter::repeat_with(|| UnixStream::connect(path)).find_map(Result::ok);
-        let mut stream = stream.expect("it tries for ever");
+        let mut stream = connect(path);
         stream.write_all(&VERSIONS.to_hello()).expect("the agent reads");
         stream.read_exact(&mut [0; HELLO_LEN]).expect("the agent answers");
         Self { stream, read: BytesMut::new() }
@@ -169,6 +173,11 @@ impl Connection {
     }
 }
 
+/// Retries until the agent listens.
+fn connect(path: &Path) -> UnixStream {
+    std::iter::repeat_with(|| UnixStream::connect(path)).find_map(Result::ok).expect("it tries for ever")
+}
+
 fn failure() -> CallReport {
     CallReport::failure("http_503")
 }
@@ -192,8 +201,7 @@ const LEAVES: usize = SERVICES - 110;
 /// Connections beside the first and the one that asks for the status.
 const CONNECTIONS: usize = 1_000;
 
+const HTTP_CONNECTIONS: usize = 10_000;
+
 /// Requests on their way together.
 const PIPELINED: usize = 64;
-
-/// By then an agent has given back what only starting needed.
-const SETTLED_AFTER: Duration = Duration::from_secs(5);

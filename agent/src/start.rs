@@ -3,7 +3,6 @@
 //! One thread runs everything, because the agent is a guest on the host. The steps are ordered so that a user's mistake
 //! is reported before anything is left behind on the host.
 
-mod code_pages;
 mod http;
 mod persistence;
 mod proxies;
@@ -119,7 +118,6 @@ pub(crate) fn run(
         tokio::spawn(on_hangup(signal(SignalKind::hangup())?, Arc::clone(&reload.wanted)));
         announce(&config, file, &path, gossip.as_ref().map(|gossip| gossip.advertise), &http, format, writer);
         systemd::ready();
-        tokio::spawn(code_pages::release());
         daemon::run(
             Arc::new(config),
             Seams {

@@ -4,11 +4,11 @@
 //! match no service, and then maps the memory of each agent in turn. So the memory never disappears during a read, and
 //! readers need no registration or locking.
 //!
-//! This is the only file of the client with `unsafe` in it. **Why it is sound:** all access is by atomic loads within a
-//! mapping of [`PAGE_MAX`] bytes that begins at a page of memory, is readable from its making until the last
-//! [`MappedPage`] is dropped, and is never written through. Parts of it are replaced (`MAP_FIXED`) but never taken
-//! away: the system does that in one step for whoever reads meanwhile. Memory shared with another process can only fail
-//! a read if it shrinks, so a file that could shrink is not taken.
+//! This is the only file of the client with `unsafe` in it. **Why it is sound:** all access is by relaxed atomic
+//! loads, the only atomic operation that Rust defines on read-only memory. They stay within a page-aligned mapping of
+//! [`PAGE_MAX`] bytes that is readable until the last [`MappedPage`] is dropped. Parts of it are replaced (`MAP_FIXED`)
+//! but never unmapped, and the replacement is atomic for concurrent readers. A read of shared memory can fail only if
+//! the file shrinks, so a file that could shrink is rejected.
 
 #![expect(unsafe_code, reason = "memory shared with another process; the safety argument is above")]
 

@@ -1,19 +1,19 @@
 //! The agent writes a slot of its page while a client reads it: every order in which that can happen, tried by `loom`.
 
-use breaker_client::wire::{SharedWord, Word, read_place, write_place};
+use breaker_client::wire::{SharedWord, Word, read_place, read_shared, write_place, write_shared};
 use loom::sync::Arc;
-use loom::sync::atomic::{AtomicU64, Ordering};
+use loom::sync::atomic::{AtomicU64, fence};
 use loom::thread;
 
 struct Shared(AtomicU64);
 
 impl SharedWord for Shared {
     fn read(&self) -> u64 {
-        self.0.load(Ordering::Acquire)
+        read_shared(|order| self.0.load(order), fence)
     }
 
     fn write(&self, value: u64) {
-        self.0.store(value, Ordering::Release);
+        write_shared(|order| self.0.store(value, order));
     }
 }
 

@@ -131,13 +131,13 @@ fn measure(agent: &Agent, what: &'static str, size: Size, abuse: impl Fn(Run)) -
     let run = |amount, seed| Run { amount, rng: StdRng::seed_from_u64(seed), until: Instant::now() + size.within };
     abuse(run((size.amount / LITTLE).max(1), size.seed ^ 1));
     let mut observer = agent.connect();
-    let (counted_before, before_kib) = (observer.status().agent.counters, agent.resident_kib());
+    let (counted_before, before_kib) = (observer.status().agent.counters, agent.private_kib());
     let witness = Witness::begin(&agent.socket());
     let began = Instant::now();
     abuse(run(size.amount, size.seed));
     let took = began.elapsed();
     let seen = witness.end();
-    let (counted_after, after_kib) = (observer.status().agent.counters, agent.resident_kib());
+    let (counted_after, after_kib) = (observer.status().agent.counters, agent.private_kib());
     let growth = counted_after.into_iter().zip(counted_before);
     let counted = growth
         .map(|(after, before)| (after.name, after.count.saturating_sub(before.count)))

@@ -16,7 +16,7 @@
 //! | 27..40 | a number that changes with the state |
 //! | 40..64 | the number of the service; 0 for none |
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
@@ -208,7 +208,7 @@ impl Word {
 
 /// A word of shared memory. It is a trait so that `loom` can test every order of reads and writes.
 pub trait SharedWord {
-    /// Loads the word with acquire ordering.
+    /// Loads the word with acquire semantics.
     fn read(&self) -> u64;
     /// Stores the word with release ordering.
     fn write(&self, value: u64);
@@ -217,13 +217,32 @@ pub trait SharedWord {
 impl SharedWord for AtomicU64 {
     #[inline(always)]
     fn read(&self) -> u64 {
-        self.load(Ordering::Acquire)
+        read_shared(|order| self.load(order), fence)
     }
 
     #[inline(always)]
     fn write(&self, value: u64) {
-        self.store(value, Ordering::Release);
+        write_shared(|order| self.store(value, order));
     }
+}
+
+/// The orderings of [`SharedWord::read`], shared with its `loom` model.
+///
+/// Clients map the page read-only, and Rust defines only relaxed atomic loads on read-only memory. The fence provides
+/// the acquire semantics.
+#[doc(hidden)]
+#[inline(always)]
+pub fn read_shared(load: impl FnOnce(Ordering) -> u64, fence: impl FnOnce(Ordering)) -> u64 {
+    let value = load(Ordering::Relaxed);
+    fence(Ordering::Acquire);
+    value
+}
+
+/// The ordering of [`SharedWord::write`], shared with its `loom` model.
+#[doc(hidden)]
+#[inline(always)]
+pub fn write_shared(store: impl FnOnce(Ordering)) {
+    store(Ordering::Release);
 }
 
 /// Writes a slot so that a reader of the decision also sees its time, or that of a later one.

@@ -267,14 +267,14 @@ impl Agent {
         word.trim_end_matches([',', '/']).to_owned()
     }
 
-    /// Its resident memory in KiB.
+    /// Its private memory in KiB, which excludes the program's own pages.
     ///
     /// # Panics
     /// If the system does not say.
-    pub fn resident_kib(&self) -> u64 {
+    pub fn private_kib(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("the agent runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("Linux says VmRSS");
-        line.trim().trim_end_matches(" kB").parse().expect("VmRSS is a number of KiB")
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux says RssAnon");
+        line.trim().trim_end_matches(" kB").parse().expect("RssAnon is a number of KiB")
     }
 
     /// Sends it a signal.
