@@ -35,9 +35,12 @@ pub use self::host::{NodeSettings, Owner, PlainName, Principal, SocketMode, Sock
 pub use self::http::{HttpSettings, HttpSocket};
 pub use self::proxies::{ProxyDoor, ProxySettings};
 pub use self::schema::schema;
+pub use self::secrets::redact_errors;
 pub use self::show::Listing;
 pub use self::source::{Flag, Given, GivenBy, Overrides, Source, Sourced};
+pub use self::token::Token;
 pub use self::tuning::Tuning;
+pub use self::update::Update;
 
 mod amend;
 mod cluster;
@@ -60,15 +63,18 @@ mod policy_word;
 mod proxies;
 mod ramp;
 mod schema;
+mod secrets;
 pub mod section;
 mod services;
 mod setting;
 mod show;
 mod source;
 mod spelling;
+mod token;
 pub mod tree;
 mod tuning;
 mod unit;
+mod update;
 
 #[cfg(test)]
 mod tests;
@@ -93,6 +99,8 @@ pub struct Config {
     pub unknown_services: Sourced<UnknownServices>,
     file: String,
     services: Services,
+    health_checks: Arc<BTreeMap<ServiceName, HealthCheck>>,
+    health_checks_skipped: usize,
 }
 
 /// What happens to services that are not listed.
@@ -217,12 +225,13 @@ impl Config {
     }
 
     /// Returns the health checks of the services that the file names.
-    pub fn health_checks(&self) -> BTreeMap<ServiceName, HealthCheck> {
-        let named = self.names().filter_map(|name| ServiceName::parse(name).ok());
-        named
-            .filter_map(|service| Some((service.clone(), self.services.health_check(&service)?)))
-            .take(CHECKS_MAX)
-            .collect()
+    pub fn health_checks(&self) -> &Arc<BTreeMap<ServiceName, HealthCheck>> {
+        &self.health_checks
+    }
+
+    /// How many health checks are left out because the file has more than an agent runs.
+    pub fn health_checks_skipped(&self) -> usize {
+        self.health_checks_skipped
     }
 
     /// The metrics and alert settings of a service's breaker.
@@ -244,7 +253,7 @@ impl Config {
             );
         }
         let listed = top.found("services").map(|found| Listed::read(&found, findings)).unwrap_or_default();
-        Self {
+        let config = Self {
             node: NodeSettings::read(top.found("node").as_ref(), findings),
             socket: SocketSettings::read(top.found("socket").as_ref(), findings),
             http: HttpSettings::read(top.found("http").as_ref(), findings),
@@ -255,7 +264,18 @@ impl Config {
             unknown_services: Sourced::read(&top, "unknown_services", UnknownServices::Admit, findings, |word| word),
             file: file.to_owned(),
             services: Services::build(outer.or(inner).as_ref(), listed, findings),
-        }
+            health_checks: Arc::default(),
+            health_checks_skipped: 0,
+        };
+        config.with_health_checks()
+    }
+
+    /// Resolves the health checks once, because merging the layers of every service is too slow for the driver.
+    fn with_health_checks(self) -> Self {
+        let named = self.names().filter_map(|name| ServiceName::parse(name).ok());
+        let mut checks = named.filter_map(|service| Some((service.clone(), self.services.health_check(&service)?)));
+        let health_checks = Arc::new(checks.by_ref().take(CHECKS_MAX).collect());
+        Self { health_checks, health_checks_skipped: checks.count(), ..self }
     }
 }
 

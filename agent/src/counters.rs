@@ -5,6 +5,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use breaker_client::wire::ProxyKind;
+
+/// Log lines dropped because the queue was full. The log belongs to the process, not to one agent.
+pub static LOG_LINES_DROPPED: Count = Count(AtomicU64::new(0));
+
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
@@ -70,6 +75,8 @@ counters! {
     probes_claimed,
     health_checks,
     health_checks_failed,
+    /// Pings postponed because too many were running.
+    health_checks_delayed,
     warnings,
     /// The sum of the ages of the alerts heard.
     alerts_heard_age_us,
@@ -97,6 +104,24 @@ counters! {
     /// Answers replaced by a failure because they did not fit in a frame.
     server_answers_too_large,
     server_sessions_panicked,
+
+    /// HTTP connections closed to make room for a new one.
+    http_connections_evicted,
+    /// HTTP connections refused because all others were busy.
+    http_connections_refused,
+    /// Times that accepting an HTTP connection failed.
+    http_accept_errors,
+    /// HTTP connections closed because the client was too slow to send or to read.
+    http_slow_clients_closed,
+    /// Reads and commands answered 503 because too many of their kind were running.
+    http_requests_refused,
+    http_streams_refused,
+    /// Questions of a proxy that got no decision.
+    envoy_unanswered,
+    nginx_unanswered,
+    haproxy_unanswered,
+    /// Calls, log requests or polls of statistics that a limit dropped or cut short.
+    proxy_logs_dropped,
 
     /// Size of the largest failure digest sent, including the service name and, in an alert, the host name. On the
     /// state plane it is measured before base64.
@@ -191,6 +216,17 @@ counters! {
     requests_ns / 1_000 => requests_us,
     /// Refused calls that would have failed.
     failures_spared_ppm / 1_000_000 => failures_spared,
+}
+
+impl Counters {
+    /// The count of a proxy's questions that got no decision.
+    pub fn unanswered(&self, proxy: ProxyKind) -> &Count {
+        match proxy {
+            ProxyKind::Envoy => &self.envoy_unanswered,
+            ProxyKind::Nginx => &self.nginx_unanswered,
+            ProxyKind::HaProxy => &self.haproxy_unanswered,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -164,11 +164,17 @@ pub async fn run<L: Listener>(
     let links = Links { mailbox: mailbox.clone(), counters: counters.clone(), shutdown: stop.clone(), page: shared };
     let mut server = spawn_owned(server::run(listener, links));
     let _tuning = spawn_owned(tune(shown.clone(), mailbox.clone(), stop.clone()));
-    let web = http::Links { mailbox: mailbox.clone(), happened, config: shown, uid: identity.uid };
+    let web = http::Links {
+        mailbox: mailbox.clone(),
+        happened,
+        config: shown.clone(),
+        identity: identity.clone(),
+        counters: counters.clone(),
+    };
     let mut web = spawn_owned(http::run(http, web, stop.clone()));
     let _pinging = pinger.map(|pinger| spawn_owned(checks::run(pinger, pings, mailbox.clone(), stop.clone())));
-    let mut beside = spawn_owned(proxies::run(proxies, mailbox.clone(), stop.clone()));
-    let _reading = reload.map(|reload| spawn_owned(reload_config(reload, mailbox.clone(), stop.clone())));
+    let mut beside = spawn_owned(proxies::run(proxies, mailbox.clone(), counters.clone(), identity.uid, stop.clone()));
+    let _reading = reload.map(|reload| spawn_owned(reload_config(reload, shown, mailbox.clone(), stop.clone())));
     let mut memory = JoinSet::new();
     if let Some(save) = save {
         memory.spawn(save_state(save, mailbox.clone(), stop.clone()));

@@ -22,6 +22,7 @@ mod evidence;
 mod failures;
 mod keys;
 mod latency;
+mod limits;
 mod member_list;
 mod outage_ledger;
 mod overrides;
@@ -64,17 +65,18 @@ use engine::Engine;
 use events::Events;
 use failures::Failures;
 use keys::Keys;
+use limits::Limits;
 use member_list::MemberList;
 use outage_ledger::Ledger;
 use past::{Histories, PendingQuery};
 use proxies::Proxies;
 use publish::PUBLISH_EVERY;
-use reload::ReplyTo;
+use reload::{ReplyTo, Rollout};
 use under_way::UnderWay;
 use waiting::WaitingCalls;
 
 /// The identity of this agent for one run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// Its id in the cluster.
     pub node: String,
@@ -95,7 +97,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    fn is_operator(&self, uid: u32) -> bool {
+    pub(crate) fn is_operator(&self, uid: u32) -> bool {
         uid == 0 || self.uid == Some(uid) || self.operators.contains(&uid)
     }
 }
@@ -154,6 +156,8 @@ pub struct Driver {
     reload_requested: Vec<ReplyTo>,
     /// Reload requests that the read in progress will answer.
     reload_in_progress: Vec<ReplyTo>,
+    rollout: Option<Rollout>,
+    limits: Limits,
 }
 
 /// The sender of a request.
@@ -240,6 +244,8 @@ impl Driver {
             pending_queries: BTreeMap::new(),
             reload_requested: Vec::new(),
             reload_in_progress: Vec::new(),
+            rollout: None,
+            limits: Limits::default(),
             started_with: Arc::clone(&config),
             engine: Engine {
                 registry: Registry::new(settings),
@@ -331,7 +337,7 @@ impl Driver {
                 drop(answer.send(self.proxies.guide(&mut self.engine, now, proxy, &service)));
             }
             Mail::Proxied { proxy, calls } => self.take_proxied(now, proxy, calls),
-            Mail::Permitted(call) => self.take_permitted(now, &call),
+            Mail::Permitted { uid, call } => self.take_permitted(now, uid, &call),
             Mail::Gossip(news) => self.hear(now, news),
         }
         self.carry_out(now);
@@ -347,7 +353,8 @@ impl Driver {
     /// When [`Self::wake`] must be called, unless mail arrives first.
     pub fn next_wake(&self) -> MonoTime {
         let beat = self.engine.outlets.page.as_ref().map(Page::next_beat);
-        [self.engine.registry.deadline(), self.health_checks.checks.deadline(), self.drills.deadline(), beat]
+        let rollout = self.rollout.as_ref().map(Rollout::deadline);
+        [self.engine.registry.deadline(), self.health_checks.checks.deadline(), self.drills.deadline(), beat, rollout]
             .into_iter()
             .flatten()
             .fold(self.engine.publish_at, MonoTime::min)
@@ -360,6 +367,7 @@ impl Driver {
     }
 
     fn carry_out(&mut self, now: MonoTime) {
+        self.continue_rollout(now);
         self.health_checks.ping_due(&mut self.engine, now);
         self.flush_effects(now);
         if let Some(page) = &mut self.engine.outlets.page {

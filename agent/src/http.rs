@@ -1,16 +1,20 @@
 //! The edge towards browsers, Prometheus and programs without a library: HTTP and JSON.
 //!
-//! It listens on a Unix socket next to the agent's own, and optionally on a TCP address. `connections` accepts on both,
-//! `rights` authorizes, and `context` sends the driver the same requests that clients of the agent's socket do. Nothing
-//! here decides anything about a call.
+//! It listens on a Unix socket next to the agent's own, and optionally on a TCP address. `connections` accepts on both
+//! and `exchange` serves each request, within the limits of `capacity` and `admission`. `rights` authorizes, and
+//! `context` sends the driver the same requests that clients of the agent's socket do. Nothing here decides anything
+//! about a call.
 //!
 //! It runs as a separate task: if it fails, the breakers keep working.
 
+mod admission;
+mod capacity;
 mod connections;
 mod context;
 mod dashboard;
 mod documents;
 mod events;
+mod exchange;
 mod metrics;
 mod openapi;
 mod overview;
@@ -23,17 +27,21 @@ mod routes;
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Mutex, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
+use crate::counters::Counters;
+use crate::driver::Identity;
 use crate::mail::Mail;
 use crate::socket::listener::UnixSocket;
 
-pub use rights::Token;
+pub use capacity::CONNECTIONS_MAX;
 
+use capacity::{ConnectionTable, Transport};
 use connections::serve;
 use context::ApiContext;
+use exchange::Server;
 use rights::{Authenticator, ListenerKind};
 
 /// The HTTP listeners.
@@ -42,8 +50,8 @@ pub struct Doors {
     /// The socket beside the agent's own.
     pub socket: Option<UnixSocket>,
     pub address: Option<TcpListener>,
-    /// The token that grants write access over TCP.
-    pub token: Option<Token>,
+    /// How many connections the limit of open files leaves for both listeners together, if it is limited.
+    pub connections_max: Option<usize>,
 }
 
 /// What it needs from the agent.
@@ -52,29 +60,41 @@ pub struct Links {
     /// Changes when something has happened to a service.
     pub happened: watch::Receiver<u64>,
     pub config: watch::Receiver<Arc<Config>>,
-    /// The user that the agent runs as. The token grants this user's rights.
-    pub uid: Option<u32>,
+    /// Names the operators, and the agent's own user, whose rights the token grants.
+    pub identity: Identity,
+    pub counters: Arc<Counters>,
 }
 
 /// Serves both listeners until `stop` is cancelled.
 pub async fn run(doors: Doors, links: Links, stop: CancellationToken) {
-    let Links { mailbox, happened, config, uid } = links;
-    let (envoy_log, logged) = mpsc::channel(proxies::LOGS_MAX);
-    let learning = stop.run_until_cancelled(proxies::listen(logged, mailbox.clone()));
-    let context = ApiContext { mailbox, happened, config, stop: stop.clone(), uid, envoy_log };
-    let app = routes::router(context);
-    let Doors { socket, address, token } = doors;
-    let authenticator = |door| Arc::new(Authenticator { door, token: token.clone(), uid });
+    let Links { mailbox, happened, config, identity, counters } = links;
+    let (envoy_log, logged) = mpsc::channel(1);
+    let learning = stop.run_until_cancelled(proxies::listen(logged, mailbox.clone(), Arc::clone(&counters)));
+    let app = routes::router(ApiContext {
+        mailbox,
+        happened,
+        config: config.clone(),
+        stop: stop.clone(),
+        counters: Arc::clone(&counters),
+        background: Arc::new(Mutex::new(())),
+        envoy_log,
+    });
+    let Doors { socket, address, connections_max } = doors;
+    let table = ConnectionTable::new(connections_max.unwrap_or(usize::MAX), Arc::clone(&counters));
+    let server = |door| {
+        let authenticator = Authenticator { door, config: config.clone(), identity: identity.clone() };
+        Server::new(authenticator, app.clone(), Arc::clone(&counters), stop.clone())
+    };
     let by_socket = async {
         if let Some(listener) = socket {
-            serve(listener, authenticator(ListenerKind::Socket), app.clone(), &stop).await;
+            serve(listener, Transport::Unix, &table, server(ListenerKind::Socket)).await;
         }
     };
     let by_address = async {
         if let Some(listener) = address {
             let is_local = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
             let door = if is_local { ListenerKind::Loopback } else { ListenerKind::Network };
-            serve(listener, authenticator(door), app.clone(), &stop).await;
+            serve(listener, Transport::Tcp, &table, server(door)).await;
         }
     };
     tokio::join!(by_socket, by_address, learning);

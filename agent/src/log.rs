@@ -12,6 +12,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
+use breaker_agent::counters::LOG_LINES_DROPPED;
 use breaker_client::text::{visible, visible_json};
 
 use crate::cli::LogFormat;
@@ -74,7 +75,9 @@ impl Write for LogWriter {
             LogFormat::Text => visible_but_for_colours(text),
             LogFormat::Json => visible_json(text),
         };
-        self.lines.try_send(LogMessage::Text([shown.as_bytes(), end.as_bytes()].concat())).unwrap_or_default();
+        if self.lines.try_send(LogMessage::Text([shown.as_bytes(), end.as_bytes()].concat())).is_err() {
+            LOG_LINES_DROPPED.one();
+        }
         Ok(line.len())
     }
 

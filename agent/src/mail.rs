@@ -15,7 +15,7 @@ use breaker_client::wire::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use crate::config::{Config, HealthCheck};
+use crate::config::{HealthCheck, Update};
 use crate::core::checks::{Mark, Pings};
 use crate::core::cluster::overrides::{Order, Subject};
 use crate::core::cluster::peers::Channel;
@@ -28,7 +28,7 @@ use crate::history::measures::MeasuresPage;
 use crate::seal::keyring::{KeysWord, Ring};
 use crate::storage::saved::Saved;
 
-pub use self::proxies::{Guidance, PermittedCall, ProxiedCalls, ProxyKind, ProxyRefusal};
+pub use self::proxies::{Guidance, PermittedCall, ProxiedCalls, ProxyId, ProxyKind, ProxyRefusal};
 
 /// One connection of a client, numbered by the server in order of arrival, never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,7 +70,7 @@ pub enum Mail {
     /// A reload has begun. Its result answers all reload requests received so far.
     Reading,
     /// The result of a reload.
-    Configure(Result<Box<Config>, String>),
+    Configure(Result<Box<Update>, String>),
     /// Tuning has found a better policy for a service.
     Tune {
         service: ServiceName,
@@ -99,16 +99,16 @@ pub enum Mail {
     },
     /// A proxy asks what to do with calls to a service.
     Guide {
-        proxy: ProxyKind,
+        proxy: ProxyId,
         /// The service, or an instance of it.
         service: String,
         /// Receives `None` for an unknown service.
         answer: oneshot::Sender<Option<Guidance>>,
     },
     /// The calls that a proxy has made since its last report. Sent at every poll, even if empty.
-    Proxied { proxy: ProxyKind, calls: Vec<ProxiedCalls> },
+    Proxied { proxy: ProxyId, calls: Vec<ProxiedCalls> },
     /// A call has ended for which a proxy had a permit.
-    Permitted(PermittedCall),
+    Permitted { uid: Option<u32>, call: PermittedCall },
     /// News from the cluster.
     Gossip(GossipNews),
 }

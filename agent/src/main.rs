@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use breaker_agent::config::{self, Config, ConfigErrors, FILE_BYTES_MAX, Overrides};
+use breaker_agent::config::{self, Config, ConfigErrors, FILE_BYTES_MAX, Overrides, Token};
 use breaker_agent::seal::keyring::Keyring;
 use breaker_client::text::{visible, visible_json};
 use rand::rngs::{StdRng, SysRng};
@@ -81,12 +81,23 @@ fn main() -> ExitCode {
 }
 
 fn run_agent(cli: &Cli, overrides: &Overrides) -> Result<(), BoxError> {
-    let config = load_config(cli.flags.config.as_deref(), overrides)?;
+    let config = load_with_token(cli.flags.config.as_deref(), overrides)?;
     let (log, filter) = start::logging(cli.log_format)?;
     let file = cli.flags.config.clone();
     let (again, overrides) = (file.clone(), overrides.clone());
-    let read = Arc::new(move || load_config(again.as_deref(), &overrides).map_err(|error| error.to_string()));
+    let read = Arc::new(move || load_with_token(again.as_deref(), &overrides).map_err(|error| error.to_string()));
     start::run(config, file.as_deref(), read, cli.log_format, log.writer(), filter)
+}
+
+/// Loads the configuration of a running agent, including the token in `http.token_file`.
+fn load_with_token(file: Option<&Path>, overrides: &Overrides) -> Result<Config, BoxError> {
+    let mut config = load_config(file, overrides)?;
+    if let Some(path) = &config.http.token_file.value {
+        let bytes = read_config_file(path).map_err(|error| format!("http.token_file: {error}"))?;
+        let token = Token::read(&String::from_utf8_lossy(&bytes));
+        config.http.token = Some(token.map_err(|error| format!("http.token_file {}: {error}", path.display()))?);
+    }
+    Ok(config)
 }
 
 /// Loads the configuration, with overrides from flags and the environment.

@@ -9,12 +9,15 @@ mod driver_handle;
 mod haproxy;
 mod nginx;
 
+use std::sync::Arc;
+
 use tokio::net::{TcpListener, UnixDatagram};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::ProxyDoor;
-use crate::mail::Mail;
+use crate::counters::Counters;
+use crate::mail::{Mail, ProxyId, ProxyKind};
 
 pub(crate) use driver_handle::DriverHandle;
 
@@ -28,14 +31,22 @@ pub struct Doors {
     pub nginx: Option<UnixDatagram>,
 }
 
-/// Serves proxies until told to stop.
-pub async fn run(doors: Doors, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
-    let driver = DriverHandle { mailbox };
+/// Serves proxies until told to stop. `uid` is the agent's own user.
+pub async fn run(
+    doors: Doors,
+    mailbox: mpsc::Sender<Mail>,
+    counters: Arc<Counters>,
+    uid: Option<u32>,
+    stop: CancellationToken,
+) {
+    let driver = DriverHandle { mailbox, counters };
+    // The agent itself fetches HAProxy's statistics, from an address in its configuration.
+    let proxy = ProxyId { kind: ProxyKind::HaProxy, uid: Some(uid.unwrap_or(0)) };
     let Doors { agent_check, haproxy, nginx } = doors;
     let all = async {
         tokio::join!(
-            if_some(agent_check, |listener| haproxy::answer_checks(listener, driver.clone())),
-            if_some(haproxy, |door| haproxy::learn(door, driver.clone())),
+            if_some(agent_check, |listener| haproxy::answer_checks(listener, proxy, driver.clone())),
+            if_some(haproxy, |door| haproxy::learn(door, proxy, driver.clone())),
             if_some(nginx, |log| nginx::learn(log, driver.clone())),
         )
     };

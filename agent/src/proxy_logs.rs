@@ -4,21 +4,28 @@
 //! with equal ones merged, so a busy proxy costs the driver little. The driver may hold a batch until the next one,
 //! because an application may still report the same calls. So an empty batch follows the last one.
 
+use std::collections::BTreeMap;
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{CallReport, Outcome};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use crate::mail::{Mail, PermittedCall, ProxiedCalls, ProxyKind};
+use crate::counters::Counters;
+use crate::mail::{Mail, PermittedCall, ProxiedCalls, ProxyId, ProxyKind};
 
-/// What is read from a proxy's log.
+/// What is read from the logs of one kind of proxy.
 #[derive(Debug)]
 pub struct ProxyLog {
     proxy: ProxyKind,
     mailbox: mpsc::Sender<Mail>,
-    gathered: Gathered,
+    counters: Arc<Counters>,
+    /// A batch for each sending user, so that one user's lines cannot displace another's.
+    batches: BTreeMap<Option<u32>, Gathered>,
+    /// When the batches are due; `None` while there are none.
+    due: Option<Instant>,
     /// Whether an unparsable line has been logged.
     is_strange: bool,
 }
@@ -34,16 +41,23 @@ pub enum ProxyLogLine {
 
 impl ProxyLog {
     /// Creates an empty log for a proxy.
-    pub fn new(proxy: ProxyKind, mailbox: mpsc::Sender<Mail>) -> Self {
-        Self { proxy, mailbox, gathered: Gathered::default(), is_strange: false }
+    pub fn new(proxy: ProxyKind, mailbox: mpsc::Sender<Mail>, counters: Arc<Counters>) -> Self {
+        Self { proxy, mailbox, counters, batches: BTreeMap::new(), due: None, is_strange: false }
     }
 
-    /// Handles a line; `line` is `None` if `text` could not be parsed.
-    pub async fn take(&mut self, text: &str, line: Option<ProxyLogLine>) {
+    /// Handles a line that user `uid` sent; `line` is `None` if `text` could not be parsed.
+    pub async fn take(&mut self, uid: Option<u32>, text: &str, line: Option<ProxyLogLine>) {
         match line {
-            Some(ProxyLogLine::Permitted(call)) => drop(self.mailbox.send(Mail::Permitted(call)).await),
+            Some(ProxyLogLine::Permitted(call)) => drop(self.mailbox.send(Mail::Permitted { uid, call }).await),
             Some(ProxyLogLine::Passed(calls)) => {
-                calls.into_iter().for_each(|(service, call)| self.gathered.add(service, call));
+                while self.batches.len() >= SENDERS_MAX && !self.batches.contains_key(&uid) {
+                    self.tell().await;
+                }
+                self.due.get_or_insert_with(|| Instant::now() + FLUSH_EVERY);
+                let batch = self.batches.entry(uid).or_default();
+                for (service, call) in calls {
+                    self.counters.proxy_logs_dropped.add((!batch.add(service, call)).into());
+                }
             }
             None if self.is_strange => {}
             None => {
@@ -56,12 +70,21 @@ impl ProxyLog {
 
     /// Waits until a batch is due.
     pub async fn due(&self) {
-        self.gathered.due().await;
+        match self.due {
+            Some(due) => sleep_until(due).await,
+            None => pending().await,
+        }
     }
 
+    /// Sends all batches. A user is forgotten after an empty one.
     pub async fn tell(&mut self) {
-        let told = Mail::Proxied { proxy: self.proxy, calls: self.gathered.take() };
-        self.mailbox.send(told).await.ok();
+        for (uid, Gathered { calls, .. }) in std::mem::take(&mut self.batches) {
+            if !calls.is_empty() {
+                self.batches.insert(uid, Gathered::default());
+            }
+            self.mailbox.send(Mail::Proxied { proxy: ProxyId { kind: self.proxy, uid }, calls }).await.ok();
+        }
+        self.due = (!self.batches.is_empty()).then(|| Instant::now() + FLUSH_EVERY);
     }
 }
 
@@ -72,14 +95,11 @@ struct Gathered {
     calls: Vec<ProxiedCalls>,
     /// The index of the first call after the last failure.
     since_failure: usize,
-    /// When the batch is due; `None` while idle.
-    due: Option<Instant>,
 }
 
 impl Gathered {
-    /// Adds a call to a service or instance. It is dropped if the batch is full.
-    fn add(&mut self, service: String, call: CallReport) {
-        self.due.get_or_insert_with(|| Instant::now() + FLUSH_EVERY);
+    /// Adds a call to a service or instance. Returns `false` if it was dropped because the batch is full.
+    fn add(&mut self, service: String, call: CallReport) -> bool {
         let call = CallReport { duration_us: call.duration_us.map(rounded), ..call };
         let is_failure = !matches!(call.outcome, Outcome::Success | Outcome::Ignored | Outcome::Cancelled);
         let mut alike = self.calls[self.since_failure..].iter_mut();
@@ -87,25 +107,13 @@ impl Gathered {
             alike.calls = alike.calls.saturating_add(1);
         } else if self.calls.len() < DIFFERENT_MAX {
             self.calls.push(ProxiedCalls { service, call, calls: 1 });
+        } else {
+            return false;
         }
         if is_failure {
             self.since_failure = self.calls.len();
         }
-    }
-
-    /// Waits until the batch is due; forever while idle.
-    async fn due(&self) {
-        match self.due {
-            Some(due) => sleep_until(due).await,
-            None => pending().await,
-        }
-    }
-
-    /// Removes and returns the pending calls.
-    fn take(&mut self) -> Vec<ProxiedCalls> {
-        self.due = (!self.calls.is_empty()).then(|| Instant::now() + FLUSH_EVERY);
-        self.since_failure = 0;
-        std::mem::take(&mut self.calls)
+        true
     }
 }
 
@@ -114,6 +122,9 @@ fn rounded(us: u64) -> u64 {
     let lost = (u64::BITS - us.leading_zeros()).saturating_sub(6);
     us >> lost << lost
 }
+
+/// Most users with a batch. One more has the batches sent early.
+const SENDERS_MAX: usize = 8;
 
 /// How much of an unparsable line is logged.
 const SHOWN_MAX: usize = 200;
@@ -133,21 +144,17 @@ mod tests {
     }
 
     fn told(gathered: &mut Gathered) -> Vec<(String, CallReport, u32)> {
-        gathered.take().into_iter().map(|told| (told.service, told.call, told.calls)).collect()
+        gathered.calls.drain(..).map(|told| (told.service, told.call, told.calls)).collect()
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn calls_that_are_alike_are_told_together_and_silence_once() {
+    #[test]
+    fn calls_that_are_alike_are_told_together() {
         let mut gathered = Gathered::default();
         for (service, us) in [("a", 1_000), ("b", 1_001), ("a", 1_001), ("a", 9_000)] {
             gathered.add(service.to_owned(), took(us));
         }
-        gathered.due().await;
         let [a, b] = ["a", "b"].map(str::to_owned);
         assert_eq!(told(&mut gathered), [(a.clone(), took(992), 2), (b, took(992), 1), (a, took(8_960), 1)]);
-        gathered.due().await;
-        assert_eq!(gathered.take(), []);
-        assert!(tokio::time::timeout(Duration::from_secs(3_600), gathered.due()).await.is_err());
     }
 
     /// Instances that fail alternately must not seem to fail alone, and scattered failures must not seem consecutive.
@@ -172,12 +179,21 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_flood_of_different_calls_is_cut_off() {
-        let mut gathered = Gathered::default();
-        for number in 0..2 * DIFFERENT_MAX {
-            gathered.add(format!("payments/{number}"), CallReport::success());
+    #[tokio::test(start_paused = true)]
+    async fn a_flood_is_cut_off_and_counted_without_displacing_another_users_calls() {
+        let (mailbox, mut mails) = mpsc::channel(8);
+        let mut log = ProxyLog::new(ProxyKind::Envoy, mailbox, Arc::default());
+        let calls = |count| (0..count).map(|number| (format!("payments/{number}"), CallReport::success())).collect();
+        log.take(Some(1), "", Some(ProxyLogLine::Passed(calls(DIFFERENT_MAX + 5)))).await;
+        log.take(Some(2), "", Some(ProxyLogLine::Passed(calls(3)))).await;
+        let mut batches = Vec::new();
+        while tokio::time::timeout(Duration::from_secs(3_600), log.due()).await.is_ok() {
+            log.tell().await;
         }
-        assert_eq!(gathered.take().len(), DIFFERENT_MAX);
+        while let Ok(Mail::Proxied { proxy, calls }) = mails.try_recv() {
+            batches.push((proxy.uid.unwrap(), calls.len()));
+        }
+        assert_eq!(batches, [(1, DIFFERENT_MAX), (2, 3), (1, 0), (2, 0)], "an empty batch follows the last one");
+        assert_eq!(log.counters.proxy_logs_dropped.value(), 5);
     }
 }

@@ -4,6 +4,7 @@
 //! is reported before anything is left behind on the host.
 
 mod http;
+mod open_files;
 mod persistence;
 mod proxies;
 mod systemd;
@@ -29,12 +30,10 @@ use breaker_agent::socket::access::who_may_connect;
 use breaker_agent::socket::accounts;
 use breaker_agent::socket::listener::{Access, UnixSocket};
 use breaker_agent::socket::path::SocketPlace;
-use breaker_agent::socket::server::CONNECTIONS_MAX;
 use breaker_agent::storage::incarnation;
 use breaker_client::socket_path::Environment;
 use rand::TryRng;
 use rand::rngs::SysRng;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
 use tracing_subscriber::layer::SubscriberExt;
@@ -88,7 +87,7 @@ pub(crate) fn run(
     writer: LogWriter,
     filter: LogFilter,
 ) -> Result<(), Box<dyn Error>> {
-    raise_files_max();
+    open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(async {
         let uid = rustix::process::geteuid().as_raw();
@@ -96,8 +95,8 @@ pub(crate) fn run(
         let listener = listener(&config, access)?;
         let path = listener.path().to_path_buf();
         let operators = config.socket.operators.value.as_ref().map(accounts::members).transpose();
-        let http = http::doors(&config, &path, access).await?;
-        let proxies = proxies::doors(&config.proxies).await?;
+        let http = http::doors(&config, &path, access)?;
+        let proxies = proxies::doors(&config.proxies)?;
         let gossip = gossip_seam(&config, &path).await?;
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed)?;
@@ -243,25 +242,6 @@ fn first_incarnation(clock: u64, gossiping_beside: Option<&Path>) -> Result<u64,
     }
 }
 
-/// Raises the open-file limit to fit all connections, as far as the system allows. The usual 1,024 is too low once the
-/// agent's own files are counted, and clients would hang waiting to be accepted.
-fn raise_files_max() {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current.is_none_or(|now| now >= FILES_WANTED) {
-        return;
-    }
-    let most = limit.maximum.map_or(FILES_WANTED, |most| FILES_WANTED.min(most));
-    let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(most), ..limit });
-    if raised.is_err() || most < FILES_NEEDED {
-        let limit = getrlimit(Resource::Nofile).current.unwrap_or(most);
-        tracing::warn!(
-            limit,
-            wanted = FILES_WANTED,
-            "the limit of open files cannot be raised as far as {CONNECTIONS_MAX} connections need; fewer are served"
-        );
-    }
-}
-
 fn incarnation_file(socket: &Path) -> PathBuf {
     socket.with_extension("incarnation")
 }
@@ -339,12 +319,6 @@ fn host_name() -> String {
         name.chars().filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c)).take(NODE_ID_MAX).collect();
     if id.is_empty() { "node".to_owned() } else { id }
 }
-
-/// Open files for the socket's connections, and some for the agent itself: sockets, a lock, the log, the runtime's own.
-const FILES_NEEDED: u64 = CONNECTIONS_MAX as u64 + 64;
-
-/// Adds room for HTTP connections, health checks and proxies at their limits. The systemd unit sets the same number.
-const FILES_WANTED: u64 = 4_096;
 
 /// Longest node id.
 const NODE_ID_MAX: usize = 64;

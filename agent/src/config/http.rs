@@ -11,6 +11,7 @@ use super::host::SocketPath;
 use super::section::Found;
 use super::setting::{ScalarSetting, Shown, Wrong};
 use super::source::{Flag, Overrides, Source, Sourced};
+use super::token::Token;
 use super::tree::{Scalar, ScalarKind, Value};
 
 /// Where the agent speaks HTTP.
@@ -21,6 +22,8 @@ pub struct HttpSettings {
     pub listen: Sourced<Option<SocketAddr>>,
     /// The file with the token that allows more than reading over the address.
     pub token_file: Sourced<Option<PathBuf>>,
+    /// The content of `token_file`. The daemon fills it in, because this module reads no files.
+    pub token: Option<Token>,
 }
 
 /// The socket for HTTP.
@@ -68,6 +71,7 @@ impl Default for HttpSettings {
             socket: Sourced::default(HttpSocket::Beside),
             listen: Sourced::default(None),
             token_file: Sourced::default(None),
+            token: None,
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::core::name::ServiceName;
 
 use super::Config;
 use super::layer::{Layer, Origin, Row};
+use super::secrets::redacted;
 use super::services::NamedLayer;
 use super::setting::{ScalarSetting, Setting, Shown};
 use super::source::{Source, Sourced};
@@ -45,6 +46,22 @@ impl Listing {
     pub fn noting(mut self, notes: impl IntoIterator<Item = String>) -> Self {
         self.notes.extend(notes);
         self
+    }
+
+    /// Replaces every value that can hold a secret.
+    pub fn redacted(mut self) -> Self {
+        for line in &mut self.lines {
+            if let Some(value) = line.redacted() {
+                line.shown = Shown::Json(value);
+            }
+        }
+        self
+    }
+}
+
+impl ListingLine {
+    fn redacted(&self) -> Option<serde_json::Value> {
+        redacted(&self.path, &self.shown.json())
     }
 }
 
@@ -81,6 +98,13 @@ impl Config {
                 page.push(&path, Shown::Json(json!({})), "default".to_owned());
             }
         }
+        page
+    }
+
+    /// The settings outside of policies.
+    pub(super) fn show_host(&self) -> Listing {
+        let mut page = Listing { notes: Vec::new(), lines: Vec::new() };
+        self.push_host(&mut page);
         page
     }
 
@@ -173,22 +197,24 @@ impl Listing {
         page
     }
 
-    /// Returns the differences as `key: before -> now`, in file order.
+    /// Returns the differences as `key: before -> now`, in file order. Secrets are redacted.
     pub fn changes_since(&self, before: &Self) -> Vec<String> {
         let key = |line: &ListingLine| line.path.join(".");
-        let shown = |line: Option<&ListingLine>| match line.map(|line| line.shown.json()) {
-            None | Some(serde_json::Value::Null) => "not set".to_owned(),
-            Some(value) => value.to_string(),
+        let value = |line: Option<&&ListingLine>| line.map(|line| line.shown.json()).unwrap_or_default();
+        let shown = |line: Option<&&ListingLine>| match line.and_then(|line| line.redacted()).unwrap_or(value(line)) {
+            serde_json::Value::Null => "not set".to_owned(),
+            value => value.to_string(),
         };
         let old: BTreeMap<String, &ListingLine> = before.lines.iter().map(|line| (key(line), line)).collect();
         let new: BTreeMap<String, &ListingLine> = self.lines.iter().map(|line| (key(line), line)).collect();
-        let is_other = |key: &&String| shown(old.get(*key).copied()) != shown(new.get(*key).copied());
+        let is_other = |key: &&String| value(old.get(*key)) != value(new.get(*key));
         let gone = before.lines.iter().map(key).filter(|key| !new.contains_key(key));
         let changed: Vec<String> = self.lines.iter().map(key).chain(gone).collect();
-        let changed = changed.iter().filter(is_other);
-        changed
-            .map(|key| format!("{key}: {} -> {}", shown(old.get(key).copied()), shown(new.get(key).copied())))
-            .collect()
+        let describe = |key: &String| match (shown(old.get(key)), shown(new.get(key))) {
+            (before, now) if before == now => format!("{key}: changed"),
+            (before, now) => format!("{key}: {before} -> {now}"),
+        };
+        changed.iter().filter(is_other).map(describe).collect()
     }
 
     /// Makes comments of these settings where they have their defaults.

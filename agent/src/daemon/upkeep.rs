@@ -8,7 +8,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Config;
+use crate::config::{Config, Update};
 use crate::mail::{Mail, Published, SavedPage};
 use crate::seal::keyring::Ring;
 use crate::storage::saved::Saved;
@@ -107,16 +107,27 @@ async fn gather(mailbox: &mpsc::Sender<Mail>) -> Option<Saved> {
 }
 
 /// Reads the configuration on each reload request and hands it to the driver.
-pub(super) async fn reload_config(reload: Reload, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
+pub(super) async fn reload_config(
+    reload: Reload,
+    mut config: watch::Receiver<Arc<Config>>,
+    mailbox: mpsc::Sender<Mail>,
+    stop: CancellationToken,
+) {
     while stop.run_until_cancelled(reload.wanted.notified()).await.is_some() {
         if mailbox.send(Mail::Reading).await.is_err() {
             return;
         }
-        let read = Arc::clone(&reload.read);
-        let read = tokio::task::spawn_blocking(move || read().map(Box::new)).await;
+        let previous = Arc::clone(&config.borrow_and_update());
+        let (read, current) = (Arc::clone(&reload.read), Arc::clone(&previous));
+        let read = tokio::task::spawn_blocking(move || read().map(|new| Update::new(new, &current))).await;
         let read = read.unwrap_or_else(|death| Err(format!("reading the configuration failed: {death}")));
+        let is_valid = read.is_ok();
         if mailbox.send(Mail::Configure(read)).await.is_err() {
             return;
+        }
+        if is_valid && config.changed().await.is_ok() {
+            // Freeing a large configuration takes milliseconds.
+            tokio::task::spawn_blocking(move || drop(previous));
         }
     }
 }

@@ -4,8 +4,7 @@
 //! Successful real calls outweigh failed pings, so their count is recorded when pings start to fail.
 
 use std::collections::BTreeMap;
-
-use tokio::sync::mpsc;
+use std::sync::Arc;
 
 use super::engine::Engine;
 use super::proxies::reported_calls;
@@ -20,7 +19,7 @@ use crate::mail::PingOrder;
 #[derive(Debug)]
 pub(super) struct HealthChecks {
     pub(super) checks: Checks,
-    written: BTreeMap<ServiceName, HealthCheck>,
+    written: Arc<BTreeMap<ServiceName, HealthCheck>>,
     /// The error of this host's last ping, for each service where it failed.
     pub(super) wrong: BTreeMap<ServiceName, String>,
     /// Each service's count of successful calls when its pings started to fail.
@@ -30,13 +29,13 @@ pub(super) struct HealthChecks {
 impl HealthChecks {
     pub(super) fn new(me: &str, cluster: u64) -> Self {
         let checks = Checks::new(HostId::new(me), cluster);
-        Self { checks, written: BTreeMap::new(), wrong: BTreeMap::new(), successes_before: BTreeMap::new() }
+        Self { checks, written: Arc::default(), wrong: BTreeMap::new(), successes_before: BTreeMap::new() }
     }
 
     /// Applies the configured health checks. A check whose settings changed starts over.
     pub(super) fn plan(&mut self, engine: &mut Engine, now: MonoTime) {
-        let written = engine.config.health_checks();
-        for (service, before) in &self.written {
+        let written = Arc::clone(engine.config.health_checks());
+        for (service, before) in self.written.iter() {
             if written.get(service) != Some(before) {
                 self.checks.begin_anew(service);
                 self.wrong.remove(service);
@@ -56,9 +55,10 @@ impl HealthChecks {
             let check = self.written.get(&service).cloned();
             let sent = check.is_some_and(|check| {
                 let order = PingOrder { service: service.clone(), check };
-                engine.outlets.pings.as_ref().is_some_and(|pings: &mpsc::Sender<_>| pings.try_send(order).is_ok())
+                engine.outlets.pings.as_ref().is_some_and(|pings| pings.try_send(order).is_ok())
             });
             if !sent {
+                engine.counters.health_checks_delayed.add(engine.outlets.pings.is_some().into());
                 self.checks.not_made(&service);
             }
         }

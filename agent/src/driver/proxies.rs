@@ -1,10 +1,12 @@
 //! The proxies of this host: the guidance they get, and the calls they report.
 //!
-//! A proxy obeys the same decisions as a client, and its reports count like a client's, with two differences.
+//! A proxy obeys the same decisions as a client, and its reports count like a client's, with these differences.
 //!
 //! **A proxy reports calls it has already made.** While a service is probed or ramping, calls need a permit, so each is
 //! given one afterwards and uses it at once. A proxy's calls can therefore end an opening too. Envoy and nginx ask
 //! before each call and hold permits for the service, but not for the instance, which they choose later.
+//!
+//! **A proxy acts as the user that runs it.** So one user's logs cannot get another user's calls refused.
 //!
 //! **The application behind the proxy may report the same call.** The agent therefore subtracts the calls that
 //! applications have reported from the proxy's count. Their reports may arrive just after the proxy's, so while
@@ -22,10 +24,12 @@ use crate::core::breaker::state::StateKind;
 use crate::core::calls::totals::OutcomeCounts;
 use crate::core::cluster::peers::Peers;
 use crate::core::name::{HostId, ServiceName};
+use crate::core::policy::Rate;
 use crate::core::services::Service;
 use crate::core::services::permits::PermitId;
+use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;
-use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyKind, ProxyRefusal};
+use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyId, ProxyKind, ProxyRefusal};
 use compliance::{Compliance, KNOWN_AFTER};
 
 /// Proxied calls by top-level service, and the state of each proxy.
@@ -44,7 +48,7 @@ struct ServiceBalance {
     taken: CallCounts,
     /// Calls reported by applications.
     reported: CallCounts,
-    proxies: BTreeMap<ProxyKind, ProxyBalance>,
+    proxies: BTreeMap<ProxyId, ProxyBalance>,
 }
 
 /// Matches one proxy's reports of a service against those of applications.
@@ -78,11 +82,12 @@ pub(super) struct CallCounts {
 
 impl Driver {
     /// Records the calls that a proxy has made since its last report.
-    pub(super) fn take_proxied(&mut self, now: MonoTime, proxy: ProxyKind, calls: Vec<ProxiedCalls>) {
+    pub(super) fn take_proxied(&mut self, now: MonoTime, proxy: ProxyId, calls: Vec<ProxiedCalls>) {
         let mut told: BTreeMap<ServiceName, Vec<ProxiedCalls>> = self.proxies.waiting(proxy);
+        let asker = as_user(proxy.uid);
         for calls in calls {
-            let is_refused = has_long_refused(&self.engine, now, &calls.service);
-            self.proxies.compliance.entry(proxy).or_default().called(now, is_refused);
+            let is_refused = has_long_refused(&self.engine, now, asker.caller(), &calls.service);
+            self.proxies.compliance.entry(proxy.kind).or_default().called(now, is_refused);
             // Calls with an invalid service name are ignored.
             if let Ok(name) = ServiceName::parse(&calls.service) {
                 told.entry(top(name)).or_default().push(calls);
@@ -93,20 +98,20 @@ impl Driver {
             let passed = self.proxies.services.entry(service.clone()).or_default();
             let ready = passed.tell(now, proxy, ended, calls);
             // If the proxy asks before each call, a call without a permit began before the trip.
-            let asks = matches!(proxy, ProxyKind::Envoy | ProxyKind::Nginx);
-            let permits = if asks && needs_permits(&self.engine, now, service.as_str()) {
+            let asks = matches!(proxy.kind, ProxyKind::Envoy | ProxyKind::Nginx);
+            let permits = if asks && needs_permits(&self.engine, now, asker.caller(), service.as_str()) {
                 PermitTiming::Asked
             } else {
                 PermitTiming::Later
             };
-            let all_instances_refuse = all_instances_refuse(&self.engine, now, &service);
+            let all_instances_refuse = all_instances_refuse(&self.engine, now, asker.caller(), &service);
             for mut calls in ready {
                 if all_instances_refuse
                     && self.engine.services().view(&calls.service).is_some_and(|view| refuses(now, view))
                 {
                     service.as_str().clone_into(&mut calls.service);
                 }
-                self.take_calls(now, &calls, permits);
+                self.take_calls(now, asker, &calls, permits);
             }
             self.proxies.note_taken(&self.engine, &service, ended);
         }
@@ -115,23 +120,23 @@ impl Driver {
 
     /// Records the outcome of a call for which a proxy had a permit. It is not held back for applications' reports,
     /// because every outcome steers the recovery.
-    pub(super) fn take_permitted(&mut self, now: MonoTime, told: &PermittedCall) {
+    pub(super) fn take_permitted(&mut self, now: MonoTime, uid: Option<u32>, told: &PermittedCall) {
         let PermittedCall { service, permit, call } = told;
         // The permit id comes from a log line. It must not end a call to another service.
         let of = self.engine.registry.service_of(PermitId::from_u64(*permit)).filter(|of| of.as_str() == service);
         let (Some(service), Ok(call)) = (of.cloned().map(top), answers::call(call)) else { return };
         let ended = reported_calls(&self.engine, &service);
-        self.report(now, as_proxy(&self.engine), *permit, &call).ok();
+        self.report(now, as_user(uid), *permit, &call).ok();
         self.engine.prune(&mut self.proxies.services);
         self.proxies.services.entry(service.clone()).or_default();
         self.proxies.note_taken(&self.engine, &service, ended);
     }
 
-    fn take_calls(&mut self, now: MonoTime, told: &ProxiedCalls, permits: PermitTiming) {
+    fn take_calls(&mut self, now: MonoTime, asker: Asker<'_>, told: &ProxiedCalls, permits: PermitTiming) {
         let ProxiedCalls { service, call, calls } = told;
-        let (asker, mut left) = (as_proxy(&self.engine), *calls);
+        let mut left = *calls;
         let Ok(ended) = answers::call(call) else { return };
-        while left > 0 && permits == PermitTiming::Later && needs_permits(&self.engine, now, service) {
+        while left > 0 && permits == PermitTiming::Later && needs_permits(&self.engine, now, asker.caller(), service) {
             let asked = self.acquire(now, asker, service, None, Hold::Detached, Pick::Client);
             let Ok(Response::Granted(Permit { id: Some(permit), .. })) = asked else { break };
             self.report(now, asker, permit, &ended).ok();
@@ -145,8 +150,8 @@ impl Driver {
 }
 
 /// Whether a service has been refused long enough for every proxy to know.
-fn has_long_refused(engine: &Engine, now: MonoTime, service: &str) -> bool {
-    let view = engine.services().view(service);
+fn has_long_refused(engine: &Engine, now: MonoTime, caller: Caller, service: &str) -> bool {
+    let view = engine.services().view(service).filter(|view| !is_unaffected(now, caller, view));
     view.is_some_and(|view| match view.state() {
         StateKind::Open | StateKind::ForcedOpen => now.since(view.breaker.since()) >= KNOWN_AFTER,
         StateKind::HalfOpen | StateKind::Ramping => false,
@@ -155,13 +160,13 @@ fn has_long_refused(engine: &Engine, now: MonoTime, service: &str) -> bool {
 }
 
 /// Whether calls to a service count only with a permit, and the next one would be given one.
-fn needs_permits(engine: &Engine, now: MonoTime, service: &str) -> bool {
+fn needs_permits(engine: &Engine, now: MonoTime, caller: Caller, service: &str) -> bool {
     let mut names = std::iter::successors(ServiceName::parse(service).ok(), ServiceName::parent);
     // An instance that has not been called yet follows its service.
     let outlook = names.find_map(|name| engine.services().outlook_of(now, name.as_str()));
     match outlook.map(|outlook| outlook.state) {
         Some(StateKind::Open | StateKind::HalfOpen) => {
-            matches!(engine.registry.query(now, as_proxy(engine).caller(), service, &*engine.config), Ok(Ok(_)))
+            matches!(engine.registry.query(now, caller, service, &*engine.config), Ok(Ok(_)))
         }
         // The proxy has already applied the share, and the ramp has no credit saved up for these calls yet.
         Some(StateKind::Ramping) => true,
@@ -171,11 +176,11 @@ fn needs_permits(engine: &Engine, now: MonoTime, service: &str) -> bool {
 
 /// Whether all of a service's instances in use are refused. Instances trip separately, so the service would stay Closed
 /// although a proxy has no instance left to call.
-fn all_instances_refuse(engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
+fn all_instances_refuse(engine: &Engine, now: MonoTime, caller: Caller, service: &ServiceName) -> bool {
     let is_called = |view: &&Service| view.state() != StateKind::Closed || view.breaker.tally(now).counts().total > 0;
     let instances = engine.services().views_from(service.as_str()).skip(1);
     let mut called = instances.filter(is_called).peekable();
-    called.peek().is_some() && called.all(|view| refuses(now, view))
+    called.peek().is_some() && called.all(|view| refuses(now, view) && !is_unaffected(now, caller, view))
 }
 
 /// All reported calls to a service and its instances, from applications and proxies.
@@ -184,9 +189,14 @@ pub(super) fn reported_calls(engine: &Engine, service: &ServiceName) -> CallCoun
     all.map(|view| CallCounts::of(view.totals.ended)).fold(CallCounts::default(), CallCounts::plus)
 }
 
-/// A proxy acts as the agent's own user, because the real callers are unknown.
-fn as_proxy(engine: &Engine) -> Asker<'static> {
-    Asker { connection: None, uid: Some(engine.identity.uid.unwrap_or(0)), service: None }
+fn as_user(uid: Option<u32>) -> Asker<'static> {
+    Asker { connection: None, uid, service: None }
+}
+
+/// Whether other users' failures have opened the service while this user's calls succeed. A proxy that reports no
+/// outcomes never is, because it relies on other users to find an outage.
+fn is_unaffected(now: MonoTime, caller: Caller, view: &Service) -> bool {
+    view.exempts(caller) && view.users.good_calls(now, caller) > 0
 }
 
 impl Proxies {
@@ -196,6 +206,13 @@ impl Proxies {
             .iter()
             .filter_map(|(proxy, compliance)| Some((*proxy, compliance.state(now, *proxy)?)))
             .collect()
+    }
+
+    /// Records that a question of a proxy got no decision.
+    pub(super) fn turned_away(&mut self, now: MonoTime, proxy: ProxyKind) {
+        if let Some(compliance) = self.compliance.get_mut(&proxy) {
+            compliance.turned_away(now);
+        }
     }
 
     /// Records the states of a peer's proxies.
@@ -214,7 +231,7 @@ impl Proxies {
     }
 
     /// The services with calls held back for this proxy, each mapped to an empty list.
-    fn waiting(&self, proxy: ProxyKind) -> BTreeMap<ServiceName, Vec<ProxiedCalls>> {
+    fn waiting(&self, proxy: ProxyId) -> BTreeMap<ServiceName, Vec<ProxiedCalls>> {
         let waits = |passed: &ServiceBalance| passed.proxies.get(&proxy).is_some_and(|told| !told.waiting.is_empty());
         let services = self.services.iter().filter(|(_, passed)| waits(passed));
         services.map(|(service, _)| (service.clone(), Vec::new())).collect()
@@ -225,10 +242,10 @@ impl Proxies {
         &mut self,
         engine: &mut Engine,
         now: MonoTime,
-        proxy: ProxyKind,
+        proxy: ProxyId,
         service: &str,
     ) -> Option<Guidance> {
-        self.compliance.entry(proxy).or_default().asked(now);
+        self.compliance.entry(proxy.kind).or_default().asked(now);
         let name = ServiceName::parse(service).ok()?;
         let is_known = engine.services().view(service).is_some()
             || engine.registry.peers().report_on(&name)
@@ -236,7 +253,7 @@ impl Proxies {
         if !is_known {
             return None;
         }
-        let caller = as_proxy(engine).caller();
+        let caller = as_user(proxy.uid).caller();
         let (registry, mut turn) = engine.turn_of(now, caller);
         // The question counts as demand, so that a refused service gets probed.
         registry.used(&mut turn, service, 0, 0).ok()?;
@@ -246,6 +263,12 @@ impl Proxies {
             reason: refused.refusal.reason.to_string(),
             retry_after: refused.refusal.retry_after,
         });
+        let path = std::iter::successors(Some(name), ServiceName::parent);
+        let views = path.filter_map(|name| registry.services().view(name.as_str()));
+        let mut tripped = views.filter(|view| view.state() != StateKind::Closed).peekable();
+        if refusal.is_none() && tripped.peek().is_some() && tripped.all(|view| is_unaffected(now, caller, view)) {
+            return Some(Guidance { state: StateKind::Closed, share: Rate::ALL, enforced: outlook.enforced, refusal });
+        }
         Some(Guidance { state: outlook.state, share: outlook.share, enforced: outlook.enforced, refusal })
     }
 
@@ -275,11 +298,14 @@ impl ServiceBalance {
     fn tell(
         &mut self,
         now: MonoTime,
-        proxy: ProxyKind,
+        proxy: ProxyId,
         ended: CallCounts,
         calls: Vec<ProxiedCalls>,
     ) -> Vec<ProxiedCalls> {
         let reported = self.reported(ended);
+        if self.proxies.len() >= PROXIES_MAX && !self.proxies.contains_key(&proxy) {
+            self.proxies.retain(|_, balance| !balance.waiting.is_empty());
+        }
         let told = self.proxies.entry(proxy).or_insert_with(|| ProxyBalance {
             reported,
             ahead: CallCounts::default(),
@@ -338,6 +364,9 @@ fn refuses(now: MonoTime, view: &Service) -> bool {
 fn top(name: ServiceName) -> ServiceName {
     std::iter::successors(Some(name.clone()), ServiceName::parent).last().unwrap_or(name)
 }
+
+/// With this many proxies for one service, those without held-back calls are forgotten.
+const PROXIES_MAX: usize = 16;
 
 /// For how many seconds after its last report an application is expected to send more.
 const REPORTED_FOR: u64 = 60;

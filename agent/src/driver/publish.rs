@@ -43,6 +43,7 @@ impl Driver {
             *before = published;
             modified
         });
+        self.check_limits(now);
         self.engine.published_at = now;
         self.engine.publish_at = now + PUBLISH_EVERY;
     }
@@ -91,4 +92,4 @@ const RECLAIM_PLACES: usize = 16_384;
 pub(super) const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
 /// Most failure digests published. Services that refuse calls come first.
-const DIGESTS_MAX: usize = 512;
+pub(super) const DIGESTS_MAX: usize = 512;

@@ -1,16 +1,19 @@
 //! Reloads the configuration while calls continue.
 //!
 //! Reading a file may block, so another task does it and the requester's answer is deferred. The configuration is
-//! validated as a whole before it gets here. An invalid one changes nothing.
+//! validated as a whole before it gets here. An invalid one changes nothing. A valid one is applied to the tracked
+//! services in steps, and calls are answered in between.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use breaker_client::wire::{Failure, FailureCode, Reloaded, Response, ResponseFrame};
 use tokio::sync::oneshot;
 
 use super::{Asker, Driver, answers};
-use crate::config::Config;
+use crate::config::{Config, Update, redact_errors};
 use crate::core::name::ServiceName;
+use crate::core::services::SERVICES_MAX;
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
@@ -21,6 +24,23 @@ pub(super) enum ReplyTo {
     Frame { connection: ConnectionId, id: u32 },
     /// A one-off request.
     Question(oneshot::Sender<Response>),
+}
+
+/// A new configuration that is being applied to the tracked services.
+#[derive(Debug)]
+pub(super) struct Rollout {
+    /// The first place of the next step.
+    next: u32,
+    due: MonoTime,
+    windows_reset: usize,
+    /// The answers to send when all services have the new policy.
+    answers: Vec<(ReplyTo, Response)>,
+}
+
+impl Rollout {
+    pub(super) fn deadline(&self) -> MonoTime {
+        self.due
+    }
 }
 
 impl Driver {
@@ -52,26 +72,22 @@ impl Driver {
     }
 
     /// Applies the result of a reload and answers the requests that waited for it.
-    pub(super) fn configure(&mut self, now: MonoTime, read: Result<Box<Config>, String>) {
-        let response = match read {
-            Ok(config) => Response::Reloaded(self.reconfigure(now, *config)),
+    pub(super) fn configure(&mut self, now: MonoTime, read: Result<Box<Update>, String>) {
+        let waiting = std::mem::take(&mut self.reload_in_progress);
+        match read {
+            Ok(update) => self.reconfigure(now, *update, waiting),
             Err(text) => {
-                tracing::error!(%text, "the configuration is wrong; the one before holds on");
-                Response::Failed(answers::failure(FailureCode::InvalidArgument, text))
+                tracing::error!(text = %redact_errors(&text), "the configuration is wrong; the one before holds on");
+                let response = Response::Failed(answers::failure(FailureCode::InvalidArgument, text));
+                waiting.into_iter().for_each(|waiting| self.reply(waiting, response.clone()));
             }
-        };
-        for waiting in std::mem::take(&mut self.reload_in_progress) {
-            self.reply(waiting, response.clone());
         }
     }
 
-    fn reconfigure(&mut self, now: MonoTime, config: Config) -> Reloaded {
-        let needs_restart = |change: &String| RESTART.iter().any(|section| change.starts_with(section));
-        let mut changed = config.show().changes_since(&self.engine.config.show());
-        changed.retain(|change| !needs_restart(change));
+    fn reconfigure(&mut self, now: MonoTime, update: Update, waiting: Vec<ReplyTo>) {
         // Compare with the startup configuration, so that every reload lists these until the restart.
-        let mut restart = config.show().changes_since(&self.started_with.show());
-        restart.retain(needs_restart);
+        let restart = update.pending_restart(&self.started_with);
+        let Update { config, changes: changed } = update;
         let is_tuned = |service: &ServiceName| config.tuning_for(service).is_some();
         self.tuned.retain(|service, _| is_tuned(service));
         let config = self.tuned.iter().fold(config, |config, (service, policy)| {
@@ -81,11 +97,10 @@ impl Driver {
             };
             tuned.filter(allowed).unwrap_or(config)
         });
-        let begun_anew = self.apply_config(now, config);
-        tracing::info!(changes = changed.len(), begun_anew, "the configuration was read again");
-        changed.iter().take(LISTED_MAX).for_each(|change| tracing::info!(%change, "configuration"));
-        restart.iter().take(LISTED_MAX).for_each(|change| tracing::warn!(%change, "holds only after a restart"));
-        Reloaded { changed: shortened(changed), restart: shortened(restart) }
+        changed.iter().for_each(|change| tracing::info!(%change, "configuration"));
+        restart.iter().for_each(|change| tracing::warn!(%change, "holds only after a restart"));
+        let response = Response::Reloaded(Reloaded { changed, restart });
+        self.apply_config(now, config, waiting.into_iter().map(|waiting| (waiting, response.clone())).collect());
     }
 
     /// Replaces a service's configured policy with a tuned one.
@@ -95,20 +110,36 @@ impl Driver {
         if before == after {
             return;
         }
-        self.apply_config(now, config);
+        self.apply_config(now, config, Vec::new());
         tracing::warn!(%service, policy, "tuned: its last incidents would have cost less so");
         self.tuned.insert(service, policy);
     }
 
-    /// Puts `config` into effect. Returns how many services start a new window.
-    fn apply_config(&mut self, now: MonoTime, config: Config) -> usize {
+    /// Puts `config` into effect, and starts to apply it to the tracked services. That restarts a rollout in progress.
+    fn apply_config(&mut self, now: MonoTime, config: Config, mut answers: Vec<(ReplyTo, Response)>) {
         self.engine.config = Arc::new(config);
         self.engine.outlets.config.send_replace(Arc::clone(&self.engine.config));
-        let settings = self.engine.cluster_settings();
-        let (registry, mut turn) = self.engine.turn(now);
-        let begun_anew = registry.reconfigure(&mut turn, settings);
+        self.engine.registry.set_cluster_settings(self.engine.cluster_settings());
         self.health_checks.plan(&mut self.engine, now);
-        begun_anew
+        answers.extend(self.rollout.take().into_iter().flat_map(|earlier| earlier.answers));
+        self.rollout = Some(Rollout { next: 0, due: now, windows_reset: 0, answers });
+    }
+
+    /// Takes the next step of a rollout, if one is due.
+    pub(super) fn continue_rollout(&mut self, now: MonoTime) {
+        let Some(mut rollout) = self.rollout.take_if(|rollout| rollout.due <= now) else { return };
+        let places = rollout.next..rollout.next + ROLLOUT_STEP;
+        (rollout.next, rollout.due) = (places.end, now + ROLLOUT_PAUSE);
+        let (registry, mut turn) = self.engine.turn(now);
+        rollout.windows_reset += registry.apply_policies(&mut turn, places);
+        if (rollout.next..).take(SERVICES_MAX).any(|place| registry.services().get(place).is_some()) {
+            self.rollout = Some(rollout);
+            return;
+        }
+        // Clients must find the new decisions on the page when the reload is acknowledged.
+        self.flush_effects(now);
+        tracing::info!(windows_reset = rollout.windows_reset, "the configuration is in effect");
+        rollout.answers.into_iter().for_each(|(waiting, response)| self.reply(waiting, response));
     }
 
     pub(super) fn reply(&mut self, waiting: ReplyTo, response: Response) {
@@ -120,22 +151,8 @@ impl Driver {
     }
 }
 
-/// Truncates the changes to fit in an answer, and appends how many were left out.
-fn shortened(mut changes: Vec<String>) -> Vec<String> {
-    if changes.len() > LISTED_MAX {
-        let more = changes.len() - LISTED_MAX;
-        changes.truncate(LISTED_MAX);
-        changes.push(format!("and {more} more"));
-    }
-    changes.iter_mut().for_each(|change| change.truncate(change.floor_char_boundary(CHANGE_MAX)));
-    changes
-}
+/// Services updated in one step of a rollout.
+const ROLLOUT_STEP: u32 = 256;
 
-/// Sections that are read only at startup.
-const RESTART: &[&str] = &["node.", "socket.", "http.", "proxies.", "gossip"];
-
-/// Most changes listed individually.
-const LISTED_MAX: usize = 100;
-
-/// Longest description of a change, in bytes.
-const CHANGE_MAX: usize = 400;
+/// The time from one step to the next.
+const ROLLOUT_PAUSE: Duration = Duration::from_millis(2);

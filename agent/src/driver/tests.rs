@@ -17,6 +17,7 @@ mod evidence;
 mod failures;
 mod latency;
 mod ledger;
+mod limits;
 mod operators;
 mod proxies;
 mod reload;

@@ -45,6 +45,10 @@ impl UnderWay {
         }
     }
 
+    pub(super) fn is_full(&self) -> bool {
+        self.len >= ENTRIES_MAX
+    }
+
     /// Calls to a service that are under way.
     pub(super) fn of(&self, service: &ServiceName) -> u64 {
         self.sums.get(service).copied().unwrap_or_default()

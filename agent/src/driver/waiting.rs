@@ -49,6 +49,10 @@ impl WaitingCalls {
         }
     }
 
+    pub(super) fn is_full(&self) -> bool {
+        self.reported.len() >= ENTRIES_MAX
+    }
+
     fn end(&mut self, connection: ConnectionId) -> Vec<(ServiceName, WaitingSince)> {
         let theirs: Vec<(ConnectionId, ServiceName)> =
             self.reported.keys().filter(|(whose, _)| *whose == connection).cloned().collect();

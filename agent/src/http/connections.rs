@@ -1,28 +1,24 @@
-//! Accepts HTTP connections, limits their number and duration, and drains them when the agent stops.
+//! Accepts HTTP connections, keeps them between requests, and drains them when the agent stops.
+//!
+//! An idle connection is only a small task that waits for bytes. `exchange` serves each request.
 
-use std::convert::Infallible;
+use std::future::poll_fn;
 use std::io;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
-use axum::Router;
-use axum::body::Body;
-use axum::response::{IntoResponse, Response};
+use axum::body::Bytes;
 use futures_util::FutureExt;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::io::AsyncWriteExt;
+use rustix::io::Errno;
+use tokio::io::{AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tokio_io_timeout::TimeoutStream;
-use tokio_util::sync::CancellationToken;
-use tower_service::Service;
 
-use super::rights::Authenticator;
+use super::capacity::{Activity, ConnectionTable, Slot, Transport};
+use super::exchange::Server;
 use crate::socket::listener::{Listener, Stream};
 
 impl Stream for TcpStream {}
@@ -37,30 +33,36 @@ impl Listener for TcpListener {
     }
 }
 
-/// Serves what the listener hands out, until told to stop.
+/// Serves what the listener hands out, until the agent stops.
 pub(super) async fn serve<L: Listener>(
     mut listener: L,
-    authenticator: Arc<Authenticator>,
-    app: Router,
-    stop: &CancellationToken,
+    transport: Transport,
+    table: &Arc<ConnectionTable>,
+    server: Arc<Server>,
 ) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             biased;
-            () = stop.cancelled() => break,
+            () = server.stop.cancelled() => break,
             Some(ended) = connections.join_next() => {
                 if let Err(error) = ended {
                     tracing::error!(%error, "an HTTP connection died of a bug; the agent goes on");
                 }
             }
             accepted = listener.accept() => match accepted {
-                Ok((stream, _uid)) if connections.len() >= CONNECTIONS_MAX => refuse(stream),
-                Ok((stream, uid)) => {
-                    connections.spawn(converse(stream, uid, authenticator.clone(), app.clone(), stop.clone()));
-                }
+                Ok((stream, uid)) => match table.admit(transport) {
+                    Some(slot) => drop(connections.spawn(converse(stream, uid, slot, Arc::clone(&server)))),
+                    None => refuse(stream),
+                },
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept HTTP connections; trying again");
+                    tracing::debug!(%error, "cannot accept an HTTP connection; retrying");
+                    if error.kind() != io::ErrorKind::ConnectionAborted {
+                        server.counters.http_accept_errors.one();
+                    }
+                    if matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE)) {
+                        table.free_descriptor();
+                    }
                     sleep(ACCEPT_PAUSE).await;
                 }
             },
@@ -70,40 +72,40 @@ pub(super) async fn serve<L: Listener>(
     timeout(DRAIN_MAX, async { while connections.join_next().await.is_some() {} }).await.ok();
 }
 
-async fn converse<S: Stream>(
-    stream: S,
-    uid: Option<u32>,
-    authenticator: Arc<Authenticator>,
-    app: Router,
-    stop: CancellationToken,
-) {
-    let answer = service_fn(|request: hyper::Request<Incoming>| {
-        let (authenticator, mut app) = (authenticator.clone(), app.clone());
-        async move {
-            let mut request = request.map(Body::new);
-            let answer: Response = match authenticator.admit(&request, uid) {
-                Ok(asker) => {
-                    request.extensions_mut().insert(asker);
-                    app.call(request).await.unwrap_or_else(|never| match never {})
-                }
-                Err(problem) => problem.into_response(),
+/// Serves one connection until it ends or is evicted.
+async fn converse<S: Stream>(mut stream: S, uid: Option<u32>, mut slot: Slot, server: Arc<Server>) {
+    let eviction = slot.eviction();
+    let requests = async {
+        loop {
+            let received = tokio::select! {
+                biased;
+                received = first_bytes(&mut stream) => received,
+                () = server.stop.cancelled() => None,
+                () = sleep(IDLE_MAX) => None,
             };
-            Ok::<_, Infallible>(answer)
+            let Some(received) = received else { return };
+            if !server.exchange(&mut stream, uid, received, &mut slot).await {
+                return;
+            }
+            slot.set(Activity::Idle);
         }
-    });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_MAX).max_buf_size(BUFFER_MAX);
-    let mut stream = Box::pin(TimeoutStream::new(stream));
-    stream.as_mut().set_write_timeout_pinned(Some(WRITE_MAX));
-    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), answer));
-    // Connection errors are the client's concern.
+    };
     tokio::select! {
-        _ = connection.as_mut() => {}
-        () = stop.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await.ok();
-        }
+        biased;
+        () = eviction.notified() => {}
+        () = requests => {}
     }
+}
+
+/// Waits for the start of a request, without holding a buffer. Returns `None` if the connection has ended.
+async fn first_bytes<S: Stream>(stream: &mut S) -> Option<Bytes> {
+    poll_fn(|context| {
+        let mut bytes = [0; FIRST_READ];
+        let mut bytes = ReadBuf::new(&mut bytes);
+        let read = ready!(Pin::new(&mut *stream).poll_read(context, &mut bytes));
+        Poll::Ready((read.is_ok() && !bytes.filled().is_empty()).then(|| Bytes::copy_from_slice(bytes.filled())))
+    })
+    .await
 }
 
 /// One attempt, no waiting: a fresh socket has room for it.
@@ -111,23 +113,17 @@ fn refuse<S: Stream>(mut stream: S) {
     stream.write_all(FULL.as_bytes()).now_or_never();
 }
 
-/// Most concurrent connections per listener: enough for dashboards, a few Prometheus servers and applications.
-pub(super) const CONNECTIONS_MAX: usize = 256;
+/// Enough for a whole question of a proxy.
+const FIRST_READ: usize = 512;
 
-/// Longest time the head of a request may take, also the first of a connection that is kept open.
-const HEAD_MAX: Duration = Duration::from_secs(60);
+/// How long a connection stays open without a request.
+const IDLE_MAX: Duration = Duration::from_secs(600);
 
-/// How long a client may stall in reading its response.
-const WRITE_MAX: Duration = Duration::from_secs(10);
-
-/// Bytes kept of a request that has not been read.
-const BUFFER_MAX: usize = 64 * 1024;
-
-/// Longest time answers under way may take when the agent stops.
+/// Longest time that responses in progress may take when the agent stops.
 const DRAIN_MAX: Duration = Duration::from_secs(1);
 
-/// Between a failed attempt to accept and the next.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Between a failed attempt to accept and the next. Proxies wait 100 ms for a decision.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(10);
 
 const FULL: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/problem+json\r\nconnection: close\r\n\
     retry-after: 1\r\n\r\n{\"title\":\"too many connections\",\"status\":503,\"code\":\"busy\"}\n";

@@ -7,16 +7,18 @@ use breaker_client::wire::{
     DetailsPage, EventId, EventsPage, Member, Mesh, PeerDigest, Reason, Request, Response, ServiceLatency,
     ServiceUsual, StatusPage, Verdict, WithPeers,
 };
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
+use tokio::task::yield_now;
 use tokio_util::sync::CancellationToken;
 
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::config::Config;
 use crate::core::name::ServiceName;
+use crate::counters::Counters;
 use crate::history::measures::Measures;
-use crate::mail::{Guidance, Mail, ProxyKind};
-use crate::proxies;
+use crate::mail::Mail;
+use crate::proxies::DriverHandle;
 
 /// The state available to every handler.
 #[derive(Clone)]
@@ -25,10 +27,11 @@ pub(super) struct ApiContext {
     pub(super) happened: watch::Receiver<u64>,
     pub(super) config: watch::Receiver<Arc<Config>>,
     pub(super) stop: CancellationToken,
-    /// The user the agent runs as.
-    pub(super) uid: Option<u32>,
-    /// Where Envoy's log goes.
-    pub(super) envoy_log: mpsc::Sender<Bytes>,
+    pub(super) counters: Arc<Counters>,
+    /// Held during each query of a background request, so that a decision waits behind one of them at most.
+    pub(super) background: Arc<Mutex<()>>,
+    /// Receives Envoy's log records, with the user that sent them.
+    pub(super) envoy_log: mpsc::Sender<(Option<u32>, Bytes)>,
 }
 
 impl ApiContext {
@@ -40,25 +43,38 @@ impl ApiContext {
     /// Like `ask`, for a caller that names its own service.
     pub(super) async fn ask_as(
         &self,
-        Asker(uid): Asker,
+        asker: Asker,
         service: Option<ServiceName>,
         request: Request,
     ) -> Result<Response, Problem> {
-        let (answer, answered) = oneshot::channel();
-        self.mailbox
-            .try_send(Mail::Question { uid, service, request, answer })
-            .map_err(|_full_or_gone| Problem::busy())?;
-        match answered.await {
-            Ok(Response::Failed(failure)) => Err(failure.into()),
-            Ok(response) => Ok(response),
-            Err(_gone) => Err(Problem::busy()),
+        // These wait for peers, and would hold up all other reads meanwhile.
+        let asks_peers =
+            matches!(request, Request::Past { cluster: true, .. } | Request::Incidents { cluster: true, .. });
+        let question = |answer| Mail::Question { uid: asker.uid, service, request, answer };
+        match self.query(asker.class.is_background() && !asks_peers, question).await? {
+            Response::Failed(failure) => Err(failure.into()),
+            response => Ok(response),
         }
     }
 
-    /// Returns what a proxy should do with calls to a service, or `None` if the service is unknown.
-    pub(super) async fn guide(&self, proxy: ProxyKind, service: &str) -> Result<Option<Guidance>, Problem> {
-        let driver = proxies::DriverHandle { mailbox: self.mailbox.clone() };
-        driver.guide(proxy, service).await.map_err(|_busy| Problem::busy())
+    /// Sends a query when the mailbox has room, and awaits the answer. It fails only if the agent is stopping.
+    async fn query<T>(&self, is_background: bool, mail: impl FnOnce(oneshot::Sender<T>) -> Mail) -> Result<T, Problem> {
+        let _exclusive = if is_background {
+            let exclusive = self.background.lock().await;
+            // The runtime polls the sockets before it resumes this task.
+            yield_now().await;
+            Some(exclusive)
+        } else {
+            None
+        };
+        let (answer, answered) = oneshot::channel();
+        self.mailbox.send(mail(answer)).await.map_err(|_stopped| Problem::busy())?;
+        answered.await.map_err(|_stopped| Problem::busy())
+    }
+
+    /// The driver, for questions of proxies.
+    pub(super) fn driver(&self) -> DriverHandle {
+        DriverHandle { mailbox: self.mailbox.clone(), counters: Arc::clone(&self.counters) }
     }
 
     /// Services in order of name, as many as wanted; the agent gives them in smaller pages.
@@ -70,14 +86,14 @@ impl ApiContext {
         peers: WithPeers,
     ) -> Result<StatusPage, Problem> {
         let ask = |after, limit| self.status(asker, Request::Status { service: None, after, limit, peers });
-        let mut all = ask(after, limit).await?;
+        let mut all = ask(after, limit.min(PAGE)).await?;
         while let Some(after) = all.next.take() {
             let left = limit - u32::try_from(all.services.len()).unwrap_or(limit).min(limit);
             if left == 0 {
                 all.next = Some(after);
                 break;
             }
-            let page = ask(Some(after), left).await?;
+            let page = ask(Some(after), left.min(PAGE)).await?;
             all.services.extend(page.services);
             all.next = page.next;
         }
@@ -152,12 +168,10 @@ impl ApiContext {
     }
 
     /// The figures of all services.
-    pub(super) async fn measures(&self) -> Result<Vec<Measures>, Problem> {
+    pub(super) async fn measures(&self, asker: Asker) -> Result<Vec<Measures>, Problem> {
         let (mut all, mut after) = (Vec::new(), None);
         loop {
-            let (answer, answered) = oneshot::channel();
-            self.mailbox.try_send(Mail::Measure { after, answer }).map_err(|_full_or_gone| Problem::busy())?;
-            let page = answered.await.map_err(|_gone| Problem::busy())?;
+            let page = self.query(asker.class.is_background(), |answer| Mail::Measure { after, answer }).await?;
             all.extend(page.services);
             after = page.next;
             if after.is_none() {

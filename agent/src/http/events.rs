@@ -17,7 +17,6 @@ use breaker_client::documents::{EventDocument, EventsDocument};
 use breaker_client::text::visible_json;
 use breaker_client::wire::{Event, EventId, PastEvent};
 use futures_util::{Stream, stream};
-use tokio::time::sleep;
 
 use super::context::ApiContext;
 use super::documents::{Since, wall_clock};
@@ -32,7 +31,7 @@ pub(super) async fn events(
     since: Result<Query<Since>, QueryRejection>,
 ) -> Result<Answer, Problem> {
     let Since { service, after, since, limit } = query(since)?;
-    let streams = headers.get_all(ACCEPT).iter().any(accepts_stream);
+    let streams = wants_stream(&headers);
     let seen = headers.get("last-event-id").map(|id| id.to_str().unwrap_or("?").to_owned());
     let after = seen.filter(|_| streams).or(after);
     let after = after.map(|id| id.parse::<EventId>()).transpose().map_err(Problem::invalid)?;
@@ -52,6 +51,11 @@ pub(super) async fn events(
     let missed = if after.is_some() { page.missed } else { 0 };
     let reader = EventStream { context, asker, service, upto: page.upto, waiting: page.events.into(), missed };
     Ok(Sse::new(reader.lines()).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
+}
+
+/// Whether the client asks for a stream rather than a page.
+pub(super) fn wants_stream(headers: &HeaderMap) -> bool {
+    headers.get_all(ACCEPT).iter().any(accepts_stream)
 }
 
 fn accepts_stream(header: &HeaderValue) -> bool {
@@ -97,11 +101,8 @@ impl EventStream {
                     changed = self.context.happened.changed() => changed.ok()?,
                 }
             }
-            let asked = self.context.events(self.asker, self.service.as_deref(), Some(self.upto), None, LIMIT).await;
-            let Ok(page) = asked else {
-                sleep(BUSY_PAUSE).await;
-                continue;
-            };
+            let asked = self.context.events(self.asker, self.service.as_deref(), Some(self.upto), None, LIMIT);
+            let page = asked.await.ok()?;
             (self.upto, self.missed) = (page.upto, page.missed);
             self.waiting.extend(page.events);
         }
@@ -113,9 +114,6 @@ const LIMIT: u32 = 100;
 
 /// Most events in a page.
 const LIMIT_MAX: u32 = 1_000;
-
-/// The retry delay while the agent is busy.
-const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The keep-alive interval, so that proxies do not close an idle stream.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);

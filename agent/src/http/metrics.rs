@@ -5,6 +5,7 @@
 //!
 //! A service without calls or problems has no series. Labels hold only service names and fixed strings.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -35,7 +36,8 @@ pub(super) async fn metrics(
     let scrape = Scrape {
         agent: context.status(asker, request).await?,
         members: context.members(asker).await?,
-        services: context.measures().await?,
+        notices: context.notices(asker).await?.into_iter().map(|notice| notice.code).collect(),
+        services: context.measures(asker).await?,
     };
     let (to, from) = mpsc::channel(PIECES);
     tokio::task::spawn_blocking(move || {
@@ -56,6 +58,8 @@ pub(super) async fn metrics(
 struct Scrape {
     agent: StatusPage,
     members: Vec<Member>,
+    /// The codes of the current notices.
+    notices: BTreeSet<String>,
     services: Vec<Measures>,
 }
 
@@ -77,6 +81,11 @@ impl Scrape {
         gauge(to, "gossip_running", "Whether gossip runs.", truth(agent.gossip == GossipHealth::Running))?;
         gauge(to, "deaf", "Whether fewer than half of the peers are heard.", truth(agent.deaf))?;
         gauge(to, "sick", "Whether calls fail here that succeed elsewhere.", truth(agent.sick))?;
+        let help = "1 for each current problem of the agent; `breakerctl status` explains it.";
+        let mut notices = to.encode_descriptor("notice", help, None, MetricType::Gauge)?;
+        for code in &self.notices {
+            notices.encode_family(&[("code", code.as_str())])?.encode_gauge(&1.0)?;
+        }
         let mut peers =
             to.encode_descriptor("peers", "Other agents, by whether they are heard.", None, MetricType::Gauge)?;
         for (word, presence) in [("live", Presence::Live), ("silent", Presence::Silent), ("left", Presence::Left)] {

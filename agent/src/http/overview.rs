@@ -78,7 +78,9 @@ pub(super) async fn overview(
     let request = Request::Status { service: None, after: None, limit: 1, peers: WithPeers::No };
     let agent = context.status(asker, request).await?.agent;
     let members = context.members(asker).await?;
-    let overview = Overview {
+    let (notices, proxies) = (context.notices(asker).await?, context.mesh(asker, None).await?.proxies);
+    let services = context.measures(asker).await?;
+    let overview = move || Overview {
         agent: Agent {
             node: agent.node,
             zone: agent.zone,
@@ -88,11 +90,11 @@ pub(super) async fn overview(
             sick: agent.sick,
         },
         members: Members::of(&members),
-        notices: context.notices(asker).await?,
-        proxies: context.mesh(asker, None).await?.proxies,
-        services: context.measures().await?.iter().filter(|service| service.is_used()).map(Service::of).collect(),
+        notices,
+        proxies,
+        services: services.iter().filter(|service| service.is_used()).map(Service::of).collect(),
     };
-    off_thread(move || json(&overview)).await
+    off_thread(move || json(&overview())).await
 }
 
 impl Members {

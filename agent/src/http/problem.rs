@@ -36,6 +36,11 @@ impl Problem {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", "the agent is behind, or stops; ask again later")
     }
 
+    /// Too many requests of one kind are running.
+    pub(super) fn overloaded() -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", "too many requests of this kind are running; retry later")
+    }
+
     /// The driver's response does not match the request.
     pub(super) fn bug() -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "bug", "the agent gave an answer of another kind")

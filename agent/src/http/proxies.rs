@@ -17,7 +17,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
 use axum::extract::{Extension, Path, State};
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
@@ -31,9 +30,9 @@ use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
-use crate::mail::{Guidance, ProxyKind};
+use crate::mail::{Guidance, ProxyId, ProxyKind};
 
-pub(super) use envoy_log::{LOGS_MAX, listen};
+pub(super) use envoy_log::listen;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -56,7 +55,7 @@ pub(super) async fn acquire(
     Path(proxy): Path<Proxy>,
     headers: HeaderMap,
 ) -> Result<Answer, Problem> {
-    admit(&context, proxy, service(asker, &headers)?, OutcomeReporting::Reported).await
+    admit(&context, asker, proxy, &headers, OutcomeReporting::Reported).await
 }
 
 /// Decides on a call whose outcome will not be reported.
@@ -66,7 +65,7 @@ pub(super) async fn ask(
     Path(proxy): Path<Proxy>,
     headers: HeaderMap,
 ) -> Result<Answer, Problem> {
-    admit(&context, proxy, service(asker, &headers)?, OutcomeReporting::Unknown).await
+    admit(&context, asker, proxy, &headers, OutcomeReporting::Unknown).await
 }
 
 /// Answers Envoy's health check of an instance. Only the instance's own state counts, because its parents refuse calls
@@ -77,10 +76,10 @@ pub(super) async fn health(
     Extension(asker): Extension<Asker>,
     headers: HeaderMap,
 ) -> Result<&'static str, Problem> {
-    let service = service(asker, &headers)?;
+    let service = service(&context, asker, Proxy::Envoy, &headers)?;
     // Asking for guidance counts as demand. Without it nobody would probe an instance that gets no calls.
-    let is_refused = context.guide(ProxyKind::Envoy, service).await?.is_some_and(|guidance| guidance.refusal.is_some());
-    if is_refused {
+    let guidance = context.driver().guide(Proxy::Envoy.run_by(asker), service).await;
+    if guidance.map_err(|_stopped| Problem::busy())?.is_some_and(|guidance| guidance.refusal.is_some()) {
         let one = Request::Status { service: Some(service.to_owned()), after: None, limit: 1, peers: WithPeers::No };
         let page = context.status(asker, one).await?;
         let state = page.services.first().map(|service| service.state);
@@ -94,20 +93,23 @@ pub(super) async fn health(
 /// Receives Envoy's access log.
 pub(super) async fn log(
     State(context): State<ApiContext>,
-    records: Result<Bytes, BytesRejection>,
+    Extension(asker): Extension<Asker>,
+    records: Bytes,
 ) -> Result<StatusCode, Problem> {
-    let records = records.map_err(|wrong| Problem::new(wrong.status(), "invalid_argument", wrong.body_text()))?;
-    context.envoy_log.try_send(records).map_err(|_full| Problem::busy())?;
+    context.envoy_log.send((asker.uid, records)).await.map_err(|_stopped| Problem::busy())?;
     Ok(StatusCode::OK)
 }
 
 async fn admit(
     context: &ApiContext,
+    asker: Asker,
     proxy: Proxy,
-    service: &str,
+    headers: &HeaderMap,
     outcomes: OutcomeReporting,
 ) -> Result<Answer, Problem> {
-    let Some(Guidance { state, refusal, .. }) = context.guide(proxy.kind(), service).await? else {
+    let service = service(context, asker, proxy, headers)?;
+    let guidance = context.driver().guide_nearest(proxy.run_by(asker), service).await;
+    let Some(Guidance { state, refusal, .. }) = guidance.map_err(|_stopped| Problem::busy())? else {
         return Ok(proxy.allows(None));
     };
     match state {
@@ -122,8 +124,6 @@ async fn admit(
         }
         _ => {}
     }
-    // The permit belongs to the agent's user, because the proxy carries calls of all users.
-    let asker = Asker(context.uid);
     let (hold, pick) = (Hold::Detached, Pick::Agent);
     let acquire = Request::Acquire { service: service.to_owned(), timeout_us: None, hold, pick };
     match (context.ask(asker, acquire).await, outcomes) {
@@ -136,19 +136,26 @@ async fn admit(
             Ok(proxy.allows(None))
         }
         (Ok(Response::Rejected(rejection)), _) => Ok(proxy.refuses(rejection.retry_after_ms)),
-        (Ok(_) | Err(_), _) => Err(Problem::busy()),
+        (Ok(_) | Err(_), _) => {
+            context.counters.unanswered(proxy.kind()).one();
+            Err(Problem::busy())
+        }
     }
 }
 
 /// The service that a proxy asks for.
-fn service(asker: Asker, headers: &HeaderMap) -> Result<&str, Problem> {
-    if asker.0.is_none() {
+fn service<'a>(context: &ApiContext, asker: Asker, proxy: Proxy, headers: &'a HeaderMap) -> Result<&'a str, Problem> {
+    if asker.uid.is_none() {
         // A permit requires write access.
         return Err(unserved("proxies ask on the agent's socket, not at an address"));
     }
-    let named = headers.get(SERVICE).and_then(|name| name.to_str().ok());
-    let named = named.ok_or_else(|| unserved("the header x-breaker-service names the service that is to be called"))?;
+    let named = headers.get(SERVICE).and_then(|name| str::from_utf8(name.as_bytes()).ok());
+    let Some(named) = named else {
+        context.counters.unanswered(proxy.kind()).one();
+        return Err(unserved("the header x-breaker-service names the service that is to be called"));
+    };
     if let Err(error) = ServiceName::parse(named) {
+        context.counters.unanswered(proxy.kind()).one();
         // The proxy forwards the call without logging anything.
         static IS_SAID: AtomicBool = AtomicBool::new(false);
         if !IS_SAID.swap(true, Ordering::Relaxed) {
@@ -169,6 +176,10 @@ impl Proxy {
             Self::Envoy => ProxyKind::Envoy,
             Self::Nginx => ProxyKind::Nginx,
         }
+    }
+
+    fn run_by(self, asker: Asker) -> ProxyId {
+        ProxyId { kind: self.kind(), uid: asker.uid }
     }
 
     fn allows(self, permit: Option<u64>) -> Answer {

@@ -6,18 +6,26 @@
 //! A foreign web page can make a browser send requests to loopback, and read the responses through DNS rebinding. So
 //! the `Host` of a request over loopback must be an IP address or `localhost`.
 
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::http::header::{AUTHORIZATION, HOST};
 use axum::http::{Method, Request, StatusCode};
+use tokio::sync::watch;
 
+use super::admission::Class;
 use super::problem::Problem;
+use crate::config::Config;
+use crate::driver::Identity;
 
-/// The requester's uid; `None` for an anonymous client, which may only read.
+/// The sender of an admitted request.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Asker(pub(super) Option<u32>);
+pub(super) struct Asker {
+    /// `None` for an anonymous client, which may only read.
+    pub(super) uid: Option<u32>,
+    pub(super) is_operator: bool,
+    pub(super) class: Class,
+}
 
 /// The kind of listener that a request arrived on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,24 +38,26 @@ pub(super) enum ListenerKind {
     Network,
 }
 
-/// The secret that grants write access over TCP.
-#[derive(Clone)]
-pub struct Token(Arc<str>);
-
 /// Authenticates the requests of one listener.
 #[derive(Debug)]
 pub(super) struct Authenticator {
     pub(super) door: ListenerKind,
-    pub(super) token: Option<Token>,
-    /// The user whose rights the token grants.
-    pub(super) uid: Option<u32>,
+    /// Holds the current token.
+    pub(super) config: watch::Receiver<Arc<Config>>,
+    pub(super) identity: Identity,
 }
 
 impl Authenticator {
     /// Identifies the requester, or rejects the request.
     pub(super) fn admit<B>(&self, request: &Request<B>, uid: Option<u32>) -> Result<Asker, Problem> {
+        let uid = self.user(request, uid)?;
+        let is_operator = uid.is_some_and(|uid| self.identity.is_operator(uid));
+        Ok(Asker { uid, is_operator, class: Class::of(request) })
+    }
+
+    fn user<B>(&self, request: &Request<B>, uid: Option<u32>) -> Result<Option<u32>, Problem> {
         if self.door == ListenerKind::Socket {
-            return Ok(Asker(uid));
+            return Ok(uid);
         }
         if self.door == ListenerKind::Loopback && !names_loopback(request) {
             let detail = "ask by an address or by localhost: another name may be a trick of a page in your browser";
@@ -56,10 +66,10 @@ impl Authenticator {
         let given = request.headers().get(AUTHORIZATION).map(|value| value.as_bytes());
         let given = given.map(|value| value.strip_prefix(b"Bearer ").unwrap_or_default());
         let only_reads = matches!(*request.method(), Method::GET | Method::HEAD);
-        match (&self.token, given) {
-            (Some(token), Some(given)) if token.is(given) => Ok(Asker(self.uid)),
+        match (&self.config.borrow().http.token, given) {
+            (Some(token), Some(given)) if token.is(given) => Ok(self.identity.uid),
             (Some(_), Some(_)) => Err(unauthorized("this is not the token of the agent's http.token_file")),
-            (_, None) | (None, Some(_)) if only_reads => Ok(Asker(None)),
+            (_, None) | (None, Some(_)) if only_reads => Ok(None),
             (Some(_), None) => Err(unauthorized("over an address this takes the token of the agent's http.token_file")),
             (None, _) => {
                 let detail = "over an address there is only reading, unless http.token_file names a token; the socket \
@@ -67,32 +77,6 @@ impl Authenticator {
                 Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", detail))
             }
         }
-    }
-}
-
-impl Token {
-    /// Parses a token, ignoring surrounding whitespace.
-    ///
-    /// # Errors
-    /// If it can be guessed.
-    pub fn read(text: &str) -> Result<Self, String> {
-        let token = text.trim();
-        let good = (TOKEN_MIN..=TOKEN_MAX).contains(&token.len()) && token.bytes().all(|b| b.is_ascii_graphic());
-        let expected = || format!("expected {TOKEN_MIN} to {TOKEN_MAX} letters, digits or signs without a space");
-        if good { Ok(Self(token.into())) } else { Err(expected()) }
-    }
-
-    /// Compares in constant time.
-    fn is(&self, given: &[u8]) -> bool {
-        let own = self.0.as_bytes();
-        let differences = own.iter().zip(given).fold(0, |all, (own, given)| all | (own ^ given));
-        own.len() == given.len() && differences == 0
-    }
-}
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Token")
     }
 }
 
@@ -109,15 +93,10 @@ fn names_loopback<B>(request: &Request<B>) -> bool {
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
 }
 
-/// Shortest token: nobody guesses 16 characters.
-const TOKEN_MIN: usize = 16;
-
-/// Longest token.
-const TOKEN_MAX: usize = 4_096;
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Token;
 
     fn admitted(
         door: ListenerKind,
@@ -125,16 +104,18 @@ mod tests {
         method: &str,
         headers: &[(&str, &str)],
     ) -> Result<Option<u32>, u16> {
-        let token = token.map(|token| Token::read(token).unwrap());
+        let mut config = Config::default();
+        config.http.token = token.map(|token| Token::read(token).unwrap());
         let mut request = Request::builder().method(method);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let authenticator = Authenticator { door, token, uid: Some(7) };
+        let identity = Identity { uid: Some(7), ..Identity::default() };
+        let authenticator = Authenticator { door, config: watch::channel(Arc::new(config)).1, identity };
         let admitted =
             authenticator.admit(&request.body(()).unwrap(), Some(1_000).filter(|_| door == ListenerKind::Socket));
         admitted
-            .map(|Asker(uid)| uid)
+            .map(|asker| asker.uid)
             .map_err(|problem| serde_json::to_value(problem).unwrap()["status"].as_u64().unwrap() as u16)
     }
 
@@ -164,14 +145,6 @@ mod tests {
         for host in ["evil.example:7374", "localhost.evil.example", "127.0.0.1.evil.example"] {
             assert_eq!(admitted(ListenerKind::Loopback, None, "GET", &[("host", host)]), Err(421), "{host}");
             assert_eq!(admitted(ListenerKind::Network, None, "GET", &[("host", host)]), Ok(None), "{host}");
-        }
-    }
-
-    #[test]
-    fn a_token_that_can_be_guessed_is_none() {
-        assert!(Token::read("0123456789abcdef\n").unwrap().is(b"0123456789abcdef"));
-        for wrong in ["", "short", "0123456789 abcdef", "0123456789\u{e4}abcdef"] {
-            assert!(Token::read(wrong).is_err(), "{wrong}");
         }
     }
 }

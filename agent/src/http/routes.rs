@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
-use axum::extract::{DefaultBodyLimit, Extension, Path, Query, State};
+use axum::extract::{Extension, Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Response as Answer;
 use axum::routing::{any, get, post};
@@ -23,6 +23,7 @@ use super::payload::{body, json, off_thread, query};
 use super::problem::Problem;
 use super::rights::Asker;
 use super::{dashboard, events, metrics, openapi, overview, proxies};
+use crate::config::Listing;
 use crate::core::name::ServiceName;
 
 pub(super) fn router(context: ApiContext) -> Router {
@@ -57,7 +58,6 @@ pub(super) fn router(context: ApiContext) -> Router {
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "see /v1/openapi.json")
         })
-        .layer(DefaultBodyLimit::max(BODY_MAX))
         .with_state(context)
 }
 
@@ -235,15 +235,17 @@ async fn incidents(
 
 async fn config(
     State(context): State<ApiContext>,
+    Extension(asker): Extension<Asker>,
     wanted: Result<Query<Settings>, QueryRejection>,
 ) -> Result<Answer, Problem> {
     let config = Arc::clone(&context.config.borrow());
+    let show = move |listing: Listing| json(&if asker.is_operator { listing } else { listing.redacted() }.json());
     match query(wanted)?.service {
-        None => off_thread(move || json(&config.show().json())).await,
+        None => off_thread(move || show(config.show())).await,
         Some(service) => {
             let service = ServiceName::parse(&service)
                 .map_err(|wrong| Problem::new(StatusCode::BAD_REQUEST, "invalid_name", wrong.to_string()))?;
-            json(&config.show_service(&service).json())
+            show(config.show_service(&service))
         }
     }
 }
@@ -265,9 +267,6 @@ const SERVICES_MAX: u32 = 10_000;
 
 /// Events of a service that its explanation is made from.
 const EVENTS: u32 = 1_000;
-
-/// Longest body: the longest names, kinds and reasons are far below.
-const BODY_MAX: usize = 64 * 1024;
 
 /// How soon a healthy agent answers, also on a busy host.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(1);

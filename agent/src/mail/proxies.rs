@@ -8,6 +8,14 @@ pub use breaker_client::wire::ProxyKind;
 use crate::core::breaker::state::StateKind;
 use crate::core::policy::Rate;
 
+/// A proxy and the user that runs it. Its questions and reports count as that user's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ProxyId {
+    pub kind: ProxyKind,
+    /// `None` if the kernel cannot identify the user.
+    pub uid: Option<u32>,
+}
+
 /// What a proxy should do with calls to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Guidance {

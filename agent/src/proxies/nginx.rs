@@ -4,31 +4,39 @@
 //! the next one: a line has all attempts of a request, each with its instance. With a permit, only the last of them counts: that is
 //! what the caller got.
 
+use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 use breaker_client::classify::http_answer;
 use breaker_client::wire::{CallReport, Outcome};
 use hyper::{HeaderMap, StatusCode};
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, UnixCredentials, recvmsg};
+use tokio::io::Interest;
 use tokio::net::UnixDatagram;
+use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
 
 use super::driver_handle::DriverHandle;
 use crate::mail::{PermittedCall, ProxyKind};
 use crate::proxy_logs::{ProxyLog, ProxyLogLine};
+use crate::socket::listener::UidMap;
 
-/// Learns from nginx's log how calls went.
+/// Learns from nginx's log how calls went. The socket must have `SO_PASSCRED` set, or all senders are anonymous.
 pub(super) async fn learn(socket: UnixDatagram, driver: DriverHandle) {
-    let mut log = ProxyLog::new(ProxyKind::Nginx, driver.mailbox);
+    let mut log = ProxyLog::new(ProxyKind::Nginx, driver.mailbox, driver.counters);
+    let users = UidMap::known();
     let mut datagram = vec![0; DATAGRAM_MAX];
     loop {
         tokio::select! {
             biased;
             () = log.due() => log.tell().await,
-            read = socket.recv(&mut datagram) => match read {
-                Ok(len) => {
+            read = socket.async_io(Interest::READABLE, || receive(&socket, &mut datagram)) => match read {
+                Ok((len, uid)) => {
                     let text = String::from_utf8_lossy(&datagram[..len]);
-                    log.take(&text, self::read(&text)).await;
+                    log.take(uid.and_then(|uid| users.name(uid)), &text, self::read(&text)).await;
+                    consume_budget().await;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot read what nginx logs; trying again");
@@ -37,6 +45,19 @@ pub(super) async fn learn(socket: UnixDatagram, driver: DriverHandle) {
             },
         }
     }
+}
+
+/// Receives one datagram. Returns its length and the sender's uid.
+fn receive(socket: &UnixDatagram, datagram: &mut [u8]) -> io::Result<(usize, Option<u32>)> {
+    // There is no room for file descriptors, so the kernel closes any that were sent.
+    let mut control = nix::cmsg_space!(UnixCredentials);
+    let mut parts = [IoSliceMut::new(datagram)];
+    let message = recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut control), MsgFlags::empty())?;
+    let uid = message.cmsgs().into_iter().flatten().find_map(|control| match control {
+        ControlMessageOwned::ScmCredentials(sender) => Some(sender.uid()),
+        _ => None,
+    });
+    Ok((message.bytes, uid))
 }
 
 /// Reads `service|permit|instances|statuses|seconds to the answers|seconds in all`, behind what syslog puts before it.

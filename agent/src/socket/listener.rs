@@ -36,11 +36,11 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use super::path::SocketPlace;
 use claim::Claim;
 use file::SocketFile;
-use users::UidMap;
 
 pub use claim::SOCKET_PATH_MAX;
 pub use error::BindError;
 pub use file::Access;
+pub(crate) use users::UidMap;
 
 /// A stream of bytes in both directions.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + 'static {

@@ -5,16 +5,18 @@
 
 use std::error::Error;
 use std::ffi::OsStr;
+use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use breaker_agent::config::{Config, HttpSocket, Source};
-use breaker_agent::http::{Doors, Token};
+use breaker_agent::http::Doors;
 use breaker_agent::socket::listener::{Access, UnixSocket};
 use breaker_agent::socket::path::SocketPlace;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 
 /// Binds the configured listeners. `beside` is the agent's own socket.
-pub(super) async fn doors(config: &Config, beside: &Path, access: Access) -> Result<Doors, Box<dyn Error>> {
+pub(super) fn doors(config: &Config, beside: &Path, access: Access) -> Result<Doors, Box<dyn Error>> {
     let http = &config.http;
     let path = match &http.socket.value {
         HttpSocket::Off => None,
@@ -30,12 +32,19 @@ pub(super) async fn doors(config: &Config, beside: &Path, access: Access) -> Res
     };
     let address = match http.listen.value {
         None => None,
-        Some(address) => Some(TcpListener::bind(address).await.map_err(|error| {
+        Some(address) => Some(listen(address).map_err(|error| {
             format!("cannot listen for HTTP on {address}: {error}; choose another address with --http-listen")
         })?),
     };
-    let token = http.token_file.value.as_deref().map(token).transpose()?;
-    Ok(Doors { socket, address, token })
+    Ok(Doors { socket, address, connections_max: super::open_files::left_for_http() })
+}
+
+/// Listens with a backlog that holds a burst of connections. The default of 128 would drop the rest for a second.
+pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// `http.sock` beside `agent.sock`, and `a.http.sock` beside `a.sock`, so that several agents can share a directory.
@@ -47,7 +56,5 @@ fn path_beside(socket: &Path) -> PathBuf {
     }
 }
 
-fn token(path: &Path) -> Result<Token, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string());
-    text.and_then(|text| Token::read(&text)).map_err(|error| format!("http.token_file {}: {error}", path.display()))
-}
+/// The kernel caps it at `net.core.somaxconn`.
+const BACKLOG: u32 = 16_384;

@@ -5,12 +5,13 @@ use std::path::Path;
 
 use breaker_agent::config::ProxySettings;
 use breaker_agent::proxies::Doors;
-use tokio::net::{TcpListener, UnixDatagram};
+use rustix::net::sockopt::set_socket_passcred;
+use tokio::net::UnixDatagram;
 
-pub(super) async fn doors(settings: &ProxySettings) -> Result<Doors, String> {
+pub(super) fn doors(settings: &ProxySettings) -> Result<Doors, String> {
     let agent_check = match settings.agent_check.value {
         None => None,
-        Some(address) => Some(TcpListener::bind(address).await.map_err(|error| {
+        Some(address) => Some(super::http::listen(address).map_err(|error| {
             format!("cannot answer HAProxy on {address}: {error}; choose another address in proxies.agent_check.listen")
         })?),
     };
@@ -22,7 +23,7 @@ pub(super) async fn doors(settings: &ProxySettings) -> Result<Doors, String> {
 }
 
 /// Binds the socket that nginx logs to. It is open to all users: nginx's workers may lack access to the agent's own
-/// socket, and here they can only report calls.
+/// socket, and here they can only report calls. The kernel names the sender of each line.
 fn log(path: &Path) -> Result<UnixDatagram, String> {
     let wrong = |error: std::io::Error| format!("proxies.nginx.log {}: {error}", path.display());
     // Remove a dead socket left by an earlier run.
@@ -31,6 +32,7 @@ fn log(path: &Path) -> Result<UnixDatagram, String> {
         std::fs::remove_file(path).map_err(wrong)?;
     }
     let socket = UnixDatagram::bind(path).map_err(wrong)?;
+    set_socket_passcred(&socket, true).map_err(|error| wrong(error.into()))?;
     std::fs::set_permissions(path, PermissionsExt::from_mode(0o666)).map_err(wrong)?;
     let waiting = std::fs::read_to_string(QUEUE).ok().and_then(|lines| lines.trim().parse::<u32>().ok());
     if let Some(lines) = waiting.filter(|lines| *lines < LINES_MIN) {

@@ -312,5 +312,5 @@ services:
         ("payments/10.0.0.7:8080", of(grpc, 30, 2, 3)),
     ];
     let expected = expected.map(|(service, check)| (name(service), check));
-    assert_eq!(config.health_checks().into_iter().collect::<Vec<_>>(), expected);
+    assert_eq!(config.health_checks().as_ref().clone().into_iter().collect::<Vec<_>>(), expected);
 }

@@ -4,6 +4,7 @@
 //! An override takes precedence while it lasts. Afterwards the service rejoins its opening, if that continues. Closing
 //! by hand leaves all openings known at that time.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::{Registry, ReportFate};
@@ -64,14 +65,20 @@ impl Registry {
         Ok(ReportFate::Counted)
     }
 
-    /// Applies a new configuration, including to tracked services. Returns how many windows were reset because their
-    /// shape or their kinds of failure changed.
-    pub fn reconfigure(&mut self, turn: &mut Turn<'_>, settings: ClusterSettings) -> usize {
-        self.advance(turn);
+    /// Replaces the cluster settings. The guards stay as they are.
+    pub fn set_cluster_settings(&mut self, settings: ClusterSettings) {
         self.cluster.settings = ClusterSettings { guards: self.cluster.settings.guards, ..settings };
-        let places: Vec<u32> = self.services.taken().map(|(place, _)| place).collect();
+    }
+
+    /// Applies the current policies to the services in a range of places. Returns how many windows were reset because
+    /// their shape or their kinds of failure changed.
+    pub fn apply_policies(&mut self, turn: &mut Turn<'_>, places: Range<u32>) -> usize {
+        self.advance(turn);
         let mut begun_anew = 0;
         for place in places {
+            if self.services.get(place).is_none() {
+                continue;
+            }
             let service = self.services.at_mut(place);
             let ruling = turn.rulings.ruling(&service.name);
             service.is_admitted = ruling.is_admitted;

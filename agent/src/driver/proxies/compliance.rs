@@ -2,7 +2,7 @@
 //!
 //! HAProxy and Envoy poll every second or two, so they are out of touch when they stop. nginx asks with each call, so
 //! it is out of touch when it calls without asking. A proxy that keeps calling a long-refused service either disobeys
-//! or has too few instances left to choose from.
+//! or has too few instances left to choose from. A proxy whose questions get no decision is out of touch too.
 
 use std::time::Duration;
 
@@ -17,11 +17,16 @@ pub(super) struct Compliance {
     asked: Option<MonoTime>,
     called: Option<MonoTime>,
     disobeyed: Option<MonoTime>,
+    turned_away: Option<MonoTime>,
 }
 
 impl Compliance {
     pub(super) fn asked(&mut self, now: MonoTime) {
         self.asked = Some(now);
+    }
+
+    pub(super) fn turned_away(&mut self, now: MonoTime) {
+        self.turned_away = Some(now);
     }
 
     /// Records a call. `is_refused` means that the service has been refused for at least [`KNOWN_AFTER`].
@@ -40,7 +45,7 @@ impl Compliance {
             ProxyKind::Nginx => within(self.called, IN_TOUCH_FOR) && !within(self.asked, IN_TOUCH_FOR),
         };
         let is_known = within(self.asked, REMEMBERED_FOR) || within(self.called, REMEMBERED_FOR);
-        is_known.then_some(if is_silent {
+        is_known.then_some(if is_silent || within(self.turned_away, IN_TOUCH_FOR) {
             ProxyState::OutOfTouch
         } else if within(self.disobeyed, IN_TOUCH_FOR) {
             ProxyState::Disobeys

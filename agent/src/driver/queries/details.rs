@@ -24,7 +24,7 @@ impl Queries<'_> {
         if let Some(service) = service {
             let name = answers::name(service)?;
             let mut details = self.details_of(now, &name);
-            // Suggest names only for a single service, because it scans every known name.
+            // Suggest names only for a single service, because it compares many names.
             if details.known == Known::Unknown {
                 details.similar = self.similar(&name);
             }
@@ -65,12 +65,18 @@ impl Queries<'_> {
         }
     }
 
-    /// Similar names among the called, peer-reported and configured services, closest first.
+    /// Similar names among the called, peer-reported and configured services, closest first. A long list
+    /// contributes only its first names and those that start like `to`, because every new name in `/v1/acquire` asks.
     fn similar(&self, to: &ServiceName) -> Vec<String> {
-        let called =
-            self.engine.services().views_after(None).filter(|view| view.was_called()).map(|view| view.name.as_str());
-        let heard = self.engine.registry.peers().services_after(None).map(ServiceName::as_str);
-        let names: BTreeSet<&str> = called.chain(heard).chain(self.engine.config.names()).collect();
+        let start = &to.as_str()[..to.as_str().floor_char_boundary(to.as_str().len() / 2)];
+        let views = |after: Option<&ServiceName>| self.engine.services().views_after(after).take(COMPARED_MAX);
+        let views = views(None).chain(views(ServiceName::parse(start.trim_end_matches('/')).ok().as_ref()));
+        let called = views.filter(|view| view.was_called()).map(|view| view.name.as_str());
+        let heard = self.engine.registry.peers().services_after(None).take(COMPARED_MAX).map(ServiceName::as_str);
+        let listed = || self.engine.config.names();
+        let listed =
+            listed().take(COMPARED_MAX).chain(listed().filter(|name| name.starts_with(start)).take(COMPARED_MAX));
+        let names: BTreeSet<&str> = called.chain(heard).chain(listed).collect();
         let wanted = to.as_str().to_lowercase();
         let mut near: Vec<(f64, &str)> = names
             .into_iter()
@@ -85,8 +91,11 @@ impl Queries<'_> {
 /// How alike names must be to be suggested: clap suggests subcommands from 0.7, and names of services share more.
 const SIMILAR_MIN: f64 = 0.8;
 
+/// Most names taken from one source for comparison.
+const COMPARED_MAX: usize = 256;
+
 /// Most suggestions: a person reads no more.
 const SIMILAR_MAX: usize = 3;
 
 /// Most notices in an answer: more than ever occur at once, yet few enough to leave room for services.
-const NOTICES_MAX: usize = 16;
+const NOTICES_MAX: usize = 48;

@@ -104,9 +104,14 @@ impl Queries<'_> {
             return Ok((known(&answers::name(service)?).into_iter().collect(), None));
         }
         let after = after.map(answers::name).transpose()?;
-        let all = self.engine.services().views_after(after.as_ref()).filter_map(|view| known(&view.name));
-        let (services, has_more) = page(all, FRAME_MAX - PAGE_RESERVE, limit);
-        let next = services.last().filter(|_| has_more).map(|last| name(last).clone());
+        let names = || self.engine.services().views_after(after.as_ref()).map(|view| &view.name);
+        let (services, has_more) = page(names().take(SCANNED).filter_map(known), FRAME_MAX - PAGE_RESERVE, limit);
+        let next = if has_more {
+            services.last().map(|last| name(last).clone())
+        } else {
+            let mut rest = names().skip(SCANNED - 1);
+            rest.next().filter(|_| rest.next().is_some()).map(ToString::to_string)
+        };
         Ok((services, next))
     }
 }
@@ -118,3 +123,6 @@ fn quantiles(durations: &Durations) -> Option<Quantiles> {
 
 /// Services per page, which keeps the driver busy for a fraction of a millisecond.
 const MEASURED: usize = 256;
+
+/// Most services examined for one page of latencies or baselines. A page can be empty and still have a successor.
+const SCANNED: usize = 1_024;

@@ -1,17 +1,19 @@
 //! Calls that pass a proxy count once, open a service, and bring it back.
 
-use breaker_client::wire::{Outcome, Used};
+use breaker_client::wire::{Outcome, ProxyState, Used};
 use tokio::sync::oneshot;
 
 use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::policy::Rate;
-use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyKind};
+use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyId, ProxyKind};
+
+const HAPROXY: ProxyId = ProxyId { kind: ProxyKind::HaProxy, uid: Some(AGENT) };
 
 impl Stand {
     fn guide(&mut self, service: &str) -> Option<Guidance> {
         let (answer, mut told) = oneshot::channel();
-        self.driver.apply(self.now, Mail::Guide { proxy: ProxyKind::HaProxy, service: service.to_owned(), answer });
+        self.driver.apply(self.now, Mail::Guide { proxy: HAPROXY, service: service.to_owned(), answer });
         told.try_recv().unwrap()
     }
 
@@ -19,7 +21,11 @@ impl Stand {
         self.pass_by(ProxyKind::HaProxy, service, calls);
     }
 
-    fn pass_by(&mut self, proxy: ProxyKind, service: &str, calls: &[(Outcome, u32)]) {
+    fn pass_by(&mut self, kind: ProxyKind, service: &str, calls: &[(Outcome, u32)]) {
+        self.pass_as(ProxyId { kind, ..HAPROXY }, service, calls);
+    }
+
+    fn pass_as(&mut self, proxy: ProxyId, service: &str, calls: &[(Outcome, u32)]) {
         let calls = calls.iter().map(|(outcome, calls)| ProxiedCalls {
             service: service.to_owned(),
             call: CallReport::of(*outcome),
@@ -38,7 +44,7 @@ impl Stand {
 
     fn come_home(&mut self, service: &str, permit: u64, outcome: Outcome) {
         let told = PermittedCall { service: service.to_owned(), permit, call: CallReport::of(outcome) };
-        self.driver.apply(self.now, Mail::Permitted(told));
+        self.driver.apply(self.now, Mail::Permitted { uid: Some(AGENT), call: told });
     }
 
     fn total(&mut self, client: &mut Client) -> (u64, u64) {
@@ -205,4 +211,48 @@ fn a_service_ramps_by_the_calls_that_pass_a_proxy() {
         let end = if outcome == Outcome::Success { StateKind::Closed } else { StateKind::Open };
         assert!(states.ends_with(&[StateKind::Ramping, end]), "{states:?}");
     }
+}
+
+#[test]
+fn one_users_log_blocks_neither_another_users_proxy_nor_its_applications() {
+    for kind in [ProxyKind::Envoy, ProxyKind::Nginx] {
+        let mut stand = Stand::new();
+        let (instance, mut client) = ("payments/10.0.0.5:8080", stand.connect(Some(AGENT)));
+        stand.pass_proxy(instance, &[(Outcome::Success, 5)]);
+        for _ in 0..3 {
+            stand.pass_as(ProxyId { kind, uid: Some(USER) }, instance, &[(Outcome::Failure, 60)]);
+        }
+        let refused = stand.question(Some(USER), None, acquire(instance, WireHold::Detached));
+        assert!(matches!(refused, Response::Rejected(_)), "{refused:?}");
+        for service in [S, instance] {
+            let guidance = stand.guide(service).unwrap();
+            assert_eq!((guidance.state, guidance.share, guidance.refusal), (StateKind::Closed, Rate::ALL, None));
+            stand.granted(&mut client, service);
+        }
+    }
+}
+
+#[test]
+fn a_log_cannot_end_another_users_probe() {
+    let mut stand = Stand::with("circuit_breaker: {recovery_timeout: 5s, ramp: off, backoff: {jitter: none}}");
+    stand.pass_by(ProxyKind::Nginx, S, &[(Outcome::Failure, 10)]);
+    stand.pass(Duration::from_secs(5));
+    let permit = stand.permit_for_proxy(S).unwrap();
+    let call = PermittedCall { service: S.to_owned(), permit, call: CallReport::of(Outcome::Failure) };
+    stand.driver.apply(stand.now, Mail::Permitted { uid: Some(USER), call });
+    assert_eq!(stand.guide(S).unwrap().state, StateKind::HalfOpen);
+}
+
+#[test]
+fn a_proxy_that_is_turned_away_does_not_count_as_obeying() {
+    let mut stand = Stand::new();
+    let state_after = |stand: &mut Stand, seconds| {
+        stand.pass(Duration::from_secs(seconds));
+        stand.guide(S);
+        stand.driver.proxies.states(stand.now)[&ProxyKind::HaProxy]
+    };
+    assert_eq!(state_after(&mut stand, 1), ProxyState::Obeys);
+    stand.driver.engine.counters.haproxy_unanswered.one();
+    assert_eq!(state_after(&mut stand, 2), ProxyState::OutOfTouch);
+    assert_eq!(state_after(&mut stand, 10), ProxyState::Obeys);
 }

@@ -1,9 +1,11 @@
 //! New rules for services that are tracked: what is kept, what begins anew, and who may ask for it.
 
 use super::*;
+use crate::config::Update;
 
 fn configure(stand: &mut Stand, yaml: &str) {
-    let config = Config::load(yaml, "test.yaml").map(Box::new).map_err(|errors| errors.to_string());
+    let config = Config::load(yaml, "test.yaml").map_err(|errors| errors.to_string());
+    let config = config.map(|config| Update::new(config, &stand.driver.engine.config));
     stand.driver.apply(stand.now, Mail::Reading);
     stand.driver.apply(stand.now, Mail::Configure(config));
 }
@@ -80,12 +82,31 @@ fn a_learned_policy_holds_over_a_reload_as_long_as_the_configuration_allows_it()
     stand.driver.apply(stand.now, Mail::Tune { service: service("b"), policy: "{failure_threshold: 5}" });
     assert_eq!(failures_until_open(&mut stand, "a"), Some(5));
     for (yaml, expected) in [("{tune: {failure_threshold: 3..9}}", 5), ("{tune: {failure_threshold: 7..9}}", 10)] {
-        let config = Config::load(&format!("circuit_breaker: {yaml}"), "test.yaml").unwrap();
-        stand.driver.apply(stand.now, Mail::Configure(Ok(Box::new(config))));
+        configure(&mut stand, &format!("circuit_breaker: {yaml}"));
         assert_eq!(
             stand.driver.engine.config.policy_of(&service("b")).conditions.failure_threshold,
             Some(expected),
             "{yaml}"
         );
     }
+}
+
+#[test]
+fn a_large_table_is_updated_in_steps_and_the_answer_waits_for_the_last() {
+    let mut stand = Stand::new();
+    stand.driver.engine.outlets.reload = Some(Arc::default());
+    let mut client = stand.connect(Some(USER));
+    let entries = (0..1_000).map(|number| entry(&format!("s{number}"), CallReport::success(), 1)).collect();
+    stand.ask(&mut client, Request::ReportBatch { entries });
+    let updated = |stand: &Stand| {
+        let services = stand.driver.engine.services().taken();
+        services.filter(|(_, service)| service.breaker.policy().conditions.failure_threshold == Some(4)).count()
+    };
+    let (answer, mut answered) = tokio::sync::oneshot::channel();
+    stand.driver.apply(stand.now, Mail::Question { uid: Some(0), service: None, request: Request::Reload, answer });
+    configure(&mut stand, "circuit_breaker: {failure_threshold: 4}");
+    assert!((1..1_000).contains(&updated(&stand)) && answered.try_recv().is_err());
+    stand.pass(SECOND);
+    assert_eq!(updated(&stand), 1_000);
+    assert!(matches!(answered.try_recv(), Ok(Response::Reloaded(_))));
 }

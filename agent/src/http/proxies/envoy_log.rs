@@ -6,28 +6,38 @@
 //!
 //! A call with a permit is logged at once, in one line for all attempts. Other calls get a line per attempt.
 
+use std::sync::Arc;
+
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
 use breaker_client::classify::{grpc_answer, http_answer};
 use breaker_client::wire::{CallReport, Outcome};
 use tokio::sync::mpsc;
+use tokio::task::yield_now;
 
 use super::otlp;
+use crate::counters::Counters;
 use crate::mail::{Mail, PermittedCall, ProxyKind};
 use crate::proxy_logs::{ProxyLog, ProxyLogLine};
 
-/// Forwards Envoy's log records to the driver.
-pub(in super::super) async fn listen(mut records: mpsc::Receiver<Bytes>, mailbox: mpsc::Sender<Mail>) {
-    let mut log = ProxyLog::new(ProxyKind::Envoy, mailbox);
+/// Forwards Envoy's log records to the driver, as calls of the user that sent them.
+pub(in super::super) async fn listen(
+    mut records: mpsc::Receiver<(Option<u32>, Bytes)>,
+    mailbox: mpsc::Sender<Mail>,
+    counters: Arc<Counters>,
+) {
+    let mut log = ProxyLog::new(ProxyKind::Envoy, mailbox, counters);
     loop {
         tokio::select! {
             biased;
             () = log.due() => log.tell().await,
             some = records.recv() => {
-                let Some(some) = some else { return };
+                let Some((uid, some)) = some else { return };
                 for text in otlp::bodies(&some) {
-                    log.take(text, read(text)).await;
+                    log.take(uid, text, read(text)).await;
                 }
+                // Decisions go first.
+                yield_now().await;
             }
         }
     }
@@ -81,9 +91,6 @@ const TIMEOUTS: [&str; 2] = ["UT", "SI"];
 
 /// Envoy's response flags for a failed or reset connection, or a protocol error.
 const NO_ANSWER: [&str; 5] = ["UF", "UC", "UR", "LR", "UPE"];
-
-/// Most messages that wait to be read. Each has 64 KiB at most, and Envoy fills a quarter of that.
-pub(in super::super) const LOGS_MAX: usize = 32;
 
 #[cfg(test)]
 mod tests {

@@ -4,38 +4,45 @@
 //! duration and number are limited, and so is logging about them. If the agent cannot answer, it closes the connection
 //! and HAProxy keeps the last answer.
 
+use std::collections::VecDeque;
 use std::str::Utf8Error;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::line::line;
 use super::weights::Weights;
 use crate::core::name::{NAME_MAX, NameError, ServiceName};
-use crate::mail::{Guidance, ProxyKind};
-use crate::proxies::driver_handle::{Busy, DriverHandle};
+use crate::mail::ProxyId;
+use crate::proxies::driver_handle::{DriverHandle, Stopped};
 
 /// Answers agent checks until it is dropped.
-pub(crate) async fn answer_checks(listener: TcpListener, driver: DriverHandle) {
-    let responder = Arc::new(Responder { driver, weights: Mutex::default(), complained: Mutex::default() });
+pub(crate) async fn answer_checks(listener: TcpListener, proxy: ProxyId, driver: DriverHandle) {
+    let responder = Arc::new(Responder { proxy, driver, weights: Mutex::default(), complained: Mutex::default() });
     let mut checks = JoinSet::new();
+    // The latest connections, oldest first. All earlier ones are closed.
+    let mut latest: VecDeque<(Instant, AbortHandle)> = VecDeque::new();
     loop {
         tokio::select! {
             biased;
             Some(ended) = checks.join_next() => {
-                if let Err(error) = ended {
+                if let Some(error) = ended.err().filter(JoinError::is_panic) {
                     tracing::error!(%error, "an agent check died of a bug; the agent goes on");
                 }
             }
-            accepted = listener.accept(), if checks.len() < CHECKS_MAX => match accepted {
+            accepted = listener.accept() => match accepted {
                 Ok((stream, _from)) => {
-                    checks.spawn(Arc::clone(&responder).converse(stream));
+                    latest.push_back((Instant::now(), checks.spawn(Arc::clone(&responder).converse(stream))));
+                    if latest.len() > CHECKS_MAX && let Some((accepted, oldest)) = latest.pop_front() {
+                        responder.evict(accepted, &oldest).await;
+                    }
                 }
                 Err(error) => {
+                    responder.driver.counters.haproxy_unanswered.one();
                     responder.complain(&format!("agent checks cannot be accepted: {error}"));
                     sleep(ACCEPT_PAUSE).await;
                 }
@@ -46,6 +53,7 @@ pub(crate) async fn answer_checks(listener: TcpListener, driver: DriverHandle) {
 
 /// The state shared by all connections.
 struct Responder {
+    proxy: ProxyId,
     driver: DriverHandle,
     weights: Mutex<Weights>,
     /// When an unanswerable check was last logged.
@@ -76,29 +84,31 @@ impl Responder {
                         stream.write_all(line.as_bytes()).await.ok();
                     }
                 }
-                Err(error) => self.complain(&format!("an agent check of HAProxy cannot be answered: {error}")),
+                Err(error) => {
+                    self.driver.counters.haproxy_unanswered.one();
+                    self.complain(&format!("an agent check of HAProxy cannot be answered: {error}"));
+                }
             }
         });
-        answered.await.ok();
+        self.driver.counters.haproxy_unanswered.add(answered.await.is_err().into());
     }
 
-    async fn line(&self, service: &ServiceName) -> Result<String, Busy> {
-        let guidance = self.guidance(service).await?;
+    async fn line(&self, service: &ServiceName) -> Result<String, Stopped> {
+        let guidance = self.driver.guide_nearest(self.proxy, service.as_str()).await?;
         let mut weights = self.weights.lock().unwrap_or_else(PoisonError::into_inner);
         let weight = weights.next(Instant::now(), service.as_str(), guidance.as_ref());
         Ok(line(weight, guidance.as_ref()))
     }
 
-    /// An instance without calls so far gets its service's guidance.
-    async fn guidance(&self, service: &ServiceName) -> Result<Option<Guidance>, Busy> {
-        let mut asked = Some(service.clone());
-        while let Some(name) = asked {
-            if let Some(guidance) = self.driver.guide(ProxyKind::HaProxy, name.as_str()).await? {
-                return Ok(Some(guidance));
-            }
-            asked = name.parent();
+    /// Closes a connection that is still open after [`GRACE`], so that silent clients cannot starve HAProxy.
+    async fn evict(&self, accepted: Instant, check: &AbortHandle) {
+        if !check.is_finished() && accepted.elapsed() < GRACE {
+            sleep_until(accepted + GRACE).await;
         }
-        Ok(None)
+        if !check.is_finished() {
+            check.abort();
+            self.driver.counters.haproxy_unanswered.one();
+        }
     }
 
     fn complain(&self, what: &str) {
@@ -150,7 +160,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const CHECK_MAX: Duration = Duration::from_secs(2);
 
 /// Most checks at a time. Each takes well under a millisecond, so that more are waiting only behind connections that say nothing.
-const CHECKS_MAX: usize = 64;
+const CHECKS_MAX: usize = 256;
+
+/// How long a connection is safe from eviction.
+const GRACE: Duration = Duration::from_millis(50);
 
 /// Between a failed attempt to accept and the next.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -19,11 +19,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use super::counters::{Passed, ResponseCounts, ServerCounters};
 use crate::config::ProxyDoor;
 use crate::core::services::SERVICES_MAX;
-use crate::mail::{ProxiedCalls, ProxyKind};
+use crate::mail::{ProxiedCalls, ProxyId};
 use crate::proxies::driver_handle::DriverHandle;
 
 /// Polls HAProxy's statistics and reports the outcomes until it is dropped.
-pub(crate) async fn learn(door: ProxyDoor, driver: DriverHandle) {
+pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle) {
     let mut before: Option<StatsSnapshot> = None;
     let mut is_lost = false;
     let mut ticks = interval(READ_EVERY);
@@ -37,6 +37,7 @@ pub(crate) async fn learn(door: ProxyDoor, driver: DriverHandle) {
                     tracing::info!("HAProxy's statistics can be read again");
                 }
                 let calls = before.as_ref().map(|before| before.until(&now)).unwrap_or_default();
+                driver.counters.proxy_logs_dropped.add((now.servers.len() >= SERVICES_MAX).into());
                 before = Some(now);
                 calls
             }
@@ -47,7 +48,7 @@ pub(crate) async fn learn(door: ProxyDoor, driver: DriverHandle) {
                 Vec::new()
             }
         };
-        driver.tell(ProxyKind::HaProxy, calls).await;
+        driver.tell(proxy, calls).await;
     }
 }
 

@@ -89,5 +89,5 @@ pub(super) fn identity(path: &Path) -> io::Result<(u64, u64)> {
     fs::symlink_metadata(path).map(|found| (found.dev(), found.ino()))
 }
 
-/// The listen backlog. It equals the connection limit, so that all clients can reconnect at once after a restart.
-const BACKLOG: i32 = 1_024;
+/// The listen backlog. All clients can reconnect at once after a restart, as far as `net.core.somaxconn` allows.
+const BACKLOG: i32 = 16_384;

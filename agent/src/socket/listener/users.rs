@@ -8,14 +8,14 @@ use std::fs;
 
 /// The users whom the kernel can tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct UidMap {
+pub(crate) struct UidMap {
     /// The overflow uid, if any users are unmapped.
     unmapped: Option<u32>,
 }
 
 impl UidMap {
     /// Reads the mapping of this process's user namespace, which it never leaves.
-    pub(super) fn known() -> Self {
+    pub(crate) fn known() -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         Self::parse(&read("/proc/self/uid_map"), &read("/proc/sys/kernel/overflowuid"))
     }
@@ -28,7 +28,7 @@ impl UidMap {
     }
 
     /// Returns `uid`, or `None` if it stands for any unmapped user.
-    pub(super) fn name(self, uid: u32) -> Option<u32> {
+    pub(crate) fn name(self, uid: u32) -> Option<u32> {
         Some(uid).filter(|uid| self.unmapped != Some(*uid))
     }
 }

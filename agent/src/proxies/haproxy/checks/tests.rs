@@ -5,7 +5,7 @@ use tokio::sync::mpsc;
 use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::policy::Rate;
-use crate::mail::{Mail, ProxyRefusal};
+use crate::mail::{Guidance, Mail, ProxyKind, ProxyRefusal};
 
 /// A port for agent checks, before a driver that knows `payments`, which is open, and `checkout`, which is closed.
 async fn port() -> std::net::SocketAddr {
@@ -24,13 +24,13 @@ async fn port() -> std::net::SocketAddr {
             answer.send(guidance).unwrap();
         }
     });
-    serve(DriverHandle { mailbox }).await
+    serve(DriverHandle { mailbox, counters: Arc::default() }).await
 }
 
 async fn serve(driver: DriverHandle) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(answer_checks(listener, driver));
+    tokio::spawn(answer_checks(listener, ProxyId { kind: ProxyKind::HaProxy, uid: Some(0) }, driver));
     address
 }
 
@@ -80,7 +80,7 @@ async fn one_port_answers_for_all_services_and_instances() {
 async fn an_agent_that_cannot_say_leaves_haproxy_as_it_is() {
     let (mailbox, _full) = mpsc::channel(1);
     mailbox.try_send(Mail::Reading).unwrap();
-    let port = serve(DriverHandle { mailbox }).await;
+    let port = serve(DriverHandle { mailbox, counters: Arc::default() }).await;
     assert_eq!(ask(port, b"payments\n").await, "");
 }
 
@@ -88,10 +88,10 @@ async fn an_agent_that_cannot_say_leaves_haproxy_as_it_is() {
 async fn silent_connections_hold_nobody_up_for_long() {
     let port = port().await;
     let mut silent = Vec::new();
-    for _ in 0..CHECKS_MAX + 1 {
+    for _ in 0..CHECKS_MAX + 50 {
         silent.push(TcpStream::connect(port).await.unwrap());
     }
     let began = Instant::now();
     assert_eq!(ask(port, b"checkout\n").await, "up 100%\n");
-    assert!(began.elapsed() < CHECK_MAX * 2, "{:?}", began.elapsed());
+    assert!(began.elapsed() < SILENCE_MAX / 2, "{:?}", began.elapsed());
 }

@@ -1,0 +1,142 @@
+//! Sorts requests into classes, and limits each class separately, so that no kind of client can starve decisions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{Method, Request};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::events::wants_stream;
+use super::problem::Problem;
+use crate::counters::Counters;
+
+/// The kind of work that a request causes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Class {
+    /// A question before a call, an outcome, or a liveness probe. It is never refused.
+    Decision,
+    /// Envoy's access log.
+    ProxyLog,
+    /// An operator's command.
+    Command,
+    Scrape,
+    /// A response that covers all services, and can take tens of megabytes.
+    Listing,
+    /// Any other read.
+    Lookup,
+    EventStream,
+}
+
+/// The limits of one listener.
+pub(super) struct Admission {
+    limits: [Limit; LIMITS.len()],
+    counters: Arc<Counters>,
+}
+
+/// The right to serve one request. It is held until the response is flushed.
+pub(super) struct Ticket {
+    _running: OwnedSemaphorePermit,
+}
+
+struct Limit {
+    class: Class,
+    running: Arc<Semaphore>,
+    waiting: Semaphore,
+}
+
+impl Class {
+    pub(super) fn of<B>(request: &Request<B>) -> Self {
+        match request.uri().path() {
+            "/v1/proxies/envoy/log" => Self::ProxyLog,
+            "/v1/acquire" | "/v1/report" | "/-/healthy" | "/-/ready" => Self::Decision,
+            path if path.starts_with("/v1/proxies/") => Self::Decision,
+            _ if request.method() == Method::POST => Self::Command,
+            "/metrics" => Self::Scrape,
+            "/v1/services" | "/v1/overview" | "/v1/config" => Self::Listing,
+            "/v1/events" if wants_stream(request.headers()) => Self::EventStream,
+            _ => Self::Lookup,
+        }
+    }
+
+    /// Whether its queries give way to other work between pages.
+    pub(super) fn is_background(self) -> bool {
+        matches!(self, Self::Scrape | Self::Listing | Self::Lookup | Self::EventStream)
+    }
+}
+
+impl Admission {
+    pub(super) fn new(counters: Arc<Counters>) -> Self {
+        let limit = |(class, running, waiting)| Limit {
+            class,
+            running: Arc::new(Semaphore::new(running)),
+            waiting: Semaphore::new(waiting),
+        };
+        Self { limits: LIMITS.map(limit), counters }
+    }
+
+    /// Waits until a request of this class may run. A class without a limit needs no ticket.
+    ///
+    /// # Errors
+    /// If too many requests of the class are waiting, or the wait takes too long.
+    pub(super) async fn admit(&self, class: Class) -> Result<Option<Ticket>, Problem> {
+        let Some(limit) = self.limits.iter().find(|limit| limit.class == class) else { return Ok(None) };
+        if let Some(running) = limit.acquire().await {
+            return Ok(Some(Ticket { _running: running }));
+        }
+        match class {
+            Class::EventStream => self.counters.http_streams_refused.one(),
+            Class::ProxyLog => self.counters.proxy_logs_dropped.one(),
+            _ => self.counters.http_requests_refused.one(),
+        }
+        Err(Problem::overloaded())
+    }
+}
+
+impl Limit {
+    async fn acquire(&self) -> Option<OwnedSemaphorePermit> {
+        if let Ok(running) = Arc::clone(&self.running).try_acquire_owned() {
+            return Some(running);
+        }
+        let _waiting = self.waiting.try_acquire().ok()?;
+        timeout(WAIT_MAX, Arc::clone(&self.running).acquire_owned()).await.ok()?.ok()
+    }
+}
+
+/// For each class, how many requests run at once and how many more may wait. These numbers bound the memory in use.
+const LIMITS: [(Class, usize, usize); 6] = [
+    (Class::ProxyLog, 16, 256),
+    (Class::Command, 16, 64),
+    (Class::Scrape, 4, 64),
+    (Class::Listing, 2, 64),
+    (Class::Lookup, 16, 256),
+    (Class::EventStream, 128, 0),
+];
+
+/// Longest wait for a ticket: half of Prometheus's default scrape timeout.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_full_class_refuses_its_own_requests_only() {
+        let admission = Admission::new(Arc::default());
+        let mut tickets = Vec::new();
+        for (class, running, _) in LIMITS {
+            for _ in 0..running {
+                tickets.push(admission.admit(class).now_or_never().unwrap().unwrap().unwrap());
+            }
+            assert_eq!(admission.admit(class).await.err(), Some(Problem::overloaded()), "{class:?}");
+        }
+        assert!(admission.admit(Class::Decision).now_or_never().unwrap().is_ok());
+        let (waited, ()) = tokio::join!(admission.admit(Class::Scrape), async { tickets.clear() });
+        assert!(waited.is_ok());
+        let counters = &admission.counters;
+        let refused = [&counters.http_requests_refused, &counters.http_streams_refused, &counters.proxy_logs_dropped];
+        assert_eq!(refused.map(|count| count.value()), [4, 1, 1]);
+    }
+}
