@@ -89,3 +89,36 @@ tests:
               summary: An operator overrides pay on a for four hours
               description: "`breakerctl force-close pay` on that host lets it go on by itself."
               runbook: "agent/docs/runbooks.md#operatorswordforgotten"
+  - name: lasting notices alert, but a full service table and a brief limit do not
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_notice{code="limit_permits", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_notice{code="limit_services", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_notice{code="limit_slow_clients", instance="a"}', values: '_x9 1'}
+      - {series: 'breakerd_notice{code="state_unsaved", instance="b"}', values: '1x10'}
+      - {series: 'breakerd_notice{code="clock_skew", instance="c"}', values: '1x10'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: LimitReached
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, code: limit_permits}
+            exp_annotations:
+              summary: "The agent of a has reached a limit: limit_permits"
+              description: "`breakerctl status` on that host shows the effect and the remedy."
+              runbook: "agent/docs/runbooks.md#limitreached"
+      - eval_time: 10m
+        alertname: StateNotSaved
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: b, code: state_unsaved}
+            exp_annotations:
+              summary: "The agent of b cannot save or restore its state: state_unsaved"
+              description: "Overrides, key changes and history are at risk. `breakerctl status` on that host shows the error."
+              runbook: "agent/docs/runbooks.md#statenotsaved"
+      - eval_time: 10m
+        alertname: ClockSkew
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: c, code: clock_skew}
+            exp_annotations:
+              summary: The clock of c differs from that of a peer
+              description: "Timed cluster overrides can end at the wrong time. `breakerctl status` on that host names the peer."
+              runbook: "agent/docs/runbooks.md#clockskew"

@@ -76,3 +76,27 @@ groups:
           summary: "The agent of {{ $labels.instance }} cannot answer all it is asked"
           description: "Calls go ahead without it. The host is short of processor time, or an application asks in a loop."
           runbook: "agent/docs/runbooks.md#agentbehind"
+      - alert: LimitReached
+        expr: breakerd_notice{code=~"limit_.+", code!="limit_services"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent of {{ $labels.instance }} has reached a limit: {{ $labels.code }}"
+          description: "`breakerctl status` on that host shows the effect and the remedy."
+          runbook: "agent/docs/runbooks.md#limitreached"
+      - alert: StateNotSaved
+        expr: breakerd_notice{code=~"state_unsaved|state_set_aside"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent of {{ $labels.instance }} cannot save or restore its state: {{ $labels.code }}"
+          description: "Overrides, key changes and history are at risk. `breakerctl status` on that host shows the error."
+          runbook: "agent/docs/runbooks.md#statenotsaved"
+      - alert: ClockSkew
+        expr: breakerd_notice{code="clock_skew"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from that of a peer"
+          description: "Timed cluster overrides can end at the wrong time. `breakerctl status` on that host names the peer."
+          runbook: "agent/docs/runbooks.md#clockskew"
