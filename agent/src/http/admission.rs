@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{Method, Request};
+use axum::http::header::ACCEPT;
+use axum::http::{HeaderValue, Method, Request};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use super::events::wants_stream;
 use super::problem::Problem;
 use crate::counters::Counters;
 
@@ -54,7 +54,7 @@ impl Class {
             _ if request.method() == Method::POST => Self::Command,
             "/metrics" => Self::Scrape,
             "/v1/services" | "/v1/overview" | "/v1/config" => Self::Listing,
-            "/v1/events" if wants_stream(request.headers()) => Self::EventStream,
+            "/v1/events" if request.headers().get_all(ACCEPT).iter().any(accepts_stream) => Self::EventStream,
             _ => Self::Lookup,
         }
     }
@@ -101,6 +101,10 @@ impl Limit {
         let _waiting = self.waiting.try_acquire().ok()?;
         timeout(WAIT_MAX, Arc::clone(&self.running).acquire_owned()).await.ok()?.ok()
     }
+}
+
+fn accepts_stream(header: &HeaderValue) -> bool {
+    header.to_str().is_ok_and(|types| types.split(',').any(|one| one.trim().starts_with("text/event-stream")))
 }
 
 /// For each class, how many requests run at once and how many more may wait. These numbers bound the memory in use.

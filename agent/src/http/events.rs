@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Extension, Query, State};
-use axum::http::header::ACCEPT;
-use axum::http::{HeaderMap, HeaderValue};
+use axum::http::HeaderMap;
 use axum::response::sse::{Event as Line, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response as Answer};
 use breaker_client::documents::{EventDocument, EventsDocument};
@@ -18,6 +17,7 @@ use breaker_client::text::visible_json;
 use breaker_client::wire::{Event, EventId, PastEvent};
 use futures_util::{Stream, stream};
 
+use super::admission::Class;
 use super::context::ApiContext;
 use super::documents::{Since, wall_clock};
 use super::payload::{json, query};
@@ -31,7 +31,7 @@ pub(super) async fn events(
     since: Result<Query<Since>, QueryRejection>,
 ) -> Result<Answer, Problem> {
     let Since { service, after, since, limit } = query(since)?;
-    let streams = wants_stream(&headers);
+    let streams = asker.class == Class::EventStream;
     let seen = headers.get("last-event-id").map(|id| id.to_str().unwrap_or("?").to_owned());
     let after = seen.filter(|_| streams).or(after);
     let after = after.map(|id| id.parse::<EventId>()).transpose().map_err(Problem::invalid)?;
@@ -51,15 +51,6 @@ pub(super) async fn events(
     let missed = if after.is_some() { page.missed } else { 0 };
     let reader = EventStream { context, asker, service, upto: page.upto, waiting: page.events.into(), missed };
     Ok(Sse::new(reader.lines()).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
-}
-
-/// Whether the client asks for a stream rather than a page.
-pub(super) fn wants_stream(headers: &HeaderMap) -> bool {
-    headers.get_all(ACCEPT).iter().any(accepts_stream)
-}
-
-fn accepts_stream(header: &HeaderValue) -> bool {
-    header.to_str().is_ok_and(|types| types.split(',').any(|one| one.trim().starts_with("text/event-stream")))
 }
 
 /// The state of one event stream.

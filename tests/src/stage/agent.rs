@@ -262,8 +262,9 @@ impl Agent {
     /// # Panics
     /// If it has none.
     pub fn http(&self) -> String {
-        let log = self.log();
-        let word = log.split_whitespace().find(|word| word.starts_with("http://")).expect("it says where it listens");
+        // The line follows the one that says "ready".
+        let logged = || self.log().split_whitespace().find(|word| word.starts_with("http://")).map(str::to_owned);
+        let word = wait_for("the HTTP address in the log", logged);
         word.trim_end_matches([',', '/']).to_owned()
     }
 
