@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{Request, Response};
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Config;
+use crate::config::{Config, Update};
 use crate::mail::Mail;
 
 /// A supervisor that kills the agent when its heartbeats stop.
@@ -69,15 +69,33 @@ pub(super) async fn ask(mailbox: &mpsc::Sender<Mail>, request: Request) -> Optio
 }
 
 /// Reads the configuration on each reload request and hands it to the driver.
-pub(super) async fn reload_config(reload: Reload, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {
+pub(super) async fn reload_config(
+    reload: Reload,
+    mut config: watch::Receiver<Arc<Config>>,
+    mailbox: mpsc::Sender<Mail>,
+    stop: CancellationToken,
+) {
     while stop.run_until_cancelled(reload.wanted.notified()).await.is_some() {
         if mailbox.send(Mail::Reading).await.is_err() {
             return;
         }
-        let read = Arc::clone(&reload.read);
-        let read = reload.runner.run(move || read().map(Box::new)).await;
+        let previous = Arc::clone(&config.borrow_and_update());
+        let (read, current) = (Arc::clone(&reload.read), Arc::clone(&previous));
+        let read = reload.runner.run(move || read().map(|new| Update::new(new, &current))).await;
+        let is_valid = read.is_ok();
         if mailbox.send(Mail::Configure(read)).await.is_err() {
             return;
+        }
+        if is_valid && config.changed().await.is_ok() {
+            // Freeing a large configuration takes milliseconds.
+            reload
+                .runner
+                .run(move || {
+                    drop(previous);
+                    Ok(())
+                })
+                .await
+                .ok();
         }
     }
 }

@@ -229,7 +229,8 @@ fn where_the_configuration_says_so_each_service_has_one_a_week_after_its_quietes
 fn switching_drills_off_ends_a_drill() {
     let (mut stand, mut app, mut operator) = stand(POLICY);
     stand.ask(&mut operator, drill(ALL));
-    stand.driver.apply(stand.now, Mail::Configure(Ok(Box::default())));
+    let update = crate::config::Update::new(Config::default(), &stand.driver.engine.config);
+    stand.driver.apply(stand.now, Mail::Configure(Ok(update)));
     assert_eq!(reason(&stand.acquire(&mut app, S)), None);
     let why = "drills were switched off on me".to_owned();
     assert_eq!(newest(stand.ask(&mut operator, Request::Drills)).state, DrillState::Broken { why });
