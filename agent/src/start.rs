@@ -3,8 +3,8 @@
 //! One thread runs everything, because the agent is a guest on the host. The steps are ordered so that a user's mistake
 //! is reported before anything is left behind on the host.
 
-mod code_pages;
 mod http;
+mod open_files;
 mod persistence;
 mod proxies;
 mod systemd;
@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use breaker_agent::checks;
-use breaker_agent::clock::Clock;
+use breaker_agent::clock::{self, Clock};
 use breaker_agent::config::{Config, Given, GivenBy, Overrides, Source};
 use breaker_agent::core::guards::Guards;
-use breaker_agent::daemon::{self, GossipSeam, Reload, Seams};
+use breaker_agent::daemon::{self, GossipSeam, Reload, Runner, Seams};
 use breaker_agent::datagram::{Datagrams, Udp};
 use breaker_agent::driver::{Identity, LogFilter};
 use breaker_agent::gossip::{self, Membership};
@@ -30,12 +30,10 @@ use breaker_agent::socket::access::who_may_connect;
 use breaker_agent::socket::accounts;
 use breaker_agent::socket::listener::{Access, UnixSocket};
 use breaker_agent::socket::path::SocketPlace;
-use breaker_agent::socket::server::CONNECTIONS_MAX;
 use breaker_agent::storage::incarnation;
 use breaker_client::socket_path::Environment;
 use rand::TryRng;
 use rand::rngs::SysRng;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
 use tracing_subscriber::layer::SubscriberExt;
@@ -89,7 +87,7 @@ pub(crate) fn run(
     writer: LogWriter,
     filter: LogFilter,
 ) -> Result<(), Box<dyn Error>> {
-    raise_files_max();
+    open_files::raise_limit();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(async {
         let uid = rustix::process::geteuid().as_raw();
@@ -97,12 +95,12 @@ pub(crate) fn run(
         let listener = listener(&config, access)?;
         let path = listener.path().to_path_buf();
         let operators = config.socket.operators.value.as_ref().map(accounts::members).transpose();
-        let http = http::doors(&config, &path, access).await?;
-        let proxies = proxies::doors(&config.proxies).await?;
+        let http = http::doors(&config, &path, access)?;
+        let proxies = proxies::doors(&config.proxies)?;
         let gossip = gossip_seam(&config, &path).await?;
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed)?;
-        let born_ms = persistence::now_ms();
+        let born_ms = clock::wall_ms();
         let identity = Identity {
             node: config.node.id.value.as_ref().map(|id| id.as_str().to_owned()).unwrap_or_default(),
             zone: config.node.zone.value.as_ref().map(|zone| zone.as_str().to_owned()),
@@ -113,13 +111,12 @@ pub(crate) fn run(
             uid: Some(uid),
             operators: operators.map_err(|error| format!("socket.operators: {error}"))?.unwrap_or_default(),
         };
-        let memory = persistence::load(&path, &identity.node);
+        let memory = persistence::load(&path, &identity.node, born_ms);
         let stopped = systemd::notify_stopping(stop_signal()?);
-        let reload = Reload { read, wanted: Arc::new(Notify::new()) };
+        let reload = Reload { read, wanted: Arc::new(Notify::new()), runner: Runner::Blocking };
         tokio::spawn(on_hangup(signal(SignalKind::hangup())?, Arc::clone(&reload.wanted)));
         announce(&config, file, &path, gossip.as_ref().map(|gossip| gossip.advertise), &http, format, writer);
         systemd::ready();
-        tokio::spawn(code_pages::release());
         daemon::run(
             Arc::new(config),
             Seams {
@@ -204,7 +201,6 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
         datagrams: Arc::new(datagrams),
         advertise,
         keys,
-        keep_keys: persistence::keep_keys(socket),
         on_incarnation: Arc::new(move |raised| {
             if let Err(error) = incarnation::raise(&path, raised) {
                 tracing::warn!(%error, file = %path.display(), "cannot keep the raised incarnation");
@@ -242,25 +238,6 @@ fn first_incarnation(clock: u64, gossiping_beside: Option<&Path>) -> Result<u64,
             Ok(clock)
         }
         Ok(incarnation) => Ok(incarnation),
-    }
-}
-
-/// Raises the open-file limit to fit all connections, as far as the system allows. The usual 1,024 is too low once the
-/// agent's own files are counted, and clients would hang waiting to be accepted.
-fn raise_files_max() {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current.is_none_or(|now| now >= FILES_WANTED) {
-        return;
-    }
-    let most = limit.maximum.map_or(FILES_WANTED, |most| FILES_WANTED.min(most));
-    let raised = setrlimit(Resource::Nofile, Rlimit { current: Some(most), ..limit });
-    if raised.is_err() || most < FILES_NEEDED {
-        let limit = getrlimit(Resource::Nofile).current.unwrap_or(most);
-        tracing::warn!(
-            limit,
-            wanted = FILES_WANTED,
-            "the limit of open files cannot be raised as far as {CONNECTIONS_MAX} connections need; fewer are served"
-        );
     }
 }
 
@@ -337,16 +314,6 @@ fn announce(
 fn host_name() -> String {
     let name = rustix::system::uname();
     let name = name.nodename().to_string_lossy();
-    let id: String =
-        name.chars().filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c)).take(NODE_ID_MAX).collect();
+    let id: String = name.chars().filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c)).collect();
     if id.is_empty() { "node".to_owned() } else { id }
 }
-
-/// Open files for the socket's connections, and some for the agent itself: sockets, a lock, the log, the runtime's own.
-const FILES_NEEDED: u64 = CONNECTIONS_MAX as u64 + 64;
-
-/// Adds room for HTTP connections, health checks and proxies at their limits. The systemd unit sets the same number.
-const FILES_WANTED: u64 = 4_096;
-
-/// Longest node id.
-const NODE_ID_MAX: usize = 64;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use breaker_agent::config::{Config, Given, GivenBy, Overrides};
 use breaker_agent::gossip::GivenPeer;
 use breaker_agent::seal::keyring::Keyring;
+use breaker_agent::storage::MemoryDisk;
 use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -81,6 +82,7 @@ impl Cluster {
                 chance: rng.random(),
                 starts_after: Duration::from_millis(rng.random_range(0..START_SPREAD_MS)),
                 joins_at: scenario.joins_at(number),
+                disk: scenario.saved_state.then(MemoryDisk::default),
             };
             let port = Arc::clone(fabric.port(&Endpoint::Host(number)));
             let host = Arc::new(Host::new(number, port, setup, around.clone()));

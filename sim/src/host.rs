@@ -25,12 +25,13 @@ use breaker_agent::checks::Pinger;
 use breaker_agent::clock;
 use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
-use breaker_agent::daemon::{self, GossipSeam, Reload, Seams};
+use breaker_agent::daemon::{self, GossipSeam, Persistence, Reload, Runner, Seams};
 use breaker_agent::driver::Identity;
 use breaker_agent::gossip::{GivenPeer, Membership};
 use breaker_agent::http::Doors;
 use breaker_agent::observe::Observer;
 use breaker_agent::seal::keyring::{Keyring, Ring};
+use breaker_agent::storage::MemoryDisk;
 use breaker_client::wire::WithPeers;
 use breaker_client::{Client, Connector, Options, Reach};
 use futures_util::FutureExt;
@@ -73,6 +74,8 @@ pub struct Setup {
     pub starts_after: Duration,
     /// When the host joins the cluster, if it is not there from the beginning.
     pub joins_at: Option<Duration>,
+    /// Where its agents save their state, if they do.
+    pub disk: Option<MemoryDisk>,
 }
 
 /// What an agent needs to know of its cluster.
@@ -311,6 +314,8 @@ impl Host {
         let observer = Some(self.observer(identity.incarnation));
         self.around.world.host_changed(self.number, self.around.clock.now(), HostChange::Started);
         let (clock, guards) = (clock::Clock::start(), agent.guards);
+        let memory =
+            self.setup.disk.as_ref().map(|disk| Persistence::in_memory(disk, &identity.node, identity.born_ms));
         let seams = Seams {
             listener,
             gossip,
@@ -324,7 +329,7 @@ impl Host {
             pinger: Some(self.pinger()),
             reload: Some(agent.reload()),
             log: None,
-            memory: None,
+            memory,
             watchdog: None,
         };
         let replays = async {
@@ -370,11 +375,11 @@ impl Host {
     fn gossip(&self, agent: &AgentSetup) -> io::Result<GossipSeam> {
         let highest = Arc::clone(&self.highest);
         let keyring = self.lock().keyring.get_or_insert_with(|| agent.provisioned().clone()).clone();
+        let keys = self.setup.disk.as_ref().map_or_else(|| Ring::of(&keyring), |disk| disk.keys(&keyring));
         Ok(GossipSeam {
             datagrams: Arc::new(self.port.bind_gossip()?),
             advertise: self.port.gossip_address(),
-            keys: Some(Ring::of(&keyring)),
-            keep_keys: Arc::new(|_| true),
+            keys: Some(keys),
             on_incarnation: Arc::new(move |raised| {
                 highest.fetch_max(raised, Ordering::Relaxed);
             }),
@@ -470,7 +475,7 @@ impl AgentSetup {
     /// A reload reads the same configuration again.
     fn reload(&self) -> Reload {
         let config = Arc::clone(&self.config);
-        Reload { read: Arc::new(move || Ok(Config::clone(&config))), wanted: Arc::default() }
+        Reload { read: Arc::new(move || Ok(Config::clone(&config))), wanted: Arc::default(), runner: Runner::Inline }
     }
 
     /// How peers of this agent become known.

@@ -7,12 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::rejection::{JsonRejection, PathRejection, QueryRejection};
-use axum::extract::{DefaultBodyLimit, Extension, Path, Query, State};
+use axum::extract::{Extension, Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Response as Answer;
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
-use breaker_client::documents::{AnswerDocument, ExplainedDocument, NameDocument, OperatedDocument, StatusDocument};
+use breaker_client::documents::{
+    AnswerDocument, Applied, AppliedDocument, ChangedKeysDocument, ExplainedDocument, NameDocument, OperatedDocument,
+    StatusDocument, unsaved,
+};
 use breaker_client::explain::explain;
 use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, Verdict, WithPeers};
 use tokio::time::timeout;
@@ -23,6 +26,7 @@ use super::payload::{body, json, off_thread, query};
 use super::problem::Problem;
 use super::rights::Asker;
 use super::{dashboard, events, metrics, openapi, overview, proxies};
+use crate::config::Listing;
 use crate::core::name::ServiceName;
 
 pub(super) fn router(context: ApiContext) -> Router {
@@ -57,7 +61,6 @@ pub(super) fn router(context: ApiContext) -> Router {
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "see /v1/openapi.json")
         })
-        .layer(DefaultBodyLimit::max(BODY_MAX))
         .with_state(context)
 }
 
@@ -167,16 +170,16 @@ async fn operate(
     } else {
         Request::Operate { service: named, action, for_ms, reason: why }
     };
-    match context.ask(asker, request).await? {
-        Response::Done => json(&OperatedDocument {
-            service: &service,
-            action,
-            for_ms,
-            reason: reason.as_deref(),
-            name: details.services.first().map(NameDocument::of),
-        }),
-        _ => Err(Problem::bug()),
-    }
+    let members = if cluster { context.members(asker).await? } else { Vec::new() };
+    let unconfirmed = match context.ask(asker, request).await? {
+        Response::Done => Vec::new(),
+        Response::Members(unconfirmed) => unconfirmed,
+        _ => return Err(Problem::bug()),
+    };
+    let applied = Applied::new(&members, &unconfirmed, &context.notices(asker).await.unwrap_or_default());
+    let name = details.services.first().map(NameDocument::of);
+    let operated = OperatedDocument { service: &service, action, for_ms, reason: reason.as_deref(), name };
+    json(&AppliedDocument { operated, applied: &applied })
 }
 
 async fn reload(State(context): State<ApiContext>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
@@ -200,7 +203,10 @@ async fn change_keys(
 ) -> Result<Answer, Problem> {
     let ChangeKeys { change, force } = body(wanted)?;
     match context.ask(asker, Request::ChangeKeys { change, force }).await? {
-        Response::Keys(page) => json(&page),
+        Response::Keys(page) => {
+            let notices = context.notices(asker).await.unwrap_or_default();
+            json(&ChangedKeysDocument { page: &page, unsaved: unsaved(&notices) })
+        }
         _ => Err(Problem::bug()),
     }
 }
@@ -235,15 +241,17 @@ async fn incidents(
 
 async fn config(
     State(context): State<ApiContext>,
+    Extension(asker): Extension<Asker>,
     wanted: Result<Query<Settings>, QueryRejection>,
 ) -> Result<Answer, Problem> {
     let config = Arc::clone(&context.config.borrow());
+    let show = move |listing: Listing| json(&if asker.is_operator { listing } else { listing.redacted() }.json());
     match query(wanted)?.service {
-        None => off_thread(move || json(&config.show().json())).await,
+        None => off_thread(move || show(config.show())).await,
         Some(service) => {
             let service = ServiceName::parse(&service)
                 .map_err(|wrong| Problem::new(StatusCode::BAD_REQUEST, "invalid_name", wrong.to_string()))?;
-            json(&config.show_service(&service).json())
+            show(config.show_service(&service))
         }
     }
 }
@@ -265,9 +273,6 @@ const SERVICES_MAX: u32 = 10_000;
 
 /// Events of a service that its explanation is made from.
 const EVENTS: u32 = 1_000;
-
-/// Longest body: the longest names, kinds and reasons are far below.
-const BODY_MAX: usize = 64 * 1024;
 
 /// How soon a healthy agent answers, also on a busy host.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(1);

@@ -38,7 +38,7 @@ fn host(chance: u64) -> Host {
         news: News::default(),
         services: Arc::default(),
     };
-    let setup = Setup { agent: None, chance, starts_after: Duration::ZERO, joins_at: None };
+    let setup = Setup { agent: None, chance, starts_after: Duration::ZERO, joins_at: None, disk: None };
     Host::new(0, Arc::clone(fabric.port(&Endpoint::Host(0))), setup, around)
 }
 
