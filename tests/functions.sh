@@ -41,10 +41,11 @@ use_python_environment() {
   step pip install --quiet --group client/python/pyproject.toml:dev
 }
 
-# Puts the cargo subcommand NAME, at VERSION, on the PATH. It is built without optimization, because the build takes
+# Puts the cargo subcommand NAME on the PATH. It is built without optimization, because the build takes
 # much longer than the run.
 use_cargo_tool() {
-  local name=$1 version=$2
+  local -A versions=([cargo-deb]=3.8.0 [cargo-semver-checks]=0.51.0)
+  local name=$1 version=${versions[$1]}
   export PATH="$target/tools/bin:$PATH"
   [[ $("$name" --version 2>/dev/null) == *" $version" ]] ||
     step env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false \
