@@ -35,6 +35,7 @@ pub struct Registry {
     cluster: Cluster,
     open_ends: OpenEnds,
     untracked: u64,
+    unisolated: u64,
     effects: Effects,
     /// Where the scans for unused and for abandoned services continue.
     review_cursor: usize,
@@ -119,6 +120,7 @@ impl Registry {
             permits_max: settings.permits_max,
             open_ends: settings.open_ends,
             untracked: 0,
+            unisolated: 0,
             effects: Effects::default(),
             review_cursor: 0,
             eviction_cursor: 0,
@@ -160,6 +162,11 @@ impl Registry {
 
     pub fn service_of(&self, permit: PermitId) -> Option<&ServiceName> {
         self.permits.peek(permit).map(|permit| self.services.name_at(permit.service))
+    }
+
+    /// How often a user had no breaker of its own, because the service has too many users.
+    pub fn unisolated(&self) -> u64 {
+        self.unisolated
     }
 
     /// How often a call was let through without being tracked.

@@ -91,7 +91,7 @@ const PROXIES: [ProxyKind; 3] = [ProxyKind::HaProxy, ProxyKind::Envoy, ProxyKind
 const SHOWN_FOR: Duration = Duration::from_secs(60);
 
 /// Limits that leave calls unprotected come first.
-const LIMITS: [Limit; 19] = [
+const LIMITS: [Limit; 20] = [
     Limit {
         code: "limit_untracked_calls",
         gauge: Gauge::Counter(|driver| driver.engine.registry.untracked()),
@@ -167,6 +167,11 @@ const LIMITS: [Limit; 19] = [
             ])
         }),
         text: "clients that send or read too slowly were disconnected, or missed events",
+    },
+    Limit {
+        code: "limit_users",
+        gauge: Gauge::Counter(|driver| driver.engine.registry.unisolated()),
+        text: "more than eight users call one service, so the failures of one can get another's calls refused",
     },
     Limit {
         code: "limit_calls_in_flight",

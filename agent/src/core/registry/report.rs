@@ -220,6 +220,7 @@ impl Registry {
     pub(super) fn register_user(&mut self, turn: &mut Turn<'_>, path: Path) {
         for place in path.places() {
             let service = self.services.at_mut(*place);
+            self.unisolated += u64::from(service.users.is_beyond_limit(turn.caller));
             if service.users.register_user(turn.now, turn.caller, &service.breaker) && service.goes_on_for_some() {
                 self.propagate(turn, *place, None);
             }

@@ -89,6 +89,12 @@ impl Users {
         is_new
     }
 
+    /// Whether a caller is beyond the limit, and so shares the last user's breaker.
+    #[inline]
+    pub fn is_beyond_limit(&self, caller: Caller) -> bool {
+        self.each.len() == USERS_MAX && caller != Caller::Nobody && self.each.iter().all(|user| user.caller != caller)
+    }
+
     pub fn apply_policy(&mut self, policy: &Arc<Policy>) {
         for user in &mut self.each {
             user.breaker.apply_policy(policy);

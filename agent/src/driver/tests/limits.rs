@@ -4,10 +4,6 @@ use super::*;
 use crate::core::checks::CHECKS_MAX;
 use crate::counters::Count;
 
-fn codes(stand: &Stand) -> Vec<String> {
-    stand.driver.engine.notices.list().into_iter().map(|notice| notice.code).collect()
-}
-
 #[test]
 fn a_counted_limit_has_a_notice_for_a_minute() {
     type Counter = fn(&Counters) -> &Count;
@@ -30,11 +26,11 @@ fn a_counted_limit_has_a_notice_for_a_minute() {
     for (counter, code) in limits {
         counter(&stand.driver.engine.counters).one();
         stand.pass(SECOND);
-        assert_eq!(codes(&stand), [code]);
+        assert_eq!(stand.notices(), [code]);
         stand.pass(59 * SECOND);
-        assert_eq!(codes(&stand), [code]);
+        assert_eq!(stand.notices(), [code]);
         stand.pass(SECOND);
-        assert_eq!(codes(&stand), [""; 0]);
+        assert_eq!(stand.notices(), [""; 0]);
     }
 }
 
@@ -48,7 +44,7 @@ fn a_table_full_of_open_services_says_that_calls_go_untracked() {
         stand.ask(&mut client, Request::ReportBatch { entries });
     }
     stand.pass(SECOND);
-    assert_eq!(codes(&stand), ["limit_untracked_calls", "limit_services", "limit_digests"]);
+    assert_eq!(stand.notices(), ["limit_untracked_calls", "limit_services", "limit_digests"]);
 }
 
 #[test]
@@ -58,6 +54,19 @@ fn health_checks_beyond_the_limit_have_a_notice() {
         let pattern = "db/*: {circuit_breaker: {health_check: {tcp: '{instance}:1'}}}";
         let mut stand = Stand::with(&format!("services:\n  {pattern}\n{instances}"));
         stand.pass(SECOND);
-        assert_eq!(codes(&stand), vec!["limit_health_checks"; expected]);
+        assert_eq!(stand.notices(), vec!["limit_health_checks"; expected]);
     }
+}
+
+#[test]
+fn a_ninth_user_of_a_service_has_a_notice() {
+    let mut stand = Stand::new();
+    for user in 0..9 {
+        assert_eq!(stand.notices(), [""; 0]);
+        let mut client = stand.connect(Some(USER + user));
+        let permit = stand.granted(&mut client, S);
+        stand.report(&mut client, permit, CallReport::success());
+        stand.pass(SECOND);
+    }
+    assert_eq!(stand.notices(), ["limit_users"]);
 }
