@@ -49,7 +49,8 @@ use_cargo_tool() {
   export PATH="$target/tools/bin:$PATH"
   [[ $("$name" --version 2>/dev/null) == *" $version" ]] ||
     step env -u CARGO_TARGET_DIR CARGO_PROFILE_DEV_DEBUG=false \
-      cargo install --quiet --locked --debug --root "$target/tools" "$name@$version"
+      cargo install --quiet --locked --debug --root "$target/tools" "$name@$version" \
+      --config 'profile.dev.package."*".opt-level=0'
 }
 
 # Extracts the sources of a released commit into $target/releases/COMMIT/source.
