@@ -155,8 +155,9 @@ fn what_cannot_be_done_is_said_before_anything_is() {
 
 #[test]
 fn what_only_a_bug_can_cause_is_a_violation() {
-    assert!(no_bugs(&BTreeMap::from([("seal_sent".to_owned(), 7)])).held);
-    let broken = no_bugs(&BTreeMap::from([("seal_forged".to_owned(), 7)]));
+    let scenario = plan(FabricKind::Memory, 2, Vec::new()).scenario;
+    assert!(no_bugs(&BTreeMap::from([("seal_sent".to_owned(), 7)]), &scenario).held);
+    let broken = no_bugs(&BTreeMap::from([("seal_forged".to_owned(), 7)]), &scenario);
     assert_eq!((broken.held, broken.first_violation.as_deref()), (false, Some("seal_forged: 7")));
 }
 
