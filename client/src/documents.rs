@@ -132,6 +132,8 @@ pub struct Applied {
     pub unconfirmed: Vec<String>,
     /// Why the action is not on this host's disk; `null` if it is.
     pub unsaved: Option<String>,
+    /// Why `hosts` may be too low: the agent knows no peer, although it should; otherwise `null`.
+    pub isolated: Option<String>,
 }
 
 impl Applied {
@@ -143,8 +145,11 @@ impl Applied {
             members.iter().filter(is_peer).map(|member| member.node.clone()).collect()
         };
         let (known, unconfirmed) = (peers(members), peers(unconfirmed));
+        let isolation =
+            notices.iter().find(|notice| ["seeds_unreached", "peers_missing"].contains(&notice.code.as_str()));
         let applied = known.difference(&unconfirmed).count() as u64 + 1;
         Self {
+            isolated: isolation.filter(|_| !members.is_empty() && known.is_empty()).map(|notice| notice.text.clone()),
             hosts: applied + unconfirmed.len() as u64,
             applied,
             unconfirmed: unconfirmed.into_iter().collect(),

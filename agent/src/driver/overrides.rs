@@ -45,6 +45,8 @@ impl Driver {
             age: Duration::ZERO,
             lasting: for_ms.map(Duration::from_millis),
             is_expired: false,
+            issued_ms: self.confirmed_ms(now),
+            is_estimated: false,
         };
         if !is_for_cluster {
             self.act(now, &service, command.action(hold))?;
@@ -74,6 +76,9 @@ impl Driver {
     /// The periodic work: marks expired orders, retries those that could not be applied, and updates the notices.
     pub(super) fn maintain_overrides(&mut self, now: MonoTime) {
         self.orders.expire(now);
+        if let Some(cluster_ms) = self.confirmed_ms(now) {
+            self.orders.correct_ages(now, cluster_ms);
+        }
         let unapplied = self.follow_register(now);
         self.reconcile(now);
         let is_limited = self.overrides_refused_at.is_some_and(|at| now.since(at) < REFUSAL_SHOWN);

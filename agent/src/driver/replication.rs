@@ -34,6 +34,11 @@ impl Driver {
         self.replicator.clocks.cluster_ms(now, self.engine.unix_ms(now))
     }
 
+    /// The same, if most of the sampled clocks agree on it.
+    pub(super) fn confirmed_ms(&self, now: MonoTime) -> Option<u64> {
+        self.replicator.clocks.confirmed_ms(now, self.engine.unix_ms(now))
+    }
+
     /// Sends a message to peers. If gossip has no room for it, it is lost like any datagram.
     pub(super) fn replicate(&self, to: Vec<SocketAddr>, message: Replication) {
         self.engine.outlets.questions.try_send(ToPeers::Replication { to, message: Box::new(message) }).ok();

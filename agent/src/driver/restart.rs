@@ -169,6 +169,8 @@ impl Driver {
             age: away,
             lasting: *left,
             is_expired: false,
+            issued_ms: None,
+            is_estimated: false,
         };
         if !self.orders.explains(&order.subject()) {
             self.orders.record_local(MonoTime::START, order);

@@ -38,6 +38,8 @@ pub(super) struct WireEntry {
     fields: OrderFields,
     age_ms: u64,
     is_expired: bool,
+    issued_ms: Option<u64>,
+    is_estimated: bool,
 }
 
 /// Append-only: variants are encoded by position.
@@ -88,6 +90,8 @@ impl OrderFields {
             age: Duration::ZERO,
             lasting: lasting_ms.map(Duration::from_millis),
             is_expired: false,
+            issued_ms: None,
+            is_estimated: false,
         })
     }
 }
@@ -95,12 +99,19 @@ impl OrderFields {
 impl WireEntry {
     fn of(order: &Order) -> Self {
         let (service, fields) = (order.service.to_string(), OrderFields::of(order));
-        Self { service, fields, age_ms: millis(order.age), is_expired: order.is_expired }
+        let Order { is_expired, issued_ms, is_estimated, .. } = *order;
+        Self { service, fields, age_ms: millis(order.age), is_expired, issued_ms, is_estimated }
     }
 
     fn into_order(self) -> Result<Order, Malformed> {
-        let Self { service, fields, age_ms, is_expired } = self;
-        Ok(Order { age: Duration::from_millis(age_ms), is_expired, ..fields.into_order(service_name(&service)?)? })
+        let Self { service, fields, age_ms, is_expired, issued_ms, is_estimated } = self;
+        Ok(Order {
+            age: Duration::from_millis(age_ms),
+            is_expired,
+            issued_ms,
+            is_estimated,
+            ..fields.into_order(service_name(&service)?)?
+        })
     }
 }
 
@@ -181,6 +192,8 @@ mod tests {
             age: Duration::from_millis(u64::MAX),
             lasting: Some(Duration::from_millis(u64::MAX)),
             is_expired: true,
+            issued_ms: Some(u64::MAX),
+            is_estimated: true,
         };
         let mut shards = vec![ShardState { index: SHARDS - 1, horizon: u64::MAX, orders: Vec::new() }; SHARDS];
         shards[0].orders = vec![order.clone(); SHARD_MAX];

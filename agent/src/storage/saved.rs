@@ -126,6 +126,8 @@ struct SavedOrder {
     lasting_ms: Option<u64>,
     #[serde(default)]
     is_expired: bool,
+    #[serde(default)]
+    issued_ms: Option<u64>,
 }
 
 impl SavedService {
@@ -304,6 +306,7 @@ impl SavedOrder {
             age_ms: millis(order.age),
             lasting_ms: order.lasting.map(millis),
             is_expired: order.is_expired,
+            issued_ms: order.issued_ms,
         }
     }
 
@@ -318,6 +321,8 @@ impl SavedOrder {
             age: Duration::from_millis(self.age_ms) + away,
             lasting: self.lasting_ms.map(Duration::from_millis),
             is_expired: self.is_expired,
+            issued_ms: self.issued_ms,
+            is_estimated: true,
         })
     }
 }

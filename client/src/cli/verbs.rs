@@ -230,6 +230,11 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
     let operated = view::operated_document(&operation, details.services.first());
     let text = |_| view::operated(&operation, verb.reach(), &applied);
     output.answer(text, &AppliedDocument { operated, applied: &applied })?;
+    if let Some(why) = &applied.isolated {
+        output.note(&format!(
+            "warning: this agent knows no other host, so they apply this only when it reaches them: {why}"
+        ));
+    }
     if let Some(why) = &applied.unsaved {
         output.note(&format!("warning: {why}"));
     }

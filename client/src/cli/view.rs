@@ -86,7 +86,7 @@ fn confirmations(Applied { hosts, applied, unconfirmed, .. }: &Applied) -> Strin
     }
     let mut names: Vec<String> = unconfirmed.iter().take(NAMED_MAX).map(|name| visible(name).to_string()).collect();
     names.extend((unconfirmed.len() > NAMED_MAX).then(|| format!("{} more", unconfirmed.len() - NAMED_MAX)));
-    format!("{counted}; not confirmed by {}. An unreachable host applies it when it is back.\n", names.join(", "))
+    format!("{counted}; not confirmed by {}\n", names.join(", "))
 }
 
 pub(crate) fn operated_document<'a>(

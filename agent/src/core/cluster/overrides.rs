@@ -5,7 +5,8 @@
 //! with equal checksums have the same orders (`shard`).
 //!
 //! An order travels with its age, measured on monotonic clocks, in direct messages only. A timed one therefore ends at
-//! the same moment on all hosts, whatever their wall clocks say.
+//! the same moment on all hosts, whatever their wall clocks say. A downtime is measured by the wall clock, so an age that
+//! includes one is checked against the cluster time.
 //!
 //! A command for one host takes part in the same ordering: it stands until a later order arrives. A deploy has a
 //! register of its own. It changes no state and revokes nothing.
@@ -128,6 +129,11 @@ impl Orders {
     /// Marks the orders whose time is over. Returns whether there were any.
     pub fn expire(&mut self, now: MonoTime) -> bool {
         self.shards.iter_mut().filter_map(|shard| shard.expire(now).then_some(())).count() > 0
+    }
+
+    /// Corrects estimated ages, given a cluster time that several clocks confirm. Corrected orders become pending.
+    pub fn correct_ages(&mut self, now: MonoTime, cluster_ms: u64) {
+        self.shards.iter_mut().for_each(|shard| shard.correct_ages(now, cluster_ms));
     }
 
     /// The changes that this host has yet to apply. Each stays until it is passed to [`Orders::settle`].

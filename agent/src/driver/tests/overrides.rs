@@ -40,6 +40,15 @@ impl Hosts {
         self.stands.push(stand);
     }
 
+    /// Restarts the last host, whose wall clock then says `clock_ms` and that it was down for `away`.
+    fn restart_last(&mut self, clock_ms: u64, away: Duration) {
+        let saved = self.stands.pop().unwrap().saved();
+        self.join(clock_ms);
+        let mut restarted = self.stands.pop().unwrap();
+        restarted.driver = restarted.driver.restored(saved, away);
+        self.stands.push(restarted);
+    }
+
     fn connected(&self, one: usize, other: usize) -> bool {
         self.isolated.is_none_or(|isolated| isolated != one && isolated != other)
     }
@@ -170,16 +179,26 @@ fn a_restart_keeps_a_deploy_and_a_later_local_command() {
     hosts.isolated = Some(1);
     hosts.command(0, order(WireAction::ForceOpen, None));
     hosts.command(1, operate(S, WireAction::Disable));
-    let saved = hosts.stands.pop().unwrap().saved();
-    hosts.join(EPOCH_MS + 6_000);
-    let mut restarted = hosts.stands.pop().unwrap();
-    restarted.driver = restarted.driver.restored(saved, Duration::ZERO);
-    assert!(restarted.driver.engine.services().view(S).unwrap().breaker.deployed(restarted.now).is_some());
-    hosts.stands.push(restarted);
+    hosts.restart_last(EPOCH_MS + 6_000, Duration::ZERO);
+    assert!(hosts.stands[1].driver.engine.services().view(S).unwrap().breaker.deployed(MonoTime::START).is_some());
     hosts.isolated = None;
     hosts.pass(SECOND * 3);
     assert_eq!(hosts.stands[0].driver.orders.checksum(), hosts.stands[1].driver.orders.checksum());
     assert_eq!(hosts.states(), [State::ForcedOpen, State::Disabled]);
+}
+
+#[test]
+fn a_restart_with_a_clock_that_jumped_does_not_end_a_timed_override() {
+    for (local, expected) in [(None, State::Disabled), (Some(WireAction::MetricsOnly), State::MetricsOnly)] {
+        let mut hosts = Hosts::start(&[EPOCH_MS; 3]);
+        hosts.command(0, order(WireAction::Disable, Some(20_000)));
+        hosts.command(2, operate(local.map_or("other", |_| S), WireAction::MetricsOnly));
+        hosts.restart_last(EPOCH_MS + DAY_MS, Duration::from_millis(DAY_MS));
+        hosts.pass(SECOND * 17);
+        assert_eq!(hosts.states(), [State::Disabled, State::Disabled, expected]);
+        hosts.pass(SECOND * 2);
+        assert_eq!(hosts.states(), [State::Closed, State::Closed, local.map_or(State::Closed, |_| expected)]);
+    }
 }
 
 #[test]

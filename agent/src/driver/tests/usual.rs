@@ -134,6 +134,8 @@ fn a_peer_s_deploy_is_one_here_too() {
         age: SECOND,
         lasting: Some(60 * SECOND),
         is_expired: false,
+        issued_ms: None,
+        is_estimated: false,
     };
     stand.hear(crate::mail::GossipNews::Ordered {
         relay: HostId::new("peer"),

@@ -237,6 +237,8 @@ fn an_operators_word_goes_first_and_once_until_there_is_a_newer_one() {
         age: Duration::ZERO,
         lasting: None,
         is_expired: false,
+        issued_ms: None,
+        is_estimated: false,
     };
     let with = |orders: Vec<Order>| Published {
         orders: orders.into_iter().map(|order| (order.subject(), order)).collect(),

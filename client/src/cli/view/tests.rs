@@ -231,3 +231,22 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_agent_that_knows_no_peer_says_that_its_count_may_be_too_low() {
+    let member = |node: &str, presence| Member {
+        node: node.into(),
+        zone: None,
+        address: String::new(),
+        incarnation: 1,
+        presence,
+        heard_ms: None,
+        digests: 0,
+    };
+    let members = [member("a", Presence::Myself), member("b", Presence::Silent), member("c", Presence::Left)];
+    let notices = [Reason { code: "seeds_unreached".into(), text: "0 of 2 seeds".into() }];
+    let applied = Applied::new(&members, &members[1..2], &notices);
+    assert_eq!(confirmations(&applied), "applied on 1 of 2 hosts; not confirmed by b\n");
+    assert_eq!(applied.isolated, None);
+    assert_eq!(Applied::new(&members[..1], &[], &notices).isolated.as_deref(), Some("0 of 2 seeds"));
+}

@@ -41,13 +41,26 @@ impl Clocks {
     /// The cluster time in milliseconds since 1970, given this host's wall clock.
     pub fn cluster_ms(&self, now: MonoTime, own_ms: u64) -> u64 {
         let own_ms = own_ms.min(CLOCK_MAX);
+        let clocks = self.readings(now, own_ms);
+        // Of two clocks the later wins: a clock that was never set is behind.
+        let median = clocks[clocks.len() / 2];
+        if agree(median, own_ms) { own_ms } else { median }
+    }
+
+    /// The cluster time, if at least two clocks and more than half of all agree with it.
+    pub fn confirmed_ms(&self, now: MonoTime, own_ms: u64) -> Option<u64> {
+        let (cluster_ms, clocks) = (self.cluster_ms(now, own_ms), self.readings(now, own_ms));
+        let agreeing = clocks.iter().filter(|clock| agree(**clock, cluster_ms)).count();
+        (agreeing >= 2 && agreeing * 2 > clocks.len()).then_some(cluster_ms)
+    }
+
+    /// What all known clocks say now, in ascending order.
+    fn readings(&self, now: MonoTime, own_ms: u64) -> Vec<u64> {
         let recent = self.samples.values().filter(|sample| now.since(sample.at) < SAMPLE_LIFE);
         let current = |sample: &Sample| sample.clock_ms + now.since(sample.at).as_millis() as u64;
         let mut clocks: Vec<u64> = recent.map(current).chain([own_ms]).collect();
         clocks.sort_unstable();
-        // Of two clocks the later wins: a clock that was never set is behind.
-        let median = clocks[clocks.len() / 2];
-        if agree(median, own_ms) { own_ms } else { median }
+        clocks
     }
 }
 

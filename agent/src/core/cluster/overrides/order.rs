@@ -26,6 +26,10 @@ pub struct Order {
     pub lasting: Option<Duration>,
     /// Whether some host has known it for its whole duration. It has then ended, whatever its age says.
     pub is_expired: bool,
+    /// The cluster time at which it was issued, if a majority of the sampled clocks agreed on it.
+    pub issued_ms: Option<u64>,
+    /// Whether its age includes a downtime, which only a wall clock can measure.
+    pub is_estimated: bool,
 }
 
 /// The key of an order. A later order replaces an earlier one with the same subject.

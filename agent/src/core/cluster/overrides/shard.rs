@@ -5,7 +5,9 @@
 //! or below a host's horizon that the host does not have was replaced there, and every host drops it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use super::clocks::SKEW_MAX;
 use super::order::{Entry, Order, Subject};
 use crate::core::fnv::Fnv;
 use crate::core::time::{Moment, MonoTime};
@@ -70,6 +72,25 @@ impl Shard {
         }
         self.entries.values_mut().for_each(|entry| entry.order.is_expired |= is_due(entry.expires));
         self.refresh()
+    }
+
+    /// Corrects the estimated ages of timed orders that a wrong wall clock has falsified.
+    pub(super) fn correct_ages(&mut self, now: MonoTime, cluster_ms: u64) {
+        for (subject, Entry { order, issued, .. }) in &mut self.entries {
+            let is_uncertain = order.is_estimated && order.lasting.is_some() && !order.is_expired;
+            let Some(issued_ms) = order.issued_ms.filter(|_| is_uncertain) else { continue };
+            let (estimate, age) = (issued.age(now), Duration::from_millis(cluster_ms.saturating_sub(issued_ms)));
+            // The issuer's clock and this one may each be off by the tolerance.
+            if age.abs_diff(estimate) > SKEW_MAX * 2 {
+                // A local command that followed the order must stay the later one.
+                if let Some(local) = self.local.get_mut(subject).filter(|local| local.issued >= *issued) {
+                    local.issued = local.issued.max(Moment::before(now, age));
+                }
+                *issued = Moment::before(now, age);
+                self.pending.insert(subject.clone());
+                self.is_modified = true;
+            }
+        }
     }
 
     pub(super) fn record_local(&mut self, now: MonoTime, order: Order) {

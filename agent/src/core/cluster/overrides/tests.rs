@@ -24,6 +24,8 @@ fn order(service: &str, host: &str, command: Command, lasting: Option<u64>) -> O
         age: Duration::ZERO,
         lasting: lasting.map(Duration::from_secs),
         is_expired: false,
+        issued_ms: None,
+        is_estimated: false,
     }
 }
 
