@@ -67,6 +67,7 @@ pub(crate) fn guard<B>(answer: Response<B>, said: CallReport, held: HeldPermit) 
     answer.map(|body| GuardedBody { body, call })
 }
 
+#[cfg(feature = "tower")]
 impl<B> GuardedBody<B> {
     /// Returns the inner body. The call ends as if the body had been dropped.
     pub fn into_inner(self) -> B {
