@@ -43,6 +43,8 @@ mod tasks;
 
 pub use digest_wire::WORD_MAX;
 pub use setup::{AlertSource, GivenPeer, GossipSetup, Membership, QuestionSource};
+// The parsers, for the fuzz targets.
+pub use {compact::compress, compact::decompress, entry::KeyValue, listing::Listing};
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -20,6 +20,9 @@ mod proxies;
 mod rights;
 mod routes;
 
+// The parsers, for the fuzz targets.
+pub use proxies::{envoy_line, otlp_bodies};
+
 use std::sync::Arc;
 
 use tokio::net::TcpListener;

@@ -9,6 +9,10 @@ mod driver_handle;
 mod haproxy;
 mod nginx;
 
+// The parsers, for the fuzz targets.
+pub use haproxy::{checked_service, haproxy_statistics};
+pub use nginx::read as nginx_line;
+
 use tokio::net::{TcpListener, UnixDatagram};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;

@@ -8,3 +8,5 @@ pub mod saved;
 mod store;
 
 pub use store::{Loaded, MemoryDisk, Scope, Store, set_aside};
+// The parsers, for the fuzz targets.
+pub use {first_format::read as read_first_format, records::Decoder as RecordDecoder};

@@ -17,11 +17,11 @@
 use super::digest_wire::Malformed;
 use crate::seal::MESSAGE_MAX;
 
-pub(super) fn compress(message: &[u8]) -> Vec<u8> {
+pub fn compress(message: &[u8]) -> Vec<u8> {
     compress_list(message).filter(|small| small.len() <= message.len()).unwrap_or_else(|| [&[WHOLE], message].concat())
 }
 
-pub(super) fn decompress(small: &[u8]) -> Result<Vec<u8>, Malformed> {
+pub fn decompress(small: &[u8]) -> Result<Vec<u8>, Malformed> {
     let (form, rest) = small.split_first().ok_or(Malformed)?;
     let message = match *form {
         WHOLE => rest.to_vec(),

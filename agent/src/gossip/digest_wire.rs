@@ -23,7 +23,7 @@ use crate::core::recovery::ramp::{DELAY_CLASSES, Delays};
 
 /// A peer sent an invalid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Malformed;
+pub struct Malformed;
 
 /// A digest without its service.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -46,7 +46,7 @@ use crate::seal::keyring::KeysWord;
 
 /// A decoded key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum KeyValue {
+pub enum KeyValue {
     /// A failure digest, and when it was written.
     Digest {
         digest: FailureDigest,
@@ -83,7 +83,7 @@ pub(super) enum KeyValue {
 }
 
 impl KeyValue {
-    pub(super) fn read(key: &str, value: &str) -> Result<Self, Malformed> {
+    pub fn read(key: &str, value: &str) -> Result<Self, Malformed> {
         match key {
             HOST => Ok(Self::Host(read::<WireHost>(value, HOST_VALUE_MAX)?.into_status()?)),
             AGENT => Ok(Self::Agent(read::<WireAgent>(value, AGENT_VALUE_MAX)?.into_info()?)),

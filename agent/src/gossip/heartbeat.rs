@@ -14,7 +14,7 @@ use crate::core::time::MonoTime;
 
 /// When a value was written, in heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Stamp {
+pub struct Stamp {
     pub(super) heartbeat: u64,
     /// The recent time per heartbeat.
     pub(super) beat: Duration,

@@ -7,7 +7,7 @@ use super::roster::Listed;
 
 /// A serialized message that begins with a list.
 #[derive(Debug)]
-pub(super) struct Listing<'a> {
+pub struct Listing<'a> {
     kind: u8,
     pub(super) list: Vec<Listed>,
     /// The cluster's name in a SYN, and values in a SYN-ACK.
@@ -16,7 +16,7 @@ pub(super) struct Listing<'a> {
 
 impl<'a> Listing<'a> {
     /// Returns `None` if the message is of another kind, or if chitchat could not read its list either.
-    pub(super) fn read(message: &'a [u8]) -> Option<Self> {
+    pub fn read(message: &'a [u8]) -> Option<Self> {
         let (&kind, mut rest) = message.strip_prefix(&MAGIC)?.split_first()?;
         let count = if matches!(kind, SYN | SYN_ACK) { u16::deserialize(&mut rest).ok()? } else { return None };
         let list = (0..count).map(|_| read_entry(&mut rest).ok()).collect::<Option<_>>()?;
@@ -33,7 +33,7 @@ impl<'a> Listing<'a> {
         self.is_syn() && self.rest != cluster.serialize_to_vec()
     }
 
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
+    pub fn to_bytes(&self) -> Vec<u8> {
         let mut message = [&MAGIC[..], &[self.kind]].concat();
         let count = u16::try_from(self.list.len()).expect("invariant: a message or a roster has under 2,000 entries");
         count.serialize(&mut message);

@@ -13,6 +13,8 @@
 mod envoy_log;
 mod otlp;
 
+pub use {envoy_log::read as envoy_line, otlp::bodies as otlp_bodies};
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 

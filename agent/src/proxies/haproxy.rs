@@ -14,3 +14,4 @@ mod weights;
 
 pub(super) use checks::answer_checks;
 pub(super) use statistics::learn;
+pub use {checks::service as checked_service, statistics::ask as haproxy_statistics};

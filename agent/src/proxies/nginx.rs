@@ -40,7 +40,7 @@ pub(super) async fn learn(socket: UnixDatagram, driver: DriverHandle) {
 }
 
 /// Reads `service|permit|instances|statuses|seconds to the answers|seconds in all`, behind what syslog puts before it.
-fn read(datagram: &str) -> Option<ProxyLogLine> {
+pub fn read(datagram: &str) -> Option<ProxyLogLine> {
     let (_time_and_tag, line) = datagram.split_once(": ")?;
     let fields: Vec<&str> = line.trim_end().split('|').collect();
     let [service, permit, instances, statuses, answered, ended] = *fields.as_slice() else { return None };

@@ -16,7 +16,7 @@ pub(super) fn is_first_format(file: &mut (impl Read + Seek)) -> io::Result<bool>
     Ok(head == HEAD.as_bytes())
 }
 
-pub(super) fn read(file: impl Read + Seek) -> io::Result<Saved> {
+pub fn read(file: impl Read + Seek) -> io::Result<Saved> {
     let mut file = BufReader::new(file);
     let mut head = String::new();
     file.by_ref().take(HEAD_MAX).read_line(&mut head)?;

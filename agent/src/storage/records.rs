@@ -42,7 +42,7 @@ struct AgentRecord {
 }
 
 /// Rebuilds the state from records in order of key.
-pub(super) struct Decoder {
+pub struct Decoder {
     saved: Saved,
     /// The index of each service in `saved`.
     indices: BTreeMap<String, usize>,
@@ -112,12 +112,12 @@ impl Record {
 
 impl Decoder {
     /// Begins with the value of [`SAVED_AT`].
-    pub(super) fn new(saved_at: &[u8]) -> Result<Self, String> {
+    pub fn new(saved_at: &[u8]) -> Result<Self, String> {
         Ok(Self { saved: Saved { at_ms: from_json(saved_at)?, ..Saved::default() }, indices: BTreeMap::new() })
     }
 
     /// Adds a record. One with an unknown key is ignored.
-    pub(super) fn add(&mut self, key: &str, value: &[u8]) -> Result<(), String> {
+    pub fn add(&mut self, key: &str, value: &[u8]) -> Result<(), String> {
         let at_ms = self.saved.at_ms;
         match key.split_once('/').unwrap_or((key, "")) {
             ("agent", _) => {
@@ -164,7 +164,7 @@ impl Decoder {
         Ok(())
     }
 
-    pub(super) fn finish(mut self) -> Saved {
+    pub fn finish(mut self) -> Saved {
         // A service gets its name from its own record.
         self.saved.services.retain(|service| !service.name.is_empty());
         self.saved

@@ -34,7 +34,7 @@ pub(in super::super) async fn listen(mut records: mpsc::Receiver<Bytes>, mailbox
 }
 
 /// Reads `service|permit|instance|status|gRPC status|flags|ms to the answer|ms in all`, with `-` for what there was not.
-fn read(line: &str) -> Option<ProxyLogLine> {
+pub fn read(line: &str) -> Option<ProxyLogLine> {
     let fields: Vec<&str> = line.split('|').collect();
     let [service, permit, instance, status, grpc, flags, answered, ended] = *fields.as_slice() else { return None };
     let status = known(status)?.unwrap_or_default();

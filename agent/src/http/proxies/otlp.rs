@@ -4,7 +4,7 @@
 //! is skipped. This takes less code than using a library, and never allocates.
 
 /// The text of each record.
-pub(super) fn bodies(message: &[u8]) -> impl Iterator<Item = &str> {
+pub fn bodies(message: &[u8]) -> impl Iterator<Item = &str> {
     within(message, RESOURCE_LOGS)
         .flat_map(|resource| within(resource, SCOPE_LOGS))
         .flat_map(|scope| within(scope, LOG_RECORDS))

@@ -54,7 +54,7 @@ struct Responder {
 
 /// Why a question has no answer.
 #[derive(Debug, thiserror::Error)]
-enum CheckError {
+pub enum CheckError {
     #[error("it names no service; agent-send is missing")]
     Silent,
     #[error("its name is longer than {NAME_MAX} bytes")]
@@ -125,7 +125,7 @@ async fn question(stream: &mut TcpStream) -> Option<Vec<u8>> {
 }
 
 /// The service that was asked for.
-fn service(asked: &[u8]) -> Result<ServiceName, CheckError> {
+pub fn service(asked: &[u8]) -> Result<ServiceName, CheckError> {
     let line = asked.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     if asked.is_empty() {

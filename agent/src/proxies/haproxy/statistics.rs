@@ -52,14 +52,14 @@ pub(crate) async fn learn(door: ProxyDoor, driver: DriverHandle) {
 }
 
 /// The counters of all servers, by backend and server.
-struct StatsSnapshot {
+pub struct StatsSnapshot {
     at: Instant,
     servers: BTreeMap<String, ServerCounters>,
 }
 
 /// Why there are no statistics.
 #[derive(Debug, thiserror::Error)]
-enum StatsError {
+pub enum StatsError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("no answer within {ANSWER_TIME_MAX:?}")]
@@ -70,7 +70,7 @@ enum StatsError {
 
 impl StatsSnapshot {
     /// The calls between two readings. After a long pause there are none: they would count as if they had been made now.
-    fn until(&self, now: &Self) -> Vec<ProxiedCalls> {
+    pub fn until(&self, now: &Self) -> Vec<ProxiedCalls> {
         if now.at - self.at > PAUSE_MAX {
             return Vec::new();
         }
@@ -98,7 +98,7 @@ async fn read(door: &ProxyDoor) -> Result<StatsSnapshot, StatsError> {
     }
 }
 
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<StatsSnapshot, StatsError> {
+pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<StatsSnapshot, StatsError> {
     stream.write_all(QUESTION).await?;
     let mut lines = BufReader::new(stream.take(ANSWER_MAX));
     let mut line = String::new();

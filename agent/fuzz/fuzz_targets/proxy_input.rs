@@ -1,0 +1,30 @@
+//! HAProxy's agent checks and statistics, nginx's log, and Envoy's log in OTLP. The first byte selects one.
+
+#![no_main]
+
+use breaker_agent::http::{envoy_line, otlp_bodies};
+use breaker_agent::proxies::{checked_service, haproxy_statistics, nginx_line};
+use breaker_fuzz::{block_on, pieces};
+
+/// The first piece is the header, and each other piece a reading.
+async fn statistics(input: &[u8]) {
+    let pieces = pieces(input);
+    let mut readings = Vec::new();
+    for rows in &pieces[1..] {
+        let answer = [pieces[0], rows].concat();
+        let Ok(now) = haproxy_statistics(tokio::io::join(&answer[..], tokio::io::sink())).await else { return };
+        readings.push(now);
+    }
+    readings.windows(2).for_each(|pair| drop(pair[0].until(&pair[1])));
+}
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    match input {
+        [b'c', check @ ..] => drop(checked_service(check)),
+        [b's', readings @ ..] => block_on(statistics(readings)),
+        [b'n', line @ ..] => drop(nginx_line(&String::from_utf8_lossy(line))),
+        [b'e', line @ ..] => drop(envoy_line(&String::from_utf8_lossy(line))),
+        [b'o', message @ ..] => otlp_bodies(message).for_each(|line| drop(envoy_line(line))),
+        _ => {}
+    }
+});
