@@ -18,6 +18,7 @@ mod failures;
 mod keys;
 mod latency;
 mod ledger;
+mod limits;
 mod operators;
 mod overrides;
 mod proxies;

@@ -262,19 +262,20 @@ impl Agent {
     /// # Panics
     /// If it has none.
     pub fn http(&self) -> String {
-        let log = self.log();
-        let word = log.split_whitespace().find(|word| word.starts_with("http://")).expect("it says where it listens");
+        // The line follows the one that says "ready".
+        let logged = || self.log().split_whitespace().find(|word| word.starts_with("http://")).map(str::to_owned);
+        let word = wait_for("the HTTP address in the log", logged);
         word.trim_end_matches([',', '/']).to_owned()
     }
 
-    /// Its resident memory in KiB.
+    /// Its private memory in KiB, which excludes the program's own pages.
     ///
     /// # Panics
     /// If the system does not say.
-    pub fn resident_kib(&self) -> u64 {
+    pub fn private_kib(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("the agent runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("Linux says VmRSS");
-        line.trim().trim_end_matches(" kB").parse().expect("VmRSS is a number of KiB")
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("Linux says RssAnon");
+        line.trim().trim_end_matches(" kB").parse().expect("RssAnon is a number of KiB")
     }
 
     /// Sends it a signal.

@@ -4,12 +4,13 @@
 //! An override takes precedence while it lasts. Afterwards the service rejoins its opening, if that continues. Closing
 //! by hand leaves all openings known at that time.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::{Registry, ReportFate};
 use crate::core::breaker::Breaker;
 use crate::core::breaker::notice::Notice;
-use crate::core::breaker::snapshot::Snapshot;
+use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::Action;
 use crate::core::cluster::ClusterSettings;
 use crate::core::name::ServiceName;
@@ -64,14 +65,20 @@ impl Registry {
         Ok(ReportFate::Counted)
     }
 
-    /// Applies a new configuration, including to tracked services. Returns how many windows were reset because their
-    /// shape or their kinds of failure changed.
-    pub fn reconfigure(&mut self, turn: &mut Turn<'_>, settings: ClusterSettings) -> usize {
-        self.advance(turn);
+    /// Replaces the cluster settings. The guards stay as they are.
+    pub fn set_cluster_settings(&mut self, settings: ClusterSettings) {
         self.cluster.settings = ClusterSettings { guards: self.cluster.settings.guards, ..settings };
-        let places: Vec<u32> = self.services.taken().map(|(place, _)| place).collect();
+    }
+
+    /// Applies the current policies to the services in a range of places. Returns how many windows were reset because
+    /// their shape or their kinds of failure changed.
+    pub fn apply_policies(&mut self, turn: &mut Turn<'_>, places: Range<u32>) -> usize {
+        self.advance(turn);
         let mut begun_anew = 0;
         for place in places {
+            if self.services.get(place).is_none() {
+                continue;
+            }
             let service = self.services.at_mut(place);
             let ruling = turn.rulings.ruling(&service.name);
             service.is_admitted = ruling.is_admitted;
@@ -92,6 +99,9 @@ impl Registry {
             WindowShape::Time { bucket, buckets } => Some(bucket * u32::try_from(buckets).unwrap_or(u32::MAX)),
             WindowShape::Count { .. } => None,
         };
+        if let SnapshotState::Away { left } = kept.place {
+            service.restored_after(away.saturating_sub(left));
+        }
         let kept = kept.after(away, window);
         service.totals = kept.totals;
         service.breaker.restore(turn.now, &kept, away);
