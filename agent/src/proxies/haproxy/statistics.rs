@@ -145,7 +145,7 @@ impl StatsColumns {
         }
         // What does not apply to a server is empty.
         let speaks_http = counts.last().is_some_and(|count| !count.is_empty());
-        let counts = counts.map(|count| count.parse().unwrap_or_default());
+        let counts = counts.map(|count| count.parse().map_or(0, |count: u64| count.min(COUNT_MAX)));
         let [scur, stot, econ, eresp, wretr, wredis, srv_abrt, hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx] = counts;
         let answers = speaks_http.then_some(ResponseCounts { hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx });
         let counters = ServerCounters { scur, stot, econ, eresp, wretr, wredis, srv_abrt, answers };
@@ -188,6 +188,10 @@ const LINE_MAX: u64 = 16 * 1024;
 /// Most failures reported at once. The driver handles each separately while other clients wait. Beyond this, failures
 /// and successes are scaled down alike.
 const FAILURES_MAX: u64 = BATCH_MAX as u64;
+
+/// Larger counters are cut to this, so that their sums over all servers cannot overflow. A server with a million calls
+/// a second reaches it after two years.
+const COUNT_MAX: u64 = 1 << 46;
 
 /// Characters shown of an answer that is something else.
 const SHOWN_MAX: usize = 80;

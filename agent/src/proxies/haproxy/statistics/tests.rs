@@ -55,6 +55,13 @@ async fn calls_between_two_readings_are_told_of_their_instances() {
 }
 
 #[tokio::test]
+async fn the_largest_counters_do_not_overflow() {
+    let lines = |good| format!("{HEAD}{}\n", server("payments", "web1", good, 0));
+    let (first, second) = (answered(&lines(0)).await.unwrap(), answered(&lines(u64::MAX)).await.unwrap());
+    assert_eq!(told(&first.until(&second)), [("payments/web1", true, u32::MAX)]);
+}
+
+#[tokio::test]
 async fn of_very_many_failures_a_part_is_told() {
     let lines = |good, failed| format!("{HEAD}{}\n", server("payments", "web1", good, failed));
     let (first, second) = (answered(&lines(0, 0)).await.unwrap(), answered(&lines(10_000, 90_000)).await.unwrap());
