@@ -61,7 +61,7 @@ fn receive(socket: &UnixDatagram, datagram: &mut [u8]) -> io::Result<(usize, Opt
 }
 
 /// Reads `service|permit|instances|statuses|seconds to the answers|seconds in all`, behind what syslog puts before it.
-fn read(datagram: &str) -> Option<ProxyLogLine> {
+pub fn read(datagram: &str) -> Option<ProxyLogLine> {
     let (_time_and_tag, line) = datagram.split_once(": ")?;
     let fields: Vec<&str> = line.trim_end().split('|').collect();
     let [service, permit, instances, statuses, answered, ended] = *fields.as_slice() else { return None };

@@ -53,14 +53,14 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
 }
 
 /// The counters of all servers, by backend and server.
-struct StatsSnapshot {
+pub struct StatsSnapshot {
     at: Instant,
     servers: BTreeMap<String, ServerCounters>,
 }
 
 /// Why there are no statistics.
 #[derive(Debug, thiserror::Error)]
-enum StatsError {
+pub enum StatsError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("no answer within {ANSWER_TIME_MAX:?}")]
@@ -71,7 +71,7 @@ enum StatsError {
 
 impl StatsSnapshot {
     /// The calls between two readings. After a long pause there are none: they would count as if they had been made now.
-    fn until(&self, now: &Self) -> Vec<ProxiedCalls> {
+    pub fn until(&self, now: &Self) -> Vec<ProxiedCalls> {
         if now.at - self.at > PAUSE_MAX {
             return Vec::new();
         }
@@ -99,7 +99,7 @@ async fn read(door: &ProxyDoor) -> Result<StatsSnapshot, StatsError> {
     }
 }
 
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<StatsSnapshot, StatsError> {
+pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<StatsSnapshot, StatsError> {
     stream.write_all(QUESTION).await?;
     let mut lines = BufReader::new(stream.take(ANSWER_MAX));
     let mut line = String::new();
@@ -145,7 +145,7 @@ impl StatsColumns {
         }
         // What does not apply to a server is empty.
         let speaks_http = counts.last().is_some_and(|count| !count.is_empty());
-        let counts = counts.map(|count| count.parse().unwrap_or_default());
+        let counts = counts.map(|count| count.parse().map_or(0, |count: u64| count.min(COUNT_MAX)));
         let [scur, stot, econ, eresp, wretr, wredis, srv_abrt, hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx] = counts;
         let answers = speaks_http.then_some(ResponseCounts { hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx });
         let counters = ServerCounters { scur, stot, econ, eresp, wretr, wredis, srv_abrt, answers };
@@ -188,6 +188,10 @@ const LINE_MAX: u64 = 16 * 1024;
 /// Most failures reported at once. The driver handles each separately while other clients wait. Beyond this, failures
 /// and successes are scaled down alike.
 const FAILURES_MAX: u64 = BATCH_MAX as u64;
+
+/// Larger counters are cut to this, so that their sums over all servers cannot overflow. A server with a million calls
+/// a second reaches it after two years.
+const COUNT_MAX: u64 = 1 << 46;
 
 /// Characters shown of an answer that is something else.
 const SHOWN_MAX: usize = 80;
