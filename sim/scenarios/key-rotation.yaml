@@ -1,6 +1,6 @@
 # The gossip key is rotated across a partition; then agents restart and a host joins.
 name: key-rotation
-duration: 100s
+duration: 145s
 hosts: 5
 services:
   payments: {capacity: 400%, latency: 20ms, queue: 1s}

@@ -150,7 +150,7 @@ fn what_operators_do_ends_at_its_own_time() {
         r#"{"at_ms": 0, "op": "force_open", "for_ms": 500, "expect_state": "forced_open"}
 {"at_ms": 499, "op": "ask", "expect_allowed": false, "expect_retry_after_ms": 1}
 {"at_ms": 60499, "op": "state", "expect_state": "half_open"}
-{"at_ms": 60500, "op": "state", "expect_state": "open"}
+{"at_ms": 60500, "op": "state", "expect_state": "closed"}
 {"at_ms": 60500, "op": "disable", "for_ms": 500}
 {"at_ms": 60600, "op": "fail", "repeat": 9, "expect_total": 0, "expect_allowed": true}
 {"at_ms": 61000, "op": "state", "expect_state": "closed"}

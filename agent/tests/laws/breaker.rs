@@ -224,7 +224,7 @@ fn the_random_sequences_reach_every_state_and_every_reason() {
             moves.insert((from, to));
         }
     }
-    assert_eq!(reasons.len(), 15, "{reasons:?}");
+    assert_eq!(reasons.len(), 16, "{reasons:?}");
     assert_eq!(moves.len(), 30, "each of six states to each other: {moves:?}");
 }
 

@@ -129,8 +129,11 @@ fn check(stand: &Stand, settings: &Settings) -> Result<(), TestCaseError> {
 }
 
 /// The services that are held shut, or otherwise not Closed.
+/// The services that are not Closed, except those that a full store may evict for lack of calls.
 fn not_closed(stand: &Stand) -> Vec<String> {
-    reserved(stand).into_iter().filter(|(_, state, _, _)| *state != StateKind::Closed).map(|(name, ..)| name).collect()
+    let is_used = |name: &String| stand.registry.services().view(name).is_some_and(|view| !view.is_unused(stand.now));
+    let held = reserved(stand).into_iter().filter(|(_, state, _, _)| *state != StateKind::Closed);
+    held.map(|(name, ..)| name).filter(is_used).collect()
 }
 
 proptest! {

@@ -127,11 +127,11 @@ fn a_sick_host_is_well_again_when_it_no_longer_calls_what_failed() {
                 world.hosts[host].call(service, outcome(host == 3));
             }
         }
-        if at == 10_000 || at == 40_000 {
+        if at == 10_000 {
             assert!(world.is_sick(3), "after {at} ms");
         }
     });
-    assert!(services.into_iter().all(|service| world.state(3, service) == StateKind::Open));
+    assert!(services.into_iter().all(|service| world.state(3, service) == StateKind::Closed), "it follows its peers");
     assert!(!world.is_sick(3), "what it does not call keeps it sick");
 }
 

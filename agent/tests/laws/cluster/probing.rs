@@ -95,7 +95,11 @@ fn enough_successes_of_whomever_close_it() {
 fn a_probe_whose_lease_runs_out_has_failed_and_one_by_the_hosts_own_fault_or_cancelled_says_nothing() {
     let mut stand = half_open();
     stand.detached(S);
-    stand.at_ms(30_000).advance();
+    // The peers keep reporting the outage. Otherwise this host, which has no other calls, would leave the opening.
+    for second in 1..=30 {
+        stand.at_ms(second * 1_000);
+        (1..=3).for_each(|peer| tell(&mut stand, peer, second + 1, Probes::default(), Demand::None));
+    }
     assert_eq!(ends(&stand), [false]);
     for call in [Call::of(Outcome::Cancelled), Call { origin: Origin::Host, ..Call::of(Outcome::Failure) }] {
         stand.wait_ms(5_000);

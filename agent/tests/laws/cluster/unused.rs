@@ -1,10 +1,11 @@
 //! A host without calls follows the recovery of a service, whatever had opened it, and stays open while it fails.
 
 use breaker_agent::core::breaker::state::{Action, StateKind};
+use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::time::MonoTime;
 
-use super::world::World;
+use super::world::{World, id};
 use crate::stand::{S, hold};
 
 /// The last host of four, which stops calling.
@@ -73,6 +74,9 @@ fn a_host_that_missed_the_end_of_an_opening_follows_later() {
     others_call(&mut world, 40_000, Outcome::Success);
     assert_eq!((world.state(0, S), world.number(IDLE, S)), (StateKind::Closed, Some(1)));
     world.cut.clear();
+    // Gossip withdraws the digests that the peers have deleted meanwhile.
+    let service = ServiceName::parse(S).unwrap();
+    (0..IDLE).for_each(|peer| world.hosts[IDLE].turn(|registry, turn| registry.withdrawn(turn, &id(peer), &service)));
     others_call(&mut world, 45_000, Outcome::Success);
     assert_eq!((world.state(IDLE, S), last_reason(&world)), (StateKind::Closed, "recovered_elsewhere"));
 }
