@@ -111,7 +111,7 @@ impl Record {
 }
 
 impl Decoder {
-    /// Begins with the value of [`SAVED_AT`].
+    /// Begins with the value of the `saved_at` record.
     pub fn new(saved_at: &[u8]) -> Result<Self, String> {
         Ok(Self { saved: Saved { at_ms: from_json(saved_at)?, ..Saved::default() }, indices: BTreeMap::new() })
     }
