@@ -128,6 +128,7 @@ fn many_services_are_read_without_keeping_a_call_waiting() {
         client.ask(Request::ReportBatch { entries: (0..99).map(entry).collect() });
     }
     let http = HttpClient::tcp(&agent.http());
+    let started = Instant::now();
     let read = std::thread::spawn(move || http.get("/metrics").send().body);
     let (mut slowest, mut asked) = (Duration::ZERO, 0);
     while !read.is_finished() {
@@ -136,7 +137,7 @@ fn many_services_are_read_without_keeping_a_call_waiting() {
         slowest = slowest.max(began.elapsed());
         asked += 1;
     }
-    let text = read.join().expect("the scrape succeeds");
+    let (text, took) = (read.join().expect("the scrape succeeds"), started.elapsed());
     assert_eq!(text.matches(r#"state="closed"} 1"#).count(), 9_900);
-    assert!(text.ends_with("# EOF\n") && asked > 20 && slowest.as_millis() < 50, "{asked} answers, {slowest:?}");
+    assert!(text.ends_with("# EOF\n") && asked > 20 && slowest < took / 5, "{asked} answers, {slowest:?} of {took:?}");
 }
