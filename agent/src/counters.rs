@@ -154,6 +154,8 @@ counters! {
     gossip_alerts_suppressed,
     /// Lost to a limit: the queue, the budget of lone failures, the length of an entry, the driver's mailbox.
     gossip_alerts_dropped,
+    /// Of these, all but the lone failures over their budget, which are routine.
+    gossip_alerts_overflowed,
     /// Alerts not pushed or relayed because they had waited too long.
     gossip_alerts_late,
     /// Testimonies that are invalid or belong to another cluster.
@@ -221,6 +223,12 @@ counters! {
 }
 
 impl Counters {
+    /// Counts an alert that was lost to a queue or size limit.
+    pub fn alert_overflowed(&self) {
+        self.gossip_alerts_dropped.one();
+        self.gossip_alerts_overflowed.one();
+    }
+
     /// The count of a proxy's questions that got no decision.
     pub fn unanswered(&self, proxy: ProxyKind) -> &Count {
         match proxy {

@@ -209,6 +209,7 @@ const LIMITS: [Limit; 20] = [
             overflowed
                 + sum([
                     &counters.alerts_lost,
+                    &counters.gossip_alerts_overflowed,
                     &counters.gossip_inbox_full,
                     &counters.gossip_unpublished,
                     &counters.seal_oversized_messages,

@@ -251,7 +251,7 @@ impl Alerts {
             return;
         }
         if self.queue.add(kind, QueuedAlert { testimony, since: now, from }).is_some() {
-            self.counters.gossip_alerts_dropped.one();
+            self.counters.alert_overflowed();
         }
     }
 
@@ -288,7 +288,7 @@ impl Alerts {
                 continue;
             }
             let Some(entry) = wire::entry(turn.kind.to(), testimony, held) else {
-                self.counters.gossip_alerts_dropped.one();
+                self.counters.alert_overflowed();
                 sent.push(turn);
                 continue;
             };

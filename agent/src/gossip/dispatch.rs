@@ -112,7 +112,7 @@ impl Dispatch {
                 .try_send(Mail::Gossip(GossipNews::Heard { testimony: Box::new(testimony), way: Channel::Alert }))
                 .is_err()
             {
-                self.counters.gossip_alerts_dropped.one();
+                self.counters.alert_overflowed();
             }
         }
         let by = self.alerts.outnumbered_by();

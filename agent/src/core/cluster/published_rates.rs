@@ -46,8 +46,14 @@ impl Promises {
         let own = services.taken().filter(|(_, service)| !service.state().is_held());
         let rated = own.map(|(place, service)| (service.evidence.spans.rate(now), place, service));
         let mut busiest: Vec<(u32, u32, &Service)> = rated.filter(|(rate, ..)| *rate > 0).collect();
-        busiest.sort_by(|(a, _, one), (b, _, other)| (b, &one.name).cmp(&(a, &other.name)));
-        busiest.truncate(RATES_MAX);
+        let by_rate = |(a, _, one): &(u32, u32, &Service), (b, _, other): &(u32, u32, &Service)| {
+            (b, &one.name).cmp(&(a, &other.name))
+        };
+        if busiest.len() > RATES_MAX {
+            busiest.select_nth_unstable_by(RATES_MAX, by_rate);
+            busiest.truncate(RATES_MAX);
+        }
+        busiest.sort_by(by_rate);
         let before = std::mem::take(&mut self.by_place);
         for (rank, (rate, place, service)) in busiest.into_iter().enumerate() {
             // The check uses the previous rate, because peers rely on it until the new one is published.

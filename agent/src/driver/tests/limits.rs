@@ -7,7 +7,7 @@ use crate::counters::Count;
 #[test]
 fn a_counted_limit_has_a_notice_for_a_minute() {
     type Counter = fn(&Counters) -> &Count;
-    let limits: [(Counter, &str); 13] = [
+    let limits: [(Counter, &str); 14] = [
         (|all| &all.connections_refused_full, "limit_connections"),
         (|all| &all.server_accept_errors, "limit_open_files"),
         (|all| &all.server_answers_busy, "limit_mailbox"),
@@ -21,6 +21,7 @@ fn a_counted_limit_has_a_notice_for_a_minute() {
         (|all| &all.health_checks_delayed, "limit_pings"),
         (|all| &all.gossip_beyond_limits, "limit_peers"),
         (|all| &all.alerts_lost, "limit_gossip"),
+        (|all| &all.gossip_alerts_overflowed, "limit_gossip"),
     ];
     let mut stand = Stand::new();
     for (counter, code) in limits {

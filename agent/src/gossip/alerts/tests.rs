@@ -383,5 +383,5 @@ fn a_name_of_the_longest_kind_at_both_ends_is_not_sent_and_counted() {
     me.alerts = Alerts::new(speaker, View::new(host(0), 1), Arc::clone(&me.counters));
     me.alerts.update_neighbours(&[neighbour(1)]);
     me.push(Urgency::Opening, long(crate::core::name::NAME_MAX));
-    assert_eq!((me.sent_within(10), me.counted("s_dropped")), (vec![], 1));
+    assert_eq!((me.sent_within(10), me.counted("s_dropped"), me.counted("s_overflowed")), (vec![], 1, 1));
 }
