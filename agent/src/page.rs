@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use breaker_client::wire::{
-    Decision, PAGE_BEAT, PAGE_CLOCK, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_VERSION, PLACE_WORDS, PLACES_MAX, Word,
-    page_nanos, write_place,
+    Decision, FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_VERSION,
+    PLACE_WORDS, PLACES_MAX, Purpose, Word, page_nanos, write_place,
 };
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, ftruncate, memfd_create};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
@@ -59,6 +59,7 @@ impl Page {
         page.at(1).store(PAGE_VERSION, Ordering::Relaxed);
         page.at(2).store(PLACES_MAX as u64, Ordering::Relaxed);
         page.at(PAGE_CLOCK).store(page.epoch, Ordering::Relaxed);
+        page.at(PAGE_FEATURES).store(FEATURE_PURPOSE, Ordering::Relaxed);
         page.at(0).store(PAGE_MAGIC, Ordering::Release);
         Ok(page)
     }
@@ -70,7 +71,7 @@ impl Page {
 
     /// Writes a slot's decision, and until when calls are refused. The page assigns the generation, which changes with
     /// the state or the tenant.
-    pub fn write(&mut self, place: u32, decision: &Decision, until: Option<MonoTime>) {
+    pub fn write(&mut self, place: u32, decision: &Decision, purpose: Purpose, until: Option<MonoTime>) {
         let Some(index) = index(place) else { return };
         let generation = match Word(self.at(index).load(Ordering::Relaxed)).decision() {
             Some(before) if before.tenant == decision.tenant && before.state == decision.state => before.generation,
@@ -78,7 +79,7 @@ impl Page {
             None => 0,
         };
         let until = until.map_or(0, |until| self.epoch.wrapping_add(until.as_nanos()));
-        let word = Word::new(&Decision { generation, ..*decision });
+        let word = Word::new(&Decision { generation, ..*decision }).with_purpose(purpose);
         write_place([self.at(index), self.at(index + 1)], word, until);
     }
 
@@ -173,7 +174,7 @@ mod tests {
             tenant: 7,
         };
         let mut written = |decision: Decision| {
-            page.write(3, &decision, None);
+            page.write(3, &decision, Purpose::Tracking, None);
             Word(page.at(index(3).unwrap()).load(Ordering::Relaxed)).decision().unwrap()
         };
         assert_eq!(written(closed), closed);
@@ -181,7 +182,7 @@ mod tests {
         let open = Decision { share_ppm: 0, state: State::Open, ..closed };
         assert_eq!([written(open), written(open), written(closed)].map(|decision| decision.generation), [1, 1, 2]);
         assert_eq!(written(Decision { tenant: 8, ..closed }).generation, 3);
-        page.write(u32::MAX, &closed, None);
+        page.write(u32::MAX, &closed, Purpose::Tracking, None);
         assert!(!page.is_taken(u32::MAX) && page.is_taken(3));
         page.clear(3);
         assert!(!page.is_taken(3));

@@ -3,24 +3,20 @@
 //! It is written by hand because it is on the hot path: when the page decides, it compiles to a few loads and two
 //! stores in the caller's code. The agent's answer is boxed so that the page's answer can stay in registers.
 
+mod agent;
+
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-
-use crate::agent_loss::is_loss;
 use crate::client::Client;
-use crate::deadline;
 use crate::entry::{PageDecision, ServiceEntry};
 use crate::error::{AskError, Rejected};
+use crate::nesting::{self, SharedPermit, Step};
 use crate::options::AcquireOptions;
 use crate::permit::Permit;
-use crate::queue::{QueuedRequest, ReplyTo};
-use crate::wire::micros;
-use crate::wire::{Delayed, Hold, Pick, Request, Response};
+use crate::wire::{Pick, Purpose};
 
 /// Waits for a permit. It asks when it is first polled.
 ///
@@ -63,6 +59,9 @@ impl<'s> Acquire<'s> {
     /// Returns `self` if the agent must be asked.
     #[inline(always)]
     pub(crate) fn at_once(self) -> Result<AcquireResult<'s>, Self> {
+        if nesting::is_inside() && nesting::enclosing(self.client, self.entry.path()).is_some() {
+            return Err(self);
+        }
         match self.entry.decide(self.options.measured_by) {
             PageDecision::Go(pass) => Ok(Ok(Permit::passed(self.entry, pass))),
             PageDecision::Refuse { word, until } => Ok(Err(Rejected::by_page(word, until))),
@@ -72,10 +71,16 @@ impl<'s> Acquire<'s> {
 
     #[cold]
     fn ask(&mut self, pick: Pick, context: &mut Context<'_>) -> Poll<Box<AcquireResult<'s>>> {
-        let mut asking: AgentExchange<'s> = Box::pin(ask(self.client, self.entry, self.options, pick));
-        let first = asking.as_mut().poll(context);
-        self.asking = Some(asking);
-        first.map(Box::new)
+        self.asking = Some(Box::pin(ask(self.client, self.entry, self.options, Some(pick))));
+        self.poll_asking(context)
+    }
+
+    /// Starts sharing the permit of an enclosing guard, if there is a related one.
+    #[cold]
+    fn join_enclosing(&mut self) {
+        if let Some(outer) = nesting::enclosing(self.client, self.entry.path()) {
+            self.asking = Some(inside(outer, self.client, self.entry, self.options));
+        }
     }
 
     #[cold]
@@ -90,6 +95,9 @@ impl<'s> Future for Acquire<'s> {
 
     #[inline(always)]
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<AcquireResult<'s>> {
+        if nesting::is_inside() && self.asking.is_none() {
+            self.join_enclosing();
+        }
         if self.asking.is_some() {
             return self.poll_asking(context).map(|answer| *answer);
         }
@@ -104,108 +112,80 @@ impl<'s> Future for Acquire<'s> {
     }
 }
 
+/// Acquires a permit that the page could not decide at once.
 async fn ask<'s>(
     client: &'s Client,
     entry: &'s Arc<ServiceEntry>,
     options: AcquireOptions,
-    pick: Pick,
+    pick: Option<Pick>,
 ) -> AcquireResult<'s> {
-    let tally = client.tally();
-    match exchange_until_free(client, entry, options, pick).await {
-        Ok(Ok(permit)) => {
-            tally.granted.one();
-            entry.last_rejection().granted();
-            Ok(permit)
+    let resumes = || client.liveness().is_live() && entry.resume();
+    let mut decision = pick.map_or_else(|| entry.decide(options.measured_by), PageDecision::Ask);
+    if matches!(decision, PageDecision::Ask(Pick::Agent)) && !entry.has_slot() {
+        if resumes() {
+            client.locate(entry, None);
         }
-        Ok(Err(rejected)) => {
-            tally.rejected.one();
-            entry.last_rejection().refused(Instant::now(), rejected.clone());
-            Err(rejected)
-        }
-        Err(why) => without_answer(client, entry, why),
+        // Another call may have restored the slot at the same time.
+        decision = entry.decide(options.measured_by);
     }
-}
-
-/// Applies the agent-loss policy to a call that the agent did not answer.
-fn without_answer<'s>(client: &'s Client, entry: &'s Arc<ServiceEntry>, why: AskError) -> AcquireResult<'s> {
-    let (tally, now) = (client.tally(), Instant::now());
-    if let AskError::Late(_) = why {
-        tally.late.one();
-    }
-    if is_loss(&why) {
-        client.alarm().ring(now, &why);
-    }
-    match client.on_agent_loss().refuses(now, &why, entry.last_rejection()) {
-        Some(rejected) => {
-            tally.rejected.one();
-            Err(rejected)
-        }
-        None => {
-            tally.unguarded.one();
-            Ok(Permit::unguarded(client, entry, why))
-        }
-    }
-}
-
-/// Retries while the host is at `max_concurrent` and the caller is willing to wait. The agent does not signal free
-/// capacity, so this polls with backoff and jitter.
-async fn exchange_until_free<'s>(
-    client: &'s Client,
-    entry: &'s Arc<ServiceEntry>,
-    options: AcquireOptions,
-    pick: Pick,
-) -> Result<AcquireResult<'s>, AskError> {
-    let began = Instant::now();
-    let mut pause = PAUSE_MIN;
-    loop {
-        let answer = exchange(client, entry, options, pick).await?;
-        let left = options.wait.saturating_sub(began.elapsed());
-        let left = deadline::remaining().map_or(left, |remaining| left.min(remaining));
-        match &answer {
-            Err(refused) if refused.is_saturated() && !left.is_zero() => {}
-            _ => return Ok(answer),
-        }
-        sleep(pause.mul_f64(0.5 + 0.5 * f64::from(client.random()) / f64::from(u32::MAX)).min(left)).await;
-        pause = (pause * 2).min(PAUSE_MAX);
-    }
-}
-
-async fn exchange<'s>(
-    client: &'s Client,
-    entry: &'s Arc<ServiceEntry>,
-    options: AcquireOptions,
-    pick: Pick,
-) -> Result<AcquireResult<'s>, AskError> {
-    let request = Request::Acquire {
-        service: entry.path().to_owned(),
-        timeout_us: options.timeout.map(micros),
-        hold: Hold::Connection,
-        pick,
+    let pick = match decision {
+        PageDecision::Go(pass) => return Ok(Permit::passed(entry, pass)),
+        PageDecision::Refuse { word, until } => return Err(Rejected::by_page(word, until)),
+        PageDecision::Ask(pick) => pick,
     };
-    let answer = client.exchange(request, None, options.deadline.unwrap_or(client.deadline())).await?;
-    if pick == Pick::Agent && entry.wants_slot(answer.connection.0) {
-        let request = Request::Locate { service: entry.path().to_owned() };
-        client.tell(QueuedRequest {
-            request,
-            bound: Some(answer.connection),
-            reply: ReplyTo::Locating(Arc::clone(entry)),
-        });
-    }
-    match answer.response {
-        Response::Granted(permit) => Ok(Ok(Permit::granted(client, entry, answer.connection, &permit, Duration::ZERO))),
-        Response::Rejected(rejection) => Ok(Err(Rejected::by_agent(rejection))),
-        Response::Delayed(Delayed { wait_us, answer: told }) => {
-            let wait = Duration::from_micros(wait_us);
-            // Built before the sleep, so that dropping the future cancels or abandons the permit as usual.
-            let told = told.map(|permit| Permit::granted(client, entry, answer.connection, &permit, wait));
-            sleep(wait).await;
-            Ok(told.map_err(Rejected::by_agent))
-        }
-        _ => Err(AskError::protocol("an acquire was answered by neither a grant nor a rejection")),
-    }
+    let _turn = match entry.purpose() {
+        Some((word, Purpose::Probe)) => Some(entry.take_probe_turn().ok_or_else(|| entry.refuse_without_permit(word))?),
+        _ => None,
+    };
+    agent::ask(client, entry, options, pick).await
 }
 
-/// Bounds of the pause between polls for free capacity. Some calls end within a millisecond, and the agent can answer a
-/// thousand waiting callers fifty times a second each.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
-const PAUSE_MAX: Duration = Duration::from_millis(20);
+/// Acquires a permit inside a related guard.
+pub(crate) fn inside<'s>(
+    outer: Arc<SharedPermit>,
+    client: &Client,
+    entry: &Arc<ServiceEntry>,
+    options: AcquireOptions,
+) -> AgentExchange<'s> {
+    ask_inside(Some(outer), (client.clone(), Arc::clone(entry)), options, None)
+}
+
+/// Acquires a permit inside related guards, of which `outer` is the nearest. `parent` is the service of a guard that
+/// has returned its permit for this call to take over.
+fn ask_inside<'s>(
+    outer: Option<Arc<SharedPermit>>,
+    (client, entry): (Client, Arc<ServiceEntry>),
+    options: AcquireOptions,
+    parent: Option<Arc<ServiceEntry>>,
+) -> AgentExchange<'s> {
+    Box::pin(async move {
+        let Some(outer) = outer else {
+            let permit = match parent {
+                Some(parent) => agent::ask(&client, &entry, options, pick_after(&parent, &entry)).await,
+                None => ask(&client, &entry, options, None).await,
+            };
+            return Ok(permit?.into_owned());
+        };
+        // An outcome counts for a service and its parents, so the deeper one takes it.
+        let is_outer_deeper = outer.entry.path().len() >= entry.path().len();
+        let own = (client, entry);
+        let target = if is_outer_deeper { (outer.client.clone(), Arc::clone(&outer.entry)) } else { own.clone() };
+        match outer.lend(&target.1) {
+            Step::Borrowed(permit) => Ok(permit),
+            Step::Acquire { loan, is_handover } => {
+                let parent = is_handover.then(|| Arc::clone(&outer.entry));
+                let service = if loan.is_borrower() { target } else { own };
+                Ok(loan.complete(ask_inside(outer.outer.clone(), service, options, parent).await?.into_owned()))
+            }
+        }
+    })
+}
+
+/// Returns which side samples a call that its parent's share has already admitted. The agent does only if the instance
+/// has a smaller share of its own.
+fn pick_after(parent: &ServiceEntry, instance: &ServiceEntry) -> Pick {
+    match (parent.word(), instance.word()) {
+        (Some(parent), Some(instance)) if instance.share_ppm() >= parent.share_ppm() => Pick::Client,
+        _ => Pick::Agent,
+    }
+}

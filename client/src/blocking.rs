@@ -15,6 +15,7 @@ use tokio::runtime::{Builder, Handle};
 use crate::acquire::Acquire;
 use crate::client::FLUSH_TIMEOUT;
 use crate::error::{AskError, CallError, Rejected};
+use crate::nesting::Scope;
 use crate::options::{AcquireOptions, Options};
 use crate::permit::Permit;
 use crate::transport::Connector;
@@ -115,8 +116,8 @@ impl Client {
 }
 
 impl Service {
-    /// Acquires a permit, blocking for at most the client's deadline. By default the call goes ahead if no agent
-    /// answers.
+    /// Acquires a permit, blocking if the agent has to be asked ([`Options::deadline`]). By default the call goes ahead
+    /// if no agent answers.
     ///
     /// # Errors
     /// [`Rejected`] if the call is refused.
@@ -161,7 +162,9 @@ impl Service {
         let permit = self.acquire().map_err(CallError::Rejected)?;
         let limit = permit.call_timeout();
         let began = limit.map(|_| Instant::now());
-        let ended = call();
+        let mut scope = Scope::new(permit.into_held());
+        let ended = scope.enclose(call);
+        let permit = scope.into_permit();
         let took = began.map(|began| began.elapsed());
         match (limit, took) {
             (Some(limit), Some(took)) if took > limit => permit.report(CallReport::of(Outcome::Timeout).took(took)),

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use http::{HeaderMap, StatusCode};
 
-use crate::fault;
 use crate::wire::{CallReport, Outcome};
 
 /// Names the service that a request is for: its host, its route, a header.
@@ -64,20 +63,20 @@ pub enum ByPresence {}
 
 impl<E: Error + 'static> Judged<BySources> for E {
     fn judge(&self) -> CallReport {
-        fault::report(self, CONNECT)
+        CallReport::of_error(self, CONNECT)
     }
 }
 
 /// The error type of tower's own layers.
 impl Judged<ByPresence> for Box<dyn Error + Send + Sync> {
     fn judge(&self) -> CallReport {
-        fault::report(&**self, CONNECT)
+        CallReport::of_error(&**self, CONNECT)
     }
 }
 
 impl Judged<ByPresence> for Box<dyn Error> {
     fn judge(&self) -> CallReport {
-        fault::report(&**self, CONNECT)
+        CallReport::of_error(&**self, CONNECT)
     }
 }
 
@@ -102,12 +101,7 @@ pub fn http_answer(status: StatusCode, headers: &HeaderMap) -> CallReport {
     if let Some(code) = grpc_status(headers) {
         return grpc_answer(code);
     }
-    match status.as_u16() {
-        429 => CallReport { kind: Some("http_429".to_owned()), ..CallReport::of(Outcome::Throttled) },
-        code @ 500.. => CallReport::failure(format!("http_{code}")),
-        400..=499 => CallReport::of(Outcome::Ignored),
-        _ => CallReport::success(),
-    }
+    CallReport::of_status(status.as_u16())
 }
 
 /// Classifies a gRPC status code.

@@ -1,8 +1,7 @@
 //! The client: a cheap handle to one background task that speaks with the agent.
 //!
-//! Every request goes through [`Client::exchange`]. It enters the bounded queue or fails at once, then waits under one
-//! deadline that includes connecting. One-way reports use the same queue, and are dropped and counted when it is full.
-//! So nothing the agent does can hang a call.
+//! Every request enters a bounded queue or fails at once, and every wait for an answer is bounded, connecting included.
+//! One-way reports use the same queue. So nothing the agent does can hang a call.
 //!
 //! Applications keep one [`Service`] per dependency. Most calls need no request, because the agent publishes its
 //! decisions in shared memory (see `entry`).
@@ -15,22 +14,25 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 
 use crate::agent_loss::{LossAlarm, OnAgentLoss};
+use crate::backlog::Backlog;
+use crate::deadline;
 use crate::entry::ServiceEntry;
 use crate::error::AskError;
 use crate::link::ConnectionTask;
+use crate::liveness::Liveness;
 use crate::names::ServiceTable;
 use crate::options::{DEADLINE_MAX, Options};
 use crate::owner::WeakClient;
 use crate::page::MappedPage;
-use crate::queue::{AgentReply, ConnectionNumber, PendingReply, QueuedRequest, ReplyTo};
+use crate::queue::{self, AgentReply, ConnectionNumber, PendingReply, Priority, QueueSender, QueuedRequest, ReplyTo};
 use crate::socket_path::Environment;
 use crate::tally::{Counters, LiveCounters};
 use crate::transport::{Connector, Stream};
-use crate::wire::{BatchEntry, CallReport, Request, Response};
+use crate::wire::{BatchEntry, CallReport, Outcome, Request, Response};
 
 /// A handle to the agent of this host. Clones share one connection.
 #[derive(Clone, Debug)]
@@ -40,11 +42,12 @@ pub struct Client {
 
 #[derive(Debug)]
 struct ClientInner {
-    queue: mpsc::Sender<QueuedRequest>,
+    queue: QueueSender,
+    backlog: Arc<Backlog>,
     tally: Arc<LiveCounters>,
     connector: Connector,
     deadline: Duration,
-    page: MappedPage,
+    liveness: Arc<Liveness>,
     names: ServiceTable,
     on_agent_loss: OnAgentLoss,
     alarm: Arc<LossAlarm>,
@@ -86,17 +89,20 @@ impl Client {
 
     /// Like [`Self::connect_with`], but the caller runs the background task. It ends with the last client and permit.
     pub fn unspawned(connector: Connector, options: &Options) -> (Self, impl Future<Output = ()> + Send + use<>) {
-        let (queue, requests) = mpsc::channel(options.queue_len());
         let tally = Arc::new(LiveCounters::default());
+        let (queue, requests) = queue::channel(options.queue_len(), &tally);
         let page = MappedPage::empty().expect("there are addresses for a page");
+        let liveness = Arc::new(Liveness::new(page, options.use_page && connector.is_unix()));
         let alarm = Arc::new(LossAlarm::new(options.on_agent_loss));
-        let link = ConnectionTask::new(connector.clone(), requests, options, &page, &tally, &alarm);
+        let backlog = Arc::new(Backlog::default());
+        let link = ConnectionTask::new(connector.clone(), requests, options, &liveness, &backlog, &tally, &alarm);
         let shared = ClientInner {
             queue,
+            backlog,
             tally,
             connector,
             deadline: options.deadline,
-            page,
+            liveness,
             names: ServiceTable::new(),
             on_agent_loss: options.on_agent_loss,
             alarm,
@@ -115,7 +121,7 @@ impl Client {
     pub fn report_batch(&self, entries: Vec<BatchEntry>) {
         for entries in crate::frame_split::messages(entries) {
             let calls = entries.iter().map(|entry| u64::from(entry.repeat)).sum();
-            self.tell(QueuedRequest::one_way(Request::ReportBatch { entries }, None, calls));
+            self.tell(QueuedRequest::one_way(Request::ReportBatch { entries }, None, calls), Priority::Normal);
         }
     }
 
@@ -151,15 +157,19 @@ impl Client {
 
     /// Creates an entry for a service that does not fit in the service table.
     pub(crate) fn unlisted_entry(&self, path: &str) -> ServiceEntry {
-        ServiceEntry::unlisted(path, self.shared.page.clone(), WeakClient::new(&self.shared))
+        ServiceEntry::unlisted(path, self.liveness().page().clone(), WeakClient::new(&self.shared))
     }
 
     fn new_entry(&self, path: &str) -> ServiceEntry {
-        ServiceEntry::new(path, self.shared.page.clone(), WeakClient::new(&self.shared))
+        ServiceEntry::new(path, self.liveness().page().clone(), WeakClient::new(&self.shared))
     }
 
     pub(crate) fn on_agent_loss(&self) -> OnAgentLoss {
         self.shared.on_agent_loss
+    }
+
+    pub(crate) fn liveness(&self) -> &Liveness {
+        &self.shared.liveness
     }
 
     pub(crate) fn alarm(&self) -> &LossAlarm {
@@ -196,26 +206,77 @@ impl Client {
         bound: Option<ConnectionNumber>,
         deadline: Duration,
     ) -> Result<AgentReply, AskError> {
-        let (caller, receiver) = oneshot::channel();
-        let shared = &self.shared;
-        let queued = QueuedRequest { request, bound, reply: ReplyTo::Caller(caller) };
-        shared.queue.try_send(queued).map_err(|unsent| unsendable(&unsent))?;
-        let mut waiting = PendingReply { receiver, queue: shared.queue.clone(), tally: Arc::clone(&shared.tally) };
-        let answer = match timeout(deadline.min(DEADLINE_MAX), &mut waiting.receiver).await {
-            Ok(answered) => answered.unwrap_or_else(|_| Err(task_gone()))?,
-            Err(_) => return Err(AskError::Late(deadline)),
-        };
-        match answer.response {
-            Response::Failed(failure) => Err(AskError::Failed(failure)),
-            _ => Ok(answer),
-        }
+        let mut pending = self.request(request, bound, Priority::Normal);
+        reply_within(&mut pending, deadline).await.unwrap_or(Err(AskError::Late(deadline)))
     }
 
-    pub(crate) fn tell(&self, queued: QueuedRequest) {
-        if let Err(unsent) = self.shared.queue.try_send(queued) {
-            unsent.into_inner().fail(AskError::QueueFull, &self.shared.tally);
+    /// Like [`Self::exchange`], but continues to wait after the deadline unless the agent is known to be unresponsive.
+    ///
+    /// The extra wait is counted in turns, not by the clock. In a busy runtime each turn takes as long as the run
+    /// queue, so the background task always gets its turns to send the request and read the answer.
+    pub(crate) async fn exchange_patiently(&self, request: Request) -> Result<AgentReply, AskError> {
+        let liveness = self.liveness();
+        let priority = if liveness.expects_answers() { Priority::Reserved } else { Priority::Normal };
+        let mut pending = self.request(request, None, priority);
+        if let Some(reply) = reply_within(&mut pending, self.deadline()).await {
+            return reply;
+        }
+        let (mut turns, mut answers) = (0, self.tally().answers.read());
+        for _ in 0..TURNS_MAX {
+            if turns == SILENT_TURNS {
+                liveness.found_silent();
+            }
+            if !liveness.expects_answers() || deadline::is_over() {
+                break;
+            }
+            let turn = deadline::remaining().map_or(TURN, |left| left.min(TURN));
+            if let Some(reply) = reply_within(&mut pending, turn).await {
+                return reply;
+            }
+            // The agent is not silent while it answers the requests ahead of this one.
+            let before = std::mem::replace(&mut answers, self.tally().answers.read());
+            turns = if answers == before { turns + 1 } else { 0 };
+        }
+        Err(AskError::Late(self.deadline()))
+    }
+
+    fn request(&self, request: Request, bound: Option<ConnectionNumber>, priority: Priority) -> PendingReply {
+        let (caller, receiver) = oneshot::channel();
+        self.tell(QueuedRequest { request, bound, reply: ReplyTo::Caller(caller) }, priority);
+        PendingReply { receiver, queue: self.shared.queue.clone() }
+    }
+
+    pub(crate) fn tell(&self, queued: QueuedRequest, priority: Priority) {
+        self.shared.queue.send(queued, priority);
+    }
+
+    /// Requests a service's slot on the page.
+    pub(crate) fn locate(&self, entry: &Arc<ServiceEntry>, bound: Option<ConnectionNumber>) {
+        let request = Request::Locate { service: entry.path().to_owned() };
+        self.tell(QueuedRequest { request, bound, reply: ReplyTo::Locating(Arc::clone(entry)) }, Priority::Reserved);
+    }
+
+    /// Keeps an outcome until the agent next answers.
+    pub(crate) fn report_later(&self, service: &str, call: CallReport) {
+        if matches!(call.outcome, Outcome::Ignored | Outcome::Cancelled) {
+            return;
+        }
+        let added = self.shared.backlog.add(Instant::now(), service, call.fitting());
+        self.tally().reports_lost.add(added.lost);
+        if added.is_first {
+            // Its answer makes the background task send the backlog.
+            self.tell(QueuedRequest::one_way(QueuedRequest::flushing(), None, 0), Priority::Normal);
         }
     }
+}
+
+/// Waits for a reply; `None` if the time has passed. [`Response::Failed`] becomes an error.
+async fn reply_within(pending: &mut PendingReply, time: Duration) -> Option<Result<AgentReply, AskError>> {
+    let reply = timeout(time.min(DEADLINE_MAX), &mut pending.receiver).await.ok()?;
+    Some(reply.unwrap_or_else(|_| Err(queue::task_gone())).and_then(|reply| match reply.response {
+        Response::Failed(failure) => Err(AskError::Failed(failure)),
+        _ => Ok(reply),
+    }))
 }
 
 impl ServiceEntry {
@@ -227,26 +288,23 @@ impl ServiceEntry {
     /// Queues an outcome for the agent.
     pub(crate) fn tell(&self, call: CallReport) {
         // Once the client is dropped there is no connection to report on.
-        if let Some(client) = self.client() {
-            client.tell(QueuedRequest {
-                request: self.report(call),
-                bound: None,
-                reply: ReplyTo::Gathered { calls: 1 },
-            });
+        let Some(client) = self.client() else { return };
+        if !client.shared.queue.has_room(Priority::Normal) {
+            return client.report_later(self.path(), call);
         }
+        let queued = QueuedRequest { request: self.report(call), bound: None, reply: ReplyTo::Gathered { calls: 1 } };
+        client.tell(queued, Priority::Normal);
     }
 }
 
 /// How long an exiting program waits for reports to be sent: too short to notice.
 pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
-fn unsendable(unsent: &mpsc::error::TrySendError<QueuedRequest>) -> AskError {
-    match unsent {
-        mpsc::error::TrySendError::Full(_) => AskError::QueueFull,
-        mpsc::error::TrySendError::Closed(_) => task_gone(),
-    }
-}
+/// One turn of the wait after the deadline.
+const TURN: Duration = Duration::from_millis(25);
 
-fn task_gone() -> AskError {
-    AskError::NoAgent("this client's background task has ended".into())
-}
+/// The agent is unresponsive after this many turns without any answer: 250 ms, longer than a CPU quota stops a process.
+const SILENT_TURNS: u32 = 10;
+
+/// The most turns that a request waits behind others: 2 s.
+const TURNS_MAX: u32 = 80;

@@ -1,8 +1,8 @@
 //! The client's state for one service: its slot on the page, and its call counts.
 //!
 //! Calls from all threads pass through here, so deciding never waits or locks. The *ticket* holds the slot and the
-//! service's tenant number. Only the background task sets it, once the agent has located the service, and it revokes
-//! the ticket when the agent is gone or silent or the service is idle. Without a ticket, calls ask the agent.
+//! service's tenant number. The background task sets it once the agent has located the service, and revokes it when the
+//! agent is gone or silent or the service is idle. The next call restores it if the agent is live, or else asks.
 //!
 //! Few policies judge latency, but the agent needs a baseline, and the duration of abandoned calls. Reading a clock
 //! costs more than the rest of a call, so only the first calls of every few milliseconds are timed. At lower rates, as
@@ -11,7 +11,7 @@
 //! A share of the calls is admitted exactly: each call adds the share to a sum, and a call is admitted when it carries
 //! the sum past a whole number.
 
-use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use crate::page::MappedPage;
 use crate::pass::{Began, Pass};
 use crate::stripes::{Stripes, Sums};
 use crate::ticks;
-use crate::wire::{BatchEntry, CALL_US_MAX, CallReport, Located, PLACES_MAX, Pick, Request, TENANT_MAX, Word};
+use crate::wire::{BatchEntry, CALL_US_MAX, CallReport, Located, PLACES_MAX, Pick, Purpose, Request, TENANT_MAX, Word};
 
 /// The state shared by all handles of one service.
 #[derive(Debug)]
@@ -35,6 +35,14 @@ pub(crate) struct ServiceEntry {
     page: MappedPage,
     /// The tenant number in the high bits, the slot in the low bits.
     ticket: AtomicU64,
+    /// The last ticket that the agent issued.
+    last_ticket: AtomicU64,
+    /// Whether the background task reads the counts.
+    is_watched: AtomicBool,
+    /// Whether a call is asking for a probe.
+    is_asking_for_probe: AtomicBool,
+    /// Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
+    has_ended_probe: AtomicBool,
     /// The slow-call threshold. 0 while calls are not timed; [`NEVER_SLOW`] while they are timed only as samples.
     slow_nanos: AtomicU64,
     /// Calls left to sample until the counts are next read.
@@ -77,11 +85,24 @@ pub(crate) enum PageDecision {
     Ask(Pick),
 }
 
+/// The right to ask for a probe, released on drop.
+pub(crate) struct ProbeTurn<'e>(&'e AtomicBool);
+
+impl Drop for ProbeTurn<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
+}
+
 impl ServiceEntry {
     pub(crate) fn new(path: &str, page: MappedPage, owner: WeakClient) -> Self {
         Self {
             page,
             ticket: AtomicU64::new(NO_TICKET),
+            last_ticket: AtomicU64::new(NO_TICKET),
+            is_watched: AtomicBool::new(false),
+            is_asking_for_probe: AtomicBool::new(false),
+            has_ended_probe: AtomicBool::new(false),
             slow_nanos: AtomicU64::new(0),
             samples_left: AtomicU32::new(0),
             ahead: AtomicI64::new(0),
@@ -130,7 +151,7 @@ impl ServiceEntry {
             PageDecision::Ask(Pick::Agent)
         } else if word.lets_all_go() {
             PageDecision::Go(self.go(word, measured_by))
-        } else if word.lets_none_go() {
+        } else if word.lets_none_go() && !self.has_ended_probe.load(Ordering::Relaxed) {
             self.refuse(word, ticket)
         } else {
             self.weigh(word, ticket, measured_by)
@@ -140,6 +161,9 @@ impl ServiceEntry {
     /// Decides when only a share of the calls is admitted, or the agent must issue the permit.
     #[cold]
     fn weigh(&self, word: Word, ticket: u64, measured_by: MeasuredBy) -> PageDecision {
+        if word.lets_none_go() && self.has_ended_probe.swap(false, Ordering::Relaxed) {
+            return PageDecision::Ask(Pick::Agent);
+        }
         if !self.draw(word.share_ppm()) {
             return self.refuse(word, ticket);
         }
@@ -190,6 +214,37 @@ impl ServiceEntry {
         here.add(&here.stripe.rejected, 1);
         // The time is read after the decision, so it belongs to that decision or a later one.
         PageDecision::Refuse { word, until: self.until(ticket).1 }
+    }
+
+    /// Counts a call that is refused under this decision because it cannot get a permit, and returns its rejection.
+    pub(crate) fn refuse_without_permit(&self, word: Word) -> Rejected {
+        let here = self.stripes.here();
+        here.add(&here.stripe.rejected, 1);
+        Rejected::by_page(word, self.until(self.ticket.load(Ordering::Acquire)).1)
+    }
+
+    /// Returns the current decision and what its permit is for, if the page says that.
+    pub(crate) fn purpose(&self) -> Option<(Word, Purpose)> {
+        self.word().and_then(|word| Some((word, self.page.purpose(word)?)))
+    }
+
+    /// Takes the turn to ask for a probe; `None` if another call has it.
+    pub(crate) fn take_probe_turn(&self) -> Option<ProbeTurn<'_>> {
+        let is_taken = self.is_asking_for_probe.swap(true, Ordering::Relaxed);
+        (!is_taken).then(|| ProbeTurn(&self.is_asking_for_probe))
+    }
+
+    /// Records the end of a call that had a permit. If it was a probe, the next call asks the agent, and so sees its
+    /// effect.
+    pub(crate) fn permit_ended(&self) {
+        if self.purpose().is_some_and(|(_, purpose)| purpose == Purpose::Probe) {
+            self.has_ended_probe.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Records that the agent is being asked. Its answer reflects all earlier reports.
+    pub(crate) fn asking(&self) {
+        self.has_ended_probe.store(false, Ordering::Relaxed);
     }
 
     /// Returns the decision and its end by this process's clock, or 0 if the end is unknown.
@@ -336,8 +391,38 @@ impl ServiceEntry {
         self.refill_samples();
         self.ahead.store(self.page.ahead(), Ordering::Relaxed);
         self.timeout_us.store(timeout_us.unwrap_or_default(), Ordering::Relaxed);
-        self.ticket.store(u64::from(tenant) << TENANT_AT | u64::from(slot), Ordering::Release);
+        let ticket = u64::from(tenant) << TENANT_AT | u64::from(slot);
+        self.last_ticket.store(ticket, Ordering::Relaxed);
+        self.ticket.store(ticket, Ordering::Release);
         true
+    }
+
+    /// Restores the last ticket if its slot still belongs to this service. Returns whether this call restored it; the
+    /// caller must then have the background task watch the service again.
+    pub(crate) fn resume(&self) -> bool {
+        let last = self.last_ticket.load(Ordering::Relaxed);
+        let is_resumed =
+            self.page.word(slot(last)).is_of(tenant(last)) && self.ticket.swap(last, Ordering::AcqRel) != last;
+        if is_resumed {
+            self.refill_samples();
+        }
+        is_resumed
+    }
+
+    /// Gives up the slot for good, because the agent no longer offers one.
+    pub(crate) fn forget_slot(&self) {
+        self.last_ticket.store(NO_TICKET, Ordering::Relaxed);
+        self.ticket.fetch_or(NO_TICKET, Ordering::Release);
+    }
+
+    /// Marks the service as watched, and returns whether it was not before.
+    pub(crate) fn start_watching(&self) -> bool {
+        !self.is_watched.swap(true, Ordering::Relaxed)
+    }
+
+    pub(crate) fn stop_watching(&self) {
+        self.is_watched.store(false, Ordering::Relaxed);
+        self.leave_page();
     }
 
     /// Revokes the ticket, so that calls ask the agent.

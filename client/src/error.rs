@@ -60,18 +60,41 @@ enum RejectedBy {
 }
 
 /// Why a guarded call has no value.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallError<E> {
     /// The call was refused and not made.
-    #[error(transparent)]
     Rejected(Rejected),
     /// The call was dropped after the policy's or the caller's timeout.
-    #[error("no answer within {}", humantime::format_duration(*.0))]
     Timeout(Duration),
     /// The call returned an error.
-    #[error("{0}")]
     Failed(E),
 }
+
+impl<E: std::fmt::Display> std::fmt::Display for CallError<E> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Rejected(rejected) => rejected.fmt(f),
+            Self::Timeout(limit) => write!(f, "no answer within {}", humantime::format_duration(*limit)),
+            Self::Failed(error) => write!(f, "{error}"),
+        }
+    }
+}
+
+/// A generic type cannot be found by downcasting, so the source is what identifies a rejection or a timeout in a chain.
+impl<E: std::fmt::Debug + std::fmt::Display> std::error::Error for CallError<E> {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Rejected(rejected) => Some(rejected),
+            Self::Timeout(_) => Some(&CallTimedOut),
+            Self::Failed(_) => None,
+        }
+    }
+}
+
+/// The source of [`CallError::Timeout`].
+#[derive(Debug, thiserror::Error)]
+#[error("the call timed out")]
+pub(crate) struct CallTimedOut;
 
 impl AskError {
     pub(crate) fn no_agent(why: &std::io::Error) -> Self {
@@ -122,7 +145,9 @@ impl Rejected {
         match self.by.get() {
             Some(RejectedBy::Saturated(_)) => true,
             Some(RejectedBy::Agent(rejection)) => rejection.reason.code == "max_concurrent",
-            Some(RejectedBy::NoAgent(_)) | None => false,
+            Some(RejectedBy::NoAgent(_)) => false,
+            // The page refuses a closed service only for its concurrency limit.
+            None => self.state() == State::Closed,
         }
     }
 
@@ -181,6 +206,10 @@ impl std::fmt::Display for Rejected {
             Some(RejectedBy::NoAgent(why)) => return write!(f, "the call is refused for want of an agent: {why}"),
             Some(RejectedBy::Saturated(most)) => {
                 return write!(f, "the call is refused: {most} are under way, no more may be");
+            }
+            None if self.is_saturated() => {
+                return f
+                    .write_str("the call is refused: the agent did not confirm a slot under max_concurrent in time");
             }
             None => {
                 if let Some(why) = reasons::of(self.word) {

@@ -1,4 +1,4 @@
-//! Decides from an error's sources whether this host or the service caused a failure.
+//! Classifies an error by its chain of sources, so that it keeps its meaning when it is wrapped.
 //!
 //! A DNS failure, a missing route or running out of sockets says nothing about the service: another host may reach it.
 //! Such a failure trips this host's breaker but is never sent to peers. HTTP and gRPC libraries wrap the system's
@@ -9,7 +9,7 @@ use std::io;
 
 use rustix::io::Errno;
 
-#[cfg(any(feature = "http", test))]
+use crate::error::{CallTimedOut, Rejected};
 use crate::wire::{CallReport, Outcome};
 
 /// Whether a call failed by this host's own fault: no such name, no route, no address, out of sockets. For an application's
@@ -37,30 +37,93 @@ pub fn is_own_fault(error: &(dyn Error + 'static)) -> bool {
     })
 }
 
-/// Classifies an error from an HTTP or gRPC library.
-#[cfg(any(feature = "http", test))]
-pub(crate) fn report(error: &(dyn Error + 'static), kind: &str) -> CallReport {
-    let is_late = |cause: &(dyn Error + 'static)| match cause.downcast_ref::<io::Error>() {
-        Some(said) => said.kind() == io::ErrorKind::TimedOut,
-        None => LATE.contains(&cause.to_string().as_str()),
+impl CallReport {
+    /// Classifies an error by its chain of sources. For an application's own `classify`.
+    ///
+    /// Another breaker's rejection means that the call was not made. A timeout is a timeout, and with the feature
+    /// `reqwest`, an error for an HTTP status counts as that status. Any other error is a failure of this `kind`, marked
+    /// as this host's fault if [`is_own_fault`] says so.
+    #[must_use]
+    pub fn of_error(error: &(dyn Error + 'static), kind: &str) -> Self {
+        if has_cause(error, &|cause| cause.is::<Rejected>()) {
+            Self::of(Outcome::Cancelled)
+        } else if let Some(status) = causes(error).find_map(carried_status) {
+            Self::of_status(status)
+        } else if is_own_fault(error) {
+            Self::failure(kind).own_fault()
+        } else if has_cause(error, &is_timeout) {
+            Self::of(Outcome::Timeout)
+        } else {
+            Self::failure(kind)
+        }
+    }
+
+    /// Classifies an HTTP status.
+    pub(crate) fn of_status(status: u16) -> Self {
+        match status {
+            429 => Self { kind: Some("http_429".to_owned()), ..Self::of(Outcome::Throttled) },
+            500.. => Self::failure(format!("http_{status}")),
+            400..=499 => Self::of(Outcome::Ignored),
+            _ => Self::success(),
+        }
+    }
+}
+
+/// Returns whether an error stems from sending a request, or from a breaker in front of it.
+#[cfg(feature = "reqwest")]
+pub(crate) fn is_of_a_request(error: &(dyn Error + 'static)) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionRefused, ConnectionReset};
+    let is_network = |error: &io::Error| {
+        matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionRefused | ConnectionReset)
     };
-    if is_own_fault(error) {
-        CallReport::failure(kind).own_fault()
-    } else if has_cause(error, &is_late) {
-        CallReport::of(Outcome::Timeout)
-    } else {
-        CallReport::failure(kind)
+    is_own_fault(error)
+        || has_cause(error, &|cause| {
+            // A transparent wrapper hides reqwest's error, but shows its message.
+            reqwest_error(cause)
+                .map_or_else(|| cause.to_string().starts_with("error sending request"), |error| !error.is_builder())
+                || cause.downcast_ref().is_some_and(is_network)
+                || cause.is::<Rejected>()
+                || is_timeout(cause)
+        })
+}
+
+#[cfg(feature = "reqwest")]
+fn reqwest_error<'e>(cause: &'e (dyn Error + 'static)) -> Option<&'e reqwest::Error> {
+    match cause.downcast_ref() {
+        Some(reqwest_middleware::Error::Reqwest(error)) => Some(error),
+        _ => cause.downcast_ref(),
+    }
+}
+
+#[cfg(feature = "reqwest")]
+fn carried_status(cause: &(dyn Error + 'static)) -> Option<u16> {
+    Some(reqwest_error(cause)?.status()?.as_u16())
+}
+
+#[cfg(not(feature = "reqwest"))]
+fn carried_status(_: &(dyn Error + 'static)) -> Option<u16> {
+    None
+}
+
+fn is_timeout(cause: &(dyn Error + 'static)) -> bool {
+    match cause.downcast_ref::<io::Error>() {
+        Some(error) => error.kind() == io::ErrorKind::TimedOut,
+        None => cause.is::<CallTimedOut>() || LATE.contains(&cause.to_string().as_str()),
     }
 }
 
 /// Returns whether `holds` is true of the error or any of its sources.
 fn has_cause(error: &(dyn Error + 'static), holds: &dyn Fn(&(dyn Error + 'static)) -> bool) -> bool {
+    causes(error).any(holds)
+}
+
+fn causes<'e>(error: &'e (dyn Error + 'static)) -> impl Iterator<Item = &'e (dyn Error + 'static)> {
     let causes = std::iter::successors(Some(error), |&cause| {
         // `io::Error::source` skips the wrapped error, so unwrap it explicitly.
         let inner = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         inner.map(|inner| inner as &(dyn Error + 'static)).or_else(|| cause.source())
     });
-    causes.take(CAUSES_MAX).any(holds)
+    causes.take(CAUSES_MAX)
 }
 
 /// Recognizes DNS failures by the messages of std and hyper, since they have no error kind.
@@ -82,7 +145,6 @@ const OWN_FAULTS: [Errno; 7] = [
 ];
 
 /// The timeout messages of tokio, tower, tonic, hyper and reqwest, whose error types are not available here.
-#[cfg(any(feature = "http", test))]
 const LATE: [&str; 5] =
     ["deadline has elapsed", "request timed out", "Timeout expired", "operation timed out", "keep-alive timed out"];
 
@@ -92,6 +154,7 @@ const CAUSES_MAX: usize = 16;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::error::CallError;
 
     #[derive(Debug, thiserror::Error)]
     #[error("{0}")]
@@ -130,10 +193,34 @@ mod tests {
     }
 
     #[test]
+    fn a_wrapped_rejection_or_timeout_of_another_guard_keeps_its_meaning() {
+        let outcome = |error: CallError<&'static str>| {
+            let wrapped = Wrapped("lookup", Some(Box::new(io::Error::other(error))));
+            CallReport::of_error(&wrapped, "connect").outcome
+        };
+        assert_eq!(outcome(CallError::Rejected(Rejected::saturated(1))), Outcome::Cancelled);
+        assert_eq!(outcome(CallError::Timeout(std::time::Duration::from_secs(1))), Outcome::Timeout);
+        assert_eq!(outcome(CallError::Failed("reset")), Outcome::Failure);
+    }
+
+    #[cfg(feature = "reqwest")]
+    #[test]
+    fn a_wrapped_status_counts_as_that_status() {
+        for (status, expected) in [(404, Outcome::Ignored), (429, Outcome::Throttled), (503, Outcome::Failure)] {
+            let response = http::Response::builder().status(status).body("").unwrap();
+            let error = reqwest::Response::from(response).error_for_status().unwrap_err();
+            let wrapped = Wrapped("retries exhausted", Some(Box::new(reqwest_middleware::Error::Reqwest(error))));
+            assert_eq!(CallReport::of_error(&wrapped, "connect").outcome, expected);
+            assert!(is_of_a_request(&wrapped));
+        }
+        assert!(!is_of_a_request(&Wrapped("cache", Some(system(Errno::NOENT).into()))));
+    }
+
+    #[test]
     fn a_system_that_waited_in_vain_is_a_timeout() {
-        let report = |errno| report(&Wrapped("connect", Some(system(errno).into())), "connect");
+        let report = |errno| CallReport::of_error(&Wrapped("connect", Some(system(errno).into())), "connect");
         assert_eq!(report(Errno::TIMEDOUT).outcome, Outcome::Timeout);
-        assert_eq!(super::report(&Wrapped("request timed out", None), "connect").outcome, Outcome::Timeout);
+        assert_eq!(CallReport::of_error(&Wrapped("request timed out", None), "connect").outcome, Outcome::Timeout);
         assert_eq!(report(Errno::CONNREFUSED), CallReport::failure("connect"));
         assert_eq!(report(Errno::NETUNREACH), CallReport::failure("connect").own_fault());
     }

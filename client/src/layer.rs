@@ -26,6 +26,7 @@ use crate::classify::{Judged, KeyOf, http_answer, service_of};
 use crate::client::Client;
 use crate::deadline;
 use crate::error::{CallError, Rejected};
+use crate::nesting::{self, Scope};
 use crate::permit::{HeldPermit, Permit};
 use crate::wire::CallReport;
 
@@ -186,8 +187,9 @@ fn calling<S: Service<R>, R>(held: HeldPermit, inner: &mut S, request: R) -> Sta
     if limit.is_some_and(|limit| limit.is_zero()) {
         return State::Late;
     }
-    let future = inner.call(request);
-    State::Calling { future, held: Some(held), limit: limit.map(|limit| (limit, Box::pin(sleep(limit)))) }
+    let mut scope = Scope::new(held);
+    let future = scope.enclose(|| inner.call(request));
+    State::Calling { future, scope: Some(scope), limit: limit.map(|limit| (limit, Box::pin(sleep(limit)))) }
 }
 
 pin_project! {
@@ -205,7 +207,7 @@ pin_project! {
     #[project = Now]
     enum State<S, R, F> {
         Asking { asking: BoxFuture<'static, Result<Permit<'static>, Rejected>>, waiting: Option<(S, R)> },
-        Calling { #[pin] future: F, held: Option<HeldPermit>, limit: Option<(std::time::Duration, Pin<Box<Sleep>>)> },
+        Calling { #[pin] future: F, scope: Option<Scope>, limit: Option<(std::time::Duration, Pin<Box<Sleep>>)> },
         Refused { rejected: Option<Rejected> },
         Late,
     }
@@ -219,20 +221,24 @@ impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Gua
         let mut this = self.project();
         loop {
             let next = match this.state.as_mut().project() {
-                Now::Calling { future, held, limit } => {
-                    let ended = match future.poll(context) {
+                Now::Calling { future, scope, limit } => {
+                    let running = scope.as_mut().expect("a future is not polled after it has ended");
+                    if nesting::is_inside() {
+                        running.join_enclosing();
+                    }
+                    let ended = match running.enclose(|| future.poll(context)) {
                         Poll::Ready(ended) => ended,
                         Poll::Pending => {
                             let Some((limit, over)) = limit else { return Poll::Pending };
                             ready!(over.as_mut().poll(context));
-                            if let Some(held) = held.take() {
+                            if let Some(held) = scope.take().map(Scope::into_permit) {
                                 let said = deadline::cut_off(*limit, held.call_timeout(), held.slow_after());
                                 held.report(said);
                             }
                             return Poll::Ready(Err(CallError::Timeout(*limit)));
                         }
                     };
-                    let held = held.take().expect("a future is not polled after it has ended");
+                    let held = scope.take().expect("invariant: it was just polled").into_permit();
                     let said = (this.classify)(&ended);
                     return Poll::Ready(match ended {
                         Ok(answer) => Ok(O::hand_on(answer, EndingCall { held, said })),

@@ -19,9 +19,9 @@
 //! # }
 //! ```
 //!
-//! Without an agent, or with one that is slow, full or confused, calls go ahead: [`Client::acquire`] returns a permit
-//! whose [`Permit::standing`] is [`Standing::Unguarded`], and [`Client::counters`] counts it. The only thing that stops
-//! a call is an agent that says so within the deadline, 5 ms by default.
+//! Without an agent, or with one that is stopped, full or confused, calls go ahead: [`Client::acquire`] returns a permit
+//! whose [`Permit::standing`] is [`Standing::Unguarded`], and [`Client::counters`] counts it. A busy application is not a
+//! lost agent: while the agent's heartbeat continues, its refusals and limits hold, however late its answers are read.
 //!
 //! Code map: `client` is the handle, `queue` what it hands to the background task, `link` the task that connects, `session` one
 //! connection, `transport` how streams are opened, [`wire`] the protocol, which the agent uses too.
@@ -32,6 +32,7 @@ pub mod accounts;
 mod acquire;
 mod admin;
 mod agent_loss;
+mod backlog;
 pub mod blocking;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 mod body;
@@ -55,10 +56,12 @@ mod hedging;
 #[cfg(feature = "tower")]
 pub mod layer;
 mod link;
+mod liveness;
 mod long_running;
 #[cfg(feature = "reqwest")]
 pub mod middleware;
 mod names;
+mod nesting;
 mod options;
 mod owner;
 mod page;

@@ -7,14 +7,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::agent_loss::LossAlarm;
+use crate::backlog::Backlog;
 use crate::error::AskError;
+use crate::liveness::Liveness;
 use crate::options::Options;
-use crate::page::MappedPage;
-use crate::queue::{ConnectionNumber, QueuedRequest};
+use crate::queue::{ConnectionNumber, QueueReceiver, QueuedRequest};
 use crate::reconnect::Reconnect;
 use crate::session::{Session, connection_ended};
 use crate::tally::LiveCounters;
@@ -22,13 +22,13 @@ use crate::transport::{Connector, Welcomed};
 
 pub(crate) struct ConnectionTask {
     connector: Connector,
-    queue: mpsc::Receiver<QueuedRequest>,
+    queue: QueueReceiver,
     retry: Reconnect,
     silence_timeout: Duration,
     connections: u64,
     last_failure: AskError,
-    page: MappedPage,
-    uses_page: bool,
+    liveness: Arc<Liveness>,
+    backlog: Arc<Backlog>,
     tally: Arc<LiveCounters>,
     alarm: Arc<LossAlarm>,
 }
@@ -36,9 +36,10 @@ pub(crate) struct ConnectionTask {
 impl ConnectionTask {
     pub(crate) fn new(
         connector: Connector,
-        queue: mpsc::Receiver<QueuedRequest>,
+        queue: QueueReceiver,
         options: &Options,
-        page: &MappedPage,
+        liveness: &Arc<Liveness>,
+        backlog: &Arc<Backlog>,
         tally: &Arc<LiveCounters>,
         alarm: &Arc<LossAlarm>,
     ) -> Self {
@@ -49,8 +50,8 @@ impl ConnectionTask {
             silence_timeout: options.silence_timeout(),
             connections: 0,
             last_failure: connection_ended(),
-            page: page.clone(),
-            uses_page: options.use_page,
+            liveness: Arc::clone(liveness),
+            backlog: Arc::clone(backlog),
             tally: Arc::clone(tally),
             alarm: Arc::clone(alarm),
         }
@@ -90,7 +91,10 @@ impl ConnectionTask {
 
     async fn open(&self) -> Result<Welcomed, AskError> {
         let opened = timeout(self.silence_timeout, self.connector.open()).await;
-        opened.unwrap_or_else(|_| Err(AskError::NoAgent("it does not say hello".into())))
+        opened.unwrap_or_else(|_| {
+            self.liveness.found_silent();
+            Err(AskError::NoAgent("it does not say hello".into()))
+        })
     }
 
     async fn serve(&mut self, Welcomed { line, version, page }: Welcomed, first: QueuedRequest) {
@@ -99,10 +103,12 @@ impl ConnectionTask {
         self.connections += 1;
         let number = ConnectionNumber(self.connections);
         // An unreadable page is treated as absent: calls ask the agent.
-        if self.page.attach(page.as_ref().filter(|_| self.uses_page)).is_err() {
+        if self.liveness.page().attach(page.as_ref().filter(|_| self.liveness.uses_page())).is_err() {
             self.tally.pages_unread.one();
         }
-        let mut session = Session::new(line, version, number, self.silence_timeout, &self.page, &self.tally);
+        self.liveness.connected();
+        let mut session =
+            Session::new(line, version, number, self.silence_timeout, &self.liveness, &self.backlog, &self.tally);
         if let Some(service) = self.connector.service() {
             session.introduce(service);
         }
@@ -126,7 +132,7 @@ impl ConnectionTask {
     /// Fails the requests that were queued while connecting. The main loop handles later ones.
     fn fail_waiting(&mut self) {
         for _ in 0..self.queue.len() {
-            let Ok(queued) = self.queue.try_recv() else { return };
+            let Some(queued) = self.queue.try_recv() else { return };
             queued.fail(self.last_failure.clone(), &self.tally);
         }
     }

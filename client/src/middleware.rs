@@ -7,12 +7,12 @@ use std::time::Duration;
 use http::Extensions;
 use reqwest::{Body, Request, Response, ResponseBuilderExt};
 use reqwest_middleware::{Error, Middleware, Next, Result};
-use tokio::time::timeout;
 
 use crate::classify::{KeyOf, host_of, http_answer};
 use crate::client::Client;
 use crate::error::CallError;
 use crate::permit::HeldPermit;
+use crate::service::run_within;
 use crate::wire::{CallReport, Outcome};
 use crate::{body, deadline, fault};
 
@@ -50,18 +50,9 @@ impl Middleware for BreakerMiddleware {
             Err(asking) => asking.await.map(HeldPermit::from),
         };
         let held = held.map_err(|rejected| ours(CallError::Rejected(rejected)))?;
-        let call = next.run(request, extensions);
-        let ended = match deadline::limit(held.call_timeout()) {
-            None => call.await,
-            Some(limit) => match timeout(limit, call).await {
-                Ok(ended) => ended,
-                Err(_) => {
-                    let said = deadline::cut_off(limit, held.call_timeout(), held.slow_after());
-                    held.report(said);
-                    return Err(ours(CallError::Timeout(limit)));
-                }
-            },
-        };
+        let own = held.call_timeout();
+        let ran = run_within(held, own, async { next.run(request, extensions).await }).await;
+        let (held, ended) = ran.map_err(|limit| ours(CallError::Timeout(limit)))?;
         let said = classify(&ended);
         match ended {
             Ok(answer) if said.outcome == Outcome::Success => Ok(guard(answer, said, held)),
@@ -90,10 +81,15 @@ pub type Never = std::convert::Infallible;
 fn classify(ended: &Result<Response>) -> CallReport {
     match ended {
         Ok(answer) => http_answer(answer.status(), answer.headers()),
-        Err(Error::Reqwest(error)) if error.is_timeout() => CallReport::of(Outcome::Timeout),
         Err(Error::Reqwest(error)) if error.is_builder() => CallReport::of(Outcome::Ignored),
-        Err(Error::Reqwest(error)) => fault::report(error, if error.is_connect() { "connect" } else { "request" }),
-        // Another middleware's error says nothing about the service.
+        Err(Error::Reqwest(error)) => {
+            CallReport::of_error(error, if error.is_connect() { "connect" } else { "request" })
+        }
+        // A retry middleware wraps the request's last error.
+        Err(Error::Middleware(error)) if fault::is_of_a_request(error.as_ref()) => {
+            CallReport::of_error(error.as_ref(), "connect")
+        }
+        // Any other error of a middleware says nothing about the service.
         Err(Error::Middleware(_)) => CallReport::of(Outcome::Ignored),
     }
 }

@@ -3,9 +3,11 @@
 //! Entries are never removed, so they can be borrowed for the client's lifetime. The table therefore has a limit.
 //! Services beyond it still work, but every call to them asks the agent.
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
+
+use foldhash::fast::RandomState;
 
 use crate::entry::ServiceEntry;
 
@@ -26,7 +28,7 @@ struct ChainNode {
 impl ServiceTable {
     pub(crate) fn new() -> Self {
         let lists = (0..LISTS).map(|_| OnceLock::new()).collect();
-        Self { lists, hasher: RandomState::new(), known: AtomicUsize::new(0) }
+        Self { lists, hasher: RandomState::default(), known: AtomicUsize::new(0) }
     }
 
     /// Returns the entry for `path`; `None` if it is new and the table is full.

@@ -14,12 +14,16 @@ use crate::agent_loss::OnAgentLoss;
 pub struct Options {
     /// How long to wait for the agent, including connecting. The default of 5 ms is a hundred times what an idle agent
     /// needs, and small next to the guarded call. Capped at [`DEADLINE_MAX`].
+    ///
+    /// A call that the agent may refuse waits longer, because a busy host delays answers too: until the agent has been
+    /// silent for another 250 ms. Later calls then wait only for the deadline until it answers again.
     pub deadline: Duration,
     /// The length of the request queue, 1 to 65,536. The default of 1,024 is what a busy process sends within one
-    /// deadline. More costs memory and yields only late answers. When the queue is full, calls go unguarded.
+    /// deadline. More costs memory and yields only late answers. While the agent answers, calls that wait for a permit
+    /// have room beyond that.
     pub queue_max: usize,
     /// Whether to read decisions from the agent's shared page; on by default. If off, every call asks the agent, and
-    /// every rejection carries its full reasons.
+    /// every rejection carries its full reasons. The client then sees no heartbeat, so every late call goes unguarded.
     pub use_page: bool,
     /// What happens to calls while no agent answers; by default they go ahead.
     pub on_agent_loss: OnAgentLoss,
@@ -32,7 +36,7 @@ pub struct Options {
 pub struct AcquireOptions {
     /// The call's timeout, which overrides the policy's.
     pub timeout: Option<Duration>,
-    /// How long to wait for the agent, instead of [`Options::deadline`].
+    /// How long to wait for the agent, instead of [`Options::deadline`]. This wait is never extended.
     pub deadline: Option<Duration>,
     /// How long to wait for another call to end when the host is at `max_concurrent`; zero by default.
     pub wait: Duration,

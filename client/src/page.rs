@@ -23,8 +23,8 @@ use rustix::fs::SealFlags;
 use rustix::mm::{MapFlags, ProtFlags, mmap, mmap_anonymous, munmap};
 
 use crate::wire::{
-    PAGE_BEAT, PAGE_CLOCK, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_VERSION, PLACE_WORDS, PLACES_MAX, SharedWord, Word,
-    page_nanos, read_place,
+    FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_VERSION,
+    PLACE_WORDS, PLACES_MAX, Purpose, SharedWord, Word, page_nanos, read_place,
 };
 
 /// A read-only view of the page. Clones share the mapping.
@@ -91,6 +91,16 @@ impl MappedPage {
     /// Returns the heartbeat, which keeps changing while the agent runs.
     pub(crate) fn beat(&self) -> u64 {
         self.at(PAGE_BEAT)
+    }
+
+    /// Returns the agent's clock at its last heartbeat, if it publishes that.
+    pub(crate) fn clock(&self) -> Option<u64> {
+        Some(self.at(PAGE_CLOCK)).filter(|clock| *clock != 0)
+    }
+
+    /// Returns what a decision's permit is for; `None` if the agent is too old to say.
+    pub(crate) fn purpose(&self, word: Word) -> Option<Purpose> {
+        (self.at(PAGE_FEATURES) & FEATURE_PURPOSE != 0).then(|| word.purpose())
     }
 
     /// By how many nanoseconds our clock is ahead of the agent's; 0 if they are the same clock. A process in another time

@@ -37,6 +37,13 @@ impl<E: Borrow<Arc<ServiceEntry>>> PageCall<E> {
         self.pass.began = Began::OVER;
     }
 
+    /// Returns the pass without ending the call; the new owner must end it.
+    pub(crate) fn into_pass(mut self) -> Pass {
+        let pass = self.pass;
+        self.pass.began = Began::OVER;
+        pass
+    }
+
     /// Ends the call with this outcome.
     pub(crate) fn report(mut self, call: CallReport) {
         self.pass.report(self.entry(), call);

@@ -13,13 +13,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::agent_loss::is_loss;
 use crate::client::Client;
 use crate::cold_box::ColdBox;
 use crate::entry::ServiceEntry;
 use crate::error::AskError;
 use crate::page_call::PageCall;
 use crate::pass::Pass;
-use crate::queue::{ConnectionNumber, QueuedRequest};
+use crate::queue::{ConnectionNumber, Priority, QueuedRequest};
 use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
 
 /// Permission to make one call. Use it to report the outcome.
@@ -55,11 +56,28 @@ enum GrantSource {
     Ended,
 }
 
-/// The terms of a call for which the agent was asked.
+/// Where the outcome of a call goes.
+#[derive(Debug)]
+enum Recipient {
+    /// To the agent, which tracks the call.
+    Agent(Ticket),
+    /// To the agent once it answers again.
+    Backlog,
+    /// To another guard of the same call.
+    Guard(Box<dyn Delegate>),
+    /// Nowhere: the agent does not track the call.
+    Nobody,
+}
+
+/// Takes the outcome of a call in place of the agent.
+pub(crate) trait Delegate: std::fmt::Debug + Send + Sync {
+    fn report(self: Box<Self>, call: CallReport);
+}
+
+/// The terms of a call that the page did not decide.
 #[derive(Debug)]
 struct AgentGrant {
-    /// Identifies the permit, if the agent tracks the call.
-    ticket: Option<Ticket>,
+    recipient: Recipient,
     standing: Standing,
     call_timeout: Option<Duration>,
     lease: Option<Duration>,
@@ -79,7 +97,7 @@ pub enum Standing {
     WouldRefuse,
     /// The agent is at one of its limits and does not track this call.
     Untracked,
-    /// The agent did not answer, for this reason. Reports are discarded.
+    /// The agent did not answer, for this reason. The outcome is reported if it answers again within a few seconds.
     Unguarded(AskError),
 }
 
@@ -103,7 +121,7 @@ impl<'s> Permit<'s> {
         waited: Duration,
     ) -> Self {
         let asked = AgentGrant {
-            ticket: permit.id.map(|id| Ticket { id, connection }),
+            recipient: permit.id.map_or(Recipient::Nobody, |id| Recipient::Agent(Ticket { id, connection })),
             standing: match permit.standing {
                 wire::Standing::Allowed => Standing::Allowed,
                 wire::Standing::WouldRefuse => Standing::WouldRefuse,
@@ -129,7 +147,8 @@ impl<'s> Permit<'s> {
 
     pub(crate) fn unguarded(client: &Client, entry: &Arc<ServiceEntry>, why: AskError) -> Self {
         let asked = AgentGrant {
-            ticket: None,
+            // An invalid name would have the whole batch refused.
+            recipient: if is_loss(&why) { Recipient::Backlog } else { Recipient::Nobody },
             standing: Standing::Unguarded(why),
             // Use the last known timeout, so that calls do not hang while the agent is away.
             call_timeout: entry.timeout(),
@@ -140,6 +159,59 @@ impl<'s> Permit<'s> {
             waited: Duration::ZERO,
         };
         Self::boxed(client, entry, GrantSource::Asked(asked))
+    }
+
+    /// Returns a permit with the same terms, whose outcome goes to `delegate`.
+    pub(crate) fn delegated(&self, client: &Client, delegate: Box<dyn Delegate>) -> Permit<'static> {
+        let asked = AgentGrant { recipient: Recipient::Guard(delegate), ..self.terms() };
+        Permit::boxed(client, self.entry(), GrantSource::Asked(asked))
+    }
+
+    /// Like [`Self::delegated`], for a delegate that owns this permit.
+    pub(crate) fn wrapped(self, client: &Client, wrap: impl FnOnce(Self) -> Box<dyn Delegate>) -> Permit<'static> {
+        let (terms, entry) = (self.terms(), Arc::clone(self.entry()));
+        let asked = AgentGrant { recipient: Recipient::Guard(wrap(self)), ..terms };
+        Permit::boxed(client, &entry, GrantSource::Asked(asked))
+    }
+
+    fn terms(&self) -> AgentGrant {
+        AgentGrant {
+            recipient: Recipient::Nobody,
+            standing: self.standing().clone(),
+            call_timeout: self.call_timeout(),
+            lease: self.lease(),
+            slow_after: self.slow_after(),
+            retry: if self.may_retry() { Retry::Yes } else { Retry::No },
+            granted_at: Instant::now(),
+            waited: Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn entry(&self) -> &Arc<ServiceEntry> {
+        self.parts().0
+    }
+
+    /// Returns whether the agent tracks this permit.
+    pub(crate) fn is_from_agent(&self) -> bool {
+        self.parts().1.is_err_and(|asked| matches!(asked.recipient, Recipient::Agent(_)))
+    }
+
+    /// Returns whether the page granted this permit, under a decision that has changed since.
+    pub(crate) fn is_outdated(&self) -> bool {
+        let (entry, pass) = self.parts();
+        pass.is_ok_and(|pass| !entry.still_counts(pass))
+    }
+
+    /// Converts to a permit without a borrow.
+    #[inline]
+    pub(crate) fn into_held(self) -> HeldPermit {
+        match self.0 {
+            PermitKind::Passed(passage) => {
+                let (entry, pass) = passage.hand_over();
+                HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))
+            }
+            PermitKind::Boxed(boxed) => HeldPermit::Boxed(Permit(PermitKind::Boxed(boxed))),
+        }
     }
 
     fn boxed(client: &Client, entry: &Arc<ServiceEntry>, grant: GrantSource) -> Self {
@@ -267,9 +339,15 @@ impl<'s> Permit<'s> {
                 boxed.entry.ended();
                 (pass.reportable(&boxed.entry, call).map(|call| boxed.entry.report(call)), None)
             }
-            GrantSource::Asked(asked) => match asked.ticket {
-                Some(Ticket { id, connection }) => (Some(asked.ending(&boxed.entry, id, call)), Some(connection)),
-                None => (None, None),
+            GrantSource::Asked(asked) => match asked.recipient {
+                Recipient::Agent(Ticket { id, connection }) => {
+                    (Some(ending(&boxed.entry, id, asked.granted_at, call)), Some(connection))
+                }
+                Recipient::Backlog | Recipient::Guard(_) | Recipient::Nobody => {
+                    boxed.grant = GrantSource::Asked(asked);
+                    boxed.end(Some(call));
+                    (None, None)
+                }
             },
             GrantSource::Ended => (None, None),
         };
@@ -296,7 +374,6 @@ impl<'s> Permit<'s> {
 }
 
 /// A permit for `'static` futures. It costs more than a borrowed permit and less than an owned one.
-#[cfg(any(feature = "reqwest", feature = "tower"))]
 #[derive(Debug)]
 pub(crate) enum HeldPermit {
     /// Granted by the page.
@@ -305,7 +382,6 @@ pub(crate) enum HeldPermit {
     Boxed(Permit<'static>),
 }
 
-#[cfg(any(feature = "reqwest", feature = "tower"))]
 impl HeldPermit {
     #[inline]
     pub(crate) fn report(self, call: CallReport) {
@@ -315,13 +391,27 @@ impl HeldPermit {
         }
     }
 
-    /// Ends a call whose response body was dropped. `hung_for` is how long the reader had been waiting for more.
-    pub(crate) fn stop(self, hung_for: Option<Duration>) {
-        let entry = match &self {
+    pub(crate) fn entry(&self) -> &Arc<ServiceEntry> {
+        match self {
             Self::Passed(passage) => passage.entry(),
-            Self::Boxed(permit) => permit.parts().0,
-        };
-        let given_up = hung_for.filter(|time| entry.was_abandoned(*time));
+            Self::Boxed(permit) => permit.entry(),
+        }
+    }
+
+    pub(crate) fn into_permit(self, client: &Client) -> Permit<'static> {
+        match self {
+            Self::Passed(passage) => {
+                let entry = Arc::clone(passage.entry());
+                Permit::boxed(client, &entry, GrantSource::Passed(passage.into_pass()))
+            }
+            Self::Boxed(permit) => permit,
+        }
+    }
+
+    /// Ends a call whose response body was dropped. `hung_for` is how long the reader had been waiting for more.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn stop(self, hung_for: Option<Duration>) {
+        let given_up = hung_for.filter(|time| self.entry().was_abandoned(*time));
         self.report(given_up.map_or_else(CallReport::success, |time| CallReport::of(Outcome::Abandoned).took(time)));
     }
 
@@ -332,6 +422,7 @@ impl HeldPermit {
         }
     }
 
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
     #[inline]
     pub(crate) fn call_timeout(&self) -> Option<Duration> {
         match self {
@@ -341,26 +432,30 @@ impl HeldPermit {
     }
 }
 
-#[cfg(any(feature = "reqwest", feature = "tower"))]
 impl From<Permit<'static>> for HeldPermit {
     fn from(permit: Permit<'static>) -> Self {
         Self::Boxed(permit)
     }
 }
 
-impl AgentGrant {
-    /// Builds the request that ends the call.
-    fn ending(&self, entry: &ServiceEntry, permit: u64, call: CallReport) -> Request {
-        let took = self.granted_at.elapsed();
-        match call.outcome {
-            Outcome::Cancelled => return Request::Cancel { permit },
-            Outcome::Success => entry.answered(took),
-            _ => {}
-        }
-        let call = if call.duration_us.is_some() { call } else { call.took(took) };
-        Request::Report { permit, call: call.fitting() }
+/// Builds the request that ends a call with the agent's permit.
+fn ending(entry: &ServiceEntry, permit: u64, granted_at: Instant, call: CallReport) -> Request {
+    entry.permit_ended();
+    let took = granted_at.elapsed();
+    match call.outcome {
+        Outcome::Cancelled => return Request::Cancel { permit },
+        Outcome::Success => entry.answered(took),
+        _ => {}
     }
+    Request::Report { permit, call: timed(call, granted_at).fitting() }
+}
 
+/// Adds the time since the grant, unless the report has a duration.
+fn timed(call: CallReport, granted_at: Instant) -> CallReport {
+    if call.duration_us.is_some() { call } else { call.took(granted_at.elapsed()) }
+}
+
+impl AgentGrant {
     /// Returns the outcome of a call that was dropped without a report.
     fn left(&self, entry: &ServiceEntry) -> CallReport {
         let is_abandoned = entry.was_abandoned(self.granted_at.elapsed());
@@ -377,10 +472,15 @@ impl BoxedPermit {
                 None => pass.leave(&self.entry),
             },
             GrantSource::Asked(asked) => {
-                if let Some(Ticket { id, connection }) = asked.ticket {
-                    let call = reported.unwrap_or_else(|| asked.left(&self.entry));
-                    let request = asked.ending(&self.entry, id, call);
-                    self.client.tell(QueuedRequest::one_way(request, Some(connection), 1));
+                let call = reported.unwrap_or_else(|| asked.left(&self.entry));
+                match asked.recipient {
+                    Recipient::Agent(Ticket { id, connection }) => {
+                        let request = ending(&self.entry, id, asked.granted_at, call);
+                        self.client.tell(QueuedRequest::one_way(request, Some(connection), 1), Priority::Always);
+                    }
+                    Recipient::Backlog => self.client.report_later(self.entry.path(), timed(call, asked.granted_at)),
+                    Recipient::Guard(delegate) => delegate.report(timed(call, asked.granted_at)),
+                    Recipient::Nobody => {}
                 }
             }
             GrantSource::Ended => {}

@@ -4,6 +4,7 @@
 //! permit. If the caller gives up after the grant was delivered, dropping [`PendingReply`] returns it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -11,6 +12,89 @@ use crate::entry::ServiceEntry;
 use crate::error::AskError;
 use crate::tally::LiveCounters;
 use crate::wire::{Delayed, Permit, Request, Response, Word};
+
+/// The callers' end of the queue.
+#[derive(Clone, Debug)]
+pub(crate) struct QueueSender {
+    sender: mpsc::UnboundedSender<QueuedRequest>,
+    len: Arc<AtomicUsize>,
+    len_max: usize,
+    tally: Arc<LiveCounters>,
+}
+
+/// The background task's end of the queue.
+#[derive(Debug)]
+pub(crate) struct QueueReceiver {
+    receiver: mpsc::UnboundedReceiver<QueuedRequest>,
+    len: Arc<AtomicUsize>,
+}
+
+/// Which limit of the queue applies to a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Priority {
+    /// The configured length.
+    Normal,
+    /// [`RESERVE`] more, for requests that keep calls guarded during a burst.
+    Reserved,
+    /// None, for the end of a permit. A lost one would occupy the permit's slot, and the agent limits their number.
+    Always,
+}
+
+/// Creates a queue for `len_max` requests of normal priority.
+pub(crate) fn channel(len_max: usize, tally: &Arc<LiveCounters>) -> (QueueSender, QueueReceiver) {
+    let (sender, receiver) = mpsc::unbounded_channel();
+    let len = Arc::new(AtomicUsize::new(0));
+    (QueueSender { sender, len: Arc::clone(&len), len_max, tally: Arc::clone(tally) }, QueueReceiver { receiver, len })
+}
+
+impl QueueSender {
+    /// Queues a request without waiting. If there is no room, the request fails.
+    pub(crate) fn send(&self, queued: QueuedRequest, priority: Priority) {
+        if !self.has_room(priority) {
+            return queued.fail(AskError::QueueFull, &self.tally);
+        }
+        self.len.fetch_add(1, Ordering::Relaxed);
+        if let Err(unsent) = self.sender.send(queued) {
+            self.len.fetch_sub(1, Ordering::Relaxed);
+            unsent.0.fail(task_gone(), &self.tally);
+        }
+    }
+
+    pub(crate) fn has_room(&self, priority: Priority) -> bool {
+        let len = self.len.load(Ordering::Relaxed);
+        match priority {
+            Priority::Normal => len < self.len_max,
+            Priority::Reserved => len < self.len_max + RESERVE,
+            Priority::Always => true,
+        }
+    }
+}
+
+impl QueueReceiver {
+    /// Waits for the next request; `None` once all senders are dropped. Cancel safe.
+    pub(crate) async fn recv(&mut self) -> Option<QueuedRequest> {
+        let queued = self.receiver.recv().await?;
+        self.len.fetch_sub(1, Ordering::Relaxed);
+        Some(queued)
+    }
+
+    pub(crate) fn try_recv(&mut self) -> Option<QueuedRequest> {
+        let queued = self.receiver.try_recv().ok()?;
+        self.len.fetch_sub(1, Ordering::Relaxed);
+        Some(queued)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.receiver.len()
+    }
+}
+
+pub(crate) fn task_gone() -> AskError {
+    AskError::NoAgent("this client's background task has ended".into())
+}
+
+/// More tasks than a process starts at once. Their requests take about 20 MB.
+const RESERVE: usize = 65_536;
 
 /// The sequence number of one of this client's connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +137,7 @@ pub(crate) struct AgentReply {
 #[derive(Debug)]
 pub(crate) struct PendingReply {
     pub(crate) receiver: oneshot::Receiver<Result<AgentReply, AskError>>,
-    pub(crate) queue: mpsc::Sender<QueuedRequest>,
-    pub(crate) tally: Arc<LiveCounters>,
+    pub(crate) queue: QueueSender,
 }
 
 impl QueuedRequest {
@@ -71,6 +154,7 @@ impl QueuedRequest {
     /// Returns whether batched reports must be sent first.
     pub(crate) fn is_flushing(&self) -> bool {
         matches!(&self.request, Request::ReportBatch { entries } if entries.is_empty())
+            && matches!(self.reply, ReplyTo::Caller(_))
     }
 
     /// Returns whether the request can be skipped because its caller gave up. Reports are never skipped.
@@ -118,9 +202,7 @@ impl Drop for PendingReply {
         self.receiver.close();
         let Ok(Ok(answer)) = self.receiver.try_recv() else { return };
         let Some(request) = answer.giving_back() else { return };
-        self.tally.given_back.one();
-        if let Err(unsent) = self.queue.try_send(QueuedRequest::one_way(request, Some(answer.connection), 1)) {
-            unsent.into_inner().fail(AskError::QueueFull, &self.tally);
-        }
+        self.queue.tally.given_back.one();
+        self.queue.send(QueuedRequest::one_way(request, Some(answer.connection), 1), Priority::Always);
     }
 }

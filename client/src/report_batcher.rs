@@ -8,8 +8,9 @@
 //! The agent also gets latency samples for its baseline, and the number of long-running calls, so that it knows what a
 //! killed process was waiting for.
 //!
-//! An idle service leaves the page once its calls have ended, so that an idle process never wakes up. All services
-//! leave it when the agent's heartbeat stops. Calls then ask the agent, and so detect that it does not answer.
+//! An idle service leaves the page once its calls have ended, so that an idle process never wakes up. Its next call
+//! checks the heartbeat and returns to the same slot. All services leave the page when the heartbeat stops. Calls then
+//! ask the agent, and so detect that it does not answer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::entry::ServiceEntry;
+use crate::liveness::BEAT_MAX;
 use crate::long_running::{LongRunning, PendingCalls};
 use crate::stripes::Sums;
 use crate::weave::weave;
@@ -48,9 +50,13 @@ struct WatchedService {
 }
 
 impl ReportBatcher {
-    /// Starts reading the counts of a service that now has a slot.
-    pub(crate) fn watch(&mut self, now: Instant, entry: Arc<ServiceEntry>) {
+    /// Starts reading the counts of a service that now has a slot, unless they are read already.
+    pub(crate) fn watch(&mut self, now: Instant, entry: &Arc<ServiceEntry>) {
+        if !entry.start_watching() {
+            return;
+        }
         self.pause = PAUSE_MIN;
+        let entry = Arc::clone(entry);
         let lasting = PendingCalls::default();
         self.watched.push(WatchedService { entry, called: now, reported_under_way: 0, lasting, asked_why: None });
     }
@@ -125,7 +131,7 @@ impl ReportBatcher {
             // The slot may have been reassigned; the next call then requests a new one.
             let stays = (now - watched.called < IDLE_MAX || under_way > 0) && watched.entry.has_slot();
             if !stays {
-                watched.entry.leave_page();
+                watched.entry.stop_watching();
                 under_way = 0;
             }
             let path = watched.entry.path();
@@ -165,7 +171,7 @@ impl ReportBatcher {
     }
 
     fn leave_page(&mut self) {
-        self.watched.drain(..).for_each(|watched| watched.entry.leave_page());
+        self.watched.drain(..).for_each(|watched| watched.entry.stop_watching());
     }
 }
 
@@ -206,9 +212,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// A service that is idle for this long leaves the page.
 const IDLE_MAX: Duration = Duration::from_secs(2);
-
-/// The agent counts as gone or stopped after this long without a heartbeat: three times its longest interval.
-const BEAT_MAX: Duration = Duration::from_millis(1_500);
 
 /// Services in a message: as many as fit in a frame with the longest names.
 const USED_MAX: usize = FRAME_MAX / 256;

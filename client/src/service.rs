@@ -3,7 +3,8 @@
 //! If the page cannot decide, the call asks the agent. The client then also requests the service's slot on the page, so
 //! that later calls need not wait.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,14 +19,13 @@ use crate::deadline;
 use crate::entry::PageDecision;
 use crate::entry::ServiceEntry;
 use crate::error::{CallError, Rejected};
+use crate::nesting::Scope;
 use crate::options::AcquireOptions;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::options::MeasuredBy;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::page_call::PageCall;
-#[cfg(any(feature = "reqwest", feature = "tower"))]
-use crate::permit::HeldPermit;
-use crate::permit::Permit;
+use crate::permit::{HeldPermit, Permit};
 use crate::wire::CallReport;
 #[cfg(any(feature = "reqwest", feature = "tower"))]
 use crate::wire::Pick;
@@ -64,6 +64,8 @@ impl Service {
     /// timeout, if any, the call is dropped and reported as a timeout. If this future is dropped, for example by an
     /// outer timeout, it reports how long the caller waited.
     ///
+    /// A guard inside `future` for the same service, a parent or an instance shares this call's permit.
+    ///
     /// # Errors
     /// [`CallError`] says whether the call was refused, took too long, or failed.
     pub async fn call<T, E>(
@@ -100,18 +102,7 @@ impl Service {
         classify: impl FnOnce(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
         let own = given.map(|given| given.saturating_sub(permit.waited())).or(permit.call_timeout());
-        let limit = deadline::limit(own);
-        let ended = match limit {
-            None => future.await,
-            Some(limit) => match timeout(limit, future).await {
-                Ok(ended) => ended,
-                Err(_) => {
-                    let said = deadline::cut_off(limit, own, permit.slow_after());
-                    permit.report(said);
-                    return Err(CallError::Timeout(limit));
-                }
-            },
-        };
+        let (permit, ended) = run_within(permit.into_held(), own, future).await.map_err(CallError::Timeout)?;
         permit.report(classify(&ended));
         ended.map_err(CallError::Failed)
     }
@@ -122,6 +113,32 @@ impl Service {
 
     pub(crate) fn entry(&self) -> &ServiceEntry {
         &self.entry
+    }
+}
+
+/// Runs a permitted call so that inner guards share its permit. Returns the permit to report with, and the result.
+///
+/// # Errors
+/// The time limit, if the call exceeded its `own` timeout or the task's deadline. The call is then already reported.
+pub(crate) async fn run_within<T>(
+    permit: HeldPermit,
+    own: Option<Duration>,
+    future: impl Future<Output = T>,
+) -> Result<(HeldPermit, T), Duration> {
+    let (mut scope, mut future) = (Scope::new(permit), pin!(future));
+    let call = poll_fn(|context| scope.enclose(|| future.as_mut().poll(context)));
+    let ended = match deadline::limit(own) {
+        None => Ok(call.await),
+        Some(limit) => timeout(limit, call).await.or(Err(limit)),
+    };
+    let permit = scope.into_permit();
+    match ended {
+        Ok(ended) => Ok((permit, ended)),
+        Err(limit) => {
+            let call = deadline::cut_off(limit, own, permit.slow_after());
+            permit.report(call);
+            Err(limit)
+        }
     }
 }
 
@@ -171,6 +188,11 @@ impl Client {
     #[cfg(any(feature = "reqwest", feature = "tower"))]
     #[inline]
     pub(crate) fn hold(&self, path: &str) -> Result<Result<HeldPermit, Rejected>, BoxFuture<'static, Owned>> {
+        if crate::nesting::is_inside()
+            && let Some(outer) = crate::nesting::enclosing(self, path)
+        {
+            return Err(crate::acquire::inside(outer, self, &self.service(path).entry, AcquireOptions::default()));
+        }
         let pick = match self.entry(path).map(|entry| (entry, entry.decide(MeasuredBy::Library))) {
             Some((entry, PageDecision::Go(pass))) => {
                 return Ok(Ok(HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))));

@@ -21,18 +21,20 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use futures_util::StreamExt;
 use tokio::io::{AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::{Encoder, FramedRead};
 
+use crate::backlog::Backlog;
 use crate::error::AskError;
-use crate::page::MappedPage;
-use crate::queue::{AgentReply, ConnectionNumber, QueuedRequest, ReplyTo};
+use crate::liveness::Liveness;
+use crate::queue::{AgentReply, ConnectionNumber, QueueReceiver, QueuedRequest, ReplyTo};
 use crate::reasons;
 use crate::report_batcher::ReportBatcher;
 use crate::tally::LiveCounters;
 use crate::transport::AgentStream;
-use crate::wire::{ClientCodec, FRAME_MAX, Request, RequestFrame, Response, ResponseFrame, Verdict, WireError};
+use crate::wire::{
+    BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Response, ResponseFrame, Verdict, WireError,
+};
 
 /// A connection after the handshake.
 pub(crate) struct Session {
@@ -44,11 +46,15 @@ pub(crate) struct Session {
     pending: BTreeMap<u32, ReplyTo>,
     next_id: u32,
     number: ConnectionNumber,
+    /// When the first request since the last answer was written, or when that answer came if more are pending.
     quiet_since: Instant,
+    /// Whether no pending request has been written yet.
+    is_unwritten: bool,
     silence_timeout: Duration,
     has_served: bool,
     gather: ReportBatcher,
-    page: MappedPage,
+    liveness: Arc<Liveness>,
+    backlog: Arc<Backlog>,
     tally: Arc<LiveCounters>,
 }
 
@@ -58,7 +64,8 @@ impl Session {
         version: u16,
         number: ConnectionNumber,
         silence_timeout: Duration,
-        page: &MappedPage,
+        liveness: &Arc<Liveness>,
+        backlog: &Arc<Backlog>,
         tally: &Arc<LiveCounters>,
     ) -> Self {
         let (reader, writer) = tokio::io::split(line);
@@ -71,10 +78,12 @@ impl Session {
             next_id: 0,
             number,
             quiet_since: Instant::now(),
+            is_unwritten: false,
             silence_timeout,
             has_served: false,
             gather: ReportBatcher::default(),
-            page: page.clone(),
+            liveness: Arc::clone(liveness),
+            backlog: Arc::clone(backlog),
             tally: Arc::clone(tally),
         }
     }
@@ -90,11 +99,7 @@ impl Session {
     }
 
     /// Serves the queue until the connection fails, or the queue is closed and everything is sent.
-    pub(crate) async fn run(
-        &mut self,
-        first: QueuedRequest,
-        queue: &mut mpsc::Receiver<QueuedRequest>,
-    ) -> Result<(), AskError> {
+    pub(crate) async fn run(&mut self, first: QueuedRequest, queue: &mut QueueReceiver) -> Result<(), AskError> {
         self.take(first);
         let cut_off = FlushOnDrop { session: self, queue };
         let ended = cut_off.session.serve(cut_off.queue).await;
@@ -102,7 +107,7 @@ impl Session {
         ended
     }
 
-    async fn serve(&mut self, queue: &mut mpsc::Receiver<QueuedRequest>) -> Result<(), AskError> {
+    async fn serve(&mut self, queue: &mut QueueReceiver) -> Result<(), AskError> {
         let mut silence = std::pin::pin!(sleep(self.silence_timeout));
         let mut look = std::pin::pin!(sleep(Duration::ZERO));
         loop {
@@ -119,17 +124,24 @@ impl Session {
                     let requests = self.gather.requests(Instant::now());
                     self.tell(requests);
                 }
-                written = self.writer.write_buf(&mut self.out), if !self.out.is_empty() => note_written(written)?,
+                written = self.writer.write_buf(&mut self.out), if !self.out.is_empty() => {
+                    note_written(written)?;
+                    // Time in which this task waited for the CPU is not the agent's silence.
+                    if std::mem::take(&mut self.is_unwritten) {
+                        self.quiet_since = Instant::now();
+                    }
+                }
                 () = &mut silence, if !self.pending.is_empty() => {
                     let due = self.quiet_since + self.silence_timeout;
                     if Instant::now() >= due {
+                        self.liveness.found_silent();
                         return Err(AskError::NoAgent("it has stopped answering".into()));
                     }
                     silence.as_mut().reset(due);
                 }
                 () = &mut look, if has_room && self.gather.pause().is_some() => {
                     let now = Instant::now();
-                    let requests = self.gather.look(now, self.page.beat());
+                    let requests = self.gather.look(now, self.liveness.page().beat());
                     self.tell(requests);
                     self.ask_why();
                     look.as_mut().reset(now + self.gather.pause().unwrap_or_default());
@@ -140,6 +152,7 @@ impl Session {
 
     /// Fails all pending requests.
     pub(crate) fn end(mut self, why: &AskError) {
+        self.liveness.disconnected();
         self.tally.reports_lost.add(self.gather.end());
         for reply in self.pending.into_values() {
             match reply {
@@ -182,21 +195,45 @@ impl Session {
         }
         match queued {
             QueuedRequest { request: Request::ReportBatch { entries }, reply: ReplyTo::Gathered { .. }, .. } => {
-                for entry in entries {
-                    let calls = u64::from(entry.repeat);
-                    if !self.gather.take(entry) {
-                        self.tally.reports_lost.add(calls);
-                    }
-                }
+                self.batch(entries);
             }
             queued => {
                 if queued.is_flushing() {
-                    let requests = self.gather.requests(Instant::now());
-                    self.tell(requests);
+                    self.send_all_reports();
+                }
+                // A service that has returned to its slot is already counting calls.
+                if let ReplyTo::Locating(entry) = &queued.reply
+                    && entry.has_slot()
+                {
+                    self.gather.watch(Instant::now(), entry);
                 }
                 self.send(queued);
             }
         }
+    }
+
+    /// Adds outcomes to the next batch.
+    fn batch(&mut self, entries: Vec<BatchEntry>) {
+        for entry in entries {
+            let calls = u64::from(entry.repeat);
+            if !self.gather.take(entry) {
+                self.tally.reports_lost.add(calls);
+            }
+        }
+    }
+
+    fn batch_backlog(&mut self) {
+        if self.backlog.has_entries() {
+            let (entries, expired) = self.backlog.take(Instant::now());
+            self.tally.reports_lost.add(expired);
+            self.batch(entries);
+        }
+    }
+
+    fn send_all_reports(&mut self) {
+        self.batch_backlog();
+        let requests = self.gather.requests(Instant::now());
+        self.tell(requests);
     }
 
     fn send(&mut self, queued: QueuedRequest) {
@@ -224,7 +261,7 @@ impl Session {
 
     fn expect(&mut self, id: u32, reply: ReplyTo) {
         if self.pending.is_empty() {
-            self.quiet_since = Instant::now();
+            (self.quiet_since, self.is_unwritten) = (Instant::now(), true);
         }
         self.pending.insert(id, reply);
         self.next_id = id.wrapping_add(1);
@@ -241,7 +278,11 @@ impl Session {
             return Err(AskError::protocol(format!("it answers question {}, which was not asked", frame.id)));
         };
         self.quiet_since = Instant::now();
+        self.is_unwritten = !self.out.is_empty();
         self.has_served = true;
+        self.liveness.answered();
+        self.tally.answers.one();
+        self.batch_backlog();
         let is_taken = matches!(frame.response, Response::Reported(_) | Response::Done);
         match reply {
             ReplyTo::Nobody { calls } => self.tally.reports_failed.add(if is_taken { 0 } else { calls }),
@@ -256,13 +297,13 @@ impl Session {
                     reasons::learn(word, &why);
                 }
             }
-            ReplyTo::Locating(entry) => {
-                if let Response::Located(at) = frame.response
-                    && entry.assign_slot(&at)
-                {
-                    self.gather.watch(Instant::now(), entry);
+            ReplyTo::Locating(entry) => match frame.response {
+                Response::Located(at) if entry.assign_slot(&at) => {
+                    self.liveness.compare_clocks();
+                    self.gather.watch(Instant::now(), &entry);
                 }
-            }
+                _ => entry.forget_slot(),
+            },
             ReplyTo::Caller(caller) => {
                 let answer = AgentReply { connection: self.number, version: self.version, response: frame.response };
                 if let Err(Ok(late)) = caller.send(Ok(answer)) {
@@ -282,8 +323,7 @@ impl Session {
 
     /// Sends what is left and reads all responses, so that the agent does not write to a closed connection.
     async fn finish(&mut self) -> Result<(), AskError> {
-        let requests = self.gather.requests(Instant::now());
-        self.tell(requests);
+        self.send_all_reports();
         let sent = self.writer.write_all_buf(&mut self.out).await;
         sent.map_err(|error| AskError::no_agent(&error))?;
         self.writer.shutdown().await.map_err(|error| AskError::no_agent(&error))?;
@@ -298,17 +338,17 @@ impl Session {
 /// Writes the remaining reports, without blocking, if a running session is dropped.
 struct FlushOnDrop<'s> {
     session: &'s mut Session,
-    queue: &'s mut mpsc::Receiver<QueuedRequest>,
+    queue: &'s mut QueueReceiver,
 }
 
 impl Drop for FlushOnDrop<'_> {
     fn drop(&mut self) {
         let Self { session, queue } = self;
-        while let Ok(queued) = queue.try_recv() {
+        session.liveness.disconnected();
+        while let Some(queued) = queue.try_recv() {
             session.take(queued);
         }
-        let requests = session.gather.requests(Instant::now());
-        session.tell(requests);
+        session.send_all_reports();
         let mut context = Context::from_waker(Waker::noop());
         while !session.out.is_empty() {
             match Pin::new(&mut session.writer).poll_write(&mut context, &session.out) {

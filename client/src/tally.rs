@@ -17,11 +17,11 @@ pub struct Counters {
     pub by_page: u64,
     /// Calls let through without an answer from the agent (fail open).
     pub unguarded: u64,
-    /// Unguarded calls for which the deadline passed.
+    /// Calls for which the agent did not answer in time.
     pub late: u64,
     /// Grants that arrived after the caller gave up, and were returned.
     pub given_back: u64,
-    /// Calls whose outcome was not sent: the queue was full, or their connection had ended.
+    /// Calls whose outcome was not sent: their connection had ended, or the agent stayed unavailable.
     pub reports_lost: u64,
     /// Calls whose outcome the agent rejected or did not acknowledge.
     pub reports_failed: u64,
@@ -49,6 +49,8 @@ pub(crate) struct LiveCounters {
     pub(crate) connects_failed: RelaxedCounter,
     pub(crate) protocol_errors: RelaxedCounter,
     pub(crate) pages_unread: RelaxedCounter,
+    /// All answers of the agent.
+    pub(crate) answers: RelaxedCounter,
 }
 
 /// One count. Relaxed: the counts are read by people, nothing is ordered by them.
@@ -84,7 +86,7 @@ impl RelaxedCounter {
         self.0.fetch_add(calls, Ordering::Relaxed);
     }
 
-    fn read(&self) -> u64 {
+    pub(crate) fn read(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }

@@ -52,6 +52,8 @@ pub struct Connector {
     open: Arc<dyn Fn() -> Connecting + Send + Sync>,
     /// Which service this process is.
     service: Option<Arc<str>>,
+    /// Whether it opens Unix sockets, over which a page can be passed.
+    is_unix: bool,
 }
 
 impl std::fmt::Debug for Connector {
@@ -72,7 +74,7 @@ impl Connector {
             let opening = open();
             Box::pin(async move { opening.await.map(|stream| AgentStream::Other(Box::new(stream))) })
         });
-        Self { open, service: None }
+        Self { open, service: None, is_unix: false }
     }
 
     /// Sets the service name by which this process's callers know it. Agents use it to learn the call graph and name
@@ -84,6 +86,10 @@ impl Connector {
 
     pub(crate) fn service(&self) -> Option<&str> {
         self.service.as_deref()
+    }
+
+    pub(crate) fn is_unix(&self) -> bool {
+        self.is_unix
     }
 
     /// Connects to the socket at `path`.
@@ -114,7 +120,7 @@ impl Connector {
             Box::pin(async move { answering.await.map(AgentStream::Unix) })
         });
         let service = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
-        Self { open, service: service.map(Into::into) }
+        Self { open, service: service.map(Into::into), is_unix: true }
     }
 
     /// Opens a stream and exchanges hellos on it.

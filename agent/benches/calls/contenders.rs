@@ -60,32 +60,38 @@ pub(crate) fn rows(socket: &Path) -> Vec<Row> {
         ("layer of tower, added", layered(&runtime, &client)),
         (RECLOSER, recloser()),
         ("failsafe", failsafe()),
-        ("tower-resilience, added", tower_resilience(&runtime)),
+        (TOWER_RESILIENCE, tower_resilience(&runtime)),
     ];
     let taken = take(&mut contenders);
-    let ours = &taken[0];
+    let of = |name: &str| &taken[contenders.iter().position(|(each, _)| *each == name).expect("it is a contender")];
     let row = |((name, _), taken): (&(&'static str, Measure), &Vec<f64>)| {
-        let ratio = median(taken.iter().zip(ours).map(|(each, ours)| each / ours));
-        let row = Row::new(*name, median(taken.iter().copied()), "ns").to(ratio, "ours");
-        match AIMS.iter().find(|(of, _)| of == name) {
-            Some((_, most)) => row.aim(Aim::AtMost(*most)),
+        let aim = AIMS.iter().find(|(of, ..)| of == name);
+        let (rival, label) = match aim {
+            Some((_, TOWER_RESILIENCE, _)) => (TOWER_RESILIENCE, "rival"),
+            _ => (RECLOSER, RECLOSER),
+        };
+        let ratio = median(taken.iter().zip(of(rival)).map(|(each, rivals)| each / rivals));
+        let row = Row::new(*name, median(taken.iter().copied()), "ns").to(ratio, label);
+        match aim {
+            Some((.., most)) => row.aim(Aim::RatioAtMost(*most)),
             None => row,
         }
     };
     contenders.iter().zip(&taken).map(row).collect()
 }
 
-/// Targets in nanoseconds. The target for two threads is twice that for one.
-const AIMS: [(&str, f64); 7] = [
-    (OURS, 10.0),
-    ("the caller says how long", 10.0),
-    ("the library measures it", 40.0),
-    ("by name", 50.0),
-    ("2 threads, each", 20.0),
-    ("refused", 5.0),
-    ("layer of tower, added", 60.0),
+/// Targets as ratios to a rival. The target for two threads is twice that for one.
+const AIMS: [(&str, &str, f64); 7] = [
+    (OURS, RECLOSER, 0.6),
+    ("the caller says how long", RECLOSER, 0.6),
+    ("the library measures it", RECLOSER, 2.4),
+    ("by name", RECLOSER, 3.0),
+    ("2 threads, each", RECLOSER, 1.2),
+    ("refused", RECLOSER, 0.3),
+    ("layer of tower, added", TOWER_RESILIENCE, 0.26),
 ];
 
+const TOWER_RESILIENCE: &str = "tower-resilience, added";
 const OURS: &str = "a closed call by the page";
 const RECLOSER: &str = "recloser";
 

@@ -36,7 +36,7 @@ impl Row {
             None => return String::new(),
             Some(Aim::AtMost(aim)) => ("<=", aim, self.value <= aim),
             Some(Aim::AtLeast(aim)) => (">=", aim, self.value >= aim),
-            Some(Aim::RatioAtMost(aim)) => ("ratio <=", aim, self.ratio.is_some_and(|(ratio, _)| ratio <= aim)),
+            Some(Aim::RatioAtMost(aim)) => ("<=", aim, self.ratio.is_some_and(|(ratio, _)| ratio <= aim)),
         };
         format!("{sign} {aim} {}", if is_met { "met" } else { "MISSED" })
     }
@@ -44,11 +44,11 @@ impl Row {
 
 /// The table; it fits in a terminal of 80 columns.
 pub(crate) fn of(rows: &[Row]) -> String {
-    let mut text = format!("\n{:<32} {:>9} {:<4} {:<15} aim\n", "what", "figure", "", "ratio");
+    let mut text = format!("\n{:<32} {:>9} {:<4} {:<18} aim\n", "what", "figure", "", "ratio");
     for row in rows {
         let ratio = row.ratio.map_or(String::new(), |(ratio, of)| format!("{ratio:.3} of {of}"));
         let digits = if row.value < 1_000.0 && row.value.fract() != 0.0 { 1 } else { 0 };
-        let line = format!("{:<32} {:>9.digits$} {:<4} {ratio:<15} {}", row.what, row.value, row.unit, row.verdict());
+        let line = format!("{:<32} {:>9.digits$} {:<4} {ratio:<18} {}", row.what, row.value, row.unit, row.verdict());
         writeln!(text, "{}", line.trim_end()).expect("a string takes everything");
     }
     text

@@ -57,6 +57,12 @@ impl Call {
             Outcome::Failure | Outcome::Throttled => said,
         }
     }
+
+    /// Whether a kind that a policy lists matches this failed call, by its cause or by a class of its exception.
+    pub fn is_of(&self, listed: &Kind) -> bool {
+        let has_class = || self.kind.as_ref().is_some_and(|kind| listed.is_class_of(kind));
+        self.cause().is_some_and(|cause| listed.covers(cause) || has_class())
+    }
 }
 
 #[cfg(test)]

@@ -298,10 +298,10 @@ impl Policy {
         if self.exceptions.is_empty() && self.ignore.is_empty() {
             return call.outcome;
         }
-        let named = |kinds: &[Kind], met| kinds.iter().any(|kind| kind.covers(met));
+        let named = |kinds: &[Kind]| kinds.iter().any(|kind| call.is_of(kind));
         match call.cause() {
-            Some(met) if named(&self.ignore, met) => Outcome::Ignored,
-            Some(met) if !self.exceptions.is_empty() && !named(&self.exceptions, met) => Outcome::Success,
+            Some(_) if named(&self.ignore) => Outcome::Ignored,
+            Some(_) if !self.exceptions.is_empty() && !named(&self.exceptions) => Outcome::Success,
             Some(_) | None => call.outcome,
         }
     }

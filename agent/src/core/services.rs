@@ -34,7 +34,7 @@ pub use disuse::Elsewhere;
 pub use opening::OpeningView;
 pub use outlook::{Located, Outlook};
 pub use path::Path;
-pub use service::{OpenEnds, Service};
+pub use service::{OpenEnds, PermitPurpose, ProbeWait, Service};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Services {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{
-    CallReport, Failure, FailureCode, FallbackRule, Operator, Origin as WireOrigin, Outcome as WireOutcome, Permit,
-    Recovery, Rejection, Response, Retry, ServiceStatus, Standing, WindowStatus,
+    CLASS_SEPARATOR, CLASSES_MAX, CallReport, Failure, FailureCode, FallbackRule, Operator, Origin as WireOrigin,
+    Outcome as WireOutcome, Permit, Recovery, Rejection, Response, Retry, ServiceStatus, Standing, WindowStatus,
 };
 
 use super::encoding::{micros, millis, millis_up, reason, state};
@@ -14,7 +14,7 @@ use crate::config::Fallback;
 use crate::core::breaker::state::{Hold, State, StateKind};
 use crate::core::breaker::{Admission, Breaker, Refusal};
 use crate::core::name::ServiceName;
-use crate::core::outcome::{Call, Kind, Origin, Outcome};
+use crate::core::outcome::{Call, Kind, KindError, Origin, Outcome};
 use crate::core::policy::Rate;
 use crate::core::registry::{Granted, ReportFate};
 use crate::core::services::{OpeningView, Rejected, Service, Unserved};
@@ -134,10 +134,7 @@ pub fn call(report: &CallReport) -> Result<Call, Failure> {
         }
         us => us.map(Duration::from_micros),
     };
-    let kind = match report.kind.as_deref().map(Kind::parse) {
-        Some(Err(error)) => return Err(invalid(format!("kind: {error}"))),
-        kind => kind.and_then(Result::ok),
-    };
+    let kind = report.kind.as_deref().map(kind).transpose().map_err(|error| invalid(format!("kind: {error}")))?;
     let outcome = match report.outcome {
         WireOutcome::Success => Outcome::Success,
         WireOutcome::Failure => Outcome::Failure,
@@ -152,6 +149,12 @@ pub fn call(report: &CallReport) -> Result<Call, Failure> {
         WireOrigin::Host => Origin::Host,
     };
     Ok(Call { outcome, duration, kind, origin })
+}
+
+/// Parses a reported kind, and the class names that may follow it.
+fn kind(text: &str) -> Result<Kind, KindError> {
+    let Some((word, classes)) = text.split_once(CLASS_SEPARATOR) else { return Kind::parse(text) };
+    Ok(Kind::parse(word)?.with_classes(classes.split(CLASS_SEPARATOR).take(CLASSES_MAX)))
 }
 
 /// Parses a service name from a client.

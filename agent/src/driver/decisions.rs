@@ -4,13 +4,14 @@
 //! effects, and applies to the service's descendants too.
 
 use breaker_client::wire::{
-    BATCH_MAX, Decision, Failure, FailureCode, Located, Permits, Response, Retry, TENANT_MAX, UNDER_WAY_MAX, Used,
+    BATCH_MAX, Decision, Failure, FailureCode, Located, Permits, Purpose, Response, Retry, TENANT_MAX, UNDER_WAY_MAX,
+    Used,
 };
 
 use super::{Driver, answers, encoding, evidence};
 use crate::core::name::top_of;
-use crate::core::services::Outlook;
 use crate::core::services::users::Caller;
+use crate::core::services::{Outlook, PermitPurpose};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
@@ -105,11 +106,16 @@ impl Driver {
             decision.permits = Permits::Needed;
         }
         let page = self.engine.outlets.page.as_mut()?;
-        let Some(decision) = decision else {
+        let Some((decision, outlook)) = decision.zip(outlook) else {
             page.clear(place);
             return None;
         };
-        page.write(place, &decision, outlook.and_then(|outlook| outlook.until));
+        let purpose = match outlook.purpose {
+            PermitPurpose::Tracking => Purpose::Tracking,
+            PermitPurpose::Limit => Purpose::Limit,
+            PermitPurpose::Probe => Purpose::Probe,
+        };
+        page.write(place, &decision, purpose, outlook.until);
         Some(decision.tenant)
     }
 

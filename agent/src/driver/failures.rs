@@ -159,7 +159,7 @@ impl ServiceFailures {
         }
         self.failed += u64::from(calls);
         let met = call.cause();
-        let seen = named(policy).enumerate().filter(|(_, kind)| met.is_some_and(|met| kind.covers(met)));
+        let seen = named(policy).enumerate().filter(|(_, kind)| call.is_of(kind));
         self.seen.extend(seen.map(|(place, _)| place));
         let counts = matches!(policy.classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
         let is_same = |known: &&mut KindFailures| known.met == met && (met.is_some() || known.kind == word);

@@ -52,7 +52,7 @@ proptest! {
             for place in 0..PLACES {
                 let holds = run.stand.registry.services().outlook(run.stand.now, place);
                 let told = page.0.get(&place);
-                let plain = |outlook: &Outlook| (outlook.share, outlook.needs_permit, outlook.may_retry, outlook.state, outlook.serial);
+                let plain = |outlook: &Outlook| (outlook.share, outlook.needs_permit, outlook.purpose, outlook.may_retry, outlook.state, outlook.serial);
                 prop_assert_eq!(told.map(plain), holds.as_ref().map(plain), "place {} after {:?}", place, step);
             }
         }
@@ -72,7 +72,8 @@ proptest! {
                 let outlook = run.stand.registry.services().outlook(now, located.place).expect("it was just found");
                 let answer = run.stand.turn(|registry, turn| registry.query(turn.now, turn.caller, name, turn.rulings));
                 let answer = answer.expect("every name is served");
-                if !outlook.needs_permit {
+                // Between probes the share is zero, and that must not hold back a probe.
+                if !outlook.needs_permit || outlook.share == Rate::percent(0) {
                     match (outlook.share, &answer) {
                         (Rate::ALL, answer) => prop_assert!(answer.is_ok(), "{}: {:?}", name, answer),
                         // Refused but for the part that is not enforced.
@@ -82,7 +83,7 @@ proptest! {
                         (share, Err(refused)) => {
                             prop_assert!(share < Rate::ALL, "{}: {:?}", name, refused);
                             // Where some refusals are not enforced, any level may be the one that is.
-                            prop_assert!(share > Rate::percent(0) || refused.refusal.state == outlook.state);
+                            prop_assert!(share > Rate::percent(0) || outlook.needs_permit || refused.refusal.state == outlook.state);
                         }
                     }
                 }

@@ -8,16 +8,17 @@
     @payments.guard(fallback=charge_tomorrow)     # the same for functions and async functions
     def charge(order): ...
 
-If the agent is missing or slow, calls go ahead: `permit.guarded` is False, and `client.counters` counts them. Share one
-client between all threads of a process. A request to the agent waits at most for the deadline, 5 ms by default.
+If the agent is missing or stopped, calls go ahead: `permit.guarded` is False, and `client.counters` counts them. While
+it runs, its refusals and limits hold, however busy the process is. Share one client between all threads of a process.
 
 Most calls need no request: the agent publishes its decisions on a page of shared memory, and a call reads one word of
 it. A background thread reports outcomes in batches. `agent/docs/socket.md` specifies the socket protocol, and
 `agent/docs/page.md` the page. This package needs only the standard library.
 
-Applications use `client`, `service`, `permit` and `best_of`. `outcomes` classifies exceptions and answers, `answers`
-tracks answers that complete after their function returns, `page` counts calls decided by the page, `session` holds the
-connection, and `wire` encodes its messages.
+Applications use `client`, `service`, `permit` and `best_of`. `outcomes` and `causes` classify exceptions and answers,
+`answers` tracks answers that complete after their function returns, `nesting` shares a permit between nested guards,
+`page` counts calls decided by the page, `backlog` keeps the outcomes of unguarded calls, `session` holds the connection,
+and `wire` encodes its messages.
 """
 
 from .best_of import BestOf

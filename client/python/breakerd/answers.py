@@ -13,10 +13,12 @@ import functools
 import sys
 import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
+from contextlib import contextmanager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
-from .outcomes import ABANDONED, GOOD, grpc_code, of_answer, of_error, of_grpc
+from .causes import wrapped
+from .outcomes import ABANDONED, GOOD, Outcome, grpc_code, of_answer, of_body_error, of_error, of_grpc
 from .permit import Permit, Reading, microseconds_since
 
 Follow = Callable[[Any, Permit], Any]
@@ -35,6 +37,7 @@ def followed(answer: Any, permit: Permit) -> Any:
 
 async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
     """Awaits the answer within the policy's time-out."""
+    permit._enclose()
     try:
         limit = permit.call_timeout
         # If an asyncio loop runs, asyncio is already imported. Other event loops get no time-out.
@@ -44,8 +47,10 @@ async def awaited(answer: Awaitable[Any], permit: Permit) -> Any:
         else:
             found = await answer
     except BaseException as error:
-        permit._end(*of_error(error))
+        permit._fail(error)
         raise
+    finally:
+        permit._leave()
     return followed(found, permit)
 
 
@@ -106,7 +111,7 @@ def _future(future: Any, permit: Permit) -> Any:
             permit._end(*of_grpc(code, str(future)))
         # Calling `exception()` on an asyncio future would suppress its "never retrieved" warning.
         elif error := future._exception if hasattr(future, "_exception") else future.exception():
-            permit._end(*of_error(error))
+            permit._fail(error)
         else:
             permit._end(*of_answer(future.result()))
 
@@ -119,59 +124,78 @@ def _iterator(answer: Iterator[Any], permit: Permit) -> Generator[Any, None, Non
 
 
 def _generator(answer: Generator[Any, Any, Any], permit: Permit) -> Generator[Any, Any, Any]:
-    return _read(answer, Reading(permit, GOOD))
+    return _read(answer, permit, Reading(permit, GOOD))
 
 
 def _async_generator(answer: AsyncGenerator[Any, Any], permit: Permit) -> AsyncGenerator[Any, Any]:
-    return _read_async(answer, Reading(permit, GOOD))
+    return _read_async(answer, permit, Reading(permit, GOOD))
 
 
-def _read(answer: Generator[Any, Any, Any], reading: Reading) -> Generator[Any, Any, Any]:
+def _read(answer: Generator[Any, Any, Any], permit: Permit, reading: Reading) -> Generator[Any, Any, Any]:
     """Wraps a generator. Closing it early counts as a success."""
     resume: Callable[[Any], Any] = answer.send
     sent: Any = None
+    item: Any = None
+    thrown: BaseException | None = None
     try:
         while True:
             reading.ask()
-            item = resume(sent)
+            permit._enclose()
+            try:
+                item = resume(sent)
+            finally:
+                permit._leave()
             reading.hear()
             try:
-                resume, sent = answer.send, (yield item)
+                resume, sent, thrown = answer.send, (yield item), None
             except GeneratorExit:
                 reading.end()
                 answer.close()
                 raise
             except BaseException as error:
-                resume, sent = answer.throw, error
+                resume, sent, thrown = answer.throw, error, error
     except StopIteration as done:
         reading.end()
         return done.value
     except BaseException as error:
-        reading.fail(error)
+        reading.fail(error, None if thrown is None else _of_exit(error, thrown, item))
         raise
 
 
-async def _read_async(answer: AsyncGenerator[Any, Any], reading: Reading) -> AsyncGenerator[Any, Any]:
+async def _read_async(answer: AsyncGenerator[Any, Any], permit: Permit, reading: Reading) -> AsyncGenerator[Any, Any]:
     resume: Callable[[Any], Awaitable[Any]] = answer.asend
     sent: Any = None
+    item: Any = None
+    thrown: BaseException | None = None
     try:
         while True:
             reading.ask()
-            item = await resume(sent)
+            permit._enclose()
+            try:
+                item = await resume(sent)
+            finally:
+                permit._leave()
             reading.hear()
             try:
-                resume, sent = answer.asend, (yield item)
+                resume, sent, thrown = answer.asend, (yield item), None
             except GeneratorExit:
                 reading.end()
                 await answer.aclose()
                 raise
             except BaseException as error:
-                resume, sent = answer.athrow, error
+                resume, sent, thrown = answer.athrow, error, error
     except StopAsyncIteration:
         reading.end()
     except BaseException as error:
-        reading.fail(error)
+        reading.fail(error, None if thrown is None else _of_exit(error, thrown, item))
         raise
+
+
+def _of_exit(error: BaseException, body_error: BaseException | None, resource: object) -> Outcome:
+    """Classifies the exception with which a context manager ends. `body_error` is what its `with` body raised, if anything."""
+    if not any(cause is body_error for cause in wrapped(error)):
+        return of_error(error)
+    return of_body_error(error, resource) or of_answer(resource)
 
 
 class _StandIn:
@@ -188,6 +212,34 @@ class _StandIn:
 
     def __repr__(self) -> str:
         return repr(self._answer)
+
+    @contextmanager
+    def _entering(self) -> Iterator[None]:
+        """Guards entering a context manager. The permit then encloses the `with` body."""
+        self._permit._wait()
+        self._permit._enclose()
+        try:
+            yield
+        except BaseException as error:
+            self._permit._leave()
+            self._permit._fail(error)
+            raise
+
+    @contextmanager
+    def _exiting(self, body_error: BaseException | None) -> Iterator[None]:
+        """Guards leaving a context manager, and ends the call."""
+        error = body_error
+        try:
+            yield
+        except BaseException as other:
+            error = other
+            raise
+        finally:
+            self._permit._leave()
+            if error is None:
+                self._permit._end(*of_answer(self._entered))
+            else:
+                self._permit._fail(error, _of_exit(error, body_error, self._entered))
 
 
 class _Awaited(_StandIn):
@@ -217,45 +269,24 @@ class _Coroutine(_Awaited):
 
 class _Entered(_StandIn):
     def __enter__(self) -> Any:
-        self._permit._wait()
-        try:
+        with self._entering():
             self._entered = self._answer.__enter__()
-        except BaseException as error:
-            self._permit._end(*of_error(error))
-            raise
         return self._entered
 
     def __exit__(self, kind: Any, error: Any, trace: Any) -> Any:
-        try:
-            swallows = self._answer.__exit__(kind, error, trace)
-        except BaseException as other:
-            self._leave(other)
-            raise
-        self._leave(error)
-        return swallows
-
-    def _leave(self, error: BaseException | None) -> None:
-        self._permit._end(*(of_error(error) if error else of_answer(self._entered)))
+        with self._exiting(error):
+            return self._answer.__exit__(kind, error, trace)
 
 
 class _EnteredAsync(_StandIn):
     async def __aenter__(self) -> Any:
-        self._permit._wait()
-        try:
+        with self._entering():
             self._entered = await self._answer.__aenter__()
-        except BaseException as error:
-            self._permit._end(*of_error(error))
-            raise
         return self._entered
 
     async def __aexit__(self, kind: Any, error: Any, trace: Any) -> Any:
-        try:
-            swallows = await self._answer.__aexit__(kind, error, trace)
-        except BaseException as other:
-            self._permit._end(*of_error(other))
-            raise
-        self._permit._end(*(of_error(error) if error else of_answer(self._entered)))
-        return swallows
+        with self._exiting(error):
+            return await self._answer.__aexit__(kind, error, trace)
 
 
 class _Called(_StandIn):

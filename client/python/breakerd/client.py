@@ -17,12 +17,13 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from time import monotonic, monotonic_ns, sleep
 
-from .page import Tally
-from .permit import Permit
+from .backlog import Backlog
+from .page import SHARE, TRACKING, Slot, Tally, purpose_of
+from .permit import Call, Permit
 from .rejected import EVIDENCE, STATES, Rejected
 from .service import Service
-from .session import DEADLINE_MAX, TROUBLE, Session
-from .wire import DELAYED, GRANTED, REJECTED, Answer
+from .session import DEADLINE_MAX, GRACE, TROUBLE, Session
+from .wire import BUSY, DELAYED, FAILED, GRANTED, REJECTED, AgentFullError, Answer
 
 
 @dataclass
@@ -33,7 +34,7 @@ class Counters:
     rejected: int = 0  # Calls refused, by the agent or its page.
     by_page: int = 0  # Of both, those decided by the page, without asking.
     unguarded: int = 0  # Calls let through without a decision from the agent, for any reason.
-    late: int = 0  # Of these, because it did not answer in time.
+    late: int = 0  # Calls for which the agent did not answer in time.
     reports_lost: int = 0  # Calls whose outcome was not sent.
     reports_failed: int = 0  # Calls whose report the agent refused or did not acknowledge.
     connects: int = 0  # Attempts to connect.
@@ -44,8 +45,9 @@ class Client:
     """A client of this host's agent. It connects on first use, so creating one needs no agent.
 
     `path` is the agent's socket; by default the standard paths are tried. `deadline` limits each request to the agent,
-    in seconds. `service_name` is the name that callers use for this process, so that agents can name the service where
-    an outage began; it defaults to `OTEL_SERVICE_NAME`.
+    in seconds; a call that the agent may refuse waits until it has been silent for 250 ms more. `service_name` is the name
+    that callers use for this process, so that agents can name the service where an outage began; it defaults to
+    `OTEL_SERVICE_NAME`.
     """
 
     def __init__(
@@ -72,12 +74,16 @@ class Client:
         self._attempts = 0
         self._not_before = 0.0
         self._unguarded_in_a_row = 0
+        self._is_silent = False  # Whether the last connection ended because the agent stopped answering.
+        self._backlog = Backlog(self._count)
+        self._slots: dict[str, Slot] = {}
 
     def service(self, path: str) -> Service:
         """Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`."""
         service = self._services.get(path)
         if service is None:
-            service = self._services[path] = Service(self, path)
+            with self._counting:
+                service = self._services.setdefault(path, Service(self, path))
         return service
 
     @property
@@ -96,16 +102,19 @@ class Client:
             session.finish()
 
     def ask(self, service: Service, pick: int) -> Permit:
-        """Asks the agent for a permit. If the request fails, the call goes ahead unguarded."""
+        """Asks the agent for a permit. Without an answer, the page of a live agent decides, or else the call goes ahead."""
         try:
-            until = monotonic() + self._deadline
             session = self._connected()
             try:
-                kind, *fields = session.ask(service, pick, until)
-            except ConnectionError:
+                kind, *fields = session.ask(service, pick, self._wait(service, session))
+            except ConnectionError as error:
+                if isinstance(error, AgentFullError):
+                    raise
                 # If the agent exits while the connection is idle, only the next request notices.
                 session = self._connected()
-                kind, *fields = session.ask(service, pick, until)
+                kind, *fields = session.ask(service, pick, self._wait(service, session))
+            if kind == FAILED and fields[0] == BUSY:
+                raise TimeoutError(fields[1])
             began = monotonic_ns()
             if kind == DELAYED:
                 wait_us, (kind, *fields) = fields
@@ -116,8 +125,7 @@ class Client:
             elif kind != GRANTED:
                 raise ValueError(f"the agent does not say whether it may go: {fields}")
         except TROUBLE as trouble:
-            self._go_unguarded(service, trouble)
-            return Permit(call_timeout=service.call_timeout)
+            return self._without_answer(service, trouble)
         self._unguarded_in_a_row = 0
         _warned.discard(self._places[0][0])
         if kind == REJECTED:
@@ -127,19 +135,49 @@ class Client:
         permit, _, _, timeout_us, _, retry = fields
         service.call_timeout = timeout_us and timeout_us / 1e6
         # A grant without a permit id needs no report.
-        tell = (lambda _: None) if permit is None else functools.partial(session.report, permit)
-        return Permit(tell, began, retry == 0, service.call_timeout)
+        tell = (lambda _: None) if permit is None else functools.partial(_report, session, service, permit)
+        return Permit(tell, began, retry == 0, service.call_timeout, target=service, is_tracked=permit is not None)
+
+    def resume(self, service: Service) -> Tally | None:
+        """Returns an idle service to its slot on the page, if it has one."""
+        session = self._session
+        return None if session is None else session.resume(service)
 
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None:
         """Asks the agent why it refuses a service, waiting at most for the deadline."""
         with suppress(*TROUBLE):
-            tally.session.ask_why(service.path, monotonic() + self._deadline, take)
+            tally.session.ask_why(service.path, self._deadline, take)
 
     def fell_back(self, service: Service, answered: bool) -> None:
         """Reports a fallback to the agent, if connected."""
         session = self._session
         if session is not None:
             session.fell_back(service.path, answered)
+
+    def _wait(self, service: Service, session: Session) -> float:
+        """Returns for how long the agent may be silent. A call that it cannot refuse waits only for the deadline."""
+        slot = self._slots.get(service.path)
+        word = slot and slot.live_word()
+        is_only_tracked = slot and word and purpose_of(slot.words, word) == TRACKING and word & SHARE
+        return self._deadline + (0 if is_only_tracked or (self._is_silent and not session.has_served) else GRACE)
+
+    def _without_answer(self, service: Service, trouble: Exception) -> Permit:
+        """Refuses the call if the agent is only slow and its page allows none without a permit. Otherwise it goes ahead."""
+        slot = self._slots.get(service.path) if isinstance(trouble, TimeoutError) else None
+        word = slot and slot.live_word()
+        if slot and word and (purpose_of(slot.words, word) not in (None, TRACKING) or not word & SHARE):
+            self._count(late=1, rejected=service.placed is None)
+            raise service.refusal_without_permit(slot.words, word) from None
+        self._go_unguarded(service, trouble)
+        # An agent that rejects the request would reject the report too.
+        tell = functools.partial(self._report_later, service.path) if isinstance(trouble, OSError) else None
+        return Permit(tell, monotonic_ns(), call_timeout=service.call_timeout, target=service, guarded=False)
+
+    def _report_later(self, path: str, call: Call) -> None:
+        was_empty, session = not self._backlog, self._session
+        self._backlog.add(path, call)
+        if was_empty and session is not None:
+            session.wake()
 
     def _connected(self) -> Session:
         """Returns the session, connecting if needed. The first request waits for the agent's hello; this does not."""
@@ -148,6 +186,8 @@ class Client:
                 return self._session
             if self._session is not None and self._session.has_served:
                 self._attempts, self._not_before = 0, 0.0
+            if self._session is not None:
+                self._is_silent = self._session.was_silent
             self._session = None
             if monotonic() < self._not_before:
                 raise ConnectionError("there was no agent a moment ago")
@@ -156,7 +196,7 @@ class Client:
             self._not_before = monotonic() + pause * random.uniform(0.5, 1)
             self._attempts += 1
             self._count(connects=1)
-            self._session = Session(_connect(self._places), self._count, self._service_name)
+            self._session = Session(_connect(self._places), self._count, self._service_name, self._backlog, self._slots)
             _speak_at_the_end_of_jobs()
             return self._session
 
@@ -171,19 +211,27 @@ class Client:
         self._count(unguarded=1, late=isinstance(trouble, TimeoutError))
         self._unguarded_in_a_row += 1
         is_barred = isinstance(trouble, PermissionError)
-        is_missed = self._is_named and isinstance(trouble, ConnectionError)
+        is_full = isinstance(trouble, AgentFullError)
+        is_missed = is_full or (self._is_named and isinstance(trouble, ConnectionError))
         place = self._places[0][0]
         if place in _warned or not (is_barred or is_missed or self._unguarded_in_a_row >= UNGUARDED_MAX):
             return
         _warned.add(place)
         if is_barred:
             advice = "a group in `socket.owner`, or `socket.mode`, in the agent's configuration lets this user in"
+        elif is_full:
+            advice = "it is full: use one client for each process, and look for a program that leaks connections"
         elif isinstance(trouble, TimeoutError):
             advice = "`breakerctl status` says how it is"
         else:
             advice = "start `breakerd`, or name its socket by BREAKERD_SOCKET or in the program"
         why = trouble.__context__ if isinstance(trouble.__context__, ConnectionError) else trouble
         _log.warning("calls go unguarded, the breaker's agent does not answer: %s; %s", why, advice)
+
+
+def _report(session: Session, service: Service, permit: int, call: Call) -> None:
+    session.report(permit, call)
+    service.permit_ended()
 
 
 def _has_waited(seconds: float) -> bool:
@@ -260,6 +308,8 @@ def _forget_connections() -> None:
     for client in tuple(_clients):
         session = client._session
         client._begin()
+        for service in tuple(client._services.values()):
+            service.forked()
         if session is not None:
             session.end()
 

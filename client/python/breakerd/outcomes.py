@@ -1,7 +1,7 @@
 """Classifies exceptions and answers as outcomes.
 
-Libraries wrap the same few system errors in their own exception types. An exception is therefore classified by the
-status it carries, by `Timeout` in its name, and by its causes.
+Libraries and applications wrap errors in their own exception types. An exception is therefore classified by the
+innermost cause that is a refusal, carries a status, or has `Timeout` in its name.
 """
 
 from __future__ import annotations
@@ -9,12 +9,11 @@ from __future__ import annotations
 import errno
 import re
 import socket
-import sys
-from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import Any
 
+from .causes import GROUPS_MAX, attribute, frames, leaves, members, stems_from, wrapped
 from .rejected import Rejected
+from .wire import CLASSES_BYTES_MAX, CLASSES_MAX
 
 Outcome = tuple[int, str | None, int]  # How the call went, the kind of failure, whose fault it is.
 
@@ -22,19 +21,63 @@ SUCCESS, FAILURE, TIMEOUT, THROTTLED, IGNORED, CANCELLED, ABANDONED = range(7)
 SERVICE, HOST = range(2)
 
 
-def of_error(error: BaseException) -> Outcome:
+def of_error(error: BaseException, depth: int = 0) -> Outcome:
     """Returns the outcome of a call that raised this exception."""
-    if isinstance(error, (Rejected, GeneratorExit)):
-        return CANCELLED, None, SERVICE
-    names = [ancestor.__name__ for ancestor in type(error).__mro__]
-    if not isinstance(error, Exception) or "CancelledError" in names:
+    if isinstance(error, GeneratorExit):
+        return NOT_MADE
+    if _is_interruption(error) and not members(error):
         # Cancellation, exit or an outer time limit ended the call. The agent decides whether it took too long.
         return ABANDONED, None, SERVICE
-    if (outcome := _of_carried_status(error)) is not None:
-        return outcome
-    if any("Timeout" in name for name in names):
-        return TIMEOUT, None, SERVICE
-    return FAILURE, _kind(error), HOST if _is_own_fault(error) else SERVICE
+    outcome = None
+    for cause in wrapped(error):
+        if isinstance(cause, Rejected):
+            return NOT_MADE
+        if (group := members(cause)) and depth < GROUPS_MAX:
+            worst = min((of_error(member, depth + 1) for member in group), key=lambda each: SEVERITY.index(each[0]))
+            # A plain failure is named after the wrapper.
+            if cause is error or worst[0] != FAILURE or any(map(_of_carried_status, group)):
+                return worst
+        elif (status := _of_carried_status(cause)) is not None:
+            outcome = status
+        elif any("Timeout" in name for name in _names(type(cause))):
+            outcome = TIMED_OUT
+        elif outcome != TIMED_OUT and _is_network_error(cause):
+            # No response arrived, whatever status a wrapper has made of that.
+            outcome = None
+    return outcome or (FAILURE, _kind(error), HOST if _is_own_fault(error) else SERVICE)
+
+
+def of_body_error(error: BaseException, resource: object) -> Outcome | None:
+    """Classifies an exception from a `with` body that uses the service's `resource`. None if it is the caller's own.
+
+    It is the service's if it carries a status, is a time-out or a network error, or comes from the resource's library.
+    """
+    outcome = of_error(error)
+    if outcome[0] != FAILURE:
+        return None if outcome == NOT_MADE else outcome
+    package = _package(type(resource))
+
+    def is_of_service(cause: BaseException) -> bool:
+        methods = (frame for frame in frames(cause) if frame.f_code.co_varnames[:1] == ("self",))
+        return (
+            _is_network_error(cause)
+            or _of_carried_status(cause) is not None
+            or (package is not None and package == _package(type(cause)))
+            or any(frame.f_locals.get("self", methods) is resource for frame in methods)
+        )
+
+    return outcome if any(map(is_of_service, leaves(error))) else None
+
+
+def classes_of(error: BaseException) -> tuple[str, ...]:
+    """Returns the class names that a policy's lists may match: with their base classes, for each wrapped exception."""
+    names = dict.fromkeys(name for cause in leaves(error) for name in _names(type(cause)) if name.isidentifier())
+    found, size = [], 0
+    for name in list(names)[:CLASSES_MAX]:
+        size += len(name.encode()) + 1
+        if size <= CLASSES_BYTES_MAX:
+            found.append(name)
+    return tuple(found)
 
 
 def of_answer(answer: object) -> Outcome:
@@ -63,7 +106,7 @@ def of_grpc(code: int, text: str = "") -> Outcome:
 
 def grpc_code(thing: object) -> int | None:
     """Returns the status code of a `grpc` exception or call, or None for other objects."""
-    code = _attribute(thing, "code")
+    code = attribute(thing, "code")
     if not callable(code):
         return None
     with suppress(Exception):
@@ -80,10 +123,34 @@ def grpc_code(thing: object) -> int | None:
     return None
 
 
-def _of_carried_status(error: Exception) -> Outcome | None:
+def _names(kind: type) -> tuple[str, ...]:
+    """Returns the names of a class and its base classes."""
+    return tuple(ancestor.__name__ for ancestor in kind.__mro__ if ancestor is not object)
+
+
+def _is_interruption(error: BaseException) -> bool:
+    return not isinstance(error, Exception) or "CancelledError" in _names(type(error))
+
+
+def _is_network_error(error: BaseException) -> bool:
+    if isinstance(error, (ConnectionError, socket.gaierror)) or _is_errno(error, UNREACHED):
+        return True
+    return any(name in NETWORK_ERRORS for name in _names(type(error)))
+
+
+def _package(kind: type) -> str | None:
+    """Returns the top-level package that defines a class, unless that says nothing about its origin."""
+    package = str(kind.__module__).partition(".")[0]
+    return None if package in ("builtins", "__main__") else package
+
+
+def _of_carried_status(error: BaseException) -> Outcome | None:
     if (code := grpc_code(error)) is not None:
         return of_grpc(code, str(error))
-    response = _attribute(error, "response")
+    response = attribute(error, "response")
+    if response is None:
+        # A retry library that gave up on a status keeps the last response.
+        response = attribute(attribute(error, "last_attempt"), "_result")
     if isinstance(response, dict):
         # botocore's responses are dicts.
         response = response.get("ResponseMetadata")
@@ -91,34 +158,27 @@ def _of_carried_status(error: Exception) -> Outcome | None:
     else:
         status = _http_status(response, "status_code", "status")
         status = status or _http_status(error, "status_code", "status", "code")
-    # An exception in spite of a good status is about something else, such as an answer that cannot be read.
-    return of_status(status) if isinstance(status, int) and status >= 400 else None
+    # An exception in spite of a 2xx status is about something else, such as an answer that cannot be read.
+    return of_status(status) if isinstance(status, int) and status >= 300 else None
 
 
 def _http_status(thing: object, *names: str) -> int | None:
     for name in names:
-        status = _attribute(thing, name)
+        status = attribute(thing, name)
         if isinstance(status, int) and 100 <= status <= 599:
             return int(status)
     return None
 
 
-def _attribute(thing: object, name: str) -> Any:
-    """Returns an attribute, or None if it is missing or its property raises."""
-    with suppress(Exception):
-        return getattr(thing, name, None)
-    return None
-
-
-def _kind(error: Exception) -> str:
+def _kind(error: BaseException) -> str:
     """Returns the exception's name in snake case, or `connect` for a generic failure to connect."""
     words = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", type(error).__name__).lower()
-    return "connect" if words in SAY_CONNECT and _stems_from(error, _is_unreached) else words
+    return "connect" if words in SAY_CONNECT and stems_from(error, _is_unreached) else words
 
 
 def _is_own_fault(error: BaseException) -> bool:
     """Whether this host is to blame, and not the service."""
-    return _stems_from(error, lambda cause: isinstance(cause, socket.gaierror) or _is_errno(cause, OWN_FAULTS))
+    return stems_from(error, lambda cause: isinstance(cause, socket.gaierror) or _is_errno(cause, OWN_FAULTS))
 
 
 def _is_unreached(error: BaseException) -> bool:
@@ -135,44 +195,16 @@ def _is_errno(error: BaseException, numbers: tuple[int, ...]) -> bool:
     return bool(found) and all(int(number) in numbers for number in found)
 
 
-def _stems_from(error: BaseException, is_it: Callable[[BaseException], bool]) -> bool:
-    """Returns whether the exception or one of its causes matches. In a group, every member must match."""
-    for cause in _causes(error):
-        if is_it(cause):
-            return True
-        group = getattr(cause, "exceptions", None)
-        if isinstance(group, tuple) and group:
-            return all(isinstance(each, BaseException) and _stems_from(each, is_it) for each in group)
-    return False
-
-
-def _causes(error: BaseException | None) -> Iterator[BaseException]:
-    # An exception can be its own cause.
-    for _ in range(CAUSES_MAX):
-        if error is None:
-            return
-        yield error
-        context = error.__context__
-        error = error.__cause__ or (None if context and _was_there_before(context) else context)
-
-
-def _was_there_before(context: BaseException) -> bool:
-    """Returns whether the caller was already handling `context` when it made the call, as in a fallback.
-
-    In that case the frame that caught it is still running and has reached a later line.
-    """
-    caught, frame = context.__traceback__, sys._getframe()
-    while caught and frame.f_back:
-        frame = frame.f_back
-        if frame is caught.tb_frame:
-            return caught.tb_lineno < frame.f_lineno
-    return False
-
-
 GOOD: Outcome = (SUCCESS, None, SERVICE)
+NOT_MADE: Outcome = (CANCELLED, None, SERVICE)
+TIMED_OUT: Outcome = (TIMEOUT, None, SERVICE)
+FAILURES = (FAILURE, TIMEOUT, THROTTLED)
+SEVERITY = (*FAILURES, ABANDONED, IGNORED, SUCCESS, CANCELLED)  # The first of these decides for a group.
 GRPC_FAILURES = (2, 13, 14, 15)  # UNKNOWN, INTERNAL, UNAVAILABLE, DATA_LOSS
 
-CAUSES_MAX = 10
+# Classes that libraries use for a connection that failed, without deriving them from `ConnectionError`: those of
+# requests and redis, httpx, urllib3 and httpcore, http.client, and the DB-API.
+NETWORK_ERRORS = ("ConnectionError", "TransportError", "ProtocolError", "IncompleteRead", "OperationalError", "InterfaceError")
 # Out of sockets, no address, no network, no route.
 OWN_FAULTS = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL, errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTUNREACH)
 OWN_FAULTS_IN_WORDS = (

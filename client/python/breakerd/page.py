@@ -18,10 +18,10 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from time import monotonic, monotonic_ns
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
 
-from .outcomes import ABANDONED, CANCELLED, IGNORED, SERVICE, SUCCESS, of_error
-from .permit import Call, Permit, fitting, microseconds_since
+from .outcomes import ABANDONED, CANCELLED, IGNORED, SERVICE, SUCCESS
+from .permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
 from .wire import Answer
 
 T = TypeVar("T")
@@ -33,17 +33,37 @@ class Connection(Protocol):
     is_over: bool
     count: Callable[..., None]
 
-    def ask_why(self, path: str, until: float, take: Callable[[Answer], None]) -> None: ...
+    def ask_why(self, path: str, wait: float, take: Callable[[Answer], None]) -> None: ...
     def tell_at_once(self, *paths: str) -> None: ...
     def wake(self) -> None: ...
 
 
-class TallyOwner(Protocol):
+class TallyOwner(Target, Protocol):
     """The part of `Service` that its `Tally` needs."""
 
-    path: str
-
     def forget(self, tally: Tally) -> None: ...
+
+
+class Slot(NamedTuple):
+    """A service's place on a page. It outlasts idle periods, and the connection."""
+
+    words: memoryview
+    located: Answer
+    ahead: int  # By how many nanoseconds this process's clock is ahead of the agent's.
+
+    @classmethod
+    def of(cls, words: memoryview, located: Answer) -> Slot:
+        """Takes an answer that has just arrived, so a large difference between the clocks is a time namespace."""
+        ahead: int = monotonic_ns() - words[PAGE_CLOCK]
+        return cls(words, located, ahead if abs(ahead) > CLOCKS_APART else 0)
+
+    def live_word(self) -> int | None:
+        """Returns the decision, if the slot is still the service's and the agent's heartbeat is recent."""
+        _, place, tenant, _, _ = self.located
+        word: int = self.words[PAGE_HEADER + PLACE_WORDS * place]
+        clock = self.words[PAGE_CLOCK]
+        is_live = clock and monotonic_ns() - self.ahead - clock < BEAT_MAX * 1e9
+        return word if is_live and word >> TENANT_AT == tenant else None
 
 
 class Moment:
@@ -95,10 +115,10 @@ class Turn:
         turn.words, turn.index, turn.word = memoryview(bytes(8)).cast("Q"), 0, 1
         return turn
 
-    def permit(self, moment: Moment, began: int) -> PagePermit:
+    def permit(self, moment: object, began: int) -> PagePermit:
         """Returns a permit for a call that has already begun."""
         permit = PagePermit()
-        permit._turn, permit._moment, permit._began = self, moment, began
+        permit._turn, permit._moment, permit._began, permit._scope = self, moment, began, None
         return permit
 
     def under_way(self) -> int:
@@ -118,7 +138,7 @@ class Turn:
 
     def end(self, call: Call) -> None:
         """Records a call's outcome."""
-        tally, (outcome, took_us, kind, origin) = self.tally, call
+        tally, (outcome, took_us, kind, origin, classes) = self.tally, call
         if tally.session.is_over:
             tally.session.count(reports_lost=1)
             return
@@ -129,7 +149,7 @@ class Turn:
             self.ended.append(None)
         else:
             # Omit the latency so that equal outcomes can be reported as one entry.
-            self.ended.append((outcome, None, kind, origin))
+            self.ended.append((outcome, None, kind, origin, classes))
         if outcome not in (SUCCESS, IGNORED, CANCELLED):
             tally.session.tell_at_once(tally.path)
         elif tally.has_left:
@@ -139,12 +159,12 @@ class Turn:
 class PagePermit(Permit):
     """A permit granted by the page. Its creator sets the attributes, because an `__init__` would double the cost."""
 
-    __slots__ = ("_moment", "_turn")
+    __slots__ = ("_turn",)
     if not TYPE_CHECKING:
         __init__ = object.__init__
     _turn: Turn
-    _moment: Moment | None  # None once the call has ended.
     _began: int
+    _is_tracked = False
 
     @property
     def guarded(self) -> bool:
@@ -161,28 +181,42 @@ class PagePermit(Permit):
         """The policy's time-out for the call in seconds, if it sets one."""
         return self._turn.tally.call_timeout
 
+    def __enter__(self) -> PagePermit:
+        if enclosing()._moment is None:
+            set_enclosing(self)
+        else:
+            self._enclose()
+        return self
+
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         turn = self._turn
-        if error is not None:
-            self._end(*of_error(error))
-        elif turn.is_attentive:
-            self._end(SUCCESS)
+        if error is not None or turn.is_attentive or self._scope is not None:
+            Permit.__exit__(self, _kind, error, _trace)
         elif self._moment is not None:
             self._moment = None
             turn.ended.append(None)
 
-    def _end(self, outcome: int, kind: str | None = None, origin: int = SERVICE, took_us: int | None = None) -> None:
-        if self._moment is not None:
-            self._moment = None
-            took_us = microseconds_since(self._began) if took_us is None else took_us
-            self._turn.end((outcome, took_us, fitting(kind), origin))
+    def _service(self) -> Target:
+        return self._turn.tally.service
+
+    def _deliver(self, call: Call) -> None:
+        self._turn.end(call)
+
+    def _detach(self) -> Permit:
+        grant = self._turn.permit(self._moment, self._began)
+        self._moment = IN_FLIGHT
+        return grant
+
+    def _is_outdated(self) -> bool:
+        turn = self._turn
+        return bool((turn.words[turn.index] ^ turn.word) >> GENERATION_AT)
 
     def _rest(self) -> None:
-        if self._moment is not None:
+        if isinstance(self._moment, Moment):
             self._moment = self._turn.resting
 
     def _wait(self) -> None:
-        if self._moment is not None:
+        if isinstance(self._moment, Moment):
             self._moment = self._turn.moment
             self._began = monotonic_ns()
 
@@ -190,16 +224,17 @@ class PagePermit(Permit):
 class Tally:
     """The unreported calls and outcomes of a service that has a slot on the page."""
 
-    def __init__(self, service: TallyOwner, session: Connection, words: memoryview, located: Answer) -> None:
-        _, place, self.tenant, timeout_us, self.slow_us = located
+    def __init__(self, service: TallyOwner, session: Connection, slot: Slot) -> None:
+        _, place, self.tenant, timeout_us, self.slow_us = slot.located
+        self.slot = slot
         self.path = service.path
         self.session = session
-        self.words = words
+        self.words = slot.words
         self.index = PAGE_HEADER + PLACE_WORDS * place
         self.call_timeout: float | None = timeout_us and timeout_us / 1e6
         self.refused: list[None] = []
         self.has_left = False
-        self._service = service
+        self.service = service
         self._turns: list[Turn] = []
         self._called_at = monotonic()
         self._sampled_at = 0.0
@@ -226,7 +261,7 @@ class Tally:
         self.has_left = True
         for turn in tuple(self._turns):
             turn.is_attentive = True
-        self._service.forget(self)
+        self.service.forget(self)
 
     def news(self, now: float) -> tuple[int, int, Iterator[tuple[Call, int]]]:
         """Returns the granted count, the refused count and the outcomes since the last report."""
@@ -280,14 +315,14 @@ class Tally:
             timed = [us for us in took if us is not None]
             untimed = len(took) - len(timed)
             if untimed and sample_us is not None:
-                yield (SUCCESS, sample_us, None, SERVICE), 1
+                yield (SUCCESS, sample_us, None, SERVICE, ()), 1
                 untimed, sample_us = untimed - 1, None
             slow_us = self.slow_us or 0
             for group in ([us for us in timed if us <= slow_us], [us for us in timed if us > slow_us]):
                 if group:
-                    yield (SUCCESS, sum(group) // len(group), None, SERVICE), len(group)
+                    yield (SUCCESS, sum(group) // len(group), None, SERVICE, ()), len(group)
             if untimed:
-                yield (SUCCESS, None, None, SERVICE), untimed
+                yield (SUCCESS, None, None, SERVICE, ()), untimed
 
 
 def calls_of(moments: list[Moment]) -> int:
@@ -322,6 +357,11 @@ def open_page(file: int) -> memoryview | None:
         os.close(file)
 
 
+def purpose_of(words: memoryview, word: int) -> int | None:
+    """Returns what a decision's permit is for, or None if the agent is too old to say."""
+    return word >> PURPOSE_AT & 3 if words[PAGE_FEATURES] & FEATURE_PURPOSE else None
+
+
 def seconds_until(words: memoryview, index: int) -> float | None:
     """Returns the seconds until calls may be retried, or None if unknown."""
     until: int = words[index + 1]
@@ -337,9 +377,11 @@ def seconds_until(words: memoryview, index: int) -> float | None:
 
 # The page in words of eight bytes, and the bits of a decision.
 PAGE_MAGIC, PAGE_VERSION = int.from_bytes(b"BRKDPAGE", "little"), 1
-PAGE_BEAT, PAGE_CLOCK, PAGE_HEADER, PLACE_WORDS, PAGE_MAX = 3, 4, 8, 2, 262_208
+PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PLACE_WORDS, PAGE_MAX = 3, 4, 5, 8, 2, 262_208
+FEATURE_PURPOSE = 1
 SHARE, PERMIT, NO_RETRY = (1 << 20) - 1, 1 << 20, 1 << 21
-STATE_AT, EVIDENCE_AT, GENERATION_AT, TENANT_AT = 22, 25, 27, 40
+STATE_AT, EVIDENCE_AT, GENERATION_AT, PURPOSE_AT, TENANT_AT = 22, 25, 27, 38, 40
+TRACKING, PROBE = 0, 2  # Purposes of a permit. Any other is a limit on calls in flight.
 ALL_PPM = 1_000_000
 
 # Interpreters without reference counts report no calls in flight.
@@ -352,3 +394,4 @@ MOMENT = 250_000_000  # Nanoseconds. A quarter of the time after which a waiting
 CLOCKS_APART = 2_000_000_000  # Nanoseconds.
 SAMPLING = 1.0  # Seconds. Spreads out the last sixteen samples, which form the agent's latency baseline.
 IDLE_MAX = 2.0  # Seconds. Services without calls leave the page, so that an idle process never wakes up.
+BEAT_MAX = 1.5  # Seconds. Three times the longest pause between two heartbeats.

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from time import monotonic_ns
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
+from .causes import leaves
 from .outcomes import (
     CANCELLED,
     FAILURE,
+    FAILURES,
     GOOD,
     HOST,
     IGNORED,
@@ -18,14 +21,25 @@ from .outcomes import (
     THROTTLED,
     TIMEOUT,
     Outcome,
+    classes_of,
     of_error,
     of_status,
 )
+from .rejected import Rejected
 from .wire import CALL_US_MAX, KIND_MAX
 
 T = TypeVar("T")
 Self = TypeVar("Self", bound="Permit")
-Call = tuple[int, int | None, str | None, int]  # The outcome, microseconds, the kind of failure, whose fault.
+# The outcome, microseconds, the kind of failure, whose fault, and the class names of the exception.
+Call = tuple[int, int | None, str | None, int, tuple[str, ...]]
+
+
+class Target(Protocol):
+    """The part of `Service` that its permits need."""
+
+    path: str
+    # Whether a guard inside this one was refused for its probe, as happens when it runs in another thread.
+    offers_probes: bool
 
 
 class Permit:
@@ -36,9 +50,11 @@ class Permit:
     classified by that status. If the task is cancelled or an outer time limit expires, the agent counts a time-out only
     if the call took much longer than usual. `Rejected` from another service is not counted. A permit dropped without a
     report is released.
+
+    Inside the `with` block, a guard of the same service, a parent or an instance shares this permit.
     """
 
-    __slots__ = ("_began", "_call_timeout", "_guarded", "_may_retry", "_tell")
+    __slots__ = ("_began", "_call_timeout", "_guarded", "_is_tracked", "_may_retry", "_moment", "_scope", "_target", "_tell")
 
     def __init__(
         self,
@@ -46,12 +62,20 @@ class Permit:
         began: int | None = None,
         may_retry: bool = True,
         call_timeout: float | None = None,
+        *,
+        target: Target | None = None,
+        guarded: bool = True,
+        is_tracked: bool = False,
     ) -> None:
         self._tell = tell and Word(tell)
-        self._guarded = tell is not None
+        self._guarded = guarded and tell is not None
         self._began = began  # None if the call is not timed.
         self._may_retry = may_retry
         self._call_timeout = call_timeout
+        self._target = target
+        self._is_tracked = is_tracked  # Whether the agent holds a record of this permit.
+        self._moment: object = IN_FLIGHT  # None once the call has ended.
+        self._scope: Scope | None = None
 
     @property
     def guarded(self) -> bool:
@@ -80,7 +104,7 @@ class Permit:
         """
         if isinstance(kind, BaseException):
             outcome, word, origin = of_error(kind)
-            self._end(outcome, word, HOST if own_fault else origin)
+            self._fail(kind, (outcome, word, HOST if own_fault else origin))
         else:
             self._end(FAILURE, f"http_{int(kind)}" if isinstance(kind, int) else kind, HOST if own_fault else SERVICE)
 
@@ -105,18 +129,86 @@ class Permit:
         self._end(*of_status(status))
 
     def __enter__(self: Self) -> Self:
+        self._enclose()
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        self._leave()
         if error is None:
             self._end(SUCCESS)
         else:
-            self._end(*of_error(error))
+            self._fail(error)
 
-    def _end(self, outcome: int, kind: str | None = None, origin: int = SERVICE, took_us: int | None = None) -> None:
+    def _service(self) -> Target | None:
+        return self._target
+
+    def _enclose(self) -> None:
+        """Makes this the permit that encloses the running code, until `_leave`."""
+        outer = enclosing()
+        if outer is not self:
+            if outer._moment or self._scope:
+                self._scope = self._scope or Scope()
+                self._scope.outer = outer if outer._moment else None
+            set_enclosing(self)
+        if self._is_tracked and not self._may_retry and self._target is not None and self._target.offers_probes:
+            offered[self._target.path.partition("/")[0]] = self
+
+    def _leave(self) -> None:
+        if enclosing() is self:
+            set_enclosing((self._scope and self._scope.outer) or NO_PERMIT)
+
+    def _fail(self, error: BaseException, outcome: Outcome | None = None, took_us: int | None = None) -> None:
+        """Ends the call with an exception, unless an inner guard in another thread has already reported that."""
+        if self._moment is None:
+            return
+        outcome, service = outcome or of_error(error), self._service()
+        if service is not None and self._began is not None:
+            for cause in leaves(error):
+                path, began = vars(cause).get(REPORTED_BY, ("", 0))
+                if began > self._began and is_related(path, service.path) and not (self._scope and self._scope.shared):
+                    outcome = (CANCELLED, None, SERVICE)
+                if isinstance(cause, Rejected) and self._is_tracked and cause.state == "half_open":
+                    service.offers_probes |= is_related(cause.service, service.path)
+            if outcome[0] in FAILURES:
+                vars(error)[REPORTED_BY] = (service.path, self._began)
+        self._end(*outcome, took_us, classes_of(error) if outcome[0] in FAILURES else ())
+
+    def _end(
+        self,
+        outcome: int,
+        kind: str | None = None,
+        origin: int = SERVICE,
+        took_us: int | None = None,
+        classes: tuple[str, ...] = (),
+    ) -> None:
+        if self._moment is None:
+            return
+        self._moment = None
+        call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
+        if self._scope is not None and self._scope.shared is not None:
+            self._scope.shared.end(call)
+        else:
+            self._deliver(call)
+
+    def _deliver(self, call: Call) -> None:
         tell, self._tell = self._tell, None
         if tell is not None:
-            tell.say((outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin))
+            tell.say(call)
+
+    def _detach(self) -> Permit:
+        """Moves the right to report into a new permit, which this one can lend."""
+        grant = self._on_same_terms(None, self._began)
+        grant._tell, grant._is_tracked, self._tell = self._tell, self._is_tracked, None
+        return grant
+
+    def _on_same_terms(self, tell: Callable[[Call], None] | None, began: int | None) -> Permit:
+        permit = Permit(tell, began, self.may_retry, self.call_timeout, target=self._service())
+        permit._guarded = self.guarded
+        return permit
+
+    def _is_outdated(self) -> bool:
+        """Returns whether the page granted this permit, under a decision that has changed since."""
+        return False
 
     def _took_us(self) -> int | None:
         """Returns the call's duration so far, or None if it is not timed."""
@@ -127,6 +219,22 @@ class Permit:
 
     def _wait(self) -> None:
         """Marks the caller as waiting again."""
+
+
+class Shared(Protocol):
+    """The part of `SharedPermit` that the outer guard's permit needs."""
+
+    def end(self, call: Call) -> None: ...
+
+
+class Scope:
+    """A permit's links to the guards around and inside its call."""
+
+    __slots__ = ("outer", "shared")
+
+    def __init__(self) -> None:
+        self.outer: Permit | None = None
+        self.shared: Shared | None = None  # Set once an inner guard has appeared.
 
 
 class Word:
@@ -144,7 +252,7 @@ class Word:
             tell(call)
 
     def __del__(self) -> None:
-        self.say((CANCELLED, None, None, SERVICE))
+        self.say(UNUSED)
 
 
 class Reading:
@@ -211,9 +319,9 @@ class Reading:
         """Ends the call when the answer is fully read or the reader stops."""
         self._permit._end(*self._outcome, self._took_us)
 
-    def fail(self, error: BaseException) -> None:
+    def fail(self, error: BaseException, outcome: Outcome | None = None) -> None:
         """Ends the call with the error that interrupted reading."""
-        self._permit._end(*of_error(error), microseconds_since(self._asked))
+        self._permit._fail(error, outcome, microseconds_since(self._asked))
 
 
 def fitting(kind: str | None) -> str | None:
@@ -223,6 +331,25 @@ def fitting(kind: str | None) -> str | None:
     return "".join(filter(str.isprintable, kind)).encode(errors="ignore")[:KIND_MAX].decode(errors="ignore") or None
 
 
+def is_related(one: str, other: str) -> bool:
+    """Returns whether two paths are equal, or one is below the other."""
+    return one == other or one.startswith(other + "/") or other.startswith(one + "/")
+
+
 def microseconds_since(moment: int) -> int:
     """Returns the microseconds since a `monotonic_ns` reading, capped at the agent's limit."""
     return min((monotonic_ns() - moment) // 1000, CALL_US_MAX)
+
+
+UNUSED: Call = (CANCELLED, None, None, SERVICE, ())
+IN_FLIGHT = object()
+# The attribute in which an exception names the service and the start of the call that it was reported for.
+REPORTED_BY = "_breakerd_reported_by"
+
+# The permit of the innermost guard. An ended permit encloses nothing, so the outermost guard need not reset this.
+NO_PERMIT = Permit()
+NO_PERMIT._moment = None
+_enclosing = ContextVar("breakerd", default=NO_PERMIT)
+enclosing, set_enclosing = _enclosing.get, _enclosing.set
+# By top-level service: a probe that a guard in any thread may borrow.
+offered: dict[str, Permit] = {}

@@ -5,16 +5,31 @@ from __future__ import annotations
 import functools
 import inspect
 import re
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from time import monotonic_ns
 from types import FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
+from . import nesting
 from .answers import awaited, followed
-from .outcomes import of_error
-from .page import ALL_PPM, EVIDENCE_AT, PERMIT, SHARE, STATE_AT, TENANT_AT, Connection, PagePermit, Tally, Turn, seconds_until
-from .permit import Permit
+from .page import (
+    ALL_PPM,
+    EVIDENCE_AT,
+    PERMIT,
+    PROBE,
+    SHARE,
+    STATE_AT,
+    TENANT_AT,
+    Connection,
+    PagePermit,
+    Tally,
+    Turn,
+    purpose_of,
+    seconds_until,
+)
+from .permit import Permit, enclosing, offered, set_enclosing
 from .rejected import EVIDENCE, STATES, WHOSE, Rejected
 from .wire import NAME_MAX, PICK_AGENT, PICK_CLIENT, Answer
 
@@ -28,6 +43,7 @@ class AgentClient(Protocol):
     """The part of `Client` that a `Service` needs."""
 
     def ask(self, service: Service, pick: int) -> Permit: ...
+    def resume(self, service: Service) -> Tally | None: ...
     def ask_why(self, service: Service, tally: Tally, take: Callable[[Answer], None]) -> None: ...
     def fell_back(self, service: Service, answered: bool) -> None: ...
 
@@ -50,15 +66,21 @@ class Service:
         self.asked_on: Connection | None = None
         # The page's last refusing decision and the agent's reason, which is requested once per decision.
         self._reason: tuple[int, Answer | None] = (0, None)
+        # Held by the one call that asks for a probe.
+        self._probe_turn = threading.Lock()
+        # Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
+        self._has_ended_probe = False
+        self.offers_probes = False
 
     def acquire(self) -> Permit:
         """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed."""
         turn = self._turn
-        if turn.words[turn.index] != turn.word:
-            return self._ask()
+        if turn.words[turn.index] != turn.word or enclosing()._moment is not None:
+            return self._acquire()
         permit = PagePermit()
         permit._turn = turn
         permit._moment = turn.moment
+        permit._scope = None
         permit._began = monotonic_ns()
         turn.begun.append(None)
         return permit
@@ -84,6 +106,8 @@ class Service:
 
         A refused call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at
         the policy's time-out. A synchronous call cannot be interrupted, so its late answer is reported as a time-out.
+
+        A guard inside the function, for the same service, a parent or an instance, shares this call's permit.
         """
         if function is None:
             return functools.partial(self.guard, fallback=fallback)
@@ -100,52 +124,60 @@ class Service:
     def place(self, tally: Tally) -> None:
         """Lets the page decide calls from now on."""
         self.call_timeout = tally.call_timeout
-        self.placed = tally
+        self.placed, self._turn = tally, NO_TURN
 
     def forget(self, tally: Tally) -> None:
         """Goes back to asking the agent, unless a newer tally has replaced this one."""
         if self.placed is tally:
             self.placed, self._turn, self.asked_on = None, NO_TURN, None
 
+    def forked(self) -> None:
+        """Drops what a thread of the parent process may have held."""
+        self._probe_turn = threading.Lock()
+
     def _run(self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-        """Runs one call. The fast path creates no permit for an untimed call that returns a plain value."""
+        """Runs one call. The fast path repeats `acquire`, because calling it would cost a tenth more."""
         turn = self._turn
-        if turn.words[turn.index] != turn.word:
+        if turn.words[turn.index] != turn.word or enclosing()._moment is not None:
             return self._run_otherwise(function, fallback, args, kwargs)
-        moment = turn.moment
-        began = monotonic_ns()
+        permit = PagePermit()
+        permit._turn = turn
+        permit._moment = turn.moment
+        permit._scope = None
+        permit._began = monotonic_ns()
         turn.begun.append(None)
+        set_enclosing(permit)
         try:
-            answer = function(*args, **kwargs)
+            answer = function(*args, **kwargs) if kwargs else function(*args)
         except BaseException as error:
-            permit = turn.permit(moment, began)
-            # The traceback keeps this frame alive, and the call would still count as in flight.
-            del moment
-            permit._end(*of_error(error))
+            permit._fail(error)
             raise
-        if turn.is_attentive or type(answer) not in COMPLETE:
-            permit = turn.permit(moment, began)
-            del moment
+        if turn.is_attentive or type(answer) not in COMPLETE or permit._scope is not None:
+            permit._leave()
             return followed(answer, permit)
+        permit._moment = None
         turn.ended.append(None)
         return answer
 
     def _run_otherwise(
         self, function: Function, fallback: Function | None, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> Any:
-        """Runs one call when the cached decision does not apply."""
+        """Runs one call when the cached decision does not apply, or inside another guard."""
         try:
-            permit = self._ask()
+            permit = self._acquire()
         except Rejected:
             if fallback is None:
                 raise
             with self._falling_back():
                 return fallback(*args, **kwargs)
+        permit._enclose()
         try:
             answer = function(*args, **kwargs)
         except BaseException as error:
-            permit._end(*of_error(error))
+            permit._fail(error)
             raise
+        finally:
+            permit._leave()
         return followed(answer, permit)
 
     async def _run_async(
@@ -172,26 +204,79 @@ class Service:
         finally:
             self._client.fell_back(self, answered)
 
-    def _ask(self) -> Permit:
-        """Gets a permit from the page or the agent when the cached decision does not apply."""
+    def permit_ended(self) -> None:
+        """Notes the end of a call that had a permit. After a probe, the next call asks the agent, and so sees its effect."""
         tally = self.placed
+        if tally is not None and purpose_of(tally.words, tally.words[tally.index]) == PROBE:
+            self._has_ended_probe = True
+
+    def refusal_without_permit(self, words: memoryview, word: int) -> Rejected:
+        """Builds the exception for a call that needs a permit and cannot get one."""
+        tally = self.placed
+        if tally is not None:
+            tally.refused.append(None)
+        state, evidence = STATES[word >> STATE_AT & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
+        if purpose_of(words, word) == PROBE:
+            return Rejected(self.path, "half_open", "half-open, and another call may take the next probe", evidence, None)
+        return Rejected(self.path, state, "the agent did not confirm a slot for the call in time", evidence, None)
+
+    def _acquire(self) -> Permit:
+        """Gets a permit when the cached decision does not apply, or inside another guard."""
+        return nesting.acquire(self) if enclosing()._moment is not None or offered else self._acquire_alone()
+
+    def _acquire_alone(self) -> Permit:
+        """Gets a permit from the page or the agent."""
+        tally = self.placed or self._client.resume(self)
         if tally is None:
-            return self._client.ask(self, PICK_AGENT)
+            return self._ask(PICK_AGENT)
         word: int = tally.words[tally.index]
         if word >> TENANT_AT != tally.tenant:
             # The slot no longer belongs to this service.
             tally.leave()
-            return self._client.ask(self, PICK_AGENT)
-        if word & SHARE != ALL_PPM and not tally.draws(word & SHARE):
+            return self._ask(PICK_AGENT)
+        share = word & SHARE
+        is_in_share = share == ALL_PPM or (share > 0 and tally.draws(share))
+        if not is_in_share and (share or not self._has_ended_probe):
             tally.refused.append(None)
             raise self._refusal(tally, word)
-        if word & PERMIT:
-            return self._client.ask(self, PICK_CLIENT)
+        if word & PERMIT or not is_in_share:
+            return self._ask_in_turn(tally, word, PICK_CLIENT if is_in_share else PICK_AGENT)
         turn = tally.turn(word)
-        if word & SHARE == ALL_PPM:
+        if share == ALL_PPM:
             self._turn = turn
         turn.begun.append(None)
         return turn.permit(turn.moment, monotonic_ns())
+
+    def _ask_in_turn(self, tally: Tally, word: int, pick: int) -> Permit:
+        """Asks the agent, unless it is for a probe that another call is asking for."""
+        if purpose_of(tally.words, word) != PROBE:
+            return self._ask(pick)
+        turn = self._probe_turn
+        if not turn.acquire(blocking=False):
+            raise self.refusal_without_permit(tally.words, word)
+        try:
+            return self._ask(pick)
+        finally:
+            turn.release()
+
+    def _ask(self, pick: int) -> Permit:
+        self._has_ended_probe = False
+        return self._client.ask(self, pick)
+
+    def _take_over(self, parent: nesting.Nestable) -> Permit:
+        """Asks for a call that its parent's share has already admitted. The agent samples it only for a smaller share."""
+        ours, theirs = self._word(), parent._word()
+        return self._ask(PICK_CLIENT if ours and theirs and ours & SHARE >= theirs & SHARE else PICK_AGENT)
+
+    def _word(self) -> int | None:
+        """Returns the page's decision, if the service has a slot."""
+        tally = self.placed
+        return None if tally is None else tally.slot.live_word()
+
+    def _is_open(self) -> bool:
+        """Returns whether the page refuses all calls for a reason other than the probe budget."""
+        word = self._word()
+        return word is not None and not word & SHARE and STATES[word >> STATE_AT & 7] in ("open", "forced_open")
 
     def _refusal(self, tally: Tally, word: int) -> Rejected:
         """Builds the exception from the agent's full reason if available, otherwise from the bits on the page."""

@@ -1,10 +1,12 @@
 """One connection to the agent.
 
-Calling threads send their own requests, one at a time. A background thread reports outcomes. Failures, and calls with a
-permit from the agent, are reported by the calling thread, so they arrive even if the process exits at once.
+Calling threads send their own requests. The thread that holds the connection sends those of all waiting threads, so a
+burst costs few round trips. A background thread reports outcomes. Failures, and calls with a permit from the agent, are
+reported by the calling thread, so they arrive even if the process exits at once.
 
-Every wait has a deadline. A thread that times out leaves the buffers for the next thread to continue with, so answers
-are delivered to callbacks, not to threads.
+Every wait is bounded, and counts from when a request was written: time that a thread spends waiting for the CPU or the
+GIL is not the agent's silence. A thread that times out leaves the buffers for the next thread to continue with, so
+answers are delivered to callbacks, not to threads.
 """
 
 from __future__ import annotations
@@ -18,14 +20,17 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from time import monotonic, monotonic_ns
 
-from .outcomes import ABANDONED, CANCELLED, IGNORED
-from .page import PAGE_BEAT, PAGE_HEADER, PLACE_WORDS, Tally, open_page, taken
-from .permit import Call
+from .backlog import Backlog
+from .outcomes import ABANDONED, CANCELLED, IGNORED, TIMEOUT
+from .page import BEAT_MAX, PAGE_BEAT, PAGE_HEADER, PLACE_WORDS, Slot, Tally, open_page, taken
+from .permit import UNUSED, Call
 from .service import Service
 from .wire import (
     ACQUIRE,
     BATCH_MAX,
     CANCEL,
+    CLASS_SEPARATOR,
+    CLASSES_SINCE,
     DEGRADED,
     DELAYED,
     FAILED,
@@ -52,13 +57,36 @@ from .wire import (
 )
 
 
+class _Acquire:
+    """A request for a permit. Either its answer arrives or its caller gives up; `setdefault` decides atomically."""
+
+    __slots__ = ("pick", "result", "service")
+
+    def __init__(self, service: Service, pick: int) -> None:
+        self.service = service
+        self.pick = pick
+        self.result: dict[None, Answer | None] = {}
+
+
 class Session:
     """A connection with its unanswered requests and unsent reports."""
 
-    def __init__(self, line: socket.socket, count: Callable[..., None], service_name: str | None = None) -> None:
+    def __init__(
+        self,
+        line: socket.socket,
+        count: Callable[..., None],
+        service_name: str | None = None,
+        backlog: Backlog | None = None,
+        slots: dict[str, Slot] | None = None,
+    ) -> None:
         self.is_over = False
         self.has_served = False
+        self.was_silent = False  # Whether it ended because the agent stopped answering.
         self.count = count
+        self._backlog = Backlog(count) if backlog is None else backlog
+        self._slots = {} if slots is None else slots
+        self._acquires: dict[_Acquire, bool] = {}  # Those not yet sent, in order.
+        self._resumed: list[tuple[Service, Tally]] = []
         self._line = line
         self._service_name = service_name
         self._lock = threading.Lock()
@@ -73,48 +101,65 @@ class Session:
         # `SimpleQueue.put` is the only reentrant way to wake a thread, which finalizers need.
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._version = 0
-        self._is_late = False
         self._next_id = 0
         self._owed: dict[int, Callable[[Answer], None]] = {}
         self._out = bytearray(HELLO)
         self._heard = bytearray()
-        self._heard_at = monotonic()
+        self._silent_since: float | None = None  # When a request was written that nothing has arrived after.
 
-    def ask(self, service: Service, pick: int, until: float) -> Answer:
-        """Requests a permit and, the first time, the service's slot on the page."""
-        answers: list[Answer] = []
-        with self._speaking(until):
-            self._welcomed(until)
-            question = self._send(pack("ntNnn", ACQUIRE, service.path, None, 0, pick), answers.append)
-            if pick == PICK_AGENT and self._page is not None and service.asked_on is not self:
-                service.asked_on = self
-                self._send(pack("nt", LOCATE, service.path), functools.partial(self._place, service))
-            try:
-                while not answers:
-                    self._hear(until)
-            finally:
-                if not answers:
-                    self._owed[question] = self._give_back
-        return answers[0]
+    def ask(self, service: Service, pick: int, wait: float) -> Answer:
+        """Requests a permit. Raises `TimeoutError` once the agent has been silent for `wait` seconds."""
+        acquire = _Acquire(service, pick)
+        self._acquires[acquire] = True
+        try:
+            self._converse(wait, lambda: bool(acquire.result), self._send_acquires)
+        except BaseException as error:
+            self._acquires.pop(acquire, False)
+            answer = acquire.result.setdefault(None, None)
+            if answer is not None and isinstance(error, TimeoutError):
+                return answer
+            if answer is not None:
+                self._give_back(answer)
+            raise
+        return acquire.result[None] or (FAILED, None, "the request was withdrawn")
 
-    def ask_why(self, path: str, until: float, take: Callable[[Answer], None]) -> None:
+    def ask_why(self, path: str, wait: float, take: Callable[[Answer], None]) -> None:
         """Asks why calls are refused. A late answer still reaches `take`, for the next call."""
-        answers: list[Answer] = []
+        unsent, answers = [pack("nt", QUERY, path)], []
 
         def hear(answer: Answer) -> None:
             answers.append(answer)
             if answer[0] == VERDICT and len(answer[1]) > 1:
                 take(tuple(answer[1]))
 
-        with self._speaking(until):
-            self._welcomed(until)
-            self._send(pack("nt", QUERY, path), hear)
-            while not answers:
-                self._hear(until)
+        def send() -> None:
+            if unsent:
+                self._send(unsent.pop(), hear)
+
+        self._converse(wait, lambda: bool(answers), send)
+
+    def resume(self, service: Service) -> Tally | None:
+        """Returns an idle service to its slot without waiting for the agent, if the page shows that it is live."""
+        slot = self._slots.get(service.path)
+        if slot is None or slot.words is not self._page or slot.live_word() is None:
+            return None
+        # Nothing reads an idle connection, so the agent may have closed it unnoticed.
+        with suppress(*TROUBLE), self._speaking(0):
+            self._hear(0)
+        tally = Tally(service, self, slot)
+        service.asked_on = self
+        service.place(tally)
+        self._resumed.append((service, tally))
+        if self.is_over:
+            tally.leave()
+            return None
+        self.wake()
+        return tally
 
     def report(self, permit: int, call: Call) -> None:
         """Reports the outcome of a permitted call."""
-        if self.is_over or len(self._reports) >= REPORTS_MAX:
+        # No limit applies: a lost report would occupy the permit's slot, and the agent limits the number of permits.
+        if self.is_over:
             self.count(reports_lost=1)
         else:
             self._reports.append((permit, call))
@@ -123,7 +168,7 @@ class Session:
 
     def fell_back(self, path: str, answered: bool) -> None:
         """Queues a report of a fallback, or drops it if the queue is full."""
-        if self._version > 7 and not self.is_over and len(self._fallbacks) < REPORTS_MAX:
+        if self._version > 7 and not self.is_over and len(self._fallbacks) < FALLBACKS_MAX:
             self._fallbacks.append((path, answered))
             self.wake()
 
@@ -133,10 +178,9 @@ class Session:
             try:
                 if not self.is_over:
                     # The reporting thread may have dropped an idle service while this one waited for the lock.
+                    self._adopt_resumed()
                     self._tell_news(path for path in paths if path in self._tallies)
-                    self._line.settimeout(0)
-                    with suppress(BlockingIOError, BrokenPipeError):
-                        self._push()
+                    self._push()
             except TROUBLE:
                 self.end()
             finally:
@@ -150,34 +194,32 @@ class Session:
     def finish(self) -> None:
         """Sends pending reports and waits for the answers, because an agent that cannot reply may stop reading."""
         until = monotonic() + FAREWELL
-        with suppress(*TROUBLE), self._speaking(until):
+        with suppress(*TROUBLE), self._speaking(FAREWELL):
+            self._adopt_resumed()
             self._tell_news(tuple(self._tallies))
-            while self._version and self._owed:
-                self._hear(until)
+            while self._version and (self._owed or self._backlog) and monotonic() < until:
+                self._send_backlog()
+                self._hear(until - monotonic())
         self.end()
 
     def end(self) -> None:
         """Closes the connection and stops using its page."""
         self.is_over = True
         self._line.close()
-        for tally in self._all_tallies():
+        for tally in (*self._all_tallies(), *(tally for _, tally in tuple(self._resumed))):
             tally.leave()
         self.wake()
 
     @contextmanager
-    def _speaking(self, until: float) -> Iterator[None]:
+    def _speaking(self, wait: float) -> Iterator[None]:
         """Locks the connection for this thread. Any `TROUBLE` other than a time-out closes it."""
-        if not self._lock.acquire(timeout=max(until - monotonic(), 0)):
+        if not self._lock.acquire(timeout=wait):
             raise TimeoutError("others wait for the agent already")
         try:
             if self.is_over:
                 raise ConnectionError("the connection has ended")
             yield
         except TimeoutError:
-            if not self._is_late:
-                # The reporting thread reads the late answer if no other request does.
-                self._is_late = True
-                self.wake()
             raise
         except TROUBLE:
             self.end()
@@ -185,18 +227,57 @@ class Session:
         finally:
             self._lock.release()
 
-    def _welcomed(self, until: float) -> None:
-        """Waits for the agent's hello."""
-        if self._is_late:
-            # After one time-out, requests fail without waiting until the agent answers again.
-            self._hear(0)
-        while not self._version:
-            self._hear(until)
+    def _converse(self, wait: float, is_answered: Callable[[], bool], send: Callable[[], None]) -> None:
+        """Sends once the agent has said hello, and reads until the answer is there or the agent is silent for `wait`."""
+        # The holder of the lock notices a silent agent, so a caller that may wait need not time the lock.
+        queueing = wait + QUEUEING_MAX * (wait >= GRACE)
+        until = monotonic() + queueing
+        with self._speaking(queueing):
+            try:
+                if self._silent_since is not None and monotonic() - self._silent_since >= wait and not is_answered():
+                    # Send nothing more to a silent agent.
+                    self._hear(0)
+                while not is_answered():
+                    if self._version:
+                        send()
+                    self._hear(wait)
+                    if monotonic() > until + QUEUEING_MAX and not is_answered():
+                        raise TimeoutError("the agent does not answer in time")
+            except TimeoutError:
+                # The reporting thread reads the late answer if no other request does.
+                self.wake()
+                raise
+
+    def _send_acquires(self) -> None:
+        """Queues the waiting requests for permits and, the first time, for their services' slots."""
+        if self._reports:
+            # Calls that have ended must free their permits first.
+            self._tell_news(())
+        for acquire in list(self._acquires):
+            service = acquire.service
+            if not self._acquires.pop(acquire, False):
+                continue
+            self._send(pack("ntNnn", ACQUIRE, service.path, None, 0, acquire.pick), functools.partial(self._answer, acquire))
+            if acquire.pick == PICK_AGENT and self._page is not None and service.asked_on is not self:
+                service.asked_on = self
+                self._locate(service)
+
+    def _answer(self, acquire: _Acquire, answer: Answer) -> None:
+        if acquire.result.setdefault(None, answer) is None:
+            self._give_back(answer)
+
+    def _locate(self, service: Service) -> None:
+        self._send(pack("nt", LOCATE, service.path), functools.partial(self._place, service))
+
+    def _adopt_resumed(self) -> None:
+        """Starts reporting for services that have returned to their slots, and asks whether their limits still hold."""
+        for service, tally in tuple(self._resumed):
+            self._tallies.setdefault(service.path, []).append(tally)
+            del self._resumed[0]
+            self._locate(service)
 
     def _send(self, request: bytes, then: Callable[[Answer], None]) -> int:
         """Queues a request and returns its id."""
-        if not self._owed:
-            self._heard_at = monotonic()
         question = self._next_id
         self._next_id = (question + 1) % 2**32
         self._owed[question] = then
@@ -205,19 +286,23 @@ class Session:
         return question
 
     def _push(self) -> None:
-        while self._out:
-            del self._out[: self._line.send(self._out)]
-
-    def _hear(self, until: float) -> None:
-        """Sends queued requests and reads once. Raises `TimeoutError` if nothing arrives by `until`."""
-        now = monotonic()
-        try:
-            # Read even if sending fails. An agent at its connection limit sends the reason before it disconnects, and
-            # one with a full buffer waits for us to read its answers.
+        """Writes as much as the socket takes."""
+        if self._out:
             self._line.settimeout(0)
+            # Reading must go on if writing fails. An agent at its connection limit sends the reason before it
+            # disconnects, and one with a full buffer waits for us to read its answers.
             with suppress(BrokenPipeError, BlockingIOError):
-                self._push()
-            self._line.settimeout(max(until - now, 0))
+                while self._out:
+                    del self._out[: self._line.send(self._out)]
+        if self._silent_since is None and (self._owed or not self._version):
+            self._silent_since = monotonic()
+
+    def _hear(self, wait: float) -> None:
+        """Sends queued requests and reads once. Raises `TimeoutError` if the agent has been silent for `wait` seconds."""
+        self._push()
+        silence = 0 if self._silent_since is None else monotonic() - self._silent_since
+        try:
+            self._line.settimeout(max(wait - silence, 0))
             if self._version:
                 heard = self._line.recv(FRAME_MAX)
             else:
@@ -226,13 +311,17 @@ class Session:
                 for file in files:
                     self._page = open_page(file)
         except (BlockingIOError, TimeoutError):
-            if (self._owed or not self._version) and now - self._heard_at > PATIENCE:
+            if wait > silence:
+                # A busy event loop may fire the timer although the answer has arrived.
+                return self._hear(0)
+            if silence > PATIENCE:
+                self.was_silent = True
                 raise ConnectionError("the agent has stopped answering") from None
             raise TimeoutError("the agent does not answer in time") from None
         if not heard:
             raise ConnectionError("the agent has hung up")
         self._heard += heard
-        self._heard_at, self._is_late = now, False
+        self._silent_since = None
         if self._version:
             self._take_answers()
         elif len(self._heard) == HELLO_LEN:
@@ -246,6 +335,7 @@ class Session:
             except RuntimeError:
                 # An exiting interpreter cannot start threads, so calls decided by the page would go unreported.
                 self._page = None
+        return None
 
     def _take_answers(self) -> None:
         """Passes each complete answer to its callback."""
@@ -261,21 +351,37 @@ class Session:
                 raise ValueError(f"the agent answers question {question}, which was not asked")
             self.has_served = True
             self._owed.pop(question)(answer)
+            if self._backlog:
+                self.wake()
 
     def _give_back(self, answer: Answer) -> None:
         """Cancels a permit that arrived after its caller stopped waiting."""
         if answer[0] == DELAYED:
             answer = answer[2]
         if answer[0] == GRANTED and answer[1] is not None:
-            self._reports.append((answer[1], (CANCELLED, None, None, 0)))
+            self._reports.append((answer[1], UNUSED))
+            self.wake()
 
     def _place(self, service: Service, answer: Answer) -> None:
         """Handles the answer to `LOCATE`. If the service has no slot, every call asks the agent."""
-        if self._page is not None and answer[0] == LOCATED and answer[1] < (len(self._page) - PAGE_HEADER) // PLACE_WORDS:
-            tally = Tally(service, self, self._page, answer)
+        if self.is_over:
+            return
+        before, page = service.placed, self._page
+        if page is None or answer[0] != LOCATED or answer[1] >= (len(page) - PAGE_HEADER) // PLACE_WORDS:
+            self._slots.pop(service.path, None)
+        elif before is not None and before.session is self and before.slot.located == answer:
+            return
+        else:
+            slot = Slot.of(page, answer)
+            if len(self._slots) >= SLOTS_MAX:
+                self._slots.pop(next(iter(self._slots)))
+            self._slots[service.path] = slot
+            tally = Tally(service, self, slot)
             self._tallies.setdefault(service.path, []).append(tally)
             service.place(tally)
             self.wake()
+        if before is not None:
+            before.leave()
 
     def _tell(self) -> None:
         """Runs the reporting thread, which sends outcomes every few milliseconds and sleeps when idle."""
@@ -285,16 +391,21 @@ class Session:
                 self._wake.get(timeout=pause)
                 while True:
                     self._wake.get_nowait()
-            with suppress(*TROUBLE), self._speaking(monotonic() + DEADLINE_MAX):
+            with suppress(*TROUBLE), self._speaking(DEADLINE_MAX):
+                self._adopt_resumed()
+                if self._silent_since is None:
+                    self._send_backlog()
                 has_news = self._tell_news(tuple(self._tallies))
                 with suppress(TimeoutError):
                     self._hear(0)
+                    self._send_backlog()
                 self._watch_beat()
                 pause = TELLING_MIN if has_news or pause is None else min(2 * pause, TELLING_MAX)
                 if not self._owed and all(tally.has_left for tally in self._all_tallies()):
                     pause = None
-        for then in self._owed.values():
-            then((FAILED, None, "the connection has ended"))
+        with self._lock:
+            for then in self._owed.values():
+                then((FAILED, None, "the connection has ended"))
         self.count(reports_lost=len(self._reports) + sum(tally.lost() for tally in self._all_tallies()))
 
     def _all_tallies(self) -> list[Tally]:
@@ -312,7 +423,7 @@ class Session:
             for tally in tuple(tallies):
                 went, refused, outcomes = tally.news(now)
                 granted, rejected = granted + went, rejected + refused
-                entries += [(pack("tnNTnn", path, *call, repeat), repeat) for call, repeat in outcomes if self._tells(call)]
+                entries += [self._entry(path, call, repeat) for call, repeat in outcomes if self._tells(call)]
             if granted or rejected:
                 self.count(by_page=granted + rejected, granted=granted, rejected=rejected)
             under_way = min(sum(tally.under_way() for tally in tallies), UNDER_WAY_MAX)
@@ -333,15 +444,33 @@ class Session:
             if call[0] == CANCELLED or (call[0] == ABANDONED and self._version < 7):
                 self._send(pack("nn", CANCEL, permit), functools.partial(self._note_taken, 0))
             else:
-                self._send(pack("nnnNTn", REPORT, permit, *call), functools.partial(self._note_taken, 1))
+                self._send(pack("nnnNTn", REPORT, permit, *self._fields(call)), functools.partial(self._note_taken, 1))
         fallbacks = self._news_of_fallbacks()
         told_of = ((TELL_USED, used), (REPORT_BATCH, entries), (TELL_WAITING, waiting), (TELL_FALLBACKS, fallbacks))
         for kind, items in told_of:
-            for at in range(0, len(items), BATCH_MAX):
-                packed, calls_told = zip(*items[at : at + BATCH_MAX], strict=True)
-                told = functools.partial(self._note_taken, sum(calls_told))
-                self._send(pack("nn", kind, len(packed)) + b"".join(packed), told)
+            self._send_batches(kind, items)
         return bool(used or entries or waiting or reports)
+
+    def _send_backlog(self) -> None:
+        if self._backlog:
+            self._send_batches(REPORT_BATCH, [self._entry(*entry) for entry in self._backlog.take() if self._tells(entry[1])])
+
+    def _send_batches(self, kind: int, items: list[tuple[bytes, int]]) -> None:
+        """Queues encoded items, each with the number of outcomes that it reports."""
+        for at in range(0, len(items), BATCH_MAX):
+            packed, calls_told = zip(*items[at : at + BATCH_MAX], strict=True)
+            told = functools.partial(self._note_taken, sum(calls_told))
+            self._send(pack("nn", kind, len(packed)) + b"".join(packed), told)
+
+    def _entry(self, path: str, call: Call, repeat: int) -> tuple[bytes, int]:
+        return pack("tnNTnn", path, *self._fields(call), repeat), repeat
+
+    def _fields(self, call: Call) -> tuple[int, int | None, str | None, int]:
+        """Returns the fields of a report. The kind carries the class names, if the agent understands that."""
+        outcome, took_us, kind, origin, classes = call
+        if classes and self._version >= CLASSES_SINCE and (kind or outcome == TIMEOUT):
+            kind = CLASS_SEPARATOR.join((kind or "timeout", *classes))
+        return outcome, took_us, kind, origin
 
     def _news_of_fallbacks(self) -> list[tuple[bytes, int]]:
         counts: dict[str, list[int]] = {}
@@ -366,20 +495,22 @@ class Session:
         if beat != self._beat[0]:
             self._beat = (beat, now)
         elif now - self._beat[1] > BEAT_MAX:
+            self.was_silent = True
             raise ConnectionError("the agent's page stands still")
 
 
 # Errors in talking to the agent: a failed connection, a malformed message, or no thread available.
 TROUBLE = (OSError, ValueError, LookupError, RuntimeError)
 
-# Limits queued reports to fewer than the 16,384 that the agent accepts in one message.
-REPORTS_MAX = 8_192
+FALLBACKS_MAX = 8_192  # Queued reports of fallbacks.
+SLOTS_MAX = 16_384  # Remembered slots: as many as a page has.
 
 # Times in seconds, except `WAITING_MIN` in nanoseconds.
 DEADLINE_MAX = 3_600.0  # Longer than any caller would wait for a breaker.
 TELLING_MIN, TELLING_MAX = 0.005, 0.1  # The reporting interval while busy, and after a quiet period.
 PATIENCE = 1.0  # An agent that does not answer for this long is suspended or stuck.
-BEAT_MAX = 1.5  # Three times the longest pause between two beats.
+GRACE = 0.25  # Added to the deadline of a call that the agent may refuse. Longer than a CPU quota stops a process.
+QUEUEING_MAX = 2.0  # How long such a call waits behind other threads while the agent answers them.
 TURN_MAX = 0.005  # The lock is held for a fraction of this, unless its holder waits for a slow agent.
 FAREWELL = 0.1  # How long an exiting program waits for its last reports to be acknowledged.
 WAITING_MIN = 1_000_000_000  # Older calls are reported as waiting, in case the process is killed. Most end sooner.

@@ -9,6 +9,10 @@ from typing import Any
 Answer = tuple[Any, ...]  # The variant index, then its fields in protocol order.
 
 
+class AgentFullError(ConnectionError):
+    """The agent is at its connection limit."""
+
+
 def pack(form: str, *values: Any) -> bytes:
     """Encodes fields as bincode: `n` is an integer, bool or variant index, `t` a string; capitals may be None."""
     return b"".join(_pack_one(kind, value) for kind, value in zip(form, values, strict=True))
@@ -61,16 +65,23 @@ def _exactly(count: int, rest: io.BytesIO) -> bytes:
 def version_of(welcome: bytes) -> int:
     """Returns the version that the agent chose. Raises `ConnectionError` if the handshake failed."""
     magic, version, code = struct.unpack("<4sHH", welcome)
+    if magic == MAGIC and code == FULL:
+        raise AgentFullError("the agent has as many connections as it allows")
+    if magic == MAGIC and code == NO_COMMON_VERSION:
+        raise ConnectionError(f"the agent speaks the protocol up to version {version}, this client from {VERSION_MIN}")
     if magic != MAGIC or code != 0 or not VERSION_MIN <= version <= VERSION_MAX:
         raise ConnectionError(f"expected a welcome to version {VERSION_MIN} to {VERSION_MAX}, got {welcome!r}")
     return int(version)
 
 
 # Version 7 added abandoned calls and `TELL_WAITING`, version 8 `TELL_FALLBACKS`, version 10 `INTRODUCE`. These are not
-# sent to older agents. Since version 13 the agent can delay a call with `DELAYED`.
-VERSION_MIN, VERSION_MAX = 6, 13
+# sent to older agents. Since version 13 the agent can delay a call with `DELAYED`, and since version 15 a kind may be
+# followed by class names.
+VERSION_MIN, VERSION_MAX = 6, 15
+CLASSES_SINCE, CLASS_SEPARATOR = 15, "\x1f"
 MAGIC, HELLO_LEN = b"BRKD", 8
 HELLO = struct.pack("<4sHH", MAGIC, VERSION_MIN, VERSION_MAX)
+NO_COMMON_VERSION, FULL = 1, 2  # Codes of the agent's hello.
 FRAME_MAX = 65_536
 WIDTHS = {251: 2, 252: 4, 253: 8}  # First bytes of longer integers, and how many follow.
 
@@ -84,7 +95,9 @@ ANSWERS[DELAYED] = "na"  # How many microseconds to wait, and the answer that ho
 VERDICTS = ("n", REJECTION)  # Allowed, refused.
 JUDGEMENT_FIELDS = 11
 PICK_AGENT, PICK_CLIENT = range(2)
+BUSY = 5  # The code of `FAILED` when the agent is overloaded.
 DEGRADED = 2  # The kind reported for a fallback function.
 
-# The agent's limits. `BATCH_MAX` outcomes fit in one message even with the longest names and kinds.
-NAME_MAX, KIND_MAX, BATCH_MAX, UNDER_WAY_MAX, CALL_US_MAX = 200, 64, 200, 1 << 20, 86_400_000_000
+# The agent's limits. `BATCH_MAX` outcomes fit in one message even with the longest names, kinds and class names.
+NAME_MAX, KIND_MAX, BATCH_MAX, UNDER_WAY_MAX, CALL_US_MAX = 200, 64, 64, 1 << 20, 86_400_000_000
+CLASSES_MAX, CLASSES_BYTES_MAX = 32, 700

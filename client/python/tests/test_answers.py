@@ -6,6 +6,7 @@ import asyncio
 import concurrent.futures
 import gc
 import inspect
+import itertools
 import unittest
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterator
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, nullcontext
@@ -91,7 +92,7 @@ class Answers(unittest.TestCase):
     def outcomes(self) -> list[tuple[int, str | None]]:
         """Returns the outcomes reported since the last check."""
         gc.collect()
-        told = [(outcome, kind) for outcome, _, kind, _ in self.told]
+        told = [(outcome, kind) for outcome, _, kind, *_ in self.told]
         self.told.clear()
         return told
 
@@ -186,6 +187,48 @@ class Answers(unittest.TestCase):
         self.service.call(pieces, True)
         self.service.call(session, True)
         self.assertEqual(self.outcomes(), [(CANCELLED, None)] * 2, "they were never begun")
+
+    def test_an_error_in_a_with_body_counts_only_if_it_is_the_services(self):
+        class Connection:
+            def query(self):
+                raise BrokeOffError
+
+        def lend():
+            yield Connection()
+
+        async def lend_later():
+            yield Connection()
+
+        def enter(manager, body):
+            with manager() as connection:
+                body(connection)
+
+        def enter_later(manager, body):
+            async def run():
+                async with manager() as connection:
+                    body(connection)
+
+            asyncio.run(run())
+
+        guard = self.service.guard
+        ways = [
+            (enter, contextmanager(guard(lend))),
+            (enter, guard(contextmanager(lend))),
+            (enter_later, asynccontextmanager(guard(lend_later))),
+            (enter_later, guard(asynccontextmanager(lend_later))),
+        ]
+        bodies = [
+            (lambda _: int("a bug"), SUCCESS),
+            (lambda _: open("/nowhere"), SUCCESS),  # noqa: SIM115
+            (mock.Mock(side_effect=breakerd.Rejected("other", "open", "", "own", None)), SUCCESS),
+            (lambda connection: connection.query(), FAILURE),
+            (mock.Mock(side_effect=ConnectionResetError), FAILURE),
+            (mock.Mock(side_effect=TimeoutError), TIMEOUT),
+        ]
+        for (run, manager), (body, outcome) in itertools.product(ways, bodies):
+            with self.subTest(run=run, body=body):
+                self.assertRaises(Exception, run, manager, body)  # noqa: B017
+                self.assertEqual([told for told, _ in self.outcomes()], [outcome])
 
     def test_readers_may_take_their_time(self) -> None:
         service, slow = self.service, mock.Mock(side_effect=range(0, 10**12, 10**9))

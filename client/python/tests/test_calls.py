@@ -174,7 +174,7 @@ class Calls(Stage):
         client = breakerd.Client("/nowhere")
         words = memoryview(bytearray(8 * 10)).cast("Q")
         session = mock.Mock()
-        placed = page.Tally(client.service("payments"), session, words, (10, 0, 1, None, None))
+        placed = page.Tally(client.service("payments"), session, page.Slot(words, (10, 0, 1, None, None), 0))
         for share_ppm, calls in ((350_000, 1_000), (1, 1_000_000), (999_999, 1_000)):
             went = sum(placed.draws(share_ppm) for _ in range(calls))
             self.assertAlmostEqual(went, share_ppm * calls / 1e6, delta=1)

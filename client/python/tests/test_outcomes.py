@@ -15,7 +15,19 @@ from types import SimpleNamespace
 from typing import Any
 
 import breakerd
-from breakerd.outcomes import ABANDONED, CANCELLED, FAILURE, HOST, IGNORED, SERVICE, THROTTLED, TIMEOUT, Outcome, of_error
+from breakerd.outcomes import (
+    ABANDONED,
+    CANCELLED,
+    FAILURE,
+    HOST,
+    IGNORED,
+    SERVICE,
+    SUCCESS,
+    THROTTLED,
+    TIMEOUT,
+    Outcome,
+    of_error,
+)
 from breakerd.permit import Call
 
 
@@ -137,6 +149,59 @@ class Outcomes(unittest.TestCase):
             }
         )
 
+    def test_an_error_keeps_its_meaning_when_it_is_wrapped(self):
+        def in_handler(inner):
+            try:
+                try:
+                    raise inner
+                except Exception:
+                    raise RuntimeError from None
+            except RuntimeError as error:
+                return error
+
+        wrappers = {
+            "from": lambda inner: raised(RuntimeError(), inner),
+            "with a status of its own": lambda inner: raised(named("HTTPException", status_code=502), inner),
+            "in a handler": in_handler,
+            "a group": lambda inner: named("ExceptionGroup", exceptions=(inner,)),
+            "a wrapped group": lambda inner: raised(RuntimeError(), named("ExceptionGroup", exceptions=(inner, inner))),
+            "retries": lambda inner: named("RetryError", last_attempt=SimpleNamespace(_exception=inner)),
+        }
+        meanings = [
+            (lambda: breakerd.Rejected("other", "open", "", "own", None), (CANCELLED, None, SERVICE)),
+            (lambda: named("HTTPError", code=304), (SUCCESS, None, SERVICE)),
+            (lambda: named("HTTPError", code=404), (IGNORED, None, SERVICE)),
+            (lambda: named("HTTPError", code=503), (FAILURE, "http_503", SERVICE)),
+            (lambda: named("ReadTimeout"), (TIMEOUT, None, SERVICE)),
+        ]
+        for name, wrap in wrappers.items():
+            for inner, outcome in meanings:
+                with self.subTest(name, inner=inner()):
+                    self.assertEqual(of_error(wrap(inner())), outcome)
+
+    def test_a_real_failure_is_not_hidden_by_another_exception(self):
+        rejected = breakerd.Rejected("other", "open", "", "own", None)
+        refused = ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused")
+
+        def create():
+            raise KeyError
+
+        def after_a_refusal():
+            try:
+                raise rejected
+            except breakerd.Rejected:
+                create()
+
+        with self.assertRaises(KeyError) as caught:
+            after_a_refusal()
+        self.check(
+            {
+                caught.exception: (FAILURE, "key_error", SERVICE),
+                named("ExceptionGroup", exceptions=(rejected, refused)): (FAILURE, "connect", SERVICE),
+                raised(named("NotFound", status_code=404), refused): (FAILURE, "not_found", SERVICE),
+            }
+        )
+
     def test_statuses_of_grpc_count_as_in_other_languages(self) -> None:
         import grpc
 
@@ -183,7 +248,7 @@ class Outcomes(unittest.TestCase):
             permit = breakerd.Permit(calls.append)
             permit.failure(said)
             permit.success()
-            self.assertEqual(calls, [told], "only the first word counts")
+            self.assertEqual([call[:4] for call in calls], [told], "only the first word counts")
 
     def test_a_context_finds_out_by_itself(self) -> None:
         def leave(permit: breakerd.Permit, error: BaseException | None) -> None:

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{FallbackCount, FallbackKind};
-use crate::queue::QueuedRequest;
+use crate::queue::{Priority, QueuedRequest};
 use crate::service::Service;
 use crate::wire::{FallbackUse, Request};
 
@@ -72,7 +72,9 @@ impl FallbackCounters {
             }
         }
         if !uses.is_empty() {
-            self.service.client().tell(QueuedRequest::one_way(Request::TellFallbacks { uses }, None, 0));
+            self.service
+                .client()
+                .tell(QueuedRequest::one_way(Request::TellFallbacks { uses }, None, 0), Priority::Normal);
         }
     }
 }

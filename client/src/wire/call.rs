@@ -119,6 +119,12 @@ pub enum Origin {
 /// Longest kind of failure, in bytes.
 const KIND_MAX: usize = 64;
 
+/// Separates a kind from the class names of its exception, and those from each other. Since version 15.
+pub const CLASS_SEPARATOR: char = '\u{1f}';
+
+/// The most class names of a report that the agent reads.
+pub const CLASSES_MAX: usize = 32;
+
 /// Longest call that can be reported, in microseconds: a day.
 pub(crate) const CALL_US_MAX: u64 = 24 * 60 * 60 * 1_000_000;
 

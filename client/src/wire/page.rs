@@ -1,8 +1,8 @@
 //! The page: what the agent has decided about each service, in memory that every client can read and only the agent writes.
 //!
 //! The page consists of native-endian 64-bit words. The header has eight: a magic word, the layout version, the number
-//! of slots, a heartbeat that changes at least twice a second, and the agent's monotonic clock at that beat; the rest
-//! are 0. Each slot (`place` in the API) has two: the decision ([`Word`]), and the retry time in nanoseconds of the
+//! of slots, a heartbeat that changes at least twice a second, the agent's monotonic clock at that beat, and
+//! feature bits; the rest are 0. Each slot (`place` in the API) has two: the decision ([`Word`]), and the retry time in nanoseconds of the
 //! host's monotonic clock, or 0 if unknown. The agent assigns slots ([`Located`]) and may reuse them, so each decision
 //! carries its service's number ([`Decision::tenant`]) for readers to check.
 //!
@@ -13,7 +13,8 @@
 //! | 21 | a call may not be tried again |
 //! | 22..25 | the state, as [`State`] numbers it |
 //! | 25..27 | whose evidence that rests on, as [`Evidence`] numbers it |
-//! | 27..40 | a number that changes with the state |
+//! | 27..38 | a number that changes with the state |
+//! | 38..40 | what a permit is for ([`Purpose`]) |
 //! | 40..64 | the number of the service; 0 for none |
 
 use std::sync::atomic::{AtomicU64, Ordering, fence};
@@ -38,6 +39,12 @@ pub const PAGE_BEAT: usize = 3;
 /// The header word with the agent's clock at the last beat ([`page_nanos`]); 0 for older agents. A reader in another
 /// time namespace needs it, because its own clock differs.
 pub const PAGE_CLOCK: usize = 4;
+
+/// The header word with feature bits; 0 for older agents.
+pub const PAGE_FEATURES: usize = 5;
+
+/// The feature bit that says that decisions carry a [`Purpose`]. Without it, those bits belong to the generation.
+pub const FEATURE_PURPOSE: u64 = 1;
 
 /// Words of a slot: the decision, and when calls may be tried again.
 pub const PLACE_WORDS: usize = 2;
@@ -115,6 +122,18 @@ pub enum Permits {
     Needed,
 }
 
+/// What a permit is for. It tells a client what to do while the agent's answer is pending or late.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Purpose {
+    /// The agent only observes the call, so the call may go ahead without an answer.
+    Tracking,
+    /// The agent enforces a limit on calls in flight, so the call must not go ahead without an answer.
+    Limit,
+    /// As [`Purpose::Limit`], and so few calls are allowed that one call of a process asks at a time.
+    Probe,
+}
+
 /// A decision as encoded on the page. It changes atomically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Word(pub u64);
@@ -154,6 +173,28 @@ impl Word {
             tenant: u32::try_from(self.0 >> TENANT_AT).ok()?,
         };
         (decision.tenant != 0).then_some(decision)
+    }
+
+    /// Sets the purpose, in place of the two highest bits of the generation.
+    #[must_use]
+    pub fn with_purpose(self, purpose: Purpose) -> Self {
+        let bits = match purpose {
+            Purpose::Tracking => 0,
+            Purpose::Limit => 1,
+            Purpose::Probe => PURPOSE_PROBE,
+        };
+        Self(self.0 & !(PURPOSE_MAX << PURPOSE_AT) | bits << PURPOSE_AT)
+    }
+
+    /// Returns the purpose, which is valid if the page has [`FEATURE_PURPOSE`]. The unassigned value is a limit.
+    #[inline]
+    #[must_use]
+    pub fn purpose(self) -> Purpose {
+        match self.0 >> PURPOSE_AT & PURPOSE_MAX {
+            0 => Purpose::Tracking,
+            PURPOSE_PROBE => Purpose::Probe,
+            _ => Purpose::Limit,
+        }
     }
 
     /// Whether every call goes, without a permit.
@@ -286,6 +327,9 @@ const STATE_AT: u32 = 22;
 const EVIDENCE_AT: u32 = 25;
 const GENERATION_AT: u32 = 27;
 const GENERATION_MAX: u64 = (1 << 13) - 1;
+const PURPOSE_AT: u32 = 38;
+const PURPOSE_MAX: u64 = 3;
+const PURPOSE_PROBE: u64 = 2;
 const TENANT_AT: u32 = 40;
 
 const STATES: [State; 7] = [
@@ -339,6 +383,16 @@ mod tests {
             prop_assert_eq!(Word::new(&a).is_as(Word::new(&b)), same);
             let moved = Decision { share_ppm: b.share_ppm, retry: b.retry, ..a };
             prop_assert!(Word::new(&a).is_as(Word::new(&moved)));
+        }
+
+        #[test]
+        fn a_purpose_changes_only_the_generation(decision in decisions()) {
+            for purpose in [Purpose::Tracking, Purpose::Limit, Purpose::Probe] {
+                let word = Word::new(&decision).with_purpose(purpose);
+                prop_assert_eq!(word.purpose(), purpose);
+                let read = word.decision().map(|read| Decision { generation: decision.generation, ..read });
+                prop_assert_eq!(read, Some(decision));
+            }
         }
 
         #[test]

@@ -5,6 +5,7 @@
 
 mod advice;
 mod answers;
+mod busy;
 mod checks;
 mod configuration;
 mod crowd;
@@ -18,6 +19,7 @@ mod library;
 mod lifecycle;
 mod manager;
 mod memory;
+mod nested;
 mod page;
 mod permits;
 mod prometheus;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::spans::Span;
-use crate::core::outcome::{Call, Cause, Origin, Outcome};
+use crate::core::outcome::{Call, Cause, Kind, Origin, Outcome};
 use crate::core::policy::{Policy, SEGMENTS_BELOW_MAX};
 use crate::core::time::MonoTime;
 
@@ -240,9 +240,11 @@ impl Tally {
 /// not as `connect`.
 fn kind_index(policy: &Policy, call: &Call) -> u8 {
     let kinds = &policy.conditions.kinds;
-    let Some(met) = call.cause().filter(|_| !kinds.is_empty()) else { return NO_KIND };
-    let meant = kinds.iter().enumerate().filter(|(_, condition)| condition.kind.covers(met));
-    let nearest = meant.reduce(|near, next| if next.1.kind.is_within(&near.1.kind) { next } else { near });
+    let meant = kinds.iter().enumerate().filter(|(_, condition)| call.is_of(&condition.kind));
+    // A match by cause is more specific than a match by class.
+    let by_cause = |kind: &Kind| call.cause().is_some_and(|cause| kind.covers(cause));
+    let is_nearer = |kind: &Kind, than: &Kind| kind.is_within(than) || by_cause(kind) && !by_cause(than);
+    let nearest = meant.reduce(|near, next| if is_nearer(&next.1.kind, &near.1.kind) { next } else { near });
     nearest.and_then(|(index, _)| u8::try_from(index).ok()).unwrap_or(NO_KIND)
 }
 

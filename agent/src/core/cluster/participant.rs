@@ -172,9 +172,9 @@ impl Participant<'_> {
         Grant::Probe(serial)
     }
 
-    /// Records the outcome of a shared probe, and returns how it was counted.
+    /// Records the outcome of a shared probe, and returns how it was counted. Its service is `levels_below` this one.
     #[cold]
-    pub fn settle_probe(&mut self, serial: u32, judged: Classified) -> Disposition {
+    pub fn settle_probe(&mut self, serial: u32, judged: Classified, levels_below: usize) -> Disposition {
         let judged = match judged {
             Classified::Vanished(lineage) => Classified::Counts(Sample::lease_over(lineage)),
             judged => judged,
@@ -194,7 +194,11 @@ impl Participant<'_> {
             }
             // Any answer shows that the service is up, but its latency may not be typical.
             Classified::Answered => (Disposition::Answered, true, None),
-            Classified::Counts(_) | Classified::Nowhere | Classified::Vanished(_) => return Disposition::Nowhere,
+            Classified::Nowhere => {
+                opening.probes.hand_over(probe, levels_below);
+                return Disposition::Nowhere;
+            }
+            Classified::Counts(_) | Classified::Vanished(_) => return Disposition::Nowhere,
         };
         if good {
             opening.probes.succeeded(probe, took);

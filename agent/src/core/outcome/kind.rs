@@ -7,6 +7,9 @@
 //! nearly always means the same. The names come from Python, requests, httpx, aiohttp, Java, Node, errno, HTTP and
 //! gRPC.
 //!
+//! A reported kind may also name the classes of its exception. Those match by name alone: many libraries derive all
+//! their errors from `OSError`, which must not make them connection errors.
+//!
 //! The meaning is computed once, when a name is parsed, so a comparison takes a few instructions.
 
 use std::sync::Arc;
@@ -20,6 +23,10 @@ use crate::core::fnv::Fnv;
 pub struct Kind {
     word: Arc<str>,
     cause: Cause,
+    /// The hash of its normalized name.
+    name: u64,
+    /// The same for the classes of the reported exception. A thin pointer, because every refusal has room for a kind.
+    classes: Option<Arc<Vec<u64>>>,
 }
 
 /// What a kind means, however it is spelled.
@@ -62,12 +69,18 @@ impl Kind {
             "ConnectionException" => "connect",
             other => other,
         };
-        Ok(Self { word: word.into(), cause: Cause::read(word) })
+        Ok(Self { word: word.into(), cause: Cause::read(word), name: name_hash(word), classes: None })
+    }
+
+    /// Adds the names of the exception's class, its base classes, and those of its causes.
+    #[must_use]
+    pub fn with_classes<'n>(self, names: impl Iterator<Item = &'n str>) -> Self {
+        Self { classes: Some(Arc::new(names.map(name_hash).collect())), ..self }
     }
 
     /// The kind of a call that got no answer in time, where no more is known.
     pub fn timeout() -> Self {
-        Self { word: "timeout".into(), cause: Cause::TIMEOUT }
+        Self { word: "timeout".into(), cause: Cause::TIMEOUT, name: name_hash("timeout"), classes: None }
     }
 
     pub fn as_str(&self) -> &str {
@@ -90,6 +103,11 @@ impl Kind {
         }
     }
 
+    /// Whether this kind, listed in a policy, names one of the classes of a reported kind.
+    pub fn is_class_of(&self, reported: &Self) -> bool {
+        reported.classes.as_ref().is_some_and(|classes| classes.contains(&self.name))
+    }
+
     /// Whether it is strictly more specific than `other`.
     pub fn is_within(&self, other: &Self) -> bool {
         other.covers(self.cause) && !self.covers(other.cause)
@@ -110,8 +128,7 @@ impl Cause {
     }
 
     fn read(word: &str) -> Self {
-        let is_meant = |letter: &char| letter.is_ascii_alphanumeric() || !letter.is_ascii();
-        let whole = without_package(word).chars().filter(is_meant).collect::<String>().to_ascii_lowercase();
+        let whole = normalized(word);
         let short = ENDINGS.iter().find_map(|ending| whole.strip_suffix(ending)).filter(|short| !short.is_empty());
         let plain = short.unwrap_or(&whole);
         let hash = || Fnv::of(if plain.is_empty() { word } else { plain }.as_bytes()).value();
@@ -121,6 +138,16 @@ impl Cause {
             if in_time { Meaning::TimeoutOf(hash()) } else { Meaning::Other(hash()) }
         }))
     }
+}
+
+/// A name without its package, punctuation and case.
+fn normalized(word: &str) -> String {
+    let is_meant = |letter: &char| letter.is_ascii_alphanumeric() || !letter.is_ascii();
+    without_package(word).chars().filter(is_meant).map(|letter| letter.to_ascii_lowercase()).collect()
+}
+
+fn name_hash(word: &str) -> u64 {
+    Fnv::of(normalized(word).as_bytes()).value()
 }
 
 /// The last part of a name such as `java.net.ConnectException` or `StatusCode.UNAVAILABLE`.

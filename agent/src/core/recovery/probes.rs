@@ -26,6 +26,8 @@ pub struct ProbeBudget {
     out: BTreeMap<u32, u32>,
     /// Successes of all hosts since the last failure.
     pooled: u64,
+    /// A probe that was returned unused, and how many levels below this service it was granted.
+    unused: Option<(u32, usize)>,
 }
 
 /// What a host knows of the probes of an opening.
@@ -77,6 +79,17 @@ impl ProbeBudget {
     /// Ends a probe. Returns its number, or `None` if it belongs to another opening.
     pub fn returned(&mut self, serial: u32) -> Option<u32> {
         self.out.remove(&serial)
+    }
+
+    /// Keeps the turn of a probe that was returned unused, for a call to a deeper level. That is how a guard of an
+    /// instance takes over the probe from an enclosing guard of its parent. The turn ends with the next claim.
+    pub fn hand_over(&mut self, probe: u32, levels_below: usize) {
+        self.unused = Some((probe, levels_below));
+    }
+
+    /// Whether a call to a service `levels_below` this one may take the turn of an unused probe.
+    pub fn is_handed_over_to(&self, levels_below: usize) -> bool {
+        self.unused.is_some_and(|(probe, granted_below)| probe == self.known.highest && levels_below > granted_below)
     }
 
     /// The latency of the fastest known successful probe.

@@ -41,6 +41,7 @@ impl Registry {
             Ok(how) if has_room => Answer::Granted(self.grant_along(turn, path, how, ask)),
             Ok(_) => Answer::Untracked,
         };
+        path.places().iter().for_each(|place| self.publish_probe_wait(turn, *place));
         self.services.touch(place);
         answer
     }
@@ -67,7 +68,7 @@ impl Registry {
     ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
         let mut how = [Admission::Allowed; SEGMENTS_MAX];
         for (level, place) in path.places().iter().enumerate().rev() {
-            if let Err(refusal) = self.admission(*place, turn.now, turn.caller, has_room) {
+            if let Err(refusal) = self.admission(*place, turn.now, turn.caller, level, has_room) {
                 if let Some(by) = path.enforced_by(&self.services, level) {
                     let breaker = &mut self.services.at_mut(by).breaker;
                     // A client that picked the call has already applied the enforced share.
@@ -94,7 +95,7 @@ impl Registry {
         let has_room = self.permits.has_room(self.permits_max);
         let (path, mut how) = (self.services.path(place), Admission::Allowed);
         for (level, place) in path.places().iter().enumerate().rev() {
-            let Err(refusal) = self.admission(*place, now, caller, has_room) else { continue };
+            let Err(refusal) = self.admission(*place, now, caller, level, has_room) else { continue };
             if path.enforced_by(&self.services, level).is_some_and(|by| self.services.at(by).breaker.would_enforce()) {
                 return Ok(Err(Rejected { service: self.services.name_at(*place).clone(), refusal }));
             }
@@ -115,6 +116,10 @@ impl Registry {
         let slow = limits.next();
         if limits.any(|limit| Some(limit) != slow) {
             return Ok(None);
+        }
+        for place in path.places() {
+            self.services.at_mut(*place).is_located = true;
+            self.publish_probe_wait(turn, *place);
         }
         let timeout = self.services.at(place).breaker.policy().timeout;
         Ok(Some(Located { place, timeout, slow }))
@@ -145,8 +150,15 @@ impl Registry {
     }
 
     /// Checks the breaker and, in an opening, the probe order. When permits run out, only states that need none admit a
-    /// call.
-    fn admission(&self, place: u32, now: MonoTime, caller: Caller, has_room: bool) -> Result<(), Refusal> {
+    /// call. The called service is `levels_below` this one.
+    pub(super) fn admission(
+        &self,
+        place: u32,
+        now: MonoTime,
+        caller: Caller,
+        levels_below: usize,
+        has_room: bool,
+    ) -> Result<(), Refusal> {
         let service = self.services.at(place);
         if service.exempts(caller) {
             return Ok(());
@@ -156,6 +168,7 @@ impl Registry {
             Err(Refusal { state: service.state(), reason, retry_after: until.map(|until| until.since(now)) })
         };
         if let Some(opening) = service.opening()
+            && !opening.probes.is_handed_over_to(levels_below)
             && let Err(at) = self.cluster.probe_turn(now, service, opening)
         {
             return refused(Reason::NotOurProbe { number: opening.number() }, at);

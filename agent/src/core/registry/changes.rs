@@ -8,7 +8,9 @@ use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::{Participant, SideEffect};
 use crate::core::digest::Urgency;
-use crate::core::services::{Elsewhere, OpenEnds, Turn};
+use crate::core::services::users::Caller;
+use crate::core::services::{Elsewhere, OpenEnds, ProbeWait, Turn};
+use crate::core::time::MonoTime;
 
 impl Registry {
     /// Propagates a change caused by this host's own judgement or by an operator.
@@ -42,10 +44,11 @@ impl Registry {
             self.services.touch(place);
             self.effects.notices.push((self.services.at(place).name.clone(), notice));
         }
+        self.services.at_mut(place).probe_wait = self.probe_wait(turn.now, place);
         self.services.arm(place, self.services.at(place).deadline(turn.now, self.open_ends));
         // With `sustained` this runs after every outcome. Publishing covers all descendants, so only changes count.
         let service = self.services.at_mut(place);
-        let level = service.level(turn.now, service.breaker.policy().enforce);
+        let level = service.page_level(turn.now, service.breaker.policy().enforce);
         if service.decided.replace(level) != Some(level) {
             self.effects.decided.push(place);
         }
@@ -73,7 +76,27 @@ impl Registry {
                 SideEffect::Released => self.services.touch(place),
             }
         }
+        self.publish_probe_wait(turn, place);
         result
+    }
+
+    /// Publishes when the next probe may start, if that has changed. A client's report of refused calls also leads
+    /// here, so a wait that ends for an unforeseen reason is corrected by the next call.
+    #[inline]
+    pub(super) fn publish_probe_wait(&mut self, turn: &mut Turn<'_>, place: u32) {
+        if self.services.at(place).probe_wait != self.probe_wait(turn.now, place) {
+            self.propagate(turn, place, None);
+        }
+    }
+
+    #[inline]
+    fn probe_wait(&self, now: MonoTime, place: u32) -> Option<ProbeWait> {
+        let service = self.services.at(place);
+        if !service.is_located || service.state() != StateKind::HalfOpen {
+            return None;
+        }
+        let refusal = self.admission(place, now, Caller::Nobody, 0, true).err()?;
+        Some(ProbeWait { until: refusal.retry_after.map(|wait| now + wait) })
     }
 
     pub(super) fn alert(&mut self, turn: &Turn<'_>, place: u32, urgency: Urgency) {

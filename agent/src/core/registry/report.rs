@@ -97,6 +97,7 @@ impl Registry {
             Holder::Connection(_) => {
                 for (grant, place) in permit.grants.iter_mut().zip(self.services.path(permit.service).places()) {
                     *grant = self.services.at_mut(*place).breaker.mark_overdue(*grant);
+                    self.publish_probe_wait(turn, *place);
                 }
                 self.permits.outlive_lease(id, permit.grants);
             }
@@ -126,6 +127,7 @@ impl Registry {
         let path = self.services.path(permit.service);
         path.call_ended(&mut self.services);
         let told = self.settle_along(turn, path, CompletedCalls { permit: Some(permit), calls: 1, result });
+        path.places().iter().for_each(|place| self.publish_probe_wait(turn, *place));
         self.services.touch(permit.service);
         told
     }
@@ -163,7 +165,7 @@ impl Registry {
         let judged = ended.judged(self.services.at(place).breaker.policy(), path.lineage(&self.services, level));
         let grant = ended.permit.map(|permit| permit.grants[level]);
         if let Some(Grant::Probe(serial)) = grant {
-            let fate = self.take_part(turn, place, |part| part.settle_probe(serial, judged));
+            let fate = self.take_part(turn, place, |part| part.settle_probe(serial, judged, level));
             return (fate, matches!(fate, Disposition::Probe(sample) if sample.is_failure()));
         }
         if matches!(self.services.at(place).breaker.state(), State::HalfOpen { .. }) {

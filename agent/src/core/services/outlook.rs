@@ -3,11 +3,12 @@
 //! Clients decide by it without asking the agent. It covers the whole path: the share is the product of all levels'
 //! shares, counting only enforced refusals. If few calls are admitted or each must be tracked, only the agent can
 //! decide, so a call needs a permit. An expired Open needs one too, because the next acquire begins HalfOpen.
+//! Between probes the share is zero, so that clients refuse calls without asking.
 
 use std::time::Duration;
 
 use super::Services;
-use super::service::Level;
+use super::service::{Level, PermitPurpose, Service};
 use super::users::Caller;
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
@@ -18,6 +19,7 @@ use crate::core::time::MonoTime;
 pub struct Outlook {
     pub share: Rate,
     pub needs_permit: bool,
+    pub purpose: PermitPurpose,
     pub may_retry: bool,
     /// The state of the most restrictive level of the path.
     pub state: StateKind,
@@ -45,18 +47,29 @@ pub struct Located {
 impl Services {
     /// Returns the outlook of the service at `place`, or `None` if the place is vacant.
     pub fn outlook(&self, now: MonoTime, place: u32) -> Option<Outlook> {
+        self.combine(place, |service, enforce| service.page_level(now, enforce))
+    }
+
+    /// Returns the outlook of a service for a proxy, which cannot follow single probes.
+    pub fn outlook_of(&self, now: MonoTime, service: &str) -> Option<Outlook> {
+        self.combine(self.find(service)?, |service, enforce| service.level(now, enforce))
+    }
+
+    /// Combines the levels of a path.
+    fn combine(&self, place: u32, level_of: impl Fn(&Service, Rate) -> Level) -> Option<Outlook> {
         let leaf = self.get(place)?;
         let path = self.path(place);
-        let (mut share, mut needs_permit) = (Rate::ALL, false);
-        let mut least = Level { state: leaf.state(), share: Rate::ALL, needs_permit: false, until: None };
+        let (mut share, mut needs_permit, mut purpose) = (Rate::ALL, false, PermitPurpose::Tracking);
+        let mut least = Level { state: leaf.state(), share: Rate::ALL, needs_permit, purpose, until: None };
         let (mut enforced, mut by) = (Rate::ALL, &leaf.name);
         // Top down, so that on a tie the highest level gives the reason.
         for (depth, place) in path.places().iter().enumerate().rev() {
             let service = self.at(*place);
             let enforce = path.enforced_by(self, depth).map(|by| self.at(by).breaker.policy().enforce);
             let enforce = enforce.unwrap_or_default();
-            let level = service.level(now, enforce);
+            let level = level_of(service, enforce);
             needs_permit |= level.needs_permit;
+            purpose = purpose.max(level.purpose);
             share = share.times(level.share);
             let needs_more = level.needs_permit && !least.needs_permit;
             if level.share < least.share || level.share == least.share && needs_more {
@@ -66,6 +79,7 @@ impl Services {
         Some(Outlook {
             share,
             needs_permit,
+            purpose,
             may_retry: path.may_retry(self, Caller::Nobody),
             state: least.state,
             enforced,
@@ -73,10 +87,5 @@ impl Services {
             until: least.until,
             serial: leaf.serial,
         })
-    }
-
-    /// Returns the outlook of a service, if it is tracked.
-    pub fn outlook_of(&self, now: MonoTime, service: &str) -> Option<Outlook> {
-        self.outlook(now, self.find(service)?)
     }
 }

@@ -57,6 +57,10 @@ pub struct Service {
     pub queued_at: Option<u64>,
     /// The level that was last published.
     pub decided: Option<Level>,
+    /// Whether a client follows its outlook, or that of a descendant.
+    pub is_located: bool,
+    /// Set while it is located and half-open, and no probe may start.
+    pub probe_wait: Option<ProbeWait>,
     /// Its currently scheduled deadline.
     pub armed: Option<MonoTime>,
     pub totals: Totals,
@@ -71,7 +75,27 @@ pub struct Level {
     pub share: Rate,
     /// Whether those need a permit.
     pub needs_permit: bool,
+    pub purpose: PermitPurpose,
     /// When refusing ends, if known.
+    pub until: Option<MonoTime>,
+}
+
+/// What a permit enforces, from the least to the most restrictive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PermitPurpose {
+    /// Nothing: every call that asks is allowed.
+    #[default]
+    Tracking,
+    /// A limit on calls in flight, or a refusal of some users.
+    Limit,
+    /// The probe budget.
+    Probe,
+}
+
+/// The wait for the next probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProbeWait {
+    /// `None` if it ends with an event, such as the outcome of a probe.
     pub until: Option<MonoTime>,
 }
 
@@ -112,6 +136,8 @@ impl Service {
             last_use: 0,
             queued_at: None,
             decided: None,
+            is_located: false,
+            probe_wait: None,
             armed: None,
             totals: Totals::default(),
             evidence: Box::default(),
@@ -176,19 +202,35 @@ impl Service {
     /// What this service lets through, if `enforce` of its refusals are enforced.
     pub fn level(&self, now: MonoTime, enforce: Rate) -> Level {
         let (state, until) = (self.state(), self.breaker.state().refuses_until());
-        let (share, needs_permit) = match state {
+        let (share, permit) = match state {
             // Only the agent knows which users are exempt.
-            _ if self.goes_on_for_some() => (Rate::ALL, true),
-            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => (Rate::ALL, false),
-            StateKind::Open if until.is_none_or(|until| until <= now) => (Rate::ALL, true),
-            StateKind::Open | StateKind::ForcedOpen => (Rate::percent(0), false),
-            StateKind::HalfOpen => (Rate::ALL, true),
-            StateKind::Ramping => (self.breaker.ramp().map_or(Rate::ALL, |ramp| ramp.share()), true),
+            _ if self.goes_on_for_some() => (Rate::ALL, Some(PermitPurpose::Limit)),
+            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => (Rate::ALL, None),
+            StateKind::Open if until.is_none_or(|until| until <= now) => (Rate::ALL, Some(PermitPurpose::Probe)),
+            StateKind::Open | StateKind::ForcedOpen => (Rate::percent(0), None),
+            StateKind::HalfOpen => (Rate::ALL, Some(PermitPurpose::Probe)),
+            StateKind::Ramping => match self.breaker.ramp().map_or(Rate::ALL, |ramp| ramp.share()) {
+                Rate::ALL => (Rate::ALL, Some(PermitPurpose::Tracking)),
+                share => (share, Some(PermitPurpose::Limit)),
+            },
         };
         let share = share.rest().times(enforce).rest();
-        // Only the agent knows how many calls the host has under way.
-        let needs_permit = needs_permit || self.breaker.policy().max_concurrent.is_some();
-        Level { state, share, needs_permit, until: until.filter(|until| *until > now) }
+        // Under partial enforcement, the share on the page is all that refuses calls.
+        let permit = permit.map(|purpose| if enforce == Rate::ALL { purpose } else { PermitPurpose::Tracking });
+        // Only the agent knows how many calls the host has in flight.
+        let cap = if self.never_refuses() { PermitPurpose::Tracking } else { PermitPurpose::Limit };
+        let permit = permit.max(self.breaker.policy().max_concurrent.map(|_| cap));
+        let until = until.filter(|until| *until > now);
+        Level { state, share, needs_permit: permit.is_some(), purpose: permit.unwrap_or_default(), until }
+    }
+
+    /// The level for clients that read the page: they also refuse calls between probes.
+    pub fn page_level(&self, now: MonoTime, enforce: Rate) -> Level {
+        let level = self.level(now, enforce);
+        match self.probe_wait.filter(|_| !self.goes_on_for_some()) {
+            Some(ProbeWait { until }) => Level { share: enforce.rest(), until, ..level },
+            None => level,
+        }
     }
 
     /// Updates the testimony after a local transition. Returns whether the service's failures just opened the breaker.
@@ -226,7 +268,8 @@ impl Service {
     pub fn deadline(&self, now: MonoTime, ends: OpenEnds) -> Option<MonoTime> {
         let is_timed = ends == OpenEnds::InTime;
         let open_until = self.breaker.state().refuses_until().filter(|_| self.state() == StateKind::Open);
-        let timed = open_until.into_iter().chain(self.reviews()).filter(|at| is_timed && *at > now);
+        let next_probe = self.probe_wait.and_then(|wait| wait.until);
+        let timed = open_until.into_iter().chain(next_probe).chain(self.reviews()).filter(|at| is_timed && *at > now);
         timed.chain(self.breaker.deadline()).chain(self.reported_until()).min()
     }
 

@@ -64,6 +64,15 @@ fn a_general_word_stands_for_special_ones_and_not_the_other_way_round() {
 }
 
 #[test]
+fn a_class_matches_by_its_name_and_not_by_its_family() {
+    let classes = ["UniqueViolation", "IntegrityError", "OSError", "Exception"];
+    let reported = Kind::parse("unique_violation").unwrap().with_classes(classes.into_iter());
+    let matches = |listed| Kind::parse(listed).unwrap().is_class_of(&reported);
+    assert_eq!(["IntegrityError", "psycopg.IntegrityError", "integrity_error", "Exception"].map(matches), [true; 4]);
+    assert_eq!(["connect", "ConnectionError", "DataError", "timeout"].map(matches), [false; 4]);
+}
+
+#[test]
 fn a_list_catches_what_commands_return() {
     assert!(covers("ConnectionRefusedError", "exit_7") && covers("exit_7", "exit_7"));
     assert!(covers("Timeout", "exit_28") && covers("TimeoutException", "exit_124"));

@@ -1,0 +1,171 @@
+"""Lets a guard share its permit with the guards inside it, for the same service, a parent or an instance.
+
+An inner guard borrows the permit, so it needs no second probe, share or slot. Its failure is reported at once, and the
+outer guard then reports nothing. Any other outcome waits for the outer guard, which may still find that the response was
+a failure. Only one inner guard borrows at a time: concurrent ones are separate calls.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+import threading
+from time import monotonic_ns
+from typing import Protocol, cast
+
+from .outcomes import ABANDONED, CANCELLED, FAILURES
+from .permit import UNUSED, Call, Permit, Scope, enclosing, is_related, offered
+
+
+class Nestable(Protocol):
+    """The part of `Service` that sharing needs."""
+
+    path: str
+
+    def _word(self) -> int | None: ...
+    def _is_open(self) -> bool: ...
+    def _acquire_alone(self) -> Permit: ...
+    def _take_over(self, parent: Nestable) -> Permit: ...
+
+
+def acquire(service: Nestable) -> Permit:
+    """Returns a permit for a call that other guards may enclose."""
+    outer = _related(enclosing(), service.path)
+    if outer is None and offered:
+        outer = offered.get(service.path.partition("/")[0])
+        outer = _related(outer, service.path) if outer is not None and outer._moment else None
+    return _acquire_inside(outer, service, None)
+
+
+def _acquire_inside(outer: Permit | None, service: Nestable, parent: Nestable | None) -> Permit:
+    """`parent` is the service of a guard that has returned its permit for this call to take over."""
+    shared = None if outer is None else _share(outer)
+    if shared is not None:
+        return shared.lend(service)
+    return service._acquire_alone() if parent is None else service._take_over(parent)
+
+
+def _related(permit: Permit | None, path: str) -> Permit | None:
+    """Returns the nearest permit in flight for this service, a parent or an instance."""
+    for _ in range(DEPTH_MAX):
+        if permit is None:
+            break
+        service = permit._service()
+        if permit._moment and service is not None and is_related(service.path, path):
+            return permit
+        permit = None if permit._scope is None else permit._scope.outer
+    return None
+
+
+def _share(permit: Permit) -> SharedPermit | None:
+    with _lock[0]:
+        scope = permit._scope = permit._scope or Scope()
+        if scope.shared is None and permit._moment:
+            scope.shared = SharedPermit(permit._detach(), scope.outer)
+        return cast("SharedPermit | None", scope.shared)
+
+
+class SharedPermit:
+    """The permit of a guard that has inner guards."""
+
+    def __init__(self, permit: Permit, outer: Permit | None) -> None:
+        self._service = cast(Nestable, permit._service())
+        self._outer = outer
+        self._permit: Permit | None = permit  # None once it is used up or returned.
+        self._pending: Call | None = None  # The outcome of the last inner guard, not yet reported.
+        self._is_lent = False
+        self._is_handing_over = False  # Whether an agent's permit was returned unused, and none has replaced it yet.
+        self._has_inner_failure = False  # Whether an inner guard failed or was refused.
+        self._has_ended = False
+
+    def lend(self, inner: Nestable) -> Permit:
+        """Returns a permit for an inner guard, or raises `Rejected`."""
+        # An outcome counts for a service and its parents, so the deeper one takes it.
+        target = inner if len(inner.path) > len(self._service.path) else self._service
+        with _lock[0]:
+            is_separate = self._is_lent or self._has_ended or target._is_open()
+            permit, pending = self._permit, self._pending
+            if not is_separate:
+                self._is_lent = True
+                if permit is not None and _covers(permit, pending, target):
+                    return permit._on_same_terms(self._take_back, monotonic_ns())
+                self._permit = self._pending = None
+                self._is_handing_over |= pending is None and permit is not None and permit._is_tracked
+        if is_separate:
+            own = self._acquire(inner, None)
+            return own._on_same_terms(functools.partial(self._end_separate, own), monotonic_ns())
+        try:
+            _settle(permit, pending)
+            self._permit = permit = self._acquire(target, self._service if self._is_handing_over else None)
+        except BaseException:
+            self._take_back(UNUSED)
+            raise
+        self._is_handing_over = False
+        return permit._on_same_terms(self._take_back, monotonic_ns())
+
+    def end(self, call: Call) -> None:
+        """Takes the outer guard's outcome."""
+        with _lock[0]:
+            self._has_ended = True
+            outcome: Call | None = call
+            if call[0] not in FAILURES or self._has_inner_failure:
+                # An inner guard that outlives the outer one, as with a streamed response, reports when it ends.
+                if self._is_lent:
+                    return
+                outcome = self._pending or (None if self._has_inner_failure else call)
+            permit, self._permit, self._pending = self._permit, None, None
+        _settle(permit, outcome)
+
+    def _acquire(self, service: Nestable, parent: Nestable | None) -> Permit:
+        try:
+            return _acquire_inside(_related(self._outer, self._service.path), service, parent)
+        except BaseException:
+            self._has_inner_failure = True
+            raise
+
+    def _take_back(self, call: Call) -> None:
+        with _lock[0]:
+            self._is_lent = False
+            self._has_inner_failure |= call[0] in FAILURES
+            if call[0] != CANCELLED:
+                self._pending = call
+            if call[0] not in FAILURES and not self._has_ended:
+                return
+            permit, pending, self._permit, self._pending = self._permit, self._pending, None, None
+        _settle(permit, pending)
+
+    def _end_separate(self, permit: Permit, call: Call) -> None:
+        if call[0] in FAILURES:
+            self._has_inner_failure = True
+        _settle(permit, call)
+
+
+def _covers(permit: Permit, earlier: Call | None, target: Nestable) -> bool:
+    """Returns whether a permit allows an inner call to `target`.
+
+    After an earlier inner call, only a recovering service's permit does: a second one might be refused halfway through
+    the outer call.
+    """
+    service = permit._service()
+    if service is None or service.path != target.path or permit._is_outdated():
+        return False
+    return earlier is None or (permit._is_tracked and not permit.may_retry and earlier[0] != ABANDONED)
+
+
+def _settle(permit: Permit | None, call: Call | None) -> None:
+    """Reports a call, or returns its permit unused."""
+    if permit is not None:
+        outcome, took_us, kind, origin, classes = call or UNUSED
+        permit._end(outcome, kind, origin, took_us, classes)
+
+
+def _reset_in_child() -> None:
+    _lock[0] = threading.RLock()
+    offered.clear()
+
+
+# Reentrant, because a dropped permit's finalizer can run while it is held.
+_lock = [threading.RLock()]
+os.register_at_fork(after_in_child=_reset_in_child)
+
+DEPTH_MAX = 100  # Enclosing guards that are searched.
