@@ -157,9 +157,15 @@ def _of_carried_status(error: BaseException) -> Outcome | None:
         status = response.get("HTTPStatusCode") if isinstance(response, dict) else None
     else:
         status = _http_status(response, "status_code", "status")
-        status = status or _http_status(error, "status_code", "status", "code")
+        status = status or _http_status(error, "status_code", "status") or _status_in_code(error)
     # An exception in spite of a 2xx status is about something else, such as an answer that cannot be read.
     return of_status(status) if isinstance(status, int) and status >= 300 else None
+
+
+def _status_in_code(error: BaseException) -> int | None:
+    """Returns `code` if it is likely to be a response's status. aiohttp's parser gives its own errors the code 400."""
+    code = None if "HttpProcessingError" in _names(type(error)) else _http_status(error, "code")
+    return code if code is not None and (code >= 400 or code == 304) else None
 
 
 def _http_status(thing: object, *names: str) -> int | None:
