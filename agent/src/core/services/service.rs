@@ -86,7 +86,7 @@ pub enum PermitPurpose {
     /// Nothing: every call that asks is allowed.
     #[default]
     Tracking,
-    /// A limit on calls in flight, or a refusal of some users.
+    /// A ramp, a limit on calls in flight, or a refusal of some users.
     Limit,
     /// The probe budget.
     Probe,
@@ -209,10 +209,9 @@ impl Service {
             StateKind::Open if until.is_none_or(|until| until <= now) => (Rate::ALL, Some(PermitPurpose::Probe)),
             StateKind::Open | StateKind::ForcedOpen => (Rate::percent(0), None),
             StateKind::HalfOpen => (Rate::ALL, Some(PermitPurpose::Probe)),
-            StateKind::Ramping => match self.breaker.ramp().map_or(Rate::ALL, |ramp| ramp.share()) {
-                Rate::ALL => (Rate::ALL, Some(PermitPurpose::Tracking)),
-                share => (share, Some(PermitPurpose::Limit)),
-            },
+            StateKind::Ramping => {
+                (self.breaker.ramp().map_or(Rate::ALL, |ramp| ramp.share()), Some(PermitPurpose::Limit))
+            }
         };
         let share = share.rest().times(enforce).rest();
         // Under partial enforcement, the share on the page is all that refuses calls.
