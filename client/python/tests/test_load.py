@@ -87,7 +87,7 @@ class Load(Stage):
         self.assertEqual(subprocess.check_output(command, cwd=ROOT, text=True, timeout=PATIENCE), "5\n")
 
     def test_only_a_possible_probe_asks_the_agent(self):
-        agent = self.agent("failure_threshold: 1, recovery_timeout: 10ms, success_threshold: 1")
+        agent = self.agent("failure_threshold: 1, recovery_timeout: 10ms, success_threshold: 1, ramp: off")
         client = self.client(agent, DEFAULT)
         service = self.located(client, "payments")
         service.acquire().failure("connect")

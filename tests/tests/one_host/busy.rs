@@ -83,7 +83,7 @@ async fn more_permits_than_the_queue_holds_are_all_returned() {
 
 #[tokio::test]
 async fn only_a_possible_probe_asks_the_agent() {
-    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 10ms, success_threshold: 1"));
+    let agent = Agent::alone(&policy("failure_threshold: 1, recovery_timeout: 10ms, success_threshold: 1, ramp: off"));
     let client = client(&agent);
     let service = client.service("payments");
     located(&client, &service).await;
