@@ -184,6 +184,11 @@ impl Config {
         Arc::clone(&self.services.effective(service).policy)
     }
 
+    /// Whether any policy sets `max_concurrent`.
+    pub fn has_caps(&self) -> bool {
+        self.services.has_caps()
+    }
+
     /// Whether calls to a service are judged at all.
     pub fn admits(&self, service: &ServiceName) -> bool {
         match self.unknown_services.value {

@@ -280,6 +280,7 @@ impl Driver {
             },
         };
         driver.health_checks.plan(&mut driver.engine, MonoTime::START);
+        driver.write_caps();
         driver
     }
 

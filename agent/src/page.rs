@@ -9,6 +9,7 @@
 
 #![expect(unsafe_code, reason = "memory shared with other processes; the safety argument is above")]
 
+use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::ptr::NonNull;
@@ -17,8 +18,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use breaker_client::wire::{
-    Decision, FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_VERSION,
-    PLACE_WORDS, PLACES_MAX, Purpose, Word, page_nanos, write_place,
+    Decision, FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_RESTRICTS,
+    PAGE_VERSION, PLACE_WORDS, PLACES_MAX, Purpose, Word, page_nanos, write_place,
 };
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, ftruncate, memfd_create};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
@@ -35,6 +36,10 @@ pub struct Page {
     /// stops during suspend and the agent's does not.
     epoch: u64,
     next_beat: MonoTime,
+    /// The places of the services that may refuse calls, with or without a slot.
+    restricted: BTreeSet<u32>,
+    /// Whether the configuration limits calls in flight, which also applies to services that are not tracked yet.
+    has_caps: bool,
 }
 
 // SAFETY: the mapping is accessed only through atomics, and lives as long as the page.
@@ -53,7 +58,14 @@ impl Page {
         let start = unsafe { mmap(std::ptr::null_mut(), PAGE_MAX, access, MapFlags::SHARED, &memory, 0) }?;
         let first = NonNull::new(start).ok_or(io::ErrorKind::OutOfMemory)?.cast();
         // From here on, dropping `page` unmaps the memory.
-        let page = Self { first, memory: Arc::new(memory), epoch: page_nanos(), next_beat: MonoTime::START };
+        let page = Self {
+            first,
+            memory: Arc::new(memory),
+            epoch: page_nanos(),
+            next_beat: MonoTime::START,
+            restricted: BTreeSet::new(),
+            has_caps: false,
+        };
         let seals = SealFlags::SHRINK | SealFlags::GROW | SealFlags::FUTURE_WRITE | SealFlags::SEAL;
         fcntl_add_seals(&page.memory, seals)?;
         page.at(1).store(PAGE_VERSION, Ordering::Relaxed);
@@ -81,6 +93,26 @@ impl Page {
         let until = until.map_or(0, |until| self.epoch.wrapping_add(until.as_nanos()));
         let word = Word::new(&Decision { generation, ..*decision }).with_purpose(purpose);
         write_place([self.at(index), self.at(index + 1)], word, until);
+    }
+
+    /// Records whether a service may refuse calls.
+    pub fn set_restricted(&mut self, place: u32, is_restricted: bool) {
+        if is_restricted {
+            self.restricted.insert(place);
+        } else {
+            self.restricted.remove(&place);
+        }
+        self.write_restricts();
+    }
+
+    /// Records whether the configuration limits calls in flight.
+    pub fn set_caps(&mut self, has_caps: bool) {
+        self.has_caps = has_caps;
+        self.write_restricts();
+    }
+
+    fn write_restricts(&self) {
+        self.at(PAGE_RESTRICTS).store(u64::from(self.has_caps || !self.restricted.is_empty()), Ordering::Release);
     }
 
     /// Marks a slot as unused.

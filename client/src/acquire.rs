@@ -8,11 +8,12 @@ mod agent;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use crate::client::Client;
 use crate::entry::{PageDecision, ServiceEntry};
 use crate::error::{AskError, Rejected};
+use crate::holder;
 use crate::nesting::{self, SharedPermit, Step};
 use crate::options::AcquireOptions;
 use crate::permit::Permit;
@@ -31,6 +32,16 @@ pub struct Acquire<'s> {
     /// Which side samples the call. Set if the page was already read and deferred to the agent.
     decided: Option<Pick>,
     asking: Option<AgentExchange<'s>>,
+    user: User,
+}
+
+/// Who gets the permit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum User {
+    /// The application, which reports with it.
+    Holder,
+    /// A guard, which runs the call.
+    Guard,
 }
 
 type AcquireResult<'s> = Result<Permit<'s>, Rejected>;
@@ -39,7 +50,19 @@ type AgentExchange<'s> = Pin<Box<dyn Future<Output = AcquireResult<'s>> + Send +
 impl<'s> Acquire<'s> {
     #[inline(always)]
     pub(crate) fn new(client: &'s Client, entry: &'s Arc<ServiceEntry>, options: AcquireOptions) -> Self {
-        Self { client, entry, options, decided: None, asking: None }
+        Self { client, entry, options, decided: None, asking: None, user: User::Holder }
+    }
+
+    /// Acquires for a guard, which may run on a permit that its task already holds.
+    #[inline(always)]
+    pub(crate) fn for_guard(self) -> Self {
+        Self { user: User::Guard, ..self }
+    }
+
+    #[inline(always)]
+    fn of_holder(&self) -> Option<Permit<'s>> {
+        let is_possible = self.user == User::Guard && holder::is_any_registered();
+        if is_possible { Permit::of_holder(self.client, self.entry) } else { None }
     }
 
     /// Returns an unguarded permit without asking the agent.
@@ -61,6 +84,10 @@ impl<'s> Acquire<'s> {
     pub(crate) fn at_once(self) -> Result<AcquireResult<'s>, Self> {
         if nesting::is_inside() && nesting::enclosing(self.client, self.entry.path()).is_some() {
             return Err(self);
+        }
+        holder::acquiring();
+        if let Some(permit) = self.of_holder() {
+            return Ok(Ok(permit));
         }
         match self.entry.decide(self.options.measured_by) {
             PageDecision::Go(pass) => Ok(Ok(Permit::passed(self.entry, pass))),
@@ -86,7 +113,12 @@ impl<'s> Acquire<'s> {
     #[cold]
     fn poll_asking(&mut self, context: &mut Context<'_>) -> Poll<Box<AcquireResult<'s>>> {
         let asking = self.asking.as_mut().expect("invariant: called only while the agent is asked");
-        asking.as_mut().poll(context).map(Box::new)
+        let mut answer = ready!(asking.as_mut().poll(context));
+        holder::acquiring();
+        if let (Ok(permit), User::Holder) = (&mut answer, self.user) {
+            permit.register();
+        }
+        Poll::Ready(Box::new(answer))
     }
 }
 
@@ -103,6 +135,10 @@ impl<'s> Future for Acquire<'s> {
         }
         if let Some(pick) = self.decided {
             return self.ask(pick, context).map(|answer| *answer);
+        }
+        holder::acquiring();
+        if let Some(permit) = self.of_holder() {
+            return Poll::Ready(Ok(permit));
         }
         match self.entry.decide(self.options.measured_by) {
             PageDecision::Go(pass) => Poll::Ready(Ok(Permit::passed(self.entry, pass))),

@@ -135,13 +135,15 @@ impl Service {
     /// [`Rejected`] if the call is refused.
     #[inline]
     pub fn acquire_with(&self, options: AcquireOptions) -> Result<Permit<'_>, Rejected> {
-        let acquire: Acquire<'_> = self.service.acquire_with(options);
+        self.wait_for(self.service.acquire_with(options))
+    }
+
+    #[inline]
+    fn wait_for<'s>(&'s self, acquire: Acquire<'s>) -> Result<Permit<'s>, Rejected> {
         match acquire.at_once() {
             Ok(Ok(permit)) => Ok(permit),
             // After a fork no thread would notice that the page is stale.
-            Ok(Err(_)) if self.thread.is_of_another_process() => {
-                Ok(self.service.acquire_with(options).unguarded(FORKED))
-            }
+            Ok(Err(_)) if self.thread.is_of_another_process() => Ok(self.service.acquire().unguarded(FORKED)),
             Ok(refused) => refused,
             // After a fork no thread would end the wait.
             Err(acquire) if self.thread.is_of_another_process() => Ok(acquire.unguarded(FORKED)),
@@ -159,7 +161,7 @@ impl Service {
         call: impl FnOnce() -> Result<T, E>,
         classify: impl FnOnce(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
-        let permit = self.acquire().map_err(CallError::Rejected)?;
+        let permit = self.wait_for(self.service.acquire().for_guard()).map_err(CallError::Rejected)?;
         let limit = permit.call_timeout();
         let began = limit.map(|_| Instant::now());
         let mut scope = Scope::new(permit.into_held());

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
+use crate::acquire::Acquire;
 use crate::deadline;
 use crate::error::{CallError, Rejected};
 use crate::permit::Permit;
@@ -60,6 +61,10 @@ impl Bulkhead {
     /// # Errors
     /// [`Rejected`] if no slot became free in time, or the breaker refuses.
     pub async fn acquire(&self) -> Result<Placed<'_>, Rejected> {
+        self.place(self.service.acquire()).await
+    }
+
+    async fn place<'s>(&self, acquire: Acquire<'s>) -> Result<Placed<'s>, Rejected> {
         let place = match Arc::clone(&self.slots).try_acquire_owned() {
             Ok(place) => place,
             Err(_) => {
@@ -68,7 +73,7 @@ impl Bulkhead {
                 freed.ok().and_then(Result::ok).ok_or(Rejected::saturated(self.most))?
             }
         };
-        Ok(Placed { permit: self.service.acquire().await?, place: BulkheadSlot(place) })
+        Ok(Placed { permit: acquire.await?, place: BulkheadSlot(place) })
     }
 
     /// As [`Service::call`].
@@ -80,7 +85,8 @@ impl Bulkhead {
         future: impl Future<Output = Result<T, E>>,
         classify: impl FnOnce(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
-        let Placed { permit, place: _place } = self.acquire().await.map_err(CallError::Rejected)?;
+        let placed = self.place(self.service.acquire().for_guard()).await;
+        let Placed { permit, place: _place } = placed.map_err(CallError::Rejected)?;
         if deadline::is_over() {
             permit.cancel();
             return Err(CallError::Timeout(Duration::ZERO));

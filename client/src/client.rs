@@ -214,9 +214,18 @@ impl Client {
     ///
     /// The extra wait is counted in turns, not by the clock. In a busy runtime each turn takes as long as the run
     /// queue, so the background task always gets its turns to send the request and read the answer.
-    pub(crate) async fn exchange_patiently(&self, request: Request) -> Result<AgentReply, AskError> {
+    ///
+    /// The page cannot decide for a service without a slot. If the agent may refuse it, the wait lasts while the agent
+    /// is live.
+    pub(crate) async fn exchange_patiently(
+        &self,
+        entry: &ServiceEntry,
+        request: Request,
+    ) -> Result<AgentReply, AskError> {
         let liveness = self.liveness();
-        let priority = if liveness.expects_answers() { Priority::Reserved } else { Priority::Normal };
+        let needs_answer = || !entry.has_slot() && liveness.page().restricts() && liveness.is_live();
+        let is_worth_waiting = || liveness.expects_answers() || needs_answer();
+        let priority = if is_worth_waiting() { Priority::Reserved } else { Priority::Normal };
         let mut pending = self.request(request, None, priority);
         if let Some(reply) = reply_within(&mut pending, self.deadline()).await {
             return reply;
@@ -226,7 +235,7 @@ impl Client {
             if turns == SILENT_TURNS {
                 liveness.found_silent();
             }
-            if !liveness.expects_answers() || deadline::is_over() {
+            if !is_worth_waiting() || deadline::is_over() {
                 break;
             }
             let turn = deadline::remaining().map_or(TURN, |left| left.min(TURN));

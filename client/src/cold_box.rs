@@ -21,6 +21,10 @@ impl<T> ColdBox<T> {
     pub(crate) fn get(&self) -> Option<&T> {
         self.0.as_deref()
     }
+
+    pub(crate) fn get_mut(&mut self) -> Option<&mut T> {
+        self.0.as_deref_mut()
+    }
 }
 
 impl<T> Drop for ColdBox<T> {

@@ -21,13 +21,16 @@ use crate::agent_loss::LastRejection;
 use crate::budget::RetryBudget;
 use crate::error::Rejected;
 use crate::hedging::HedgeDetector;
+use crate::lineage::Lineage;
 use crate::options::MeasuredBy;
 use crate::owner::WeakClient;
 use crate::page::MappedPage;
 use crate::pass::{Began, Pass};
 use crate::stripes::{Stripes, Sums};
 use crate::ticks;
-use crate::wire::{BatchEntry, CALL_US_MAX, CallReport, Located, PLACES_MAX, Pick, Purpose, Request, TENANT_MAX, Word};
+use crate::wire::{
+    BatchEntry, CALL_US_MAX, CallReport, Located, PLACES_MAX, Pick, Purpose, Request, State, TENANT_MAX, Word,
+};
 
 /// The state shared by all handles of one service.
 #[derive(Debug)]
@@ -64,6 +67,7 @@ pub(crate) struct ServiceEntry {
     sample: AtomicU64,
     last_rejection: LastRejection,
     path: Box<str>,
+    lineage: Lineage,
     /// Whether the entry is in the service table. If not, every call asks the agent.
     is_known: bool,
     owner: WeakClient,
@@ -116,6 +120,7 @@ impl ServiceEntry {
             sample: AtomicU64::new(0),
             last_rejection: LastRejection::default(),
             path: path.into(),
+            lineage: Lineage::of(path),
             is_known: true,
             owner,
         }
@@ -128,6 +133,11 @@ impl ServiceEntry {
 
     pub(crate) fn path(&self) -> &str {
         &self.path
+    }
+
+    #[inline]
+    pub(crate) fn lineage(&self) -> Lineage {
+        self.lineage
     }
 
     pub(crate) fn budget(&self) -> &RetryBudget {
@@ -363,6 +373,18 @@ impl ServiceEntry {
     pub(crate) fn word(&self) -> Option<Word> {
         let ticket = self.ticket.load(Ordering::Acquire);
         Some(self.page.word(slot(ticket))).filter(|word| word.is_of(tenant(ticket)))
+    }
+
+    /// Like [`Self::word`], but also while the service is idle.
+    pub(crate) fn last_word(&self) -> Option<Word> {
+        let ticket = self.last_ticket.load(Ordering::Relaxed);
+        Some(self.page.word(slot(ticket))).filter(|word| word.is_of(tenant(ticket)))
+    }
+
+    /// Returns whether the page refuses all calls for a reason other than the probe budget.
+    pub(crate) fn is_open(&self) -> bool {
+        let refusal = self.last_word().filter(|word| word.lets_none_go()).and_then(|word| word.decision());
+        refusal.is_some_and(|decision| matches!(decision.state, State::Open | State::ForcedOpen))
     }
 
     /// Returns whether the slot still belongs to this service.

@@ -53,8 +53,10 @@ pub mod fallback;
 mod fault;
 mod frame_split;
 mod hedging;
+mod holder;
 #[cfg(feature = "tower")]
 pub mod layer;
+mod lineage;
 mod link;
 mod liveness;
 mod long_running;
@@ -92,6 +94,7 @@ pub use bulkhead::{Bulkhead, BulkheadSlot, BulkheadSlot as Place, Placed};
 pub use client::Client;
 pub use error::{AskError, CallError, Rejected};
 pub use fault::is_own_fault;
+pub use nesting::EnclosingGuards;
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};
 pub use permit::{Permit, Standing};
 pub use retry::Attempts;

@@ -1,14 +1,16 @@
 //! Finds the guard that encloses a call.
 //!
 //! While a guard runs its call, its permit is on a stack of the current thread; for a future, during each poll. An inner
-//! guard of the same service, or of a parent or an instance, shares that permit (see `shared`). The stack does not
-//! follow a spawned task, which is a call of its own. A permit from `acquire` has no extent, and encloses nothing.
+//! guard of the same service, or of a parent or an instance, shares that permit (see `shared`). Another task
+//! gets the stack through [`EnclosingGuards`]. A permit from `acquire` has no extent, and is not on it (see `holder`).
 
+mod inherited;
 mod shared;
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
+pub use self::inherited::EnclosingGuards;
 pub(crate) use self::shared::{SharedPermit, Step};
 use crate::client::Client;
 use crate::permit::HeldPermit;
@@ -101,6 +103,10 @@ pub(crate) fn enclosing(client: &Client, path: &str) -> Option<Arc<SharedPermit>
 
 fn share(stack: &mut Vec<Frame>, client: &Client, path: &str) -> Option<Arc<SharedPermit>> {
     let index = stack.iter().rposition(|frame| is_related(frame.permit.entry().path(), path))?;
+    share_at(stack, client, index)
+}
+
+fn share_at(stack: &mut Vec<Frame>, client: &Client, index: usize) -> Option<Arc<SharedPermit>> {
     if let Some(shared) = &stack[index].shared {
         return Some(Arc::clone(shared));
     }

@@ -23,8 +23,8 @@ use rustix::fs::SealFlags;
 use rustix::mm::{MapFlags, ProtFlags, mmap, mmap_anonymous, munmap};
 
 use crate::wire::{
-    FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_VERSION,
-    PLACE_WORDS, PLACES_MAX, Purpose, SharedWord, Word, page_nanos, read_place,
+    FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_RESTRICTS,
+    PAGE_VERSION, PLACE_WORDS, PLACES_MAX, Purpose, SharedWord, Word, page_nanos, read_place,
 };
 
 /// A read-only view of the page. Clones share the mapping.
@@ -96,6 +96,11 @@ impl MappedPage {
     /// Returns the agent's clock at its last heartbeat, if it publishes that.
     pub(crate) fn clock(&self) -> Option<u64> {
         Some(self.at(PAGE_CLOCK)).filter(|clock| *clock != 0)
+    }
+
+    /// Returns whether the agent may refuse a call to some service.
+    pub(crate) fn restricts(&self) -> bool {
+        self.at(PAGE_RESTRICTS) != 0
     }
 
     /// Returns what a decision's permit is for; `None` if the agent is too old to say.

@@ -18,6 +18,7 @@ use crate::client::Client;
 use crate::cold_box::ColdBox;
 use crate::entry::ServiceEntry;
 use crate::error::AskError;
+use crate::holder::{self, Borrow, Registration};
 use crate::page_call::PageCall;
 use crate::pass::Pass;
 use crate::queue::{ConnectionNumber, Priority, QueuedRequest};
@@ -65,6 +66,8 @@ enum Recipient {
     Backlog,
     /// To another guard of the same call.
     Guard(Box<dyn Delegate>),
+    /// Nowhere: the task holds a permit for this call, and reports with that.
+    Holder { _borrow: Borrow },
     /// Nowhere: the agent does not track the call.
     Nobody,
 }
@@ -86,6 +89,8 @@ struct AgentGrant {
     granted_at: Instant,
     /// The delay that a drill injected, which counts as part of the call.
     waited: Duration,
+    /// Set while guards in the holder's task may run on this permit.
+    registration: Option<Registration>,
 }
 
 /// How a call was let through.
@@ -133,6 +138,7 @@ impl<'s> Permit<'s> {
             retry: permit.retry,
             granted_at: Instant::now(),
             waited,
+            registration: None,
         };
         Self::boxed(client, entry, GrantSource::Asked(asked))
     }
@@ -157,8 +163,36 @@ impl<'s> Permit<'s> {
             retry: Retry::Yes,
             granted_at: Instant::now(),
             waited: Duration::ZERO,
+            registration: None,
         };
         Self::boxed(client, entry, GrantSource::Asked(asked))
+    }
+
+    /// Returns a permit for a guard, if the current task holds one that covers its call.
+    #[cold]
+    pub(crate) fn of_holder(client: &Client, entry: &Arc<ServiceEntry>) -> Option<Self> {
+        let asked = AgentGrant {
+            recipient: Recipient::Holder { _borrow: holder::borrow(entry)? },
+            standing: Standing::Allowed,
+            call_timeout: entry.timeout(),
+            lease: None,
+            slow_after: entry.slow_after(),
+            retry: Retry::No,
+            granted_at: Instant::now(),
+            waited: Duration::ZERO,
+            registration: None,
+        };
+        Some(Self::boxed(client, entry, GrantSource::Asked(asked)))
+    }
+
+    /// Lets guards in the current task run on this permit, if it is for a recovering service.
+    pub(crate) fn register(&mut self) {
+        if let PermitKind::Boxed(boxed) = &mut self.0
+            && let Some(BoxedPermit { entry, grant: GrantSource::Asked(asked), .. }) = boxed.get_mut()
+            && matches!((&asked.recipient, asked.retry), (Recipient::Agent(_), Retry::No))
+        {
+            asked.registration = Some(Registration::new(entry));
+        }
     }
 
     /// Returns a permit with the same terms, whose outcome goes to `delegate`.
@@ -184,6 +218,7 @@ impl<'s> Permit<'s> {
             retry: if self.may_retry() { Retry::Yes } else { Retry::No },
             granted_at: Instant::now(),
             waited: Duration::ZERO,
+            registration: None,
         }
     }
 
@@ -277,6 +312,9 @@ impl<'s> Permit<'s> {
     /// Reports a success.
     #[inline(always)]
     pub fn success(self) {
+        if holder::follows_guard() {
+            return self.report(CallReport::success());
+        }
         match self.0 {
             PermitKind::Passed(passage) => passage.succeeded(None),
             PermitKind::Boxed(boxed) => report_boxed(boxed, CallReport::success()),
@@ -286,6 +324,9 @@ impl<'s> Permit<'s> {
     /// Reports a success with its latency.
     #[inline(always)]
     pub fn success_after(self, took: Duration) {
+        if holder::follows_guard() {
+            return self.report(CallReport::success().took(took));
+        }
         match self.0 {
             PermitKind::Passed(passage) => passage.succeeded(Some(nanos(took))),
             PermitKind::Boxed(boxed) => report_boxed(boxed, CallReport::success().took(took)),
@@ -319,8 +360,15 @@ impl<'s> Permit<'s> {
     }
 
     /// Reports any outcome. A missing duration is measured from the grant, if needed. A cancelled call returns the
-    /// permit.
+    /// permit. So does a call that a guard inside this permit has just reported.
     pub fn report(self, call: CallReport) {
+        let is_registered = self.parts().1.is_err_and(|asked| asked.registration.is_some());
+        let is_repeated = holder::is_reported(self.entry(), call.outcome) && !is_registered;
+        self.deliver(if is_repeated { CallReport::of(Outcome::Cancelled) } else { call });
+    }
+
+    /// Reports an outcome, whichever guard has ended before.
+    pub(crate) fn deliver(self, call: CallReport) {
         match self.0 {
             PermitKind::Passed(passage) => passage.report(call),
             PermitKind::Boxed(boxed) => report_boxed(boxed, call),
@@ -343,7 +391,7 @@ impl<'s> Permit<'s> {
                 Recipient::Agent(Ticket { id, connection }) => {
                     (Some(ending(&boxed.entry, id, asked.granted_at, call)), Some(connection))
                 }
-                Recipient::Backlog | Recipient::Guard(_) | Recipient::Nobody => {
+                Recipient::Backlog | Recipient::Guard(_) | Recipient::Holder { .. } | Recipient::Nobody => {
                     boxed.grant = GrantSource::Asked(asked);
                     boxed.end(Some(call));
                     (None, None)
@@ -385,9 +433,10 @@ pub(crate) enum HeldPermit {
 impl HeldPermit {
     #[inline]
     pub(crate) fn report(self, call: CallReport) {
+        holder::guard_ended(self.entry(), call.outcome);
         match self {
             Self::Passed(passage) => passage.report(call),
-            Self::Boxed(permit) => permit.report(call),
+            Self::Boxed(permit) => permit.deliver(call),
         }
     }
 
@@ -480,7 +529,7 @@ impl BoxedPermit {
                     }
                     Recipient::Backlog => self.client.report_later(self.entry.path(), timed(call, asked.granted_at)),
                     Recipient::Guard(delegate) => delegate.report(timed(call, asked.granted_at)),
-                    Recipient::Nobody => {}
+                    Recipient::Holder { .. } | Recipient::Nobody => {}
                 }
             }
             GrantSource::Ended => {}

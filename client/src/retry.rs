@@ -61,7 +61,7 @@ impl Service {
             if deadline::is_over() {
                 return Err(CallError::Timeout(Duration::ZERO));
             }
-            let permit = self.acquire().await.map_err(CallError::Rejected)?;
+            let permit = self.acquire().for_guard().await.map_err(CallError::Rejected)?;
             let may_retry = permit.may_retry();
             let mut outcome = Outcome::Timeout;
             let note = |ended: &Result<T, E>| {

@@ -89,7 +89,7 @@ impl Service {
         if deadline::is_over() {
             return Err(CallError::Timeout(Duration::ZERO));
         }
-        let permit = self.acquire_with(options).await.map_err(CallError::Rejected)?;
+        let permit = self.acquire_with(options).for_guard().await.map_err(CallError::Rejected)?;
         Self::run(permit, options.timeout, future, classify).await
     }
 
@@ -193,7 +193,13 @@ impl Client {
         {
             return Err(crate::acquire::inside(outer, self, &self.service(path).entry, AcquireOptions::default()));
         }
-        let pick = match self.entry(path).map(|entry| (entry, entry.decide(MeasuredBy::Library))) {
+        let entry = self.entry(path);
+        if crate::holder::is_any_registered()
+            && let Some(permit) = entry.and_then(|entry| Permit::of_holder(self, entry))
+        {
+            return Ok(Ok(permit.into_held()));
+        }
+        let pick = match entry.map(|entry| (entry, entry.decide(MeasuredBy::Library))) {
             Some((entry, PageDecision::Go(pass))) => {
                 return Ok(Ok(HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))));
             }
@@ -202,7 +208,7 @@ impl Client {
             None => Pick::Agent,
         };
         let service = self.service(path);
-        Err(Box::pin(async move { service.acquire().decided(pick).await.map(Permit::into_owned) }))
+        Err(Box::pin(async move { service.acquire().for_guard().decided(pick).await.map(Permit::into_owned) }))
     }
 }
 

@@ -177,6 +177,11 @@ impl Services {
         &self.layers
     }
 
+    pub(super) fn has_caps(&self) -> bool {
+        let mut all = self.exact.values().chain(self.below.values()).chain([&self.top]);
+        all.any(|effective| effective.policy.max_concurrent.is_some())
+    }
+
     /// The effective settings of `defaults` alone.
     pub(super) fn defaults(&self) -> Effective {
         Effective::of(&self.merge(vec![0]))

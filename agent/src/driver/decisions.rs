@@ -78,6 +78,13 @@ impl Driver {
         Ok(Response::Done)
     }
 
+    /// Shows on the page whether the configuration limits calls in flight.
+    pub(super) fn write_caps(&mut self) {
+        if let Some(page) = &mut self.engine.outlets.page {
+            page.set_caps(self.engine.config.has_caps());
+        }
+    }
+
     /// Rewrites the slots whose decisions have changed.
     pub(super) fn write_decisions(&mut self, now: MonoTime) {
         let mut decided = std::mem::take(&mut self.engine.registry.effects().decided);
@@ -87,6 +94,10 @@ impl Driver {
         decided.sort_unstable();
         decided.dedup();
         for place in decided {
+            let is_restricted = self.engine.services().is_restricted(place);
+            if let Some(page) = &mut self.engine.outlets.page {
+                page.set_restricted(place, is_restricted);
+            }
             let below: Vec<u32> = self.engine.services().below(place).collect();
             for place in std::iter::once(place).chain(below) {
                 if self.engine.outlets.page.as_ref().is_some_and(|page| page.is_taken(place)) {

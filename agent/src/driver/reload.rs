@@ -123,6 +123,7 @@ impl Driver {
         self.health_checks.plan(&mut self.engine, now);
         self.drills.advance(&mut self.engine, now);
         answers.extend(self.rollout.take().into_iter().flat_map(|earlier| earlier.answers));
+        self.write_caps();
         self.rollout = Some(Rollout { next: 0, due: now, windows_reset: 0, answers });
     }
 

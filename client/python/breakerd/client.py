@@ -22,7 +22,7 @@ from .page import SHARE, TRACKING, Slot, Tally, purpose_of
 from .permit import Call, Permit
 from .rejected import EVIDENCE, STATES, Rejected
 from .service import Service
-from .session import DEADLINE_MAX, GRACE, TROUBLE, Session
+from .session import DEADLINE_MAX, GRACE, PATIENCE, TROUBLE, Session
 from .wire import BUSY, DELAYED, FAILED, GRANTED, REJECTED, AgentFullError, Answer
 
 
@@ -158,6 +158,9 @@ class Client:
         """Returns for how long the agent may be silent. A call that it cannot refuse waits only for the deadline."""
         slot = self._slots.get(service.path)
         word = slot and slot.live_word()
+        if not word and session.may_refuse():
+            # The page cannot decide without a slot, so the wait lasts until the agent counts as lost.
+            return self._deadline + PATIENCE
         is_only_tracked = slot and word and purpose_of(slot.words, word) == TRACKING and word & SHARE
         return self._deadline + (0 if is_only_tracked or (self._is_silent and not session.has_served) else GRACE)
 

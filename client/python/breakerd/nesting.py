@@ -32,7 +32,8 @@ def acquire(service: Nestable) -> Permit:
     """Returns a permit for a call that other guards may enclose."""
     outer = _related(enclosing(), service.path)
     if outer is None and offered:
-        outer = offered.get(service.path.partition("/")[0])
+        offer = offered.get(service.path.partition("/")[0])
+        outer = None if offer is None else offer()
         outer = _related(outer, service.path) if outer is not None and outer._moment else None
     return _acquire_inside(outer, service, None)
 

@@ -53,17 +53,14 @@ class Slot(NamedTuple):
 
     @classmethod
     def of(cls, words: memoryview, located: Answer) -> Slot:
-        """Takes an answer that has just arrived, so a large difference between the clocks is a time namespace."""
-        ahead: int = monotonic_ns() - words[PAGE_CLOCK]
-        return cls(words, located, ahead if abs(ahead) > CLOCKS_APART else 0)
+        """Takes an answer that has just arrived."""
+        return cls(words, located, clock_offset(words))
 
     def live_word(self) -> int | None:
         """Returns the decision, if the slot is still the service's and the agent's heartbeat is recent."""
         _, place, tenant, _, _ = self.located
         word: int = self.words[PAGE_HEADER + PLACE_WORDS * place]
-        clock = self.words[PAGE_CLOCK]
-        is_live = clock and monotonic_ns() - self.ahead - clock < BEAT_MAX * 1e9
-        return word if is_live and word >> TENANT_AT == tenant else None
+        return word if is_live(self.words, self.ahead) and word >> TENANT_AT == tenant else None
 
 
 class Moment:
@@ -357,6 +354,18 @@ def open_page(file: int) -> memoryview | None:
         os.close(file)
 
 
+def clock_offset(words: memoryview) -> int:
+    """Returns the nanoseconds by which a time namespace puts this process ahead. The agent must have just answered."""
+    ahead: int = monotonic_ns() - words[PAGE_CLOCK]
+    return ahead if abs(ahead) > CLOCKS_APART else 0
+
+
+def is_live(words: memoryview, ahead: int) -> bool:
+    """Returns whether the agent's heartbeat is recent."""
+    clock: int = words[PAGE_CLOCK]
+    return clock != 0 and monotonic_ns() - ahead - clock < BEAT_MAX * 1e9
+
+
 def purpose_of(words: memoryview, word: int) -> int | None:
     """Returns what a decision's permit is for, or None if the agent is too old to say."""
     return word >> PURPOSE_AT & 3 if words[PAGE_FEATURES] & FEATURE_PURPOSE else None
@@ -377,7 +386,7 @@ def seconds_until(words: memoryview, index: int) -> float | None:
 
 # The page in words of eight bytes, and the bits of a decision.
 PAGE_MAGIC, PAGE_VERSION = int.from_bytes(b"BRKDPAGE", "little"), 1
-PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PLACE_WORDS, PAGE_MAX = 3, 4, 5, 8, 2, 262_208
+PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_RESTRICTS, PAGE_HEADER, PLACE_WORDS, PAGE_MAX = 3, 4, 5, 6, 8, 2, 262_208
 FEATURE_PURPOSE = 1
 SHARE, PERMIT, NO_RETRY = (1 << 20) - 1, 1 << 20, 1 << 21
 STATE_AT, EVIDENCE_AT, GENERATION_AT, PURPOSE_AT, TENANT_AT = 22, 25, 27, 38, 40

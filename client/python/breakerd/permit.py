@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import functools
+import logging
+import weakref
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from threading import get_ident
 from time import monotonic_ns
 from typing import Protocol, TypeVar
 
@@ -54,7 +58,18 @@ class Permit:
     Inside the `with` block, a guard of the same service, a parent or an instance shares this permit.
     """
 
-    __slots__ = ("_began", "_call_timeout", "_guarded", "_is_tracked", "_may_retry", "_moment", "_scope", "_target", "_tell")
+    __slots__ = (
+        "__weakref__",
+        "_began",
+        "_call_timeout",
+        "_guarded",
+        "_is_tracked",
+        "_may_retry",
+        "_moment",
+        "_scope",
+        "_target",
+        "_tell",
+    )
 
     def __init__(
         self,
@@ -150,8 +165,11 @@ class Permit:
                 self._scope = self._scope or Scope()
                 self._scope.outer = outer if outer._moment else None
             set_enclosing(self)
+
+    def _offer(self) -> None:
+        """Lets a guard in any thread borrow this permit, if the service is recovering and has such inner guards."""
         if self._is_tracked and not self._may_retry and self._target is not None and self._target.offers_probes:
-            offered[self._target.path.partition("/")[0]] = self
+            offered[self._target.path.partition("/")[0]] = weakref.ref(self)
 
     def _leave(self) -> None:
         if enclosing() is self:
@@ -164,13 +182,15 @@ class Permit:
         outcome, service = outcome or of_error(error), self._service()
         if service is not None and self._began is not None:
             for cause in leaves(error):
-                path, began = vars(cause).get(REPORTED_BY, ("", 0))
+                path, began, thread = vars(cause).get(REPORTED_BY, ("", 0, 0))
                 if began > self._began and is_related(path, service.path) and not (self._scope and self._scope.shared):
                     outcome = (CANCELLED, None, SERVICE)
+                    if thread != get_ident():
+                        _warn_of_lost_context(service.path.partition("/")[0])
                 if isinstance(cause, Rejected) and self._is_tracked and cause.state == "half_open":
                     service.offers_probes |= is_related(cause.service, service.path)
             if outcome[0] in FAILURES:
-                vars(error)[REPORTED_BY] = (service.path, self._began)
+                vars(error)[REPORTED_BY] = (service.path, self._began, get_ident())
         self._end(*outcome, took_us, classes_of(error) if outcome[0] in FAILURES else ())
 
     def _end(
@@ -324,6 +344,16 @@ class Reading:
         self._permit._fail(error, outcome, microseconds_since(self._asked))
 
 
+@functools.lru_cache(maxsize=1024)
+def _warn_of_lost_context(path: str) -> None:
+    """Warns once for each service, because its error rate reads too low."""
+    logging.getLogger("breakerd").warning(
+        "a guard of %s runs inside another one, in a thread without its context, so successes count twice; "
+        "start the thread's function with contextvars.copy_context().run",
+        path,
+    )
+
+
 def fitting(kind: str | None) -> str | None:
     """Cleans and truncates a failure kind, because the agent refuses a report with an invalid one."""
     if kind is None:
@@ -343,7 +373,7 @@ def microseconds_since(moment: int) -> int:
 
 UNUSED: Call = (CANCELLED, None, None, SERVICE, ())
 IN_FLIGHT = object()
-# The attribute in which an exception names the service and the start of the call that it was reported for.
+# The attribute in which an exception names the service, start and thread of the call that it was reported for.
 REPORTED_BY = "_breakerd_reported_by"
 
 # The permit of the innermost guard. An ended permit encloses nothing, so the outermost guard need not reset this.
@@ -351,5 +381,5 @@ NO_PERMIT = Permit()
 NO_PERMIT._moment = None
 _enclosing = ContextVar("breakerd", default=NO_PERMIT)
 enclosing, set_enclosing = _enclosing.get, _enclosing.set
-# By top-level service: a probe that a guard in any thread may borrow.
-offered: dict[str, Permit] = {}
+# By top-level service: a probe that a guard in any thread may borrow. It is released if its holder drops it.
+offered: dict[str, weakref.ref[Permit]] = {}

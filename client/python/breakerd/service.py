@@ -222,7 +222,10 @@ class Service:
 
     def _acquire(self) -> Permit:
         """Gets a permit when the cached decision does not apply, or inside another guard."""
-        return nesting.acquire(self) if enclosing()._moment is not None or offered else self._acquire_alone()
+        permit = nesting.acquire(self) if enclosing()._moment is not None or offered else self._acquire_alone()
+        if self.offers_probes:
+            permit._offer()
+        return permit
 
     def _acquire_alone(self) -> Permit:
         """Gets a permit from the page or the agent."""

@@ -22,7 +22,19 @@ from time import monotonic, monotonic_ns
 
 from .backlog import Backlog
 from .outcomes import ABANDONED, CANCELLED, IGNORED, TIMEOUT
-from .page import BEAT_MAX, PAGE_BEAT, PAGE_HEADER, PLACE_WORDS, Slot, Tally, open_page, taken
+from .page import (
+    BEAT_MAX,
+    PAGE_BEAT,
+    PAGE_HEADER,
+    PAGE_RESTRICTS,
+    PLACE_WORDS,
+    Slot,
+    Tally,
+    clock_offset,
+    is_live,
+    open_page,
+    taken,
+)
 from .permit import UNUSED, Call
 from .service import Service
 from .wire import (
@@ -91,6 +103,7 @@ class Session:
         self._service_name = service_name
         self._lock = threading.Lock()
         self._page: memoryview | None = None
+        self._ahead = 0
         self._beat = (0, 0.0)
         # By path. A replaced tally stays until its calls have ended.
         self._tallies: dict[str, list[Tally]] = {}
@@ -122,6 +135,11 @@ class Session:
                 self._give_back(answer)
             raise
         return acquire.result[None] or (FAILED, None, "the request was withdrawn")
+
+    def may_refuse(self) -> bool:
+        """Returns whether the page shows a live agent that may refuse a call to some service."""
+        page = self._page
+        return page is not None and page[PAGE_RESTRICTS] != 0 and is_live(page, self._ahead)
 
     def ask_why(self, path: str, wait: float, take: Callable[[Answer], None]) -> None:
         """Asks why calls are refused. A late answer still reaches `take`, for the next call."""
@@ -310,6 +328,7 @@ class Session:
                 heard, files, _, _ = socket.recv_fds(self._line, rest, 1, socket.MSG_CMSG_CLOEXEC)
                 for file in files:
                     self._page = open_page(file)
+                    self._ahead = 0 if self._page is None else clock_offset(self._page)
         except (BlockingIOError, TimeoutError):
             if wait > silence:
                 # A busy event loop may fire the timer although the answer has arrived.

@@ -103,6 +103,24 @@ class Load(Stage):
         self.assertIsNone(self.while_stopped(agent, self.located(self.client(agent, DEFAULT), "payments")))
         wait_for("the late grant to return", lambda: agent.service("payments")["in_flight"] == 0)
 
+    def test_a_first_call_waits_for_a_stopped_agent_that_may_refuse_it(self):
+        agent = self.agent()
+        agent.ask("force-open", "payments")
+        self.addCleanup(agent.process.send_signal, signal.SIGCONT)
+
+        def first_call():
+            client = self.client(agent, DEFAULT)
+            self.located(client, "search")
+            agent.process.send_signal(signal.SIGSTOP)
+            began = time.monotonic()
+            resume = threading.Timer(0.5, agent.process.send_signal, [signal.SIGCONT])
+            resume.start()
+            permit = attempt(client.service("payments"))
+            resume.join()
+            return time.monotonic() - began < 0.9 and [permit]
+
+        self.assertEqual(wait_for("a pause within the agent's heartbeat", first_call), [None])
+
     def test_a_delayed_agent_refuses_nothing_in_shadow_mode(self):
         agent = self.agent("enforce: 0%, failure_threshold: 1, recovery_timeout: 10ms")
         service = self.located(self.client(agent, DEFAULT), "payments")

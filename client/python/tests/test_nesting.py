@@ -121,6 +121,31 @@ class Nesting(Stage):
                     wait_for("a nested probe", lambda call=call: succeeds(call, False))
                     wait_for("recovery", lambda top=top: agent.service(top.path)["state"] == "closed")
 
+    def test_a_permit_without_a_with_block_recovers(self):
+        agent = self.agent("failure_threshold: 1, recovery_timeout: 10ms, success_threshold: 1, ramp: off")
+        service = self.client(agent).service("payments")
+
+        def call():
+            permit = service.acquire()
+            try:
+                service.call(work, False)
+            except breakerd.Rejected as error:
+                permit.failure(error)
+                raise
+            permit.success()
+
+        service.acquire().failure("connect")
+        wait_for("a trip", lambda: agent.service("payments")["state"] != "closed")
+        wait_for("a nested probe", lambda: succeeds(call))
+        wait_for("recovery", lambda: agent.service("payments")["state"] == "closed")
+
+    def test_a_thread_without_the_context_is_pointed_out(self):
+        service = self.client(self.agent(COUNTING)).service("pointed-out")
+        with ThreadPoolExecutor(1) as pool, self.assertLogs("breakerd") as logs:
+            for _ in range(3):
+                succeeds(service.call, lambda: pool.submit(service.call, work, True).result())
+        self.assertEqual(["copy_context" in line for line in logs.output], [True])
+
     def test_exception_lists_match_base_classes_and_causes(self):
         class IntegrityError(Exception): ...
 

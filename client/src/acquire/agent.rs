@@ -114,7 +114,7 @@ async fn exchange<'s>(
     entry.asking();
     let is_only_tracked = entry.purpose().is_some_and(|(_, purpose)| purpose == Purpose::Tracking);
     let answer = match options.deadline {
-        None if !is_only_tracked => client.exchange_patiently(request).await?,
+        None if !is_only_tracked => client.exchange_patiently(entry, request).await?,
         deadline => client.exchange(request, None, deadline.unwrap_or(client.deadline())).await?,
     };
     if pick == Pick::Agent && !entry.has_slot() && entry.wants_slot(answer.connection.0) {

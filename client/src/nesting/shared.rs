@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::client::Client;
 use crate::entry::ServiceEntry;
 use crate::permit::{Delegate, Permit};
-use crate::wire::{CallReport, Outcome, State};
+use crate::wire::{CallReport, Outcome};
 
 /// The permit of a guard that has inner guards.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl SharedPermit {
     /// Begins an inner guard's call to `target`, the deeper of the two guards' services.
     pub(crate) fn lend(self: &Arc<Self>, target: &Arc<ServiceEntry>) -> Step {
         let mut sharing = self.sharing();
-        if sharing.is_lent || sharing.has_ended || is_open(target) {
+        if sharing.is_lent || sharing.has_ended || target.is_open() {
             return Step::Acquire { loan: self.loan(Role::Separate(None)), is_handover: false };
         }
         sharing.is_lent = true;
@@ -109,7 +109,7 @@ impl SharedPermit {
         let target = if self.entry.path().len() > own.entry().path().len() { &self.entry } else { own.entry() };
         match self.lend(target) {
             Step::Borrowed(permit) => {
-                own.cancel();
+                own.deliver(CallReport::of(Outcome::Cancelled));
                 permit
             }
             Step::Acquire { loan, .. } => loan.complete(own),
@@ -215,12 +215,6 @@ fn covers(permit: &Permit<'_>, earlier: Option<&CallReport>, target: &ServiceEnt
     permit.entry().path() == target.path() && !permit.is_outdated() && earlier.is_none_or(is_reusable)
 }
 
-/// Returns whether the page refuses all calls for a reason other than the probe budget.
-fn is_open(entry: &ServiceEntry) -> bool {
-    let refusal = entry.word().filter(|word| word.lets_none_go()).and_then(|word| word.decision());
-    refusal.is_some_and(|decision| matches!(decision.state, State::Open | State::ForcedOpen))
-}
-
 fn is_failure(call: &CallReport) -> bool {
     matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled)
 }
@@ -228,6 +222,6 @@ fn is_failure(call: &CallReport) -> bool {
 /// Reports a call, or returns its permit unused.
 fn settle(permit: Option<Permit<'_>>, call: Option<CallReport>) {
     if let Some(permit) = permit {
-        permit.report(call.unwrap_or(CallReport::of(Outcome::Cancelled)));
+        permit.deliver(call.unwrap_or(CallReport::of(Outcome::Cancelled)));
     }
 }

@@ -46,6 +46,9 @@ pub const PAGE_FEATURES: usize = 5;
 /// The feature bit that says that decisions carry a [`Purpose`]. Without it, those bits belong to the generation.
 pub const FEATURE_PURPOSE: u64 = 1;
 
+/// The header word that is not 0 while the agent may refuse a call to some service; 0 for older agents.
+pub const PAGE_RESTRICTS: usize = 6;
+
 /// Words of a slot: the decision, and when calls may be tried again.
 pub const PLACE_WORDS: usize = 2;
 

@@ -118,6 +118,37 @@ async fn a_delayed_agent_keeps_its_cap_and_refuses_nothing_else() {
     drop(while_stopped(&agent, &shadow).await.expect("shadow mode never refuses"));
 }
 
+/// Makes a process's first call to `payments` while the agent is stopped for `pause`. Returns whether it was allowed,
+/// and whether the answer came before the agent resumed.
+async fn first_call(agent: &Agent, pause: Duration) -> (bool, bool) {
+    eventually("a pause within the agent's heartbeat", || async {
+        let client = client(agent);
+        located(&client, &client.service("search")).await;
+        agent.signal(Signal::STOP);
+        let began = Instant::now();
+        let mut call = std::pin::pin!(client.acquire("payments"));
+        let early = tokio::time::timeout(pause, &mut call).await;
+        agent.signal(Signal::CONT);
+        let result = match early {
+            Ok(answer) => (answer.is_ok(), true),
+            Err(_) => (call.await.is_ok(), false),
+        };
+        (began.elapsed() < Duration::from_millis(900)).then_some(result)
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_first_call_waits_for_a_stopped_agent_only_if_that_may_refuse_it() {
+    let pause = Duration::from_millis(600);
+    let agent = Agent::alone("");
+    agent.ctl(&["force-open", "payments"]).well();
+    assert_eq!(first_call(&agent, pause).await, (false, false));
+    agent.ctl(&["reset", "payments"]).well();
+    assert_eq!(first_call(&agent, pause).await, (true, true));
+    assert_eq!(first_call(&Agent::alone(&policy("max_concurrent: 5")), pause).await, (true, false));
+}
+
 #[tokio::test]
 async fn an_idle_service_is_decided_by_the_page_that_the_client_has() {
     let agent = Agent::alone("");
@@ -125,8 +156,11 @@ async fn an_idle_service_is_decided_by_the_page_that_the_client_has() {
     let client = client(&agent);
     let service = client.service("payments");
     located(&client, &service).await;
-    // Idle time is the subject: after two seconds a client stops watching a service.
-    tokio::time::sleep(Duration::from_millis(2_300)).await;
+    for is_watched in [true, false] {
+        let shown = format!("is_watched: {is_watched}");
+        eventually("the service to become idle", || async { format!("{service:?}").contains(&shown).then_some(()) })
+            .await;
+    }
     let before = client.counters().by_page;
     assert!(service.acquire().await.is_err());
     assert_eq!(client.counters().by_page, before + 1);

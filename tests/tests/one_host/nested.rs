@@ -6,8 +6,10 @@ use std::time::Duration;
 use breaker_client::layer::BreakerLayer;
 use breaker_client::middleware::BreakerMiddleware;
 use breaker_client::wire::{CallReport, State};
-use breaker_client::{Client, Connector, Options, blocking};
+use breaker_client::{Client, Connector, EnclosingGuards, Options, blocking};
 use breaker_tests::stage::{Agent, Cluster, eventually, free_address, policy};
+use reqwest_retry::RetryTransientMiddleware;
+use reqwest_retry::policies::ExponentialBackoff;
 use tower::{Layer, Service, ServiceExt, service_fn};
 
 const OPTIONS: fn() -> Options = || Options::with_deadline(Duration::from_secs(5));
@@ -30,8 +32,33 @@ fn top(path: &str) -> &str {
     path.split('/').next().expect("a path has a first level")
 }
 
-async fn nested(client: &Client, (outer, inner): (&str, &str), result: Result<(), ()>) -> bool {
-    client.call(outer, client.call(inner, async { result }, classify), classify).await.is_ok()
+/// How the inner guard is placed in the outer one.
+#[derive(Clone, Copy, Debug)]
+enum Form {
+    Call,
+    Spawned,
+    /// The outer guard is a permit from `acquire`.
+    Held,
+}
+
+async fn nested(client: &Client, form: Form, (outer, inner): (&str, &'static str), result: Result<(), ()>) -> bool {
+    let inner = {
+        let client = client.clone();
+        async move { client.call(inner, async { result }, classify).await }
+    };
+    match form {
+        Form::Call => client.call(outer, inner, classify).await.is_ok(),
+        Form::Spawned => {
+            let spawning = async { tokio::spawn(EnclosingGuards::current().around(inner)).await.expect("no panic") };
+            client.call(outer, spawning, classify).await.is_ok()
+        }
+        Form::Held => {
+            let Ok(permit) = client.acquire(outer).await else { return false };
+            let ended = inner.await;
+            permit.report(classify(&ended));
+            ended.is_ok()
+        }
+    }
 }
 
 /// The calls and the failures that the agent has counted, once it has all reports.
@@ -43,18 +70,107 @@ async fn counted(client: &Client, agent: &Agent, path: &str) -> (u64, u64) {
 
 #[tokio::test]
 async fn a_nested_call_counts_once() {
-    for keys in [COUNTING.to_owned(), format!("{COUNTING}, max_concurrent: 1")] {
-        let agent = Agent::alone(&policy(&keys));
+    let capped = format!("{COUNTING}, max_concurrent: 1");
+    for (form, keys) in [Form::Call, Form::Spawned].into_iter().flat_map(|form| [(form, COUNTING), (form, &capped)]) {
+        let agent = Agent::alone(&policy(keys));
         let client = client(&agent);
         for pair in PAIRS {
-            for call in 0..30 {
-                let result = if call % 3 == 0 { Err(()) } else { Ok(()) };
-                assert_eq!(nested(&client, pair, result).await, result.is_ok(), "{pair:?}, {keys}");
-            }
-            assert_eq!(counted(&client, &agent, pair.0).await, (30, 10), "{pair:?}, {keys}");
+            assert_eq!(
+                count_a_third_failing(&client, &agent, form, pair).await,
+                (30, 10),
+                "{form:?}, {pair:?}, {keys}"
+            );
         }
         assert_eq!(["parent/a", "instance/a"].map(|path| agent.service(path).window.failed), [10, 10]);
     }
+}
+
+async fn count_a_third_failing(client: &Client, agent: &Agent, form: Form, pair: (&str, &'static str)) -> (u64, u64) {
+    for call in 0..30 {
+        let result = if call % 3 == 0 { Err(()) } else { Ok(()) };
+        assert_eq!(nested(client, form, pair, result).await, result.is_ok(), "{form:?}, {pair:?}");
+    }
+    counted(client, agent, pair.0).await
+}
+
+#[tokio::test]
+async fn a_guard_inside_a_held_permit_counts_once() {
+    let agent = Agent::alone(&policy(COUNTING));
+    let client = client(&agent);
+    for (pair, expected) in PAIRS.into_iter().zip([(30, 10), (30, 10), (60, 20)]) {
+        assert_eq!(count_a_third_failing(&client, &agent, Form::Held, pair).await, expected, "{pair:?}");
+    }
+    // The guard of a parent cannot report for the instance, so that permit still reports.
+    assert_eq!(["parent/a", "instance/a"].map(|path| agent.service(path).window.failed), [10, 10]);
+}
+
+#[tokio::test]
+async fn a_held_permit_counts_beside_other_calls() {
+    let agent = Agent::alone(&policy(COUNTING));
+    let client = client(&agent);
+    let fail = |path| {
+        let client = client.clone();
+        async move { client.call(path, async { Err::<(), ()>(()) }, classify).await.expect_err("it fails") }
+    };
+    for _ in 0..10 {
+        fail("payments/a").await;
+        client.acquire("payments/a").await.expect("closed").failure("after a guard");
+        let permit = client.acquire("payments/a").await.expect("closed");
+        tokio::spawn(fail("payments/a")).await.expect("no panic");
+        permit.failure("beside another task");
+        let permit = client.acquire("payments/a").await.expect("closed");
+        fail("payments/b").await;
+        permit.failure("beside a sibling");
+    }
+    assert_eq!(counted(&client, &agent, "payments").await, (60, 60));
+}
+
+#[tokio::test]
+async fn a_held_probe_covers_one_guard_of_its_task_at_a_time() {
+    let agent = Agent::alone(&policy(&format!("{RECOVERING}, failure_threshold: 1, success_threshold: 1")));
+    let client = client(&agent);
+    let service = client.service("payments");
+    service.acquire().await.expect("closed").failure("connect");
+    eventually("half-open", || async { (agent.service("payments").state == State::HalfOpen).then_some(()) }).await;
+    let _probe = eventually("the probe", || async { service.acquire().await.ok() }).await;
+    let call = |service: breaker_client::Service| async move {
+        let slow = async {
+            tokio::task::yield_now().await;
+            Ok::<(), ()>(())
+        };
+        service.call(slow, classify).await.is_ok()
+    };
+    assert_eq!(tokio::join!(call(service.clone()), call(service.clone())), (true, false));
+    assert!(!tokio::spawn(call(service.clone())).await.expect("no panic"), "another task");
+    service.acquire().await.expect_err("a second permit is another call");
+}
+
+#[tokio::test]
+async fn a_retry_middleware_counts_on_either_side() {
+    let agent = Agent::alone(&policy(COUNTING));
+    let client = client(&agent);
+    let breaker = |name: &'static str| BreakerMiddleware::new(client.clone(), move |_| Cow::Borrowed(name));
+    let retry = || {
+        let backoff = ExponentialBackoff::builder().retry_bounds(Duration::ZERO, Duration::ZERO);
+        RetryTransientMiddleware::new_with_policy(backoff.build_with_max_retries(2))
+    };
+    let http = || {
+        let http = reqwest::Client::builder().no_proxy().timeout(Duration::from_millis(50));
+        reqwest_middleware::ClientBuilder::new(http.build().unwrap())
+    };
+    let hanging = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (dead, hanging) = (free_address().to_string(), hanging.local_addr().unwrap().to_string());
+    agent.ctl(&["force-open", "other"]).well();
+    for (name, http, address, failures) in [
+        ("outside", http().with(breaker("outside")).with(retry()), &dead, 1),
+        ("inside", http().with(retry()).with(breaker("inside")), &dead, 3),
+        ("hanging", http().with(breaker("hanging")).with(retry()), &hanging, 1),
+        ("healthy", http().with(breaker("healthy")).with(retry()).with(breaker("other")), &dead, 0),
+    ] {
+        http.build().get(format!("http://{address}/")).send().await.expect_err("no response");
+        assert_eq!(counted(&client, &agent, name).await, (failures, failures), "{name}");
+    }
+    assert_eq!(agent.service("hanging").window.timeouts, 1);
 }
 
 #[tokio::test]
@@ -127,19 +243,27 @@ fn blocking_calls_nest() {
         let three_deep = || service.call(|| service.call(|| result, classify), classify);
         assert_eq!(service.call(three_deep, classify).is_ok(), result.is_ok());
     }
+    let in_a_thread = || {
+        let guards = EnclosingGuards::current();
+        let inner = || guards.run(|| service.call(|| Err::<(), ()>(()), classify));
+        std::thread::scope(|threads| threads.spawn(inner).join().expect("no panic"))
+    };
+    service.call(in_a_thread, classify).expect_err("it fails");
     breaker_tests::stage::wait_for("a flush", || client.flush().ok());
     let window = agent.service("payments").window;
-    assert_eq!((window.total, window.failed), (3, 1));
+    assert_eq!((window.total, window.failed), (4, 2));
 }
 
 /// Opens each pair's service on all hosts, and waits until nested calls alone have closed it.
 async fn recovers(agents: &[Agent]) {
     let clients: Vec<Client> = agents.iter().map(client).collect();
-    for pair in PAIRS {
+    for (form, pair) in
+        [Form::Call, Form::Spawned, Form::Held].into_iter().flat_map(|form| PAIRS.map(|pair| (form, pair)))
+    {
         for (result, is_closed) in [(Err(()), false), (Ok(()), true)] {
             eventually("the service to open, and to close again", || async {
                 for client in &clients {
-                    nested(client, pair, result).await;
+                    nested(client, form, pair, result).await;
                 }
                 let is_there = |agent: &Agent| (agent.service(top(pair.0)).state == State::Closed) == is_closed;
                 if !is_closed {

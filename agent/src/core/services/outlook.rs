@@ -55,6 +55,12 @@ impl Services {
         self.combine(self.find(service)?, |service, enforce| service.level(now, enforce))
     }
 
+    /// Returns whether the service at `place` may refuse calls by its own state or limit.
+    pub fn is_restricted(&self, place: u32) -> bool {
+        let level = self.get(place).and_then(|service| service.decided);
+        level.is_some_and(|level| level.share < Rate::ALL || level.purpose != PermitPurpose::Tracking)
+    }
+
     /// Combines the levels of a path.
     fn combine(&self, place: u32, level_of: impl Fn(&Service, Rate) -> Level) -> Option<Outlook> {
         let leaf = self.get(place)?;
