@@ -7,12 +7,13 @@
 //! usual and leaves a note on the thread, and the holder then skips its own report. The permit of a recovering service
 //! is registered, because a second one would be refused. The inner guard runs on it, and the holder reports.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, ThreadId};
 
+use foldhash::fast::FixedState;
 use tokio::task;
 
 use crate::entry::ServiceEntry;
@@ -29,6 +30,7 @@ struct EndedGuard {
 
 thread_local! {
     static ENDED: Cell<Option<EndedGuard>> = const { Cell::new(None) };
+    static INHERITED: RefCell<Vec<Holder>> = const { RefCell::new(Vec::new()) };
 }
 
 /// Records that a guard has reported its call.
@@ -62,14 +64,35 @@ pub(crate) fn is_reported(entry: &ServiceEntry, outcome: Outcome) -> bool {
 
 /// A task, or a thread outside any task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Holder {
+pub(crate) enum Holder {
     Task(task::Id),
     Thread(ThreadId),
 }
 
 impl Holder {
-    fn current() -> Self {
+    fn own() -> Self {
         task::try_id().map_or_else(|| Self::Thread(thread::current().id()), Self::Task)
+    }
+
+    /// Returns the running task, and those that it works for.
+    pub(crate) fn all() -> Vec<Self> {
+        let inherited = INHERITED.try_with(|inherited| inherited.borrow().clone()).unwrap_or_default();
+        std::iter::once(Self::own()).chain(inherited).collect()
+    }
+}
+
+/// Lets the guards in `run` borrow the permits of other tasks.
+pub(crate) fn working_for<T>(holders: &mut Vec<Holder>, run: impl FnOnce() -> T) -> T {
+    INHERITED.with_borrow_mut(|inherited| std::mem::swap(inherited, holders));
+    let _restore = Restore(holders);
+    run()
+}
+
+struct Restore<'h>(&'h mut Vec<Holder>);
+
+impl Drop for Restore<'_> {
+    fn drop(&mut self) {
+        INHERITED.with_borrow_mut(|inherited| std::mem::swap(inherited, self.0));
     }
 }
 
@@ -88,7 +111,7 @@ pub(crate) struct Registration(Arc<Offer>);
 #[derive(Debug)]
 pub(crate) struct Borrow(Arc<Offer>);
 
-type Offers = HashMap<Holder, Vec<Arc<Offer>>>;
+type Offers = HashMap<Holder, Vec<Arc<Offer>>, FixedState>;
 
 static OFFERS: LazyLock<Mutex<Offers>> = LazyLock::new(Mutex::default);
 static REGISTERED: AtomicUsize = AtomicUsize::new(0);
@@ -99,7 +122,7 @@ fn offers() -> MutexGuard<'static, Offers> {
 
 impl Registration {
     pub(crate) fn new(entry: &Arc<ServiceEntry>) -> Self {
-        let offer = Arc::new(Offer { holder: Holder::current(), entry: Arc::clone(entry), is_lent: false.into() });
+        let offer = Arc::new(Offer { holder: Holder::own(), entry: Arc::clone(entry), is_lent: false.into() });
         offers().entry(offer.holder).or_default().push(Arc::clone(&offer));
         REGISTERED.fetch_add(1, Ordering::Relaxed);
         Self(offer)
@@ -135,7 +158,7 @@ pub(crate) fn is_any_registered() -> bool {
 pub(crate) fn borrow(inner: &ServiceEntry) -> Option<Borrow> {
     let offers = offers();
     let is_taken = |offer: &&Arc<Offer>| covers(&offer.entry, inner) && !offer.is_lent.swap(true, Ordering::Relaxed);
-    offers.get(&Holder::current())?.iter().find(is_taken).cloned().map(Borrow)
+    Holder::all().iter().filter_map(|holder| offers.get(holder)).flatten().find(is_taken).cloned().map(Borrow)
 }
 
 /// A permit covers its service and the parents, and an instance that refuses no more than the service does.

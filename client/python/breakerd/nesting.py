@@ -13,8 +13,10 @@ import threading
 from time import monotonic_ns
 from typing import Protocol, cast
 
+from .holding import holder_of
 from .outcomes import ABANDONED, CANCELLED, FAILURES
-from .permit import UNUSED, Call, Permit, Scope, enclosing, is_related, offered
+from .permit import UNUSED, Call, Permit, Scope, covers, enclosing, is_related, offered
+from .rejected import Rejected
 
 
 class Nestable(Protocol):
@@ -28,14 +30,37 @@ class Nestable(Protocol):
     def _take_over(self, parent: Nestable) -> Permit: ...
 
 
-def acquire(service: Nestable) -> Permit:
-    """Returns a permit for a call that other guards may enclose."""
+def acquire(service: Nestable, is_guard: bool) -> Permit:
+    """Returns a permit for a call that other guards may enclose. Without `is_guard`, it is for the application."""
     outer = _related(enclosing(), service.path)
     if outer is None and offered:
         offer = offered.get(service.path.partition("/")[0])
-        outer = None if offer is None else offer()
-        outer = _related(outer, service.path) if outer is not None and outer._moment else None
-    return _acquire_inside(outer, service, None)
+        probe = None if offer is None else offer()
+        outer = _related(probe, service.path) if probe is not None and probe._moment else None
+    holder = holder_of(service.path) if outer is None else None
+    return _acquire_inside(outer, service, None) if holder is None else _acquire_beside(holder, service, is_guard)
+
+
+def _acquire_beside(holder: Permit, service: Nestable, is_guard: bool) -> Permit:
+    """Returns a permit in a context that holds a related one.
+
+    A guard shares that permit, unless it is a slot of `max_concurrent`. A second `acquire` may be a call of its own, so it
+    gets its own permit, and reports for the holder only if it becomes a `with` block.
+    """
+    outer, scope = holder._service(), holder._scope
+    if outer is None or scope is None:
+        return service._acquire_alone()
+    if is_guard and not (holder._is_tracked and holder.may_retry):
+        outer.note_inner_guard()
+        return _acquire_inside(holder, service, None)
+    try:
+        permit = service._acquire_alone()
+    except Rejected as rejected:
+        scope.has_blocked_a_call |= rejected.state in ("half_open", "ramping")
+        raise
+    permit._scope = Scope(is_guard)
+    permit._scope.holder = scope if covers(outer.path, service.path) else None
+    return permit
 
 
 def _acquire_inside(outer: Permit | None, service: Nestable, parent: Nestable | None) -> Permit:
@@ -60,7 +85,7 @@ def _related(permit: Permit | None, path: str) -> Permit | None:
 
 def _share(permit: Permit) -> SharedPermit | None:
     with _lock[0]:
-        scope = permit._scope = permit._scope or Scope()
+        scope = permit._scope = permit._scope or Scope(is_guard=True)
         if scope.shared is None and permit._moment:
             scope.shared = SharedPermit(permit._detach(), scope.outer)
         return cast("SharedPermit | None", scope.shared)

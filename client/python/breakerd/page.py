@@ -179,7 +179,7 @@ class PagePermit(Permit):
         return self._turn.tally.call_timeout
 
     def __enter__(self) -> PagePermit:
-        if enclosing()._moment is None:
+        if self._scope is None and enclosing()._moment is None:
             set_enclosing(self)
         else:
             self._enclose()

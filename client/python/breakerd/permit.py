@@ -45,6 +45,8 @@ class Target(Protocol):
     # Whether a guard inside this one was refused for its probe, as happens when it runs in another thread.
     offers_probes: bool
 
+    def note_inner_guard(self) -> None: ...
+
 
 class Permit:
     """Allows one call and reports its outcome. Only the first report counts.
@@ -159,11 +161,14 @@ class Permit:
 
     def _enclose(self) -> None:
         """Makes this the permit that encloses the running code, until `_leave`."""
+        if self._scope is not None:
+            self._scope.is_guard = True
         outer = enclosing()
         if outer is not self:
-            if outer._moment or self._scope:
-                self._scope = self._scope or Scope()
-                self._scope.outer = outer if outer._moment else None
+            is_inside = outer._moment is not None and (outer is not HOLDING or bool(held_permits()))
+            if is_inside or self._scope:
+                self._scope = self._scope or Scope(is_guard=True)
+                self._scope.outer = outer if is_inside else None
             set_enclosing(self)
 
     def _offer(self) -> None:
@@ -183,9 +188,11 @@ class Permit:
         if service is not None and self._began is not None:
             for cause in leaves(error):
                 path, began, thread = vars(cause).get(REPORTED_BY, ("", 0, 0))
-                if began > self._began and is_related(path, service.path) and not (self._scope and self._scope.shared):
+                if began > self._began and covers(service.path, path) and not (self._scope and self._scope.shared):
                     outcome = (CANCELLED, None, SERVICE)
-                    if thread != get_ident():
+                    if thread == get_ident():
+                        service.note_inner_guard()
+                    elif self._scope is None or self._scope.inner_outcome is None:
                         _warn_of_lost_context(service.path.partition("/")[0])
                 if isinstance(cause, Rejected) and self._is_tracked and cause.state == "half_open":
                     service.offers_probes |= is_related(cause.service, service.path)
@@ -205,10 +212,15 @@ class Permit:
             return
         self._moment = None
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
-        if self._scope is not None and self._scope.shared is not None:
-            self._scope.shared.end(call)
-        else:
+        scope = self._scope
+        if scope is None:
             self._deliver(call)
+            return
+        scope.ended(outcome, self._service())
+        if scope.shared is not None:
+            scope.shared.end(call)
+        else:
+            self._deliver(UNUSED if scope.is_reported(outcome) else call)
 
     def _deliver(self, call: Call) -> None:
         tell, self._tell = self._tell, None
@@ -250,11 +262,28 @@ class Shared(Protocol):
 class Scope:
     """A permit's links to the guards around and inside its call."""
 
-    __slots__ = ("outer", "shared")
+    __slots__ = ("has_blocked_a_call", "holder", "inner_outcome", "is_guard", "outer", "shared")
 
-    def __init__(self) -> None:
+    def __init__(self, is_guard: bool = False) -> None:
+        self.is_guard = is_guard  # False for a permit that is held without `with`.
         self.outer: Permit | None = None
         self.shared: Shared | None = None  # Set once an inner guard has appeared.
+        self.holder: Scope | None = None  # That of a held permit whose call this one reports.
+        self.inner_outcome: int | None = None  # What a guard inside this held permit has reported.
+        self.has_blocked_a_call = False  # Whether an `acquire` inside this held permit was refused.
+
+    def ended(self, outcome: int, service: Target | None) -> None:
+        """Passes on what the end of the call shows."""
+        if self.holder is not None and self.is_guard and (outcome == SUCCESS or outcome in FAILURES):
+            self.holder.inner_outcome = outcome
+        if service is not None and self.inner_outcome is not None:
+            service.note_inner_guard()
+        if service is not None and self.has_blocked_a_call and outcome == CANCELLED:
+            service.offers_probes = True
+
+    def is_reported(self, outcome: int) -> bool:
+        """Returns whether an inner guard has reported this outcome. A failure that only the holder sees is new."""
+        return self.inner_outcome is not None and (outcome == SUCCESS or self.inner_outcome in FAILURES)
 
 
 class Word:
@@ -363,7 +392,18 @@ def fitting(kind: str | None) -> str | None:
 
 def is_related(one: str, other: str) -> bool:
     """Returns whether two paths are equal, or one is below the other."""
-    return one == other or one.startswith(other + "/") or other.startswith(one + "/")
+    return covers(one, other) or covers(other, one)
+
+
+def covers(path: str, other: str) -> bool:
+    """Returns whether a call to `other` counts for `path`."""
+    return other == path or other.startswith(path + "/")
+
+
+def held_permits() -> list[Permit]:
+    """Returns the permits in flight that this context holds without `with`, the latest first."""
+    permits = (reference() for reference in held.get())
+    return [permit for permit in permits if permit and permit._moment and permit._scope and not permit._scope.is_guard]
 
 
 def microseconds_since(moment: int) -> int:
@@ -381,5 +421,8 @@ NO_PERMIT = Permit()
 NO_PERMIT._moment = None
 _enclosing = ContextVar("breakerd", default=NO_PERMIT)
 enclosing, set_enclosing = _enclosing.get, _enclosing.set
+# Encloses the code of a context that holds permits without `with`, so that its guards take the slow path.
+HOLDING = Permit()
+held: ContextVar[tuple[weakref.ref[Permit], ...]] = ContextVar("breakerd_held", default=())
 # By top-level service: a probe that a guard in any thread may borrow. It is released if its holder drops it.
 offered: dict[str, weakref.ref[Permit]] = {}

@@ -12,7 +12,7 @@ from time import monotonic_ns
 from types import FunctionType
 from typing import Any, ParamSpec, Protocol, TypeVar, overload
 
-from . import nesting
+from . import holding, nesting
 from .answers import awaited, followed
 from .page import (
     ALL_PPM,
@@ -71,12 +71,14 @@ class Service:
         # Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
         self._has_ended_probe = False
         self.offers_probes = False
+        # Whether guards run inside its permits from `acquire`, which the fast path does not record.
+        self._has_inner_guards = False
 
     def acquire(self) -> Permit:
         """Returns a permit for one call, or raises `Rejected`. If the agent does not answer, the call is allowed."""
         turn = self._turn
         if turn.words[turn.index] != turn.word or enclosing()._moment is not None:
-            return self._acquire()
+            return self._acquire_to_hold()
         permit = PagePermit()
         permit._turn = turn
         permit._moment = turn.moment
@@ -84,6 +86,14 @@ class Service:
         permit._began = monotonic_ns()
         turn.begun.append(None)
         return permit
+
+    def acquire_for_guard(self) -> Permit:
+        """Like `acquire`, for an adapter that makes the call itself. It shares a permit that the caller holds."""
+        turn = self._turn
+        if turn.words[turn.index] != turn.word or enclosing()._moment is not None:
+            return self._acquire(is_guard=True)
+        turn.begun.append(None)
+        return turn.permit(turn.moment, monotonic_ns())
 
     def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Acquires a permit, calls the function, and reports the outcome."""
@@ -131,6 +141,10 @@ class Service:
         if self.placed is tally:
             self.placed, self._turn, self.asked_on = None, NO_TURN, None
 
+    def note_inner_guard(self) -> None:
+        """Notes that a guard has run inside a permit that is held without `with`."""
+        self._has_inner_guards, self._turn = True, NO_TURN
+
     def forked(self) -> None:
         """Drops what a thread of the parent process may have held."""
         self._probe_turn = threading.Lock()
@@ -164,7 +178,7 @@ class Service:
     ) -> Any:
         """Runs one call when the cached decision does not apply, or inside another guard."""
         try:
-            permit = self._acquire()
+            permit = self._acquire(is_guard=True)
         except Rejected:
             if fallback is None:
                 raise
@@ -185,7 +199,7 @@ class Service:
     ) -> Any:
         """Runs one call of an async function."""
         try:
-            permit = self.acquire()
+            permit = self.acquire_for_guard()
         except Rejected:
             if fallback is None:
                 raise
@@ -220,9 +234,17 @@ class Service:
             return Rejected(self.path, "half_open", "half-open, and another call may take the next probe", evidence, None)
         return Rejected(self.path, state, "the agent did not confirm a slot for the call in time", evidence, None)
 
-    def _acquire(self) -> Permit:
+    def _acquire_to_hold(self) -> Permit:
+        if holding.has_released():
+            return self.acquire()
+        permit = self._acquire(is_guard=False)
+        holding.hold(permit)
+        return permit
+
+    def _acquire(self, is_guard: bool) -> Permit:
         """Gets a permit when the cached decision does not apply, or inside another guard."""
-        permit = nesting.acquire(self) if enclosing()._moment is not None or offered else self._acquire_alone()
+        holding.has_released()
+        permit = nesting.acquire(self, is_guard) if enclosing()._moment is not None or offered else self._acquire_alone()
         if self.offers_probes:
             permit._offer()
         return permit
@@ -245,7 +267,7 @@ class Service:
         if word & PERMIT or not is_in_share:
             return self._ask_in_turn(tally, word, PICK_CLIENT if is_in_share else PICK_AGENT)
         turn = tally.turn(word)
-        if share == ALL_PPM:
+        if share == ALL_PPM and not self._has_inner_guards:
             self._turn = turn
         turn.begun.append(None)
         return turn.permit(turn.moment, monotonic_ns())

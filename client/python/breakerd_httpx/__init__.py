@@ -68,7 +68,7 @@ class BreakerTransport(httpx.BaseTransport):
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         """Sends the request, if it may go ahead."""
-        permit = self._client.service(self._key(request)).acquire()
+        permit = self._client.service(self._key(request)).acquire_for_guard()
         try:
             response = _chosen(self._transport, self._mounts, request).handle_request(request)
         except BaseException as error:
@@ -103,7 +103,7 @@ class AsyncBreakerTransport(httpx.AsyncBaseTransport):
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         """Sends the request, if it may go ahead."""
-        permit = self._client.service(self._key(request)).acquire()
+        permit = self._client.service(self._key(request)).acquire_for_guard()
         try:
             response = await _chosen(self._transport, self._mounts, request).handle_async_request(request)
         except BaseException as error:

@@ -44,7 +44,7 @@ class BreakerAdapter(HTTPAdapter):
 
     def send(self, request: PreparedRequest, stream: bool = False, timeout: Any = None, *rest: Any, **options: Any) -> Response:
         """Sends the request, if it may go ahead."""
-        permit = self._client.service(self._key(request)).acquire()
+        permit = self._client.service(self._key(request)).acquire_for_guard()
         try:
             response = super().send(request, stream, timeout or permit.call_timeout, *rest, **options)
         except BaseException as error:

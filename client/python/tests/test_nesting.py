@@ -4,6 +4,7 @@ import asyncio
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from unittest import mock
 
 import requests
 
@@ -26,6 +27,25 @@ def succeeds(function, *args):
         function(*args)
         return True
     return False
+
+
+def in_a_block(service, fails):
+    with service.acquire():
+        work(fails)
+
+
+def holding(service, inner, fails):
+    """Runs a guard while it holds a permit without a `with` block."""
+    permit = service.acquire()
+    try:
+        inner(service, fails)
+    except breakerd.Rejected:
+        permit.cancel()
+        raise
+    except Exception:
+        permit.failure("connect")
+        raise
+    permit.success()
 
 
 def forms(outer, inner):
@@ -121,23 +141,43 @@ class Nesting(Stage):
                     wait_for("a nested probe", lambda call=call: succeeds(call, False))
                     wait_for("recovery", lambda top=top: agent.service(top.path)["state"] == "closed")
 
+    def test_a_permit_without_a_with_block_counts_once(self):
+        for keys in (COUNTING, COUNTING + ", max_concurrent: 2"):
+            agent = self.agent(keys)
+            client = self.client(agent)
+            for name, inner in (("call", lambda service, fails: service.call(work, fails)), ("block", in_a_block)):
+                service = client.service(name)
+                for call in range(30):
+                    succeeds(holding, service, inner, call % 3 == 0)
+                self.assertEqual(self.counted(agent, client, name), (30, 10), (name, keys))
+
     def test_a_permit_without_a_with_block_recovers(self):
         agent = self.agent("failure_threshold: 1, recovery_timeout: 10ms, success_threshold: 1, ramp: off")
-        service = self.client(agent).service("payments")
+        client = self.client(agent)
+        for name, inner in (("call", lambda service, fails: service.call(work, fails)), ("block", in_a_block)):
+            service = client.service(name)
+            service.acquire().failure("connect")
+            wait_for("a trip", lambda name=name: agent.service(name)["state"] != "closed")
+            wait_for("a nested probe", lambda service=service, inner=inner: succeeds(holding, service, inner, False))
+            wait_for("recovery", lambda name=name: agent.service(name)["state"] == "closed")
 
-        def call():
-            permit = service.acquire()
-            try:
-                service.call(work, False)
-            except breakerd.Rejected as error:
-                permit.failure(error)
-                raise
-            permit.success()
+    def test_held_permits_return_to_the_fast_path(self):
+        service = self.client(self.agent(COUNTING)).service("payments")
+        wait_for("the slot", lambda: [service.acquire().success()] and service.placed)
+        for call in (lambda: service.acquire().success(), lambda: in_a_block(service, False)):
+            call()
+            with mock.patch.object(service, "_acquire", side_effect=AssertionError):
+                call()
+                call()
 
-        service.acquire().failure("connect")
-        wait_for("a trip", lambda: agent.service("payments")["state"] != "closed")
-        wait_for("a nested probe", lambda: succeeds(call))
-        wait_for("recovery", lambda: agent.service("payments")["state"] == "closed")
+    def test_an_instance_keeps_its_failures_around_a_pool(self):
+        agent = self.agent(COUNTING)
+        client = self.client(agent)
+        parent, instance = client.service("pool"), client.service("pool/a")
+        with ThreadPoolExecutor(1) as pool:
+            succeeds(instance.call, lambda: pool.submit(parent.call, work, True).result())
+        self.counted(agent, client, "pool")
+        self.assertEqual(agent.service("pool/a")["window"]["failed"], 1)
 
     def test_a_thread_without_the_context_is_pointed_out(self):
         service = self.client(self.agent(COUNTING)).service("pointed-out")

@@ -4,6 +4,7 @@ use std::future::{Future, poll_fn};
 use std::pin::pin;
 
 use super::{Frame, STACK, Scope, share_at};
+use crate::holder::{self, Holder};
 use crate::permit::{Delegate, HeldPermit};
 use crate::wire::CallReport;
 
@@ -17,23 +18,32 @@ use crate::wire::CallReport;
 /// ```
 #[derive(Debug)]
 #[must_use = "it has no effect without `around` or `run`"]
-pub struct EnclosingGuards(Vec<Scope>);
+pub struct EnclosingGuards {
+    scopes: Vec<Scope>,
+    holders: Vec<Holder>,
+}
 
 impl EnclosingGuards {
-    /// Captures the guards that enclose the caller; none outside a guard.
+    /// Captures the guards that enclose the caller, and the probes that it holds.
     pub fn current() -> Self {
-        Self(STACK.with_borrow_mut(|stack| (0..stack.len()).filter_map(|index| inherit(stack, index)).collect()))
+        let scopes =
+            STACK.with_borrow_mut(|stack| (0..stack.len()).filter_map(|index| inherit(stack, index)).collect());
+        Self { scopes, holders: Holder::all() }
     }
 
     /// Runs a future inside these guards.
     pub async fn around<T>(mut self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
-        poll_fn(|context| enclose(&mut self.0, || future.as_mut().poll(context))).await
+        poll_fn(|context| self.enclose(|| future.as_mut().poll(context))).await
     }
 
     /// Runs a function inside these guards.
     pub fn run<T>(mut self, function: impl FnOnce() -> T) -> T {
-        enclose(&mut self.0, function)
+        self.enclose(function)
+    }
+
+    fn enclose<T>(&mut self, run: impl FnOnce() -> T) -> T {
+        holder::working_for(&mut self.holders, || enclose(&mut self.scopes, run))
     }
 }
 

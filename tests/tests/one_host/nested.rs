@@ -142,6 +142,7 @@ async fn a_held_probe_covers_one_guard_of_its_task_at_a_time() {
     };
     assert_eq!(tokio::join!(call(service.clone()), call(service.clone())), (true, false));
     assert!(!tokio::spawn(call(service.clone())).await.expect("no panic"), "another task");
+    assert!(tokio::spawn(EnclosingGuards::current().around(call(service.clone()))).await.expect("no panic"));
     service.acquire().await.expect_err("a second permit is another call");
 }
 
