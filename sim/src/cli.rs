@@ -55,9 +55,9 @@ pub(crate) struct RunArgs {
     /// How hosts decide: as shipped, each alone, in fixed steps of recovery, or knowing the capacity
     #[arg(long, value_enum, default_value_t = ModeArg::Gossip)]
     mode: ModeArg,
-    /// For people, or one JSON document
-    #[arg(long, value_enum, default_value_t = Format::Text)]
-    pub(crate) format: Format,
+    /// An account for people, a table of all metrics, or one JSON document
+    #[arg(long, value_enum, default_value_t = RunFormat::Text)]
+    pub(crate) format: RunFormat,
     /// Write what happens, a line each: time in us, host, event, details (TAB between them); FNV-1a of the file is the
     /// trace_hash
     #[arg(long, value_name = "FILE")]
@@ -65,9 +65,15 @@ pub(crate) struct RunArgs {
     /// Say which policy the first agent would advise for the service that is called first
     #[arg(long)]
     pub(crate) advise: bool,
-    /// Write plots: one page that fetches nothing
+    /// Write the account with plots: one page that fetches nothing
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
+    /// Show no progress, and exit when standard input ends; for runs that another breaker-sim starts
+    #[arg(long, hide = true)]
+    pub(crate) supervised: bool,
+    /// Include the plotted series in the JSON document; for compare --html
+    #[arg(long, hide = true)]
+    pub(crate) series: bool,
 }
 
 /// The cluster of a run, and what else is changed of the scenario.
@@ -114,6 +120,9 @@ pub(crate) struct CompareArgs {
     /// Only the first N of them in the modes besides gossip
     #[arg(long, value_name = "N")]
     pub(crate) others: Option<NonZeroUsize>,
+    /// Write a page with the medians, and plots of the first seed in each mode
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
@@ -159,6 +168,13 @@ pub(crate) struct AdviceArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
     Text,
+    Json,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum RunFormat {
+    Text,
+    Table,
     Json,
 }
 

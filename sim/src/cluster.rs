@@ -157,7 +157,7 @@ const START_SPREAD_MS: u64 = 500;
 
 /// The most hosts that discover each other by gossip: one pool. Larger clusters get a static peer list and exchange
 /// only alerts.
-const POOL_MAX: usize = 500;
+pub(crate) const POOL_MAX: usize = 500;
 
 /// Extra time for reading the agents' counters after the run.
 const LONGER: Duration = Duration::from_secs(1);

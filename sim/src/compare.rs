@@ -13,6 +13,9 @@ use std::fmt;
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 
+use crate::account::figures::{Figure, GROUPS};
+use crate::describe::count;
+use crate::html::Medians;
 use crate::journal::{Journal, JournalError};
 use crate::outcome::Outcome;
 use crate::plan::Mode;
@@ -48,6 +51,12 @@ impl Comparison {
             self.requests.iter().take(seeds).map(|request| Request { mode: *mode, ..request.clone() })
         };
         MODES.iter().flat_map(of).collect()
+    }
+
+    /// Returns the runs that a page plots: the first seed in each mode.
+    pub fn plotted(&self) -> Vec<Request> {
+        let of = |mode: &Mode| self.requests.first().map(|request| Request { mode: *mode, ..request.clone() });
+        MODES.iter().filter_map(of).collect()
     }
 
     /// Runs the comparison.
@@ -103,6 +112,37 @@ impl Compared {
     /// Whether every run has a result, and the cluster's were good.
     pub fn is_good(&self) -> bool {
         self.failures.is_empty()
+    }
+
+    /// Returns the median of each figure in each mode.
+    pub fn medians(&self) -> Medians {
+        let runs = |mode: Mode| self.ran.get(&mode).into_iter().flat_map(BTreeMap::values);
+        let row = |figure: &Figure| {
+            let measured = MODES.map(|mode| values(runs(mode)).remove(figure.metric).unwrap_or_default());
+            let cell = |(mode, values): (&Mode, &Vec<f64>)| {
+                let median = Spread::of(values).map(|spread| (figure.format)(spread.median));
+                match (median, runs(*mode).count()) {
+                    (None, _) => "none".to_owned(),
+                    (Some(median), all) if values.len() < all => {
+                        format!("{median} (in {} of {all} runs)", values.len())
+                    }
+                    (Some(median), _) => median,
+                }
+            };
+            let is_shown = measured.iter().flatten().any(|value| figure.shows(*value)) && figure.metric != SUCCEEDED;
+            is_shown.then(|| (figure.label, MODES.iter().zip(&measured).map(cell).collect()))
+        };
+        let heads = [
+            ("mode", MODES.map(|mode| mode.as_str().to_owned()).to_vec()),
+            ("median of", MODES.map(|mode| count(runs(mode).count() as f64, "run")).to_vec()),
+        ];
+        let rows = heads.into_iter().chain(GROUPS.iter().flat_map(|(_, figures)| *figures).filter_map(row)).collect();
+        let failed = if self.is_good() {
+            String::new()
+        } else {
+            format!(" {} failed.", count(self.failures.len() as f64, "run"))
+        };
+        Medians { rows, caption: format!("{MODES_IN_WORDS}{failed}") }
     }
 
     fn add(&mut self, request: &Request, ran: Result<Outcome, String>) {
@@ -187,13 +227,20 @@ impl Compared {
     /// Metrics of which any run of any mode has a value, in order.
     fn names(&self) -> Vec<String> {
         let outcomes = self.ran.values().flat_map(BTreeMap::values);
-        let measured: BTreeMap<_, _> = values(outcomes).into_iter().filter(|(_, values)| !values.is_empty()).collect();
+        let measured: BTreeMap<_, _> =
+            values(outcomes).into_iter().filter(|(name, values)| !values.is_empty() && *name != SUCCEEDED).collect();
         crate::metric::in_order(&measured).into_iter().map(|(name, _)| name.to_owned()).collect()
     }
 }
 
 /// The columns.
 const MODES: [Mode; 4] = [Mode::Gossip, Mode::Local, Mode::Steps, Mode::Oracle];
+
+const MODES_IN_WORDS: &str = "Modes: gossip is breakerd as shipped; local is a separate breaker on each host; steps is \
+                              gossip with fixed steps of recovery; the oracle knows the capacity and every fault.";
+
+/// Not compared, because a mode that recovers sooner also ends sooner.
+const SUCCEEDED: &str = "succeeded_calls";
 
 const RECOVERED: &str = "recovered_ms";
 

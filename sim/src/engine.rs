@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::cluster::Cluster;
+use crate::describe::{Names, time};
 use crate::fabric::{STEP, Traffic};
 use crate::faults::{self, Act, HostAct, Timeline};
 use crate::host::{PastIncarnation, Task};
@@ -19,7 +20,7 @@ use crate::outcome::{FaultOutcome, InvariantOutcome, Outcome};
 use crate::plan::{Command, Fault, FaultKind, Run, Scenario};
 use crate::scenario::{Broken, Failure};
 use crate::trace::Recorder;
-use crate::world::{Findings, HostChange, NetworkFacts, Turn, World};
+use crate::world::{Findings, HostChange, NetworkFacts, REST, Turn, World};
 
 /// Executes a run. `progress` gets the simulated time after every step.
 ///
@@ -259,7 +260,12 @@ impl<'a> Engine<'a> {
             of_world + of_hosts + self.cluster.fabric.struck(index)
         };
         let faults = scenario.faults.iter().enumerate();
-        let faults = faults.map(|(index, fault)| FaultOutcome { fault: faults::in_words(fault), bit: bit(index) });
+        let names = Names::of(scenario);
+        let faults = faults.map(|(index, fault)| FaultOutcome {
+            fault: faults::in_words(fault),
+            description: names.fault(&fault.what, fault.what.service().unwrap_or_default()).line(),
+            bit: bit(index),
+        });
         let faults = faults.collect();
         let mut invariants = findings.invariants;
         invariants.push(no_bugs(&counters, scenario));
@@ -275,6 +281,15 @@ impl<'a> Engine<'a> {
             seed: self.run.seed,
             trace_hash: format!("{trace_hash:016x}"),
             sim_seconds: self.ended.as_secs_f64(),
+            ended_early: (self.ended < scenario.duration).then(|| {
+                let (planned, rest) = (time(scenario.duration), time(REST));
+                format!(
+                    "the scenario allows {planned}, but all faults were over and no breaker had been open for {rest}"
+                )
+            }),
+            summary: findings.summary,
+            timeline: findings.timeline,
+            partitions: findings.partitions,
             faults,
             invariants,
             openings: findings.openings,

@@ -1,159 +1,115 @@
-//! A run as one self-contained page of plots: calls to each service over time, and the state of each host.
+//! A run, or the modes of a comparison, as one self-contained page.
 //!
-//! Written by hand as SVG. Two kinds of plots are needed, lines and runs of rectangles with a letter in each; a library
-//! for them would be more to read than they are, and would still want the second drawn by hand. Nothing is fetched and
-//! nothing runs: the page can be kept with a report and opened anywhere. A state has a colour and a letter, so that it
-//! can be told without seeing colours.
-//!
-//! Names come from scenarios, so all text is escaped. Long runs have more bins than a screen has points: a line takes
-//! the largest value of the bins that fall on one point, because peaks are what one looks for.
+//! The plots are written by hand as SVG: a library would be more to read than they are, and would still leave the lanes
+//! to us. Nothing is fetched and nothing runs, so the page can be kept with a report and opened anywhere. A state has a
+//! colour and a letter, so that it can be told without seeing colours. Names come from scenarios, so all text is escaped.
 
-use std::fmt::Write as _;
-
-use crate::metric::{in_order, plain};
+use crate::account::{self, figures, sides};
+use crate::describe::count;
 use crate::outcome::Outcome;
-use crate::series::{BIN, Series};
+use crate::series::ServiceSeries;
 
-use self::plot::{Curve, Frame};
+use self::frame::Frame;
+use self::markup::{document, element, escaped, list, table};
 
-mod plot;
+mod calls;
+mod frame;
+mod lanes;
+mod markup;
 
 /// The page of a run.
 pub fn page(outcome: &Outcome) -> String {
-    let Outcome { scenario, mode, hosts, seed, .. } = outcome;
-    let title = format!("{scenario}: {hosts} hosts, {mode}, seed {seed}");
-    let mut page = format!(
-        "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><title>{0}</title>\n<style>{STYLE}</style>\
-         </head>\n<body>\n<h1>{0}</h1>\n",
-        escaped(&title)
-    );
-    let complaints = outcome.complaints();
-    let verdict = if complaints.is_empty() { "all as expected" } else { "not as expected" };
-    let items: String = complaints.iter().map(|complaint| format!("<li>{}</li>\n", escaped(complaint))).collect();
-    // Writing to a string cannot fail.
-    let _ = write!(page, "<p>{verdict}, trace {}</p>\n<ul>{items}</ul>\n", escaped(&outcome.trace_hash));
-    services(&mut page, &outcome.series);
-    hosts_over_time(&mut page, &outcome.series);
-    tables(&mut page, outcome);
-    page.push_str("</body></html>\n");
-    page
-}
-
-fn services(page: &mut String, series: &Series) {
-    // The busiest first: a mass outage has 200 of them.
-    let mut services: Vec<_> = series.services.iter().collect();
-    services.sort_by(|(_, a), (_, b)| b.offered.iter().sum::<f64>().total_cmp(&a.offered.iter().sum()));
-    let frame = Frame::of(&series.times);
-    for (name, service) in services.iter().take(SERVICES_SHOWN_MAX) {
-        let _ = writeln!(page, "<h2>{}</h2>", escaped(name));
-        let (offered, goodput) = (in_a_second(&service.offered), in_a_second(&service.goodput));
-        page.push_str(&frame.lines(
-            "calls a second",
-            &[
-                Curve { name: "offered", colour: "#d95f02", values: &offered },
-                Curve { name: "goodput", colour: "#1b9e77", values: &goodput },
-                Curve { name: "capacity", colour: "#222222", values: &service.capacity },
-            ],
-        ));
-        let delay = Curve { name: "queue delay", colour: "#7570b3", values: &service.queue_delay };
-        page.push_str(&frame.lines("milliseconds", &[delay]));
+    let frame = Frame::new(WIDE, outcome.sim_seconds, &outcome.series.bands);
+    let mut body = verdict(outcome) + &plots(outcome, frame, &[outcome]) + &story(outcome);
+    for (heading, rows) in figures::of(&outcome.metrics) {
+        body += &element("h2", heading);
+        body += &table("", rows.into_iter().map(|(label, value)| (label, vec![value])));
     }
-    match services.len().saturating_sub(SERVICES_SHOWN_MAX) {
-        0 => {}
-        more => {
-            let _ = writeln!(page, "<p>and {more} services more</p>");
-        }
+    let trips = account::trips(outcome);
+    if !trips.is_empty() {
+        body += &(element("h2", "Trips") + &list(&trips));
     }
-}
-
-/// The mean of the second that ends with each bin: in a tenth of one, chance alone doubles what is asked.
-fn in_a_second(rates: &[f64]) -> Vec<f64> {
-    let last = |end: usize| &rates[end.saturating_sub(BINS_OF_A_SECOND)..end];
-    (1..=rates.len()).map(|end| last(end).iter().sum::<f64>() / last(end).len() as f64).collect()
-}
-
-fn hosts_over_time(page: &mut String, series: &Series) {
-    let frame = Frame::of(&series.times);
-    let shown = &series.hosts[..series.hosts.len().min(HOSTS_SHOWN_MAX)];
-    if shown.is_empty() {
-        return;
-    }
-    page.push_str("<h2>hosts</h2>\n<p>");
-    for (letter, colour, word) in STATES {
-        let _ = write!(page, "<span class=\"state\" style=\"background:{colour}\">{letter}</span> {word} ");
-    }
-    page.push_str("</p>\n");
-    page.push_str(&frame.states(shown));
-    match series.hosts.len() - shown.len() {
-        0 => {}
-        more => {
-            let _ = writeln!(page, "<p>and {more} hosts more</p>");
-        }
-    }
-}
-
-fn tables(page: &mut String, outcome: &Outcome) {
-    page.push_str("<h2>metrics</h2>\n<table>\n");
-    for (name, value) in in_order(&outcome.metrics) {
-        let value = value.map_or_else(|| "-".to_owned(), plain);
-        let _ = writeln!(page, "<tr><td>{}</td><td class=\"number\">{value}</td></tr>", escaped(name));
-    }
-    page.push_str("</table>\n<h2>faults</h2>\n<table>\n");
-    for fault in &outcome.faults {
-        let _ = writeln!(page, "<tr><td>{}</td><td class=\"number\">{}</td></tr>", escaped(&fault.fault), fault.bit);
-    }
-    page.push_str("</table>\n<h2>invariants</h2>\n<table>\n");
-    for invariant in &outcome.invariants {
+    let invariants = outcome.invariants.iter().map(|invariant| {
         let held = if invariant.held { "held" } else { "broken" };
-        let (name, says) = (escaped(&invariant.name), escaped(&invariant.says));
-        let _ = writeln!(page, "<tr><td>{name}</td><td>{says}</td><td>{held}</td></tr>");
-    }
-    page.push_str("</table>\n");
+        (invariant.name.as_str(), vec![held.to_owned(), invariant.says.clone()])
+    });
+    body += &format!("<details><summary>Invariants</summary>{}</details>\n", table("", invariants));
+    body += &element("p", &format!("Trace hash {}", outcome.trace_hash));
+    document(&account::title(outcome), "single", &body)
 }
 
-/// Escapes text for HTML.
-fn escaped(text: &str) -> String {
-    let mut escaped = String::new();
-    for c in text.chars() {
-        match c {
-            '&' => escaped.push_str("&amp;"),
-            '<' => escaped.push_str("&lt;"),
-            '>' => escaped.push_str("&gt;"),
-            '"' => escaped.push_str("&quot;"),
-            '\'' => escaped.push_str("&#39;"),
-            other => escaped.push(other),
+/// The medians of a comparison, with a column for each mode.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Medians {
+    /// The first row names the modes.
+    pub rows: Vec<(&'static str, Vec<String>)>,
+    /// Explains the table.
+    pub caption: String,
+}
+
+/// The page of a comparison: the medians, and one run of each mode on the same axes.
+pub fn comparison(title: &str, medians: &Medians, runs: &[Outcome]) -> String {
+    let all: Vec<_> = runs.iter().collect();
+    let end = runs.iter().map(|run| run.sim_seconds).fold(0.0, f64::max);
+    let panel = |run: &Outcome| {
+        let heading = element("h2", &format!("Mode {}, seed {}", run.mode, run.seed));
+        let plots = plots(run, Frame::new(NARROW, end, &run.series.bands), &all);
+        let story = format!("<details><summary>Timeline and sides</summary>\n{}</details>", story(run));
+        let summary = element("p", &format!("In this run, {}.", run.summary));
+        format!("<section>{heading}<div>{summary}</div><div>{plots}</div>{story}</section>\n")
+    };
+    let body = format!(
+        "{}{}<div class=\"modes\">\n{}</div>\n",
+        table("headed", medians.rows.iter().cloned()),
+        element("p", &medians.caption),
+        runs.iter().map(panel).collect::<String>()
+    );
+    document(title, "wide", &body)
+}
+
+fn verdict(outcome: &Outcome) -> String {
+    let class = if outcome.is_good() { "passed" } else { "failed" };
+    format!("<p class=\"verdict {class}\">{}</p>\n{}", escaped(&account::verdict(outcome)), list(&outcome.complaints()))
+}
+
+/// Draws a run. A service has the same scale as in all runs of `beside`.
+fn plots(outcome: &Outcome, frame: Frame<'_>, beside: &[&Outcome]) -> String {
+    let series = &outcome.series;
+    let mut html = String::new();
+    for service in &series.services {
+        let all = beside.iter().flat_map(|run| &run.series.services);
+        let alike: Vec<&ServiceSeries> = all.filter(|other| other.name == service.name).collect();
+        html += &element("h3", &format!("Calls to {}", service.name));
+        html += &calls::plots(frame, series.step_s, service, &alike);
+    }
+    if series.more_services > 0 {
+        html += &element("p", &format!("Not shown: {}.", count(series.more_services as f64, "more service")));
+    }
+    if !series.lanes.is_empty() {
+        html += &(element("h3", "Breakers of each host") + &lanes::plot(frame, &series.lanes, outcome.sim_seconds));
+        if outcome.hosts > series.lanes.len() {
+            let more = (outcome.hosts - series.lanes.len()) as f64;
+            html += &element("p", &format!("Not shown: {}.", count(more, "more host")));
         }
     }
-    escaped
+    html
 }
 
-/// Returns a state's colour; white for an unknown state.
-fn colour(letter: char) -> &'static str {
-    STATES.iter().find(|(known, _, _)| *known == letter).map_or("#ffffff", |(_, colour, _)| colour)
+/// The timeline, and the sides of each partition.
+fn story(outcome: &Outcome) -> String {
+    let timeline = account::timeline(outcome);
+    let rows = timeline.iter().map(|(at, text)| (at.as_str(), vec![text.clone()]));
+    let mut html = element("h2", "Timeline") + &table("timeline", rows);
+    for partition in &outcome.partitions {
+        html += &element("h2", &account::partition_title(partition));
+        html += &table("headed", sides::rows(outcome, partition).into_iter());
+    }
+    html
 }
 
-/// States by letter, with colours that differ in lightness too.
-const STATES: &[(char, &str, &str)] = &[
-    ('C', "#c7e9c0", "Closed"),
-    ('R', "#7fcdbb", "Ramping"),
-    ('H', "#fed976", "HalfOpen"),
-    ('O', "#e34a33", "Open"),
-    ('D', "#9e9ac8", "deaf"),
-    ('P', "#bdbdbd", "paused"),
-    ('X', "#525252", "down"),
-];
-
-const STYLE: &str = "body{font:14px sans-serif;max-width:1000px;margin:2em auto;color:#222}svg{display:block;\
-                     margin:0 0 1em;width:100%;height:auto}td{padding:2px 12px 2px 0;vertical-align:top}\
-                     .number{text-align:right}.state{display:inline-block;width:1.4em;text-align:center}";
-
-const BINS_OF_A_SECOND: usize = (1_000 / BIN.as_millis()) as usize;
-
-/// Most services drawn: a page of more is not read.
-const SERVICES_SHOWN_MAX: usize = 12;
-
-/// Most hosts drawn: as many rows as can still be told apart.
-const HOSTS_SHOWN_MAX: usize = 200;
+/// The widths of a plot alone and beside another, in points.
+const WIDE: f64 = 1_000.0;
+const NARROW: f64 = 640.0;
 
 #[cfg(test)]
 mod tests;

@@ -16,6 +16,7 @@ use breaker_agent::core::fnv::Fnv;
 use serde::{Deserialize, Serialize};
 
 use crate::outcome::Outcome;
+use crate::output;
 use crate::runner::Ran;
 use crate::scenario::request::{Request, RequestError};
 
@@ -45,6 +46,8 @@ pub enum JournalError {
     Scenario(RequestError),
     /// It is not empty, and `--resume` was not given.
     Exists(PathBuf),
+    /// It cannot be read back, and `--resume` was given.
+    Stream(PathBuf),
     /// A line cannot be parsed.
     Torn(PathBuf, usize),
     /// A line belongs to a run that was not requested.
@@ -68,6 +71,13 @@ impl Journal {
     /// Opens or makes a file for these runs.
     pub fn open(path: &Path, existing: Existing, planned: &[Request]) -> Result<Self, JournalError> {
         let io = |error| JournalError::Io(path.to_owned(), error);
+        if existing == Existing::Resume && output::is_stream(path) {
+            return Err(JournalError::Stream(path.to_owned()));
+        }
+        if output::is_stream(path) {
+            let file = Some((path.to_owned(), output::create(path).map_err(io)?));
+            return Ok(Self { file, texts: texts(planned)?, done: BTreeMap::new() });
+        }
         let mut file = OpenOptions::new().read(true).append(true).create(true).open(path).map_err(io)?;
         let mut text = String::new();
         file.read_to_string(&mut text).map_err(io)?;
@@ -142,6 +152,7 @@ impl fmt::Display for JournalError {
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
             Self::Scenario(error) => error.fmt(f),
             Self::Exists(path) => write!(f, "{} has runs already: --resume goes on from it", path.display()),
+            Self::Stream(path) => write!(f, "{}: --resume needs a regular file of its own", path.display()),
             Self::Torn(path, line) => write!(f, "{}:{line}: expected a finished run", path.display()),
             Self::Other(path, line, run) => {
                 write!(f, "{}:{line}: is of other arguments, expected the same but for seeds: {run}", path.display())

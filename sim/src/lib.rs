@@ -2,7 +2,7 @@
 //!
 //! The agents are the real ones, started through `breaker_agent::daemon::run`; what differs from a real host comes in
 //! through the seams that function has. Code map, from the outside in: `sweep`, `compare` and `mutants` plan many runs,
-//! `runner` gives each a process of its own, `journal` remembers which are done, `table` and `report` say what came of
+//! `runner` gives each a process of its own, `journal` remembers which are done, `account` and `report` say what came of
 //! them, `html` draws it. A run is named by `scenario::request`, read from YAML by `scenario::file` into the plain data
 //! of `plan`, run by `engine` on a network (`fabric`) and judged by its `metric`s and invariants; `outcome` is its
 //! result, `trace` what happened, `series` what it looked like.
@@ -10,9 +10,11 @@
 //! The program adds the command line, and `entropy`, without which a run would not repeat: whatever draws from the
 //! operating system is given a seed too.
 
+pub mod account;
 pub mod advice;
 pub mod cluster;
 pub mod compare;
+pub mod describe;
 pub mod detectors;
 pub mod engine;
 pub mod fabric;
@@ -21,10 +23,13 @@ pub mod host;
 pub mod html;
 pub mod journal;
 pub mod listener;
+pub mod memory;
 pub mod metric;
 pub mod mutants;
 pub mod news;
 pub mod outcome;
+pub mod output;
+pub mod partition;
 pub mod plan;
 pub mod report;
 pub mod runner;

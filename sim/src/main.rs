@@ -7,17 +7,20 @@
 mod cli;
 mod entropy;
 mod progress;
+mod watchdog;
 
 use std::error::Error;
 use std::fmt::Display;
 use std::fs::{self, File};
-use std::io::{BufWriter, ErrorKind, Write, stderr};
+use std::io::{BufWriter, ErrorKind, IsTerminal, Write, stderr};
 use std::num::NonZeroUsize;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread;
 
 use breaker_client::text::{visible, visible_json};
+use breaker_sim::account::Account;
 use breaker_sim::advice::{self, AdviceResults};
 use breaker_sim::compare::{Comparison, is_judged};
 use breaker_sim::journal::{Existing, Journal, JournalError};
@@ -28,14 +31,15 @@ use breaker_sim::plan::Run;
 use breaker_sim::report::Report;
 use breaker_sim::scenario::Failure;
 use breaker_sim::scenario::builtin::{BUILT_IN, BuiltIn};
-use breaker_sim::scenario::request::Request;
+use breaker_sim::scenario::request::{Request, Source};
+use breaker_sim::series::Series;
 use breaker_sim::sweep::{self, Sweep};
 use breaker_sim::table::{Indent, wrapped};
 use breaker_sim::trace::Recorder;
-use breaker_sim::{detectors, engine, html, runner};
+use breaker_sim::{detectors, engine, html, memory, output, runner};
 use clap::Parser;
 
-use cli::{AdviceArgs, BatchArgs, Cli, CompareArgs, Format, MutantsArgs, RunArgs, SweepArgs, Verb};
+use cli::{AdviceArgs, BatchArgs, Cli, CompareArgs, Format, MutantsArgs, RunArgs, RunFormat, SweepArgs, Verb};
 use progress::Progress;
 
 /// Agents and their gossip allocate at every datagram: this one saves a run an eighth of its time.
@@ -93,37 +97,61 @@ fn list() -> Result<(), CommandError> {
 fn run(words: &RunArgs) -> Result<(), CommandError> {
     let request = words.request();
     let planned = planned(&request)?;
-    let mut outcome = simulate(planned, &request, words.trace.as_deref())?;
+    if words.supervised {
+        watchdog::exit_with_parent();
+    }
+    watchdog::bound_memory();
+    let page = words.html.as_deref().map(Page::create).transpose()?;
+    let progress = if words.supervised { Progress::hidden() } else { Progress::new() };
+    let mut outcome = simulate(planned, &request, words.trace.as_deref(), progress)?;
     if words.advise {
         let advised = outcome.remembered.as_ref().and_then(advice::advice);
         outcome.advised = advised.map(str::to_owned);
     }
-    if let Some(path) = &words.html {
-        let unwritten = |error| format!("cannot write {}: {error}", path.display());
-        fs::write(path, html::page(&outcome)).map_err(unwritten)?;
+    page.map(|page| page.write(&html::page(&outcome))).transpose()?;
+    if !words.series {
+        outcome.series = Series::default();
     }
+    let files = [&words.html, &words.trace];
     match words.format {
-        Format::Text => print(&Report(&outcome).to_string())?,
-        Format::Json => write(&visible_json(&format!("{}\n", serde_json::to_string_pretty(&outcome)?)))?,
+        RunFormat::Text => print_beside(&files, &Account(&outcome).to_string())?,
+        RunFormat::Table => print_beside(&files, &Report(&outcome).to_string())?,
+        RunFormat::Json => write(&visible_json(&format!("{}\n", serde_json::to_string_pretty(&outcome)?)))?,
     }
     let complaints = outcome.complaints();
     if complaints.is_empty() { Ok(()) } else { Err(failed(&request, &complaints.join("\n"))) }
 }
 
+/// The file of `--html`. It is opened first, so that a wrong path does not cost a run.
+struct Page<'p>(&'p Path, File);
+
+impl<'p> Page<'p> {
+    fn create(path: &'p Path) -> Result<Self, CommandError> {
+        Ok(Self(path, output::create(path).map_err(|error| unwritable(path, &error))?))
+    }
+
+    fn write(mut self, html: &str) -> Result<(), CommandError> {
+        self.1.write_all(html.as_bytes()).map_err(|error| unwritable(self.0, &error))
+    }
+}
+
+fn unwritable(path: &Path, error: &std::io::Error) -> CommandError {
+    CommandError::from(format!("cannot write {}: {error}", path.display()))
+}
+
 /// Runs one simulation in this process.
-fn simulate(run: Run, request: &Request, trace: Option<&Path>) -> Result<Outcome, CommandError> {
+fn simulate(run: Run, request: &Request, trace: Option<&Path>, progress: Progress) -> Result<Outcome, CommandError> {
     let recorder = match trace {
         None => Recorder::hashing(),
         Some(path) => {
-            let file = File::create(path).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+            let file = output::create(path).map_err(|error| unwritable(path, &error))?;
             Recorder::writing(Box::new(BufWriter::new(file)))
         }
     };
     let (expect, is_judged) = (run.scenario.expect.clone(), is_judged(run.mode));
     let simulation = thread::Builder::new().name("simulation".to_owned()).spawn(move || {
         entropy::seed(run.seed);
-        let mut progress = Progress::new();
-        engine::run(&run, &recorder, &mut |simulated| progress.simulated(simulated))
+        engine::run(&run, &recorder, &mut |simulated| progress.simulated(simulated, run.scenario.duration))
     })?;
     let mut outcome = match simulation.join() {
         Ok(Ok(outcome)) => outcome,
@@ -139,7 +167,7 @@ fn simulate(run: Run, request: &Request, trace: Option<&Path>) -> Result<Outcome
 }
 
 fn advise(words: &AdviceArgs) -> Result<(), CommandError> {
-    let mut progress = Progress::new();
+    let progress = Progress::new();
     let runner = runner::by_starting(this_program()?, &["--advise"]);
     let worth = AdviceResults::of(&words.seeds, words.jobs(), &runner, &mut |done, of| {
         progress.runs(sweep::Progress { done, of, failed: 0 });
@@ -153,11 +181,11 @@ fn sweep(words: &SweepArgs) -> Result<(), CommandError> {
     let requests = words.requests();
     check(&requests)?;
     let mut journal = journal(&words.many, &requests)?;
-    let mut progress = Progress::new();
+    let progress = Progress::new();
     let sweep = Sweep { requests, jobs: words.many.jobs() };
     let swept = sweep.run(&runner::by_starting(this_program()?, &[]), &mut journal, &mut |at| progress.runs(at))?;
     drop(progress);
-    print(&swept.to_string())?;
+    print_beside(&[&words.many.out], &swept.to_string())?;
     if swept.is_good() { Ok(()) } else { Err(CommandError::Runs) }
 }
 
@@ -167,16 +195,35 @@ fn compare(words: &CompareArgs) -> Result<(), CommandError> {
     let others = words.others.map_or(requests.len(), NonZeroUsize::get);
     let comparison = Comparison { requests, others, jobs: words.many.jobs() };
     let mut journal = journal(&words.many, &comparison.planned())?;
-    let mut progress = Progress::new();
+    let (page, plotted) = (words.html.as_deref().map(Page::create).transpose()?, comparison.plotted());
+    let progress = Progress::new();
     let compared =
         comparison.run(&runner::by_starting(this_program()?, &[]), &mut journal, &mut |at| progress.runs(at))?;
     drop(progress);
-    print(&compared.to_string())?;
+    print_beside(&[&words.many.out, &words.html], &compared.to_string())?;
+    if let Some(page) = page {
+        let runs = with_series(plotted, words.many.jobs())?;
+        let title = runs.first().map(|run| format!("{}: the modes side by side", run.scenario)).unwrap_or_default();
+        page.write(&html::comparison(&title, &compared.medians(), &runs))?;
+    }
     if compared.is_good() { Ok(()) } else { Err(CommandError::Runs) }
 }
 
+/// Runs requests again for their plots, which a journal does not keep.
+fn with_series(requests: Vec<Request>, jobs: NonZeroUsize) -> Result<Vec<Outcome>, CommandError> {
+    let (progress, of, mut ran) = (Progress::new(), requests.len(), Vec::new());
+    progress.runs(sweep::Progress { done: 0, of, failed: 0 });
+    runner::in_parallel(jobs, requests, runner::by_starting(this_program()?, &["--series"]), |request, outcome| {
+        ran.push((request, outcome));
+        progress.runs(sweep::Progress { done: ran.len(), of, failed: 0 });
+        ControlFlow::Continue(())
+    });
+    ran.sort_by_key(|(request, _)| request.mode);
+    ran.into_iter().map(|(request, outcome)| outcome.map_err(|why| failed(&request, &why))).collect()
+}
+
 fn mutants(words: &MutantsArgs) -> Result<(), CommandError> {
-    let mut progress = Progress::new();
+    let progress = Progress::new();
     let mutants = Mutants { seeds: words.seeds, jobs: words.jobs() };
     let hunted = mutants.run(&runner::by_starting(this_program()?, &[]), &mut |at| progress.runs(at));
     drop(progress);
@@ -197,11 +244,18 @@ fn compare_detectors(format: Format) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Validates all requests before the first run starts. Validity does not depend on the seed.
+/// Validates all requests before the first run starts. Only the first seed of each scenario is read.
 fn check(requests: &[Request]) -> Result<(), CommandError> {
     let mut checked = None;
     for request in requests {
         if checked.as_ref() != Some(&request.scenario) {
+            if let Source::File(path) = &request.scenario
+                && fs::metadata(path).is_ok_and(|file| !file.is_file() && !file.is_dir())
+            {
+                return Err(CommandError::asked(format!(
+                    "{path}: expected a regular file, because every run reads it"
+                )));
+            }
             planned(request)?;
             checked = Some(request.scenario.clone());
         }
@@ -212,6 +266,7 @@ fn check(requests: &[Request]) -> Result<(), CommandError> {
 /// Resolves a request, and warns about settings that have no effect.
 fn planned(request: &Request) -> Result<Run, CommandError> {
     let run = request.run().map_err(CommandError::asked)?;
+    memory::check(&run.scenario, watchdog::memory_limit()).map_err(CommandError::asked)?;
     for guard in &run.scenario.gone_guards {
         writeln!(stderr(), "breaker-sim: guards.{guard} has no effect: agents have no such guard any more").ok();
     }
@@ -251,6 +306,15 @@ fn shown(text: &str) -> String {
 
 fn print(text: &str) -> Result<(), CommandError> {
     write(&shown(text))
+}
+
+/// Prints a result for people. If one of `files` is standard output, the result goes to standard error instead.
+fn print_beside(files: &[&Option<PathBuf>], text: &str) -> Result<(), CommandError> {
+    if files.iter().copied().flatten().any(|path| output::is_stdout(path)) && !std::io::stdout().is_terminal() {
+        write!(stderr(), "{}", shown(text)).ok();
+        return Ok(());
+    }
+    print(text)
 }
 
 fn write(text: &str) -> Result<(), CommandError> {

@@ -1,10 +1,12 @@
 //! The result of a run, as one JSON document.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use breaker_client::wire::{IncidentsPage, PastPage};
 use serde::{Deserialize, Serialize};
 
+use crate::metric::plain;
 use crate::plan::Mode;
 use crate::series::Series;
 
@@ -20,6 +22,18 @@ pub struct Outcome {
     pub trace_hash: String,
     /// How long it was, in simulated seconds.
     pub sim_seconds: f64,
+    /// Why it ended before the scenario's duration, if it did.
+    #[serde(default)]
+    pub ended_early: Option<String>,
+    /// How the hosts reacted and the services came back, as part of a sentence.
+    #[serde(default)]
+    pub summary: String,
+    /// The first notable moments.
+    #[serde(default)]
+    pub timeline: Vec<Moment>,
+    /// The first partitions, measured on each side.
+    #[serde(default)]
+    pub partitions: Vec<PartitionOutcome>,
     /// The faults, each with its hit count.
     pub faults: Vec<FaultOutcome>,
     /// The verdict on each invariant.
@@ -39,9 +53,49 @@ pub struct Outcome {
     /// What the first agent remembers, to be asked for advice.
     #[serde(skip)]
     pub remembered: Option<Remembered>,
-    /// What it looked like over time; for plots, and no part of the document.
-    #[serde(skip)]
+    /// What it looked like over time; for plots. It is in the document only for `compare --html`.
+    #[serde(default, skip_serializing_if = "Series::is_empty")]
     pub series: Series,
+}
+
+/// A notable moment of a run.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Moment {
+    pub at_s: f64,
+    pub text: String,
+}
+
+/// A partition, measured from the cut until the first fault that begins after the heal.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PartitionOutcome {
+    pub at_s: f64,
+    pub healed_s: Option<f64>,
+    /// When the measurement ended.
+    pub until_s: f64,
+    pub sides: Vec<SideOutcome>,
+}
+
+/// One side of a partition.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct SideOutcome {
+    /// Its zones, or else its hosts.
+    pub name: String,
+    pub hosts: Vec<usize>,
+    pub reaches: Vec<String>,
+    pub cut_from: Vec<String>,
+    pub has_callers: bool,
+    /// From the cut until one of its hosts rejects calls; 0 if one already did.
+    pub first_trip_ms: Option<f64>,
+    pub failed_calls: u64,
+    pub rejected_calls: u64,
+    /// Rejected calls that would have succeeded.
+    pub needless_rejections: u64,
+    /// From the heal until its hosts are in the state that all hosts come to agree on.
+    pub agreed_ms: Option<f64>,
+    /// From the heal until its demand is served.
+    pub recovered_ms: Option<f64>,
+    /// Its calls to one service in the busiest second after the heal, relative to that service's capacity.
+    pub peak_load: Option<f64>,
 }
 
 /// What an agent remembers of a service at the end of a run.
@@ -58,6 +112,9 @@ pub struct Remembered {
 pub struct FaultOutcome {
     /// What it was, in words: `partition at 30 s for 20 s`.
     pub fault: String,
+    /// What it did, and to whom.
+    #[serde(default)]
+    pub description: String,
     /// How often it took effect, such as datagrams dropped or calls refused. Zero fails a gossip run.
     pub bit: u64,
 }
@@ -101,7 +158,25 @@ pub enum OpenedBy {
     Cluster,
 }
 
+impl fmt::Display for OpeningOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { service, by, times, hosts, first_s, reason } = self;
+        let by = match by {
+            OpenedBy::Policy => "its policy",
+            OpenedBy::Cluster => "the cluster",
+        };
+        let times = if *times == 1 { "once".to_owned() } else { format!("{times} times") };
+        let hosts = if *hosts == 1 { "1 host".to_owned() } else { format!("{hosts} hosts") };
+        write!(f, "{service} opened by {by}: {times} on {hosts}, first at {} s: {reason}", plain(*first_s))
+    }
+}
+
 impl Outcome {
+    /// Returns whether agents decided on the calls.
+    pub fn has_agents(&self) -> bool {
+        ![Mode::Oracle, Mode::Unguarded].iter().any(|mode| mode.as_str() == self.mode)
+    }
+
     /// Returns whether every invariant held, every fault took effect and every bound was met.
     pub fn is_good(&self) -> bool {
         self.complaints().is_empty()
@@ -117,7 +192,7 @@ impl Outcome {
         // agent sends nothing that could be lost.
         let must_bite = self.mode == Mode::Gossip.as_str();
         let toothless = self.faults.iter().filter(|fault| must_bite && fault.bit == 0);
-        let toothless = toothless.map(|fault| format!("a fault did not bite: {}", fault.fault));
+        let toothless = toothless.map(|fault| format!("a fault had no effect: {}", fault.fault));
         broken.chain(toothless).chain(self.unexpected.iter().cloned()).collect()
     }
 

@@ -111,7 +111,7 @@ pub enum FaultKind {
     /// Its capacity falls to this share.
     Capacity { service: String, to: f64 },
     /// Hosts and services reach only their own group. A service named in none is reached by the first group.
-    Partition { groups: Vec<Vec<Endpoint>> },
+    Partition { groups: Vec<Vec<Endpoint>>, cuts: Cuts },
     /// Datagrams from `from` do not reach `to`.
     OneWay { from: Vec<Endpoint>, to: Vec<Endpoint> },
     /// Calls of these hosts fail, whatever the service.
@@ -142,6 +142,14 @@ pub enum FaultKind {
     Leave { hosts: Vec<usize> },
     /// The wall clocks of these hosts are ahead by this much for the whole run, or behind if it is negative.
     ClockSkew { hosts: Vec<usize>, ahead_ms: i64 },
+}
+
+/// The traffic that a partition blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cuts {
+    All,
+    Gossip,
+    Calls,
 }
 
 /// What an operator does.
@@ -249,6 +257,18 @@ impl Scenario {
 }
 
 impl FaultKind {
+    /// Returns the service of a fault that has exactly one.
+    pub fn service(&self) -> Option<&str> {
+        match self {
+            Self::ServiceDown { service, .. }
+            | Self::ServiceErrors { service, .. }
+            | Self::ServiceSlow { service, .. }
+            | Self::Capacity { service, .. }
+            | Self::Liar { service, .. } => Some(service),
+            _ => None,
+        }
+    }
+
     /// Whether it belongs to the operation of a cluster, and affects neither services nor the network.
     pub fn is_operational(&self) -> bool {
         matches!(self, Self::Operator { .. } | Self::Join { .. } | Self::Leave { .. } | Self::ClockSkew { .. })

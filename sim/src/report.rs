@@ -1,11 +1,11 @@
-//! Formats a run's result as text of at most 80 columns. The JSON form is [`Outcome`] itself.
+//! Formats a run's result as a table of all metrics, in at most 80 columns. The JSON form is [`Outcome`] itself.
 //!
 //! The same run always prints the same bytes. Passed checks share one line; failed ones are shown in full.
 
 use std::fmt;
 
 use crate::metric::{in_order, plain};
-use crate::outcome::{FaultOutcome, OpenedBy, OpeningOutcome, Outcome};
+use crate::outcome::{FaultOutcome, Outcome};
 use crate::table::{Indent, cut, wrapped};
 
 /// A page about a run.
@@ -41,16 +41,8 @@ impl Report<'_> {
         if !openings.is_empty() {
             writeln!(f)?;
         }
-        for OpeningOutcome { service, by, times, hosts, first_s, reason } in openings.iter().take(OPENINGS_SHOWN_MAX) {
-            let by = match by {
-                OpenedBy::Policy => "its policy",
-                OpenedBy::Cluster => "the cluster",
-            };
-            let times = if *times == 1 { "once".to_owned() } else { format!("{times} times") };
-            let hosts = if *hosts == 1 { "1 host".to_owned() } else { format!("{hosts} hosts") };
-            let first = plain(*first_s);
-            let text = format!("{service} opened by {by}: {times} on {hosts}, first at {first} s: {reason}");
-            writeln!(f, "{}", wrapped(&text, Indent::LINE))?;
+        for opening in openings.iter().take(OPENINGS_SHOWN_MAX) {
+            writeln!(f, "{}", wrapped(&opening.to_string(), Indent::LINE))?;
         }
         match openings.len().saturating_sub(OPENINGS_SHOWN_MAX) {
             0 => Ok(()),
@@ -66,9 +58,10 @@ impl Report<'_> {
         if !faults.is_empty() {
             writeln!(f)?;
         }
-        for FaultOutcome { fault, bit } in shown.iter().take(FAULTS_SHOWN_MAX) {
+        for FaultOutcome { fault, description, bit } in shown.iter().take(FAULTS_SHOWN_MAX) {
             let bit = if *bit == 0 { "did not bite".to_owned() } else { format!("bit {bit} times") };
             writeln!(f, "{}", wrapped(&format!("fault: {fault}, {bit}"), Indent::LINE))?;
+            writeln!(f, "{}", wrapped(description, Indent::BELOW))?;
         }
         match faults.len().saturating_sub(FAULTS_SHOWN_MAX) {
             0 => Ok(()),

@@ -6,6 +6,7 @@
 //! Threads only wait for processes; results come to the caller one by one, in the order in which runs end, and the
 //! caller can stop: what has begun is then waited for, nothing new begins.
 
+use std::io;
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
@@ -26,12 +27,18 @@ pub type Runner<'r> = dyn Fn(&Request) -> Ran + Sync + 'r;
 pub fn by_starting(program: PathBuf, also: &'static [&'static str]) -> impl Fn(&Request) -> Ran + Sync {
     move |request| {
         let mut command = Command::new(&program);
-        command.args(request.words()).args(also).args(["--format", "json"]).stdin(Stdio::null());
-        command
-            .output()
+        command.args(request.words()).args(also).args(["--format", "json", "--supervised"]);
+        output_of(&mut command)
             .map_err(|error| format!("cannot start {}: {error}", program.display()))
             .and_then(|output| read(&output))
     }
+}
+
+/// Runs a process that exits when its standard input ends, which it does if this process is killed.
+fn output_of(command: &mut Command) -> io::Result<Output> {
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let _held_open = child.stdin.take();
+    child.wait_with_output()
 }
 
 /// Parses a finished process's output.

@@ -32,18 +32,22 @@ pub(crate) mod facts;
 mod invariants;
 pub(crate) mod ledger;
 mod metrics;
+mod odds;
 mod openings;
 mod oracle;
 pub(crate) mod orders;
 mod pings;
 mod plots;
+mod rejections;
 pub(crate) mod roster;
 mod service;
 mod state;
+mod timeline;
 mod trace_events;
 pub(crate) mod truth;
 
 pub use facts::{Findings, IncarnationFacts, NetworkFacts, Spent, Status};
+pub use metrics::REST;
 pub use orders::Reply;
 
 use callers::{Applications, CallsInFlight};
@@ -137,13 +141,16 @@ impl World {
     pub fn fault(&self, at: Duration, index: usize, turn: Turn) {
         let mut state = self.lock();
         trace_events::fault(&state.recorder, at, index, turn);
-        let struck = state.struck(index);
-        match turn {
-            Turn::Begins => drop(state.struck_before.insert(index, struck)),
-            Turn::Ends => state.count_bites(index),
+        if turn == Turn::Begins {
+            let struck = state.struck(index);
+            state.struck_before.insert(index, struck);
         }
         state.facts.truth.turn(at, index, turn);
         state.condition(at);
+        // The services have now finished the calls that were due under the fault.
+        if turn == Turn::Ends {
+            state.count_bites(index);
+        }
         state.happened(at, &WorldEvent::Fault);
     }
 
@@ -213,12 +220,16 @@ impl World {
             state.count_bites(fault);
         }
         state.judge.finish(&state.facts, at, network);
+        let milestones = state.watch.milestones(&state.facts);
         Findings {
+            summary: state.timeline.summary(&state.facts, &milestones),
+            timeline: state.timeline.moments(&state.facts, &milestones),
+            partitions: state.watch.partitions(&state.facts, state.timeline.names(), at),
             metrics: state.watch.finish(&state.facts, at, network),
             invariants: state.judge.verdicts(),
             openings: state.openings.outcomes(&state.facts),
             bit: state.bit.clone(),
-            series: state.plots.series(&state.facts),
+            series: state.plots.series(&state.facts, at, state.timeline.bands(&state.facts, at)),
         }
     }
 

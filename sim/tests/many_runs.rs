@@ -73,7 +73,9 @@ fn a_run_that_fails_prints_its_result_and_the_command_that_fails_alike() {
     let said = text(&output.stderr);
     let again = said.lines().find_map(|line| line.strip_prefix("run it again: breaker-sim ")).unwrap();
     let replayed = breaker_sim(again);
-    assert_eq!((replayed.status.code(), text(&replayed.stderr)), (Some(1), said));
+    // Progress lines depend on the machine.
+    let complaint = |said: &str| said.split_once("breaker-sim: ").map(|(_, complaint)| complaint.to_owned());
+    assert_eq!((replayed.status.code(), complaint(&text(&replayed.stderr))), (Some(1), complaint(&said)));
 }
 
 #[test]
@@ -87,7 +89,10 @@ fn a_sweep_with_a_failure_says_which_and_ends_with_status_1() {
 
 #[test]
 fn a_comparison_has_a_column_for_each_mode_and_fits_in_80_columns() {
-    let page = printed(&format!("compare lone-host --seeds 2 {SHORT}"), 0);
+    let html = fresh("compare.html");
+    let page = printed(&format!("compare lone-host --seeds 2 {SHORT} --html {}", html.display()), 0);
+    let plots = fs::read_to_string(&html).unwrap();
+    assert!(plots.matches("Calls over time").count() == 4 && plots.contains("2 runs"), "{plots}");
     assert!(page.lines().all(|line| line.chars().count() <= 80), "{page}");
     let titles: Vec<_> = page.lines().nth(2).unwrap().split_whitespace().collect();
     assert_eq!(titles, ["gossip", "local", "steps", "oracle"]);
@@ -101,7 +106,7 @@ fn plots_are_written_and_what_cannot_be_written_is_said_with_status_1() {
     let page = printed(&format!("run lone-host --html {}", html.display()), 0);
     assert!(page.lines().all(|line| line.chars().count() <= 80), "{page}");
     let plots = fs::read_to_string(&html).unwrap();
-    assert!(plots.matches("<polyline").count() == 4 && plots.contains(">O</text>"), "{plots}");
+    assert!(plots.matches("<polygon").count() >= 3 && plots.contains(">O</text>"), "{plots}");
     for (words, expected) in [
         ("run lone-host --html /nonexistent/page", "cannot write /nonexistent/page"),
         ("run lone-host --trace /nonexistent/trace", "cannot write /nonexistent/trace"),

@@ -5,7 +5,7 @@ use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
 
 use super::*;
-use crate::plan::{Callers, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Zone};
+use crate::plan::{Callers, Cuts, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Zone};
 
 fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
@@ -93,7 +93,7 @@ fn every_fault_of_hosts_and_network_strikes() {
     let share = 0.3;
     for fabric in KINDS {
         let mut faults = vec![
-            FaultKind::Partition { groups: vec![hosts(&[0]), hosts(&[1, 2])] },
+            FaultKind::Partition { groups: vec![hosts(&[0]), hosts(&[1, 2])], cuts: Cuts::All },
             FaultKind::OneWay { from: hosts(&[2]), to: hosts(&[1]) },
             FaultKind::Loss { share },
             FaultKind::Duplicate { share },

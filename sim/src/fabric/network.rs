@@ -17,7 +17,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::STEP;
-use crate::plan::{Endpoint, FaultKind, Link};
+use crate::plan::{Cuts, Endpoint, FaultKind, Link};
 
 /// An endpoint's number: hosts first, then services in order of name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,7 +61,7 @@ pub(super) struct Network {
 #[derive(Clone, Debug)]
 enum NetworkFault {
     /// The group of each endpoint. Unlisted endpoints are in the first.
-    Partition(Vec<usize>),
+    Partition(Vec<usize>, Cuts),
     OneWay {
         from: BTreeSet<EndpointId>,
         to: BTreeSet<EndpointId>,
@@ -89,7 +89,7 @@ impl Network {
     /// Activates a fault, and returns whether it is a network fault.
     pub(super) fn begin(&mut self, index: usize, what: &FaultKind) -> bool {
         let fault = match what {
-            FaultKind::Partition { groups } => NetworkFault::Partition(self.group_of_each(groups)),
+            FaultKind::Partition { groups, cuts } => NetworkFault::Partition(self.group_of_each(groups), *cuts),
             FaultKind::OneWay { from, to } => NetworkFault::OneWay { from: self.seats_of(from), to: self.seats_of(to) },
             FaultKind::Loss { share } => NetworkFault::Loss(*share),
             FaultKind::Duplicate { share } => NetworkFault::Duplicate(*share),
@@ -188,8 +188,9 @@ impl NetworkFault {
     fn effect(&self, route: Route, rng: &mut StdRng) -> Option<Effect> {
         let is_gossip = route.plane == Plane::Gossip;
         match self {
-            Self::Partition(group_of) => {
-                (group_of.get(route.from.0) != group_of.get(route.to.0)).then_some(Effect::Lose)
+            Self::Partition(group_of, cuts) => {
+                let is_spared = *cuts == if is_gossip { Cuts::Calls } else { Cuts::Gossip };
+                (!is_spared && group_of.get(route.from.0) != group_of.get(route.to.0)).then_some(Effect::Lose)
             }
             Self::OneWay { from, to } => (from.contains(&route.from) && to.contains(&route.to)).then_some(Effect::Lose),
             Self::Loss(share) => (is_gossip && strikes(*share, rng)).then_some(Effect::Lose),

@@ -9,6 +9,7 @@ use breaker_agent::datagram::Datagrams;
 use tokio::time::{Instant, sleep};
 
 use super::*;
+use crate::plan::Cuts;
 
 const KINDS: [FabricKind; 2] = [FabricKind::Turmoil, FabricKind::Memory];
 
@@ -337,7 +338,7 @@ fn faults_of_the_network_strike_on_both_fabrics_and_are_counted() {
         run_speaker(&mut fabric, 0, 1, millis(10));
         let notes = run_listener(&mut fabric, 1);
         let groups = vec![vec![Endpoint::Host(0)], vec![Endpoint::Host(1)]];
-        assert!(fabric.begin_fault(0, &FaultKind::Partition { groups }));
+        assert!(fabric.begin_fault(0, &FaultKind::Partition { groups, cuts: Cuts::All }));
         steps(&mut fabric, 100);
         assert!(notes.all().is_empty() && fabric.struck(0) >= 9, "{kind:?}");
         fabric.end_fault(0);

@@ -5,7 +5,7 @@ use breaker_agent::core::guards::Guards;
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::plan::{Link, Mode, Scenario, Zone};
+use crate::plan::{Cuts, Link, Mode, Scenario, Zone};
 
 fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
@@ -128,7 +128,7 @@ fn a_pause_is_refused_under_turmoil_before_anything_begins() {
 #[test]
 fn faults_are_said_in_words() {
     let said = [
-        fault(30, Some(20), FaultKind::Partition { groups: Vec::new() }),
+        fault(30, Some(20), FaultKind::Partition { groups: Vec::new(), cuts: Cuts::All }),
         fault(1, None, FaultKind::Crash { hosts: vec![0], restart_after: None }),
         Fault {
             at: Duration::from_millis(1_500),

@@ -80,7 +80,7 @@ fn hunted_with_death() -> MutantResults {
 
 #[test]
 fn a_fault_without_a_bite_catches_nobody() {
-    let fault = crate::outcome::FaultOutcome { fault: "loss".to_owned(), bit: 0 };
+    let fault = crate::outcome::FaultOutcome { fault: "loss".to_owned(), ..Default::default() };
     let hunted = hunted(&|request| Ok(Outcome { faults: vec![fault.clone()], ..measured(request, &[]) }));
     assert_eq!(hunted.to_string().matches("SURVIVED").count(), BAITS.len());
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::metric::METRICS;
-use crate::outcome::InvariantOutcome;
+use crate::outcome::{InvariantOutcome, OpenedBy, OpeningOutcome};
 use crate::table::PAGE;
 
 fn invariant(name: &str, first_violation: Option<&str>) -> InvariantOutcome {
@@ -15,7 +15,11 @@ fn invariant(name: &str, first_violation: Option<&str>) -> InvariantOutcome {
 }
 
 fn fault(bit: u64) -> FaultOutcome {
-    FaultOutcome { fault: "service payments down at 20 s for 20 s".to_owned(), bit }
+    FaultOutcome {
+        fault: "service payments down at 20 s for 20 s".to_owned(),
+        description: "Outage of payments".to_owned(),
+        bit,
+    }
 }
 
 #[test]

@@ -65,7 +65,8 @@ macro_rules! files {
 /// All of them.
 pub const BUILT_IN: &[BuiltIn] = files! {
     "spread" "outage" "outage-hang" "brownout" "errors" "sick-host" "liars" "cold-recovery" "warm-recovery" "flapping"
-    "partition" "partition-during-recovery" "one-way" "zone-outage" "mass-outage" "rolling-restart" "gossip-dead" "checks"
+    "partition" "partition-during-recovery" "one-way" "zone-outage" "zone-cut-cold"
+    "mass-outage" "rolling-restart" "gossip-dead" "checks"
     "slow-callers" "two-hosts" "lone-host" "pause" "sick-in-outage" "quiet-caller" "recovery-lossy" "recovery-no-alerts" "recovery-split"
     "recovery-sick-host" "recovery-errors" "recovery-doubled" "recovery-mixed" "recovery-two" "recovery-impatient"
     "recovery-patient" "recovery-hang" "override-late-joiner" "override-partition" "override-idle-host" "override-restarts"

@@ -60,7 +60,7 @@ fn a_failure_is_shown_with_the_command_that_replays_it() {
 
 #[test]
 fn a_fault_that_did_not_bite_or_a_bound_that_was_not_kept_fails_a_run() {
-    let fault = crate::outcome::FaultOutcome { fault: "loss".to_owned(), bit: 0 };
+    let fault = crate::outcome::FaultOutcome { fault: "loss".to_owned(), ..Default::default() };
     let toothless = |request: &Request| Ok(Outcome { faults: vec![fault.clone()], ..measured(request, &[]) });
     assert!(!swept(sweep(1), &toothless).is_good());
     let beyond = |request: &Request| Ok(Outcome { unexpected: vec!["too many".to_owned()], ..measured(request, &[]) });

@@ -112,7 +112,7 @@ impl Applications {
 
     /// Serves one demand, with retries.
     async fn demand(&self, service: PathId, callers: Callers, mut rng: StdRng) -> io::Result<()> {
-        let demand = self.world.demand(service);
+        let demand = self.world.demand(self.host, service);
         let (mut came, mut may_retry) = self.attempt(service, &callers, &mut rng).await?;
         for _ in 0..callers.retries {
             match came {
@@ -139,7 +139,7 @@ impl Applications {
     async fn attempt(&self, service: PathId, callers: &Callers, rng: &mut StdRng) -> io::Result<(CallResult, bool)> {
         let asked = self.world.ask(self.host, service);
         let permit = match &self.client {
-            None if self.world.oracle_admits(service) => None,
+            None if self.world.oracle_admits(self.host, service) => None,
             None => return Ok((self.refused(&asked), true)),
             Some(client) => {
                 let options = AcquireOptions { timeout: Some(callers.timeout), ..AcquireOptions::default() };

@@ -13,14 +13,15 @@ use rand::rngs::StdRng;
 use crate::plan::{Callers, FaultKind, Mode};
 
 use super::World;
-use super::facts::WorldEvent;
+use super::facts::{CallEvent, WorldEvent};
 use super::ledger::{FailedCall, Reported};
 use super::roster::PathId;
-use super::truth::{Truth, Window};
+use super::truth::Window;
 
 /// Something an application wants done.
 #[derive(Clone, Copy)]
 pub(crate) struct Demand {
+    host: usize,
     service: PathId,
     came: Duration,
 }
@@ -70,16 +71,20 @@ impl World {
         self.lock().facts.roster.lines(host).cloned().collect()
     }
 
-    pub(crate) fn demand(&self, service: PathId) -> Demand {
+    pub(crate) fn demand(&self, host: usize, service: PathId) -> Demand {
         let came = self.now();
-        self.lock().facts.ledger.bin(service, came).demand += 1;
-        Demand { service, came }
+        let mut state = self.lock();
+        let odds = state.odds(came, host, service);
+        let bin = state.facts.ledger.bin(service, came);
+        bin.demand += 1;
+        bin.futile += u32::from(odds.is_futile() && odds.leaves == 1.0);
+        Demand { host, service, came }
     }
 
     /// Whether the scenario makes calls of a host fail now.
     pub(crate) fn is_sick(&self, host: usize) -> bool {
         let at = self.now();
-        sickness(&self.lock().facts.truth, host, at) > 0.0
+        self.lock().facts.truth.sickness(host, at) > 0.0
     }
 
     pub(crate) fn close(&self, demand: Demand, how: Close) {
@@ -89,6 +94,9 @@ impl World {
             Close::Served => bin.served += 1,
             Close::Excused => bin.excused += 1,
             Close::Lost => {}
+        }
+        if how != Close::Excused {
+            state.watch.see_call(demand.host, CallEvent::Closed { came: demand.came, is_served: how == Close::Served });
         }
     }
 
@@ -103,7 +111,13 @@ impl World {
     }
 
     pub(crate) fn refused(&self, asked: &Asked) {
-        self.lock().facts.ledger.bin(asked.service, asked.at).refused += 1;
+        let (at, Asked { host, service, .. }) = (self.now(), asked);
+        let state = &mut *self.lock();
+        let (odds, capacity) = (state.odds(at, *host, *service), state.capacity(at, *service));
+        let needless = state.spare.rejected(*service, capacity, odds);
+        state.facts.ledger.bin(*service, asked.at).refused += 1;
+        state.facts.ledger.needless += needless;
+        state.watch.see_call(*host, CallEvent::Rejected { needless });
     }
 
     /// The call goes ahead; `standing` is none where no agent was asked.
@@ -113,6 +127,7 @@ impl World {
         let mut state = self.lock();
         state.facts.ledger.bin(service, at).granted += 1;
         state.facts.ledger.books(service).in_flight += 1;
+        state.watch.see_call(host, CallEvent::Sent { service });
         match standing {
             Some(Standing::Allowed) => {
                 for (path, changes) in &asked.levels {
@@ -134,7 +149,7 @@ impl World {
     pub(crate) fn falls_sick(&self, host: usize, rng: &mut StdRng) -> bool {
         let at = self.now();
         let mut state = self.lock();
-        let share = sickness(&state.facts.truth, host, at);
+        let share = state.facts.truth.sickness(host, at);
         let falls = share > 0.0 && rng.random::<f64>() < share;
         if falls {
             *state.sick_calls.entry(host).or_default() += 1;
@@ -169,6 +184,7 @@ impl World {
             AttemptOutcome::Made | AttemptOutcome::Failed => {
                 ledger.bin(service, at).failed += 1;
                 ledger.books(service).failed.push(FailedCall { from, to: at, is_made: fate == AttemptOutcome::Made });
+                state.watch.see_call(host, CallEvent::Failed);
             }
         }
         // Dropping the attempt takes the lock itself.
@@ -177,14 +193,14 @@ impl World {
     }
 
     /// Returns whether the oracle admits a call.
-    pub(crate) fn oracle_admits(&self, service: PathId) -> bool {
+    pub(crate) fn oracle_admits(&self, host: usize, service: PathId) -> bool {
         let at = self.now();
         let state = &mut *self.lock();
         if state.facts.roster.mode == Mode::Unguarded {
             return true;
         }
-        let capacity = state.queues.get(&service).map_or(0.0, super::service::ServiceQueue::capacity);
-        state.oracle.admits(service, super::oracle::CurrentCapacity { at, capacity })
+        let (odds, capacity) = (state.odds(at, host, service), state.capacity(at, service));
+        !odds.is_futile() && state.oracle.admits(service, capacity, odds.leaves)
     }
 }
 
@@ -200,13 +216,4 @@ impl Drop for Attempt {
         let in_flight = &mut state.facts.ledger.books(self.service).in_flight;
         *in_flight = in_flight.saturating_sub(1);
     }
-}
-
-/// The part of a host's calls that the scenario makes fail at a time.
-fn sickness(truth: &Truth, host: usize, at: Duration) -> f64 {
-    let shares = truth.in_force(Window::moment(at)).filter_map(|what| match what {
-        FaultKind::SickHost { hosts, fails } if hosts.contains(&host) => Some(*fails),
-        _ => None,
-    });
-    shares.fold(0.0, f64::max)
 }

@@ -10,7 +10,7 @@ use breaker_agent::core::breaker::notice::{HostNotice, Notice};
 use breaker_agent::core::digest::Testimony;
 use breaker_client::wire::State;
 
-use crate::outcome::{InvariantOutcome, OpeningOutcome};
+use crate::outcome::{InvariantOutcome, Moment, OpeningOutcome, PartitionOutcome};
 use crate::series::Series;
 
 use super::HostChange;
@@ -71,6 +71,9 @@ pub struct Status {
 /// The results of the run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Findings {
+    pub summary: String,
+    pub timeline: Vec<Moment>,
+    pub partitions: Vec<PartitionOutcome>,
     /// What was measured, by name.
     pub metrics: BTreeMap<String, Option<f64>>,
     /// The verdict on each invariant.
@@ -120,4 +123,17 @@ pub(crate) enum WorldEvent<'a> {
     Fault,
     /// A bin is over.
     Sweep,
+}
+
+/// A step of a call. Calls are too many to pass to every invariant.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CallEvent {
+    /// An attempt was allowed.
+    Sent { service: PathId },
+    /// An attempt failed.
+    Failed,
+    /// An attempt was rejected; `needless` is the chance that it would have succeeded.
+    Rejected { needless: f64 },
+    /// A demand has ended, and was not lost to an injected error.
+    Closed { came: Duration, is_served: bool },
 }

@@ -21,6 +21,8 @@ pub(crate) struct Ledger {
     good: BTreeMap<(usize, PathId), VecDeque<Duration>>,
     /// Calls let through because no agent answered.
     pub(crate) unguarded: u64,
+    /// Rejected calls that would have succeeded.
+    pub(crate) needless: f64,
 }
 
 /// The call records of one service.
@@ -42,6 +44,8 @@ pub(crate) struct Bin {
     pub(crate) served: u32,
     /// Those of them that were lost to errors the scenario injects.
     pub(crate) excused: u32,
+    /// Those of them that left their host, but could not have succeeded.
+    pub(crate) futile: u32,
     /// Attempts that a breaker refused.
     pub(crate) refused: u32,
     /// Attempts that were let through.
@@ -56,6 +60,8 @@ pub(crate) struct Bin {
     pub(crate) good: u32,
     /// Calls a second the service could serve.
     pub(crate) capacity: f64,
+    /// The share of its capacity that faults took.
+    pub(crate) brownout: f64,
     /// Longest wait of a call that came.
     pub(crate) delay: Duration,
 }
@@ -121,15 +127,9 @@ impl Ledger {
         self.services.values().map(|books| books.failed.len()).sum()
     }
 
-    /// Demands on all services that were not served, whatever became of them.
-    pub(crate) fn unserved_calls(&self) -> u64 {
-        let bins = self.services.values().flat_map(|books| &books.bins);
-        bins.map(|bin| u64::from(bin.demand.saturating_sub(bin.served))).sum()
-    }
-
-    /// Grants of breakers that were HalfOpen.
-    pub(crate) fn probes(&self) -> u64 {
-        self.services.values().flat_map(|books| &books.bins).map(|bin| u64::from(bin.probes)).sum()
+    /// Sums a count over all services and bins.
+    pub(crate) fn total(&self, count: fn(&Bin) -> u32) -> f64 {
+        self.services.values().flat_map(|books| &books.bins).map(|bin| u64::from(count(bin))).sum::<u64>() as f64
     }
 
     pub(crate) fn in_flight(&self, service: PathId) -> usize {

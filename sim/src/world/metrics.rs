@@ -6,9 +6,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::describe::Names;
+use crate::outcome::PartitionOutcome;
 use crate::plan::{Fault, Mode};
 
-use super::facts::{Facts, NetworkFacts, WorldEvent};
+use super::facts::{CallEvent, Facts, NetworkFacts, WorldEvent};
 use super::roster::Roster;
 
 mod agreement;
@@ -17,6 +19,11 @@ mod false_opens;
 mod outage;
 mod pings;
 mod recovery;
+mod sides;
+
+pub use agreement::REST;
+pub(super) use outage::DownService;
+pub(super) use recovery::FULL_SHARE;
 
 use agreement::{Agreement, Rest};
 use alert::Alert;
@@ -24,6 +31,7 @@ use false_opens::FalseOpens;
 use outage::Outage;
 use pings::Pings;
 use recovery::Recovery;
+use sides::Partitions;
 
 /// Notes what happens when, for the metrics.
 pub(super) struct MetricsCollector {
@@ -33,6 +41,17 @@ pub(super) struct MetricsCollector {
     agreement: Agreement,
     rest: Rest,
     pings: Pings,
+    partitions: Partitions,
+}
+
+/// The times that a timeline and a verdict are made of.
+pub(super) struct Milestones<'a> {
+    pub(super) outages: &'a [DownService],
+    /// When the last fault of a service ended.
+    pub(super) back: Option<Duration>,
+    /// How long recovery took from then.
+    pub(super) recovered: Option<Duration>,
+    pub(super) oracle_recovered: Option<Duration>,
 }
 
 impl MetricsCollector {
@@ -44,6 +63,7 @@ impl MetricsCollector {
             agreement: Agreement::default(),
             rest: Rest::default(),
             pings: Pings::new(roster.checked().collect()),
+            partitions: Partitions::new(faults, roster),
         }
     }
 
@@ -52,10 +72,29 @@ impl MetricsCollector {
         self.alert.see(facts, at, what);
         self.false_opens.see(facts, at, what);
         self.pings.see(facts, at, what);
+        self.partitions.see(facts, at, what);
         if let WorldEvent::Sweep = what {
             self.agreement.look(facts, at);
             self.rest.look(facts, at);
         }
+    }
+
+    pub(super) fn see_call(&mut self, host: usize, what: CallEvent) {
+        self.partitions.see_call(host, what);
+    }
+
+    pub(super) fn milestones(&self, facts: &Facts) -> Milestones<'_> {
+        let recovery = Recovery::of(facts);
+        Milestones {
+            outages: self.outage.all(),
+            back: recovery.back(),
+            recovered: recovery.recovered(),
+            oracle_recovered: recovery.oracle_recovered(),
+        }
+    }
+
+    pub(super) fn partitions(&self, facts: &Facts, names: &Names, end: Duration) -> Vec<PartitionOutcome> {
+        self.partitions.outcomes(facts, names, end)
     }
 
     pub(super) fn is_over(&self, at: Duration) -> bool {
@@ -81,8 +120,8 @@ impl MetricsCollector {
             ("all_protected_ms", ms(self.outage.all_protected())),
             ("alert_p99_ms", ms(self.alert.p99())),
             ("false_opens", decides.then(|| self.false_opens.count(at))),
-            ("converged_within_ms", ms(self.agreement.within())),
-            ("probes", decides.then(|| facts.ledger.probes() as f64)),
+            ("converged_within_ms", ms(self.agreement.within().filter(|_| decides))),
+            ("probes", decides.then(|| facts.ledger.total(|bin| bin.probes))),
             ("overshoot", recovery.overshoot()),
             ("overload_seconds", recovery.overload_seconds()),
             ("queue_delay_max_ms", ms(Some(recovery.queue_delay_max()))),
@@ -94,7 +133,10 @@ impl MetricsCollector {
             ("lost_demand_seconds", recovery.lost_demand_seconds()),
             ("relapses", recovery.relapses()),
             ("failed_calls", Some(facts.ledger.failed_calls() as f64)),
-            ("unserved_calls", Some(facts.ledger.unserved_calls() as f64)),
+            ("unserved_calls", Some(facts.ledger.total(|bin| bin.demand.saturating_sub(bin.served)))),
+            ("succeeded_calls", Some(facts.ledger.total(|bin| bin.good))),
+            ("rejected_calls", Some(facts.ledger.total(|bin| bin.refused))),
+            ("needless_rejections", Some(facts.ledger.needless.round())),
             ("pings_per_interval", self.pings.per_interval()),
             ("ping_gap", self.pings.gap()),
             ("gossip_bytes_per_host_s", gossips.map(|network| network.gossip_bytes_per_host_s)),

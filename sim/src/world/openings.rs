@@ -55,7 +55,7 @@ impl Openings {
 }
 
 /// What opened a breaker, if that is what happened: probes that fail prolong an opening, and operators are not simulated.
-fn opened_by(changed: &Transition) -> Option<OpenedBy> {
+pub(super) fn opened_by(changed: &Transition) -> Option<OpenedBy> {
     if changed.to != StateKind::Open || changed.from == StateKind::HalfOpen {
         return None;
     }

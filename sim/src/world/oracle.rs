@@ -1,8 +1,8 @@
-//! The oracle, which knows each service's capacity and is the reference for the recovery metrics.
+//! The oracle, which knows each service's capacity and every fault, and is the reference for the recovery metrics.
 //!
 //! It has two forms. [`Oracle`] decides on calls in oracle mode: it admits exactly what a service can serve at that
-//! moment, including during warm-up, and nothing while it is down. [`ideal`] is a fluid model of that for another run's
-//! demand, so that no second run is needed.
+//! moment, including during warm-up, and no call that a fault dooms (see `odds`). [`ideal`] is a fluid model of that for
+//! another run's demand, so that no second run is needed.
 //!
 //! What is saved up is bounded by a fifth of a second's worth: enough that Poisson arrivals at 80 % of the capacity lose
 //! less than one call in 10,000, and little enough that a burst never waits for half of a usual timeout.
@@ -23,7 +23,7 @@ pub(crate) struct Oracle {
 }
 
 #[derive(Default)]
-struct TokenBucket {
+pub(super) struct TokenBucket {
     calls: f64,
     at: Duration,
 }
@@ -36,17 +36,34 @@ pub(crate) struct CurrentCapacity {
 }
 
 impl Oracle {
-    /// Whether a call may go ahead.
-    pub(crate) fn admits(&mut self, service: PathId, able: CurrentCapacity) -> bool {
-        let bucket = self.buckets.entry(service).or_default();
-        let passed = able.at.saturating_sub(bucket.at).as_secs_f64();
-        bucket.at = able.at;
-        bucket.calls = (bucket.calls + passed * able.capacity).min(saved_max(able.capacity));
-        let admits = able.capacity > 0.0 && bucket.calls >= 1.0;
+    /// Whether a call may go ahead. `load` is the chance that it reaches the service.
+    pub(crate) fn admits(&mut self, service: PathId, able: CurrentCapacity, load: f64) -> bool {
+        self.buckets.entry(service).or_default().take(able, load)
+    }
+}
+
+impl TokenBucket {
+    /// Takes capacity for a call, if there is any.
+    pub(super) fn take(&mut self, able: CurrentCapacity, load: f64) -> bool {
+        self.refill(able);
+        let admits = able.capacity > 0.0 && self.calls >= load;
         if admits {
-            bucket.calls -= 1.0;
+            self.calls -= load;
         }
         admits
+    }
+
+    /// Takes capacity for a call, from the future if need be, up to `debt_max` calls.
+    pub(super) fn borrow(&mut self, able: CurrentCapacity, debt_max: f64) {
+        self.refill(able);
+        // A service that is down loses its queue.
+        self.calls = if able.capacity > 0.0 { (self.calls - 1.0).max(-debt_max) } else { 0.0 };
+    }
+
+    fn refill(&mut self, able: CurrentCapacity) {
+        let passed = able.at.saturating_sub(self.at).as_secs_f64();
+        self.at = able.at;
+        self.calls = (self.calls + passed * able.capacity).min(saved_max(able.capacity));
     }
 }
 
@@ -63,7 +80,7 @@ pub(crate) struct Ideal {
     pub(crate) warmup: Option<Warmup>,
 }
 
-/// The served part of the demand of each bin since it came back. Excused demands are none.
+/// The served part of the demand of each bin since it came back. Excused and futile demands are none.
 pub(crate) fn ideal(service: Ideal, since: &[Bin]) -> Vec<f64> {
     let seconds = BIN.as_secs_f64();
     let (mut saved, mut done) = (0.0, 0.0);
@@ -72,8 +89,9 @@ pub(crate) fn ideal(service: Ideal, since: &[Bin]) -> Vec<f64> {
             Some(warmup) if done < warmup.work => warmup.from + (service.capacity - warmup.from) * done / warmup.work,
             Some(_) | None => service.capacity,
         };
+        let now = now * (1.0 - bin.brownout);
         saved = (saved + now * seconds).min(saved_max(now).max(now * seconds));
-        let served = f64::from(bin.demand.saturating_sub(bin.excused)).min(saved);
+        let served = f64::from(bin.demand.saturating_sub(bin.excused + bin.futile)).min(saved);
         saved -= served;
         done += served;
         served
@@ -97,7 +115,7 @@ mod tests {
 
     fn admitted(oracle: &mut Oracle, times: impl Iterator<Item = u64>, capacity: f64) -> usize {
         let service = PathId(0);
-        times.filter(|ms| oracle.admits(service, able(*ms, capacity))).count()
+        times.filter(|ms| oracle.admits(service, able(*ms, capacity), 1.0)).count()
     }
 
     #[test]

@@ -22,6 +22,8 @@ pub(crate) struct Roster {
     pub(crate) mode: Mode,
     /// How often agents exchange state.
     pub(crate) interval: Duration,
+    /// The mean time that a call and its response spend on the network.
+    pub(crate) round_trip: Duration,
     /// Metrics that the scenario bounds itself; the invariants' bounds on them do not apply.
     pub(crate) bounded: BTreeSet<String>,
     /// See [`Scenario::is_operated`](crate::plan::Scenario::is_operated).
@@ -83,6 +85,7 @@ impl Roster {
         Self {
             mode: run.mode,
             interval: scenario.agent.gossip.interval.value,
+            round_trip: scenario.link.latency_min + scenario.link.latency_max,
             bounded: scenario.expect.keys().cloned().collect(),
             is_operated: scenario.is_operated(),
             saved_state: scenario.saved_state,
@@ -107,6 +110,11 @@ impl Roster {
     /// Those that are services, with what they are.
     pub(crate) fn services(&self) -> impl Iterator<Item = (PathId, Service)> {
         self.paths.iter().enumerate().filter_map(|(at, path)| Some((PathId(at), path.service?)))
+    }
+
+    /// Returns the service at a path; `None` for a mere ancestor.
+    pub(crate) fn service(&self, path: PathId) -> Option<Service> {
+        self.at(path).service
     }
 
     /// Those that are pinged, and how often.

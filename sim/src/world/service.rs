@@ -55,7 +55,7 @@ pub(crate) struct FaultHits {
     pub(crate) errors: u64,
     /// Calls made to take longer.
     pub(crate) slow: u64,
-    /// Calls served at less than its capacity.
+    /// Calls served, held or refused at less than its capacity.
     pub(crate) capacity: u64,
 }
 
@@ -130,6 +130,10 @@ impl ServiceQueue {
         }
     }
 
+    pub(crate) fn condition(&self) -> Condition {
+        self.condition
+    }
+
     /// Whether it answers at all.
     pub(crate) fn is_up(&self) -> bool {
         self.condition.down.is_none()
@@ -157,7 +161,7 @@ impl ServiceQueue {
             Some(mode) if was_up => {
                 let lost: Vec<Call> =
                     self.served.take().map(|turn| turn.call).into_iter().chain(self.waiting.drain(..)).collect();
-                self.answers.clear();
+                self.bites.down += std::mem::take(&mut self.answers).len() as u64;
                 for call in lost {
                     self.strike_down(at, mode, call);
                 }
@@ -165,6 +169,7 @@ impl ServiceQueue {
             None if !was_up => self.warmed = Some(0.0),
             Some(_) | None => {}
         }
+        self.bites.capacity += u64::from(self.is_stalled() && !self.waiting.is_empty());
         notes.extend(self.serve_next(at));
         notes
     }
@@ -172,9 +177,11 @@ impl ServiceQueue {
     /// A call reached it.
     pub(crate) fn arrive(&mut self, call: Call) -> Vec<Note> {
         let mut notes = self.advance(call.at);
+        let is_full = self.waiting.len() >= self.service.queue && (self.served.is_some() || self.is_stalled());
+        self.bites.capacity += u64::from(self.is_stalled() || is_full && self.condition.capacity < 1.0);
         if let Some(mode) = self.condition.down {
             self.strike_down(call.at, mode, call);
-        } else if self.waiting.len() >= self.service.queue && self.served.is_some() {
+        } else if is_full {
             self.answer(call.at, call, Verdict::Refused);
             notes.push(Note::Full);
         } else {
@@ -204,6 +211,11 @@ impl ServiceQueue {
     pub(crate) fn next(&self) -> Option<Duration> {
         let answer = self.answers.keys().next().map(|(at, _)| *at);
         [answer, self.served.map(|turn| turn.ends)].into_iter().flatten().min()
+    }
+
+    /// Returns whether a fault has taken all of its capacity.
+    fn is_stalled(&self) -> bool {
+        self.is_up() && self.condition.capacity <= 0.0
     }
 
     fn serve_next(&mut self, at: Duration) -> Option<Note> {
@@ -249,6 +261,16 @@ impl ServiceQueue {
         self.answers.insert((at, self.answered), Answer { id: call.id, to: call.from, verdict });
         self.answered += 1;
     }
+}
+
+/// Returns the share of the latencies around `median` that are below `limit`.
+pub(crate) fn share_faster_than(median: Duration, limit: Duration) -> f64 {
+    if limit.is_zero() {
+        return 0.0;
+    }
+    // A logistic curve is within 0.01 of the normal distribution (Haley 1952).
+    let deviations = limit.div_duration_f64(median).ln() / LATENCY_SIGMA;
+    1.0 / (1.0 + (-1.702 * deviations).exp())
 }
 
 /// A call as it travels to a service.

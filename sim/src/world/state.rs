@@ -10,6 +10,7 @@ use breaker_agent::core::breaker::notice::Notice;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::describe::Names;
 use crate::fabric::host_name;
 use crate::plan::{FaultKind, Run};
 use crate::series::BIN;
@@ -20,12 +21,15 @@ use super::agents::AgentStates;
 use super::facts::{Facts, WorldEvent};
 use super::ledger::Ledger;
 use super::metrics::MetricsCollector;
+use super::odds::{Odds, OddsCache};
 use super::openings::Openings;
-use super::oracle::Oracle;
+use super::oracle::{CurrentCapacity, Oracle};
 use super::orders::Orders;
 use super::plots::HostStates;
+use super::rejections::SpareCapacity;
 use super::roster::{PathId, Roster};
 use super::service::{Answer, Call, Condition, Note, ServiceQueue};
+use super::timeline::Timeline;
 use super::truth::{Truth, Window};
 use super::{Clock, trace_events};
 
@@ -34,6 +38,9 @@ pub(super) struct State {
     pub(super) facts: Facts,
     pub(super) queues: BTreeMap<PathId, ServiceQueue>,
     pub(super) oracle: Oracle,
+    odds: OddsCache,
+    pub(super) spare: SpareCapacity,
+    pub(super) timeline: Timeline,
     /// Calls of each host that failed because it was sick.
     pub(super) sick_calls: BTreeMap<usize, u64>,
     /// Successes that were reported as failures.
@@ -58,13 +65,16 @@ impl State {
         Self {
             queues: roster.services().map(|(path, service)| (path, ServiceQueue::new(service, rng.random()))).collect(),
             oracle: Oracle::default(),
+            odds: OddsCache::default(),
+            spare: SpareCapacity::default(),
+            timeline: Timeline::new(&run.scenario.faults, Names::of(&run.scenario)),
             sick_calls: BTreeMap::new(),
             lies: BTreeMap::new(),
             struck_before: BTreeMap::new(),
             bit: vec![0; run.scenario.faults.len()],
             judge: Judge::new(),
             watch: MetricsCollector::new(&run.scenario.faults, &roster),
-            plots: HostStates::new(hosts),
+            plots: HostStates::new(&roster),
             openings: Openings::default(),
             recorder: recorder.clone(),
             clock: Arc::new(|| Duration::ZERO),
@@ -85,6 +95,17 @@ impl State {
         self.judge.see(&self.facts, at, what);
         self.plots.see(&self.facts, at, what);
         self.openings.see(at, what);
+        self.timeline.see(&self.facts, at, what);
+    }
+
+    /// Returns what would become of a host's call to a service.
+    pub(super) fn odds(&mut self, at: Duration, host: usize, service: PathId) -> Odds {
+        let condition = self.queues.get(&service).map_or(Condition::WELL, ServiceQueue::condition);
+        self.odds.get(&self.facts, at, (host, service), condition)
+    }
+
+    pub(super) fn capacity(&self, at: Duration, service: PathId) -> CurrentCapacity {
+        CurrentCapacity { at, capacity: self.queues.get(&service).map_or(0.0, ServiceQueue::capacity) }
     }
 
     pub(super) fn noticed(&mut self, at: Duration, host: usize, name: &str, notice: &Notice) {
@@ -106,6 +127,8 @@ impl State {
 
     pub(super) fn arrived(&mut self, service: PathId, call: Call) {
         self.facts.ledger.bin(service, call.at).offered += 1;
+        let room = self.facts.roster.service(service).map_or(0, |service| service.queue);
+        self.spare.arrived(service, self.capacity(call.at, service), room);
         let Some(queue) = self.queues.get_mut(&service) else { return };
         let notes = queue.arrive(call);
         self.enter(call.at, service, &notes);
@@ -128,6 +151,7 @@ impl State {
 
     /// Applies the active faults to each service.
     pub(super) fn condition(&mut self, at: Duration) {
+        self.odds = OddsCache::default();
         let mut said = Vec::new();
         for (path, queue) in &mut self.queues {
             let name = self.facts.roster.name(*path);
@@ -192,7 +216,8 @@ impl State {
     pub(super) fn sweep(&mut self, at: Duration) {
         let begins = BIN * u32::try_from(self.swept).unwrap_or(u32::MAX);
         for (path, queue) in &self.queues {
-            self.facts.ledger.bin(*path, begins).capacity = queue.capacity();
+            let bin = self.facts.ledger.bin(*path, begins);
+            (bin.capacity, bin.brownout) = (queue.capacity(), 1.0 - queue.condition().capacity);
         }
         self.swept += 1;
         self.happened(at, &WorldEvent::Sweep);

@@ -18,7 +18,7 @@ use super::calls::{AttemptOutcome, Close};
 use super::ledger::Reported;
 use super::*;
 use crate::fabric::host_name;
-use crate::plan::{Callers, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Zone};
+use crate::plan::{Callers, Cuts, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Zone};
 
 /// A world with methods to drive it.
 pub(crate) struct Stand {
@@ -160,7 +160,7 @@ impl Stand {
     /// A call that is let through, and ends in this moment.
     pub(crate) fn call(&self, host: usize, service: &str, fate: AttemptOutcome) -> &Self {
         let (world, path) = (&self.world, self.path(service));
-        let demand = world.demand(path);
+        let demand = world.demand(host, path);
         let attempt = world.grant(&world.ask(host, path), Some(&Standing::Allowed));
         let (reported, close) = match fate {
             AttemptOutcome::Good => (Reported::Good, Close::Served),
@@ -175,7 +175,7 @@ impl Stand {
     /// A call that goes now, and fails when that is called for.
     pub(crate) fn hangs(&self, host: usize, service: &str) -> impl FnOnce() + '_ {
         let (world, path) = (&self.world, self.path(service));
-        let demand = world.demand(path);
+        let demand = world.demand(host, path);
         let attempt = world.grant(&world.ask(host, path), Some(&Standing::Allowed));
         move || {
             world.settle(attempt, Reported::Failed, AttemptOutcome::Failed);
@@ -194,6 +194,12 @@ impl Stand {
     pub(crate) fn asks(&self, host: usize, service: &str) -> &Self {
         self.world.refused(&self.world.ask(host, self.path(service)));
         self
+    }
+
+    /// A demand is rejected.
+    pub(crate) fn rejects(&self, host: usize, service: &str) -> &Self {
+        self.world.close(self.world.demand(host, self.path(service)), Close::Lost);
+        self.asks(host, service)
     }
 
     pub(crate) fn finish(&self) -> Findings {
@@ -289,9 +295,11 @@ fn the_picture_of_a_host_is_the_state_furthest_from_closed() {
         .until(500)
         .lives(0, HostChange::Crashed);
     stand.until(600).lives(0, HostChange::Started);
-    let letters: Vec<(u64, char)> =
-        stand.finish().series.hosts[0].iter().map(|(at, letter)| (at.as_millis() as u64, *letter)).collect();
-    assert_eq!(letters, [(0, 'C'), (100, 'H'), (200, 'O'), (300, 'D'), (400, 'P'), (500, 'X'), (600, 'C')]);
+    let lane = stand.finish().series.lanes.remove(0);
+    let (times, states): (Vec<_>, Vec<_>) = lane.states.into_iter().unzip();
+    assert_eq!(times, [0.0, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6]);
+    assert_eq!(states.iter().map(|state| state.letter).collect::<String>(), "CHOOPXC");
+    assert_eq!(states.iter().map(|state| u8::from(state.is_isolated)).collect::<Vec<_>>(), [0, 0, 0, 1, 0, 0, 0]);
 }
 
 #[test]
@@ -299,11 +307,10 @@ fn all_series_have_a_value_for_each_bin() {
     let stand = Stand::of(&run(1, &["a", "b"], vec![]));
     stand.until(1_000).call(0, "a", AttemptOutcome::Good).until(2_000);
     let series = stand.finish().series;
-    assert_eq!(series.times.len(), 20);
-    let lengths = series.services.values().flat_map(|it| [&it.offered, &it.capacity, &it.goodput, &it.queue_delay]);
+    let lengths = series.services.iter().flat_map(|it| [&it.offered, &it.capacity, &it.succeeded, &it.queue_delay]);
     assert!(lengths.into_iter().all(|values| values.len() == 20));
-    assert_eq!(series.services["a"].goodput[10], 10.0);
-    assert_eq!(series.services["b"].capacity[5], 10_000.0);
+    assert_eq!(series.services[0].succeeded[10], 1.0, "one call in that second");
+    assert_eq!(series.services[1].capacity[5], 10_000.0);
 }
 
 #[test]
@@ -318,7 +325,7 @@ fn a_call_dropped_without_a_word_has_left_the_books() {
 
 #[test]
 fn a_run_is_over_when_all_faults_are_and_all_was_closed_for_long() {
-    let stand = Stand::of(&run(2, &["a"], vec![fault(1, 2, FaultKind::Partition { groups: vec![] })]));
+    let stand = Stand::of(&run(2, &["a"], vec![fault(1, 2, FaultKind::Partition { groups: vec![], cuts: Cuts::All })]));
     stand.until(1_000).fault(0, Turn::Begins).until(60_000);
     assert!(!stand.world.is_over(stand.now()), "the fault goes on");
     stand.fault(0, Turn::Ends).changes(0, "a", StateKind::Open).until(120_000);

@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::plan::{Endpoint, Fault, FaultKind};
+use crate::partition::blocks_calls;
+use crate::plan::{Cuts, Endpoint, Fault, FaultKind};
 
 use super::roster::{PathId, Roster};
 use super::{HostChange, Turn};
@@ -151,10 +152,26 @@ impl Truth {
 
     /// Whether the network kept a host from a path, or might have, at some time of the window.
     pub(crate) fn is_cut(&self, roster: &Roster, host: usize, path: PathId, window: Window) -> bool {
-        let services = roster.covers(path).iter().map(|service| Endpoint::Service(roster.name(*service).to_owned()));
-        let services: Vec<Endpoint> = services.collect();
-        let here = Endpoint::Host(host);
-        self.in_force(window).any(|what| services.iter().any(|there| separates(what, &here, there)))
+        roster.covers(path).iter().any(|service| self.blocks_calls(host, roster.name(*service), window))
+    }
+
+    /// Like [`Self::is_cut`], for exactly one service.
+    pub(crate) fn blocks_calls(&self, host: usize, service: &str, window: Window) -> bool {
+        self.in_force(window).any(|what| blocks_calls(what, host, service))
+    }
+
+    /// The part of a host's calls that the scenario makes fail at a time.
+    pub(crate) fn sickness(&self, host: usize, at: Duration) -> f64 {
+        let shares = self.in_force(Window::moment(at)).filter_map(|what| match what {
+            FaultKind::SickHost { hosts, fails } if hosts.contains(&host) => Some(*fails),
+            _ => None,
+        });
+        shares.fold(0.0, f64::max)
+    }
+
+    /// Returns when the first fault after `at` began, if one has.
+    pub(crate) fn next_fault_after(&self, at: Duration) -> Option<Duration> {
+        self.faults.iter().filter_map(|told| told.begun).filter(|begun| *begun > at).min()
     }
 
     /// Whether a host's calls to a path were made to fail, or to look so, at some time of the window: it was sick, its
@@ -180,7 +197,8 @@ impl Truth {
         let alone = Some(host);
         let here = Endpoint::Host(host);
         let of = |what: &FaultKind| match what {
-            FaultKind::Partition { groups } => Some(
+            FaultKind::Partition { cuts: Cuts::Calls, .. } => None,
+            FaultKind::Partition { groups, .. } => Some(
                 groups
                     .iter()
                     .position(|group| group.contains(&here))
@@ -282,23 +300,5 @@ fn is_of_network(what: &FaultKind) -> bool {
         | FaultKind::Join { .. }
         | FaultKind::Leave { .. }
         | FaultKind::ClockSkew { .. } => false,
-    }
-}
-
-/// Returns whether a fault blocks either direction between two endpoints.
-fn separates(what: &FaultKind, a: &Endpoint, b: &Endpoint) -> bool {
-    one_sided(what, a, b) || one_sided(what, b, a)
-}
-
-fn one_sided(what: &FaultKind, from: &Endpoint, to: &Endpoint) -> bool {
-    let group = |groups: &[Vec<Endpoint>], place: &Endpoint| {
-        let named = groups.iter().position(|group| group.contains(place));
-        // A service named in none is reached by the first group; of such a host nothing is promised.
-        named.or(matches!(place, Endpoint::Service(_)).then_some(0))
-    };
-    match what {
-        FaultKind::Partition { groups } => group(groups, from).is_none_or(|of| group(groups, to) != Some(of)),
-        FaultKind::OneWay { from: senders, to: receivers } => senders.contains(from) && receivers.contains(to),
-        _ => false,
     }
 }

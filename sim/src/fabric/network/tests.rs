@@ -3,6 +3,7 @@
 use rand::SeedableRng;
 
 use super::*;
+use crate::plan::Cuts;
 
 fn hosts(numbers: impl IntoIterator<Item = usize>) -> Vec<Endpoint> {
     numbers.into_iter().map(Endpoint::Host).collect()
@@ -54,7 +55,7 @@ fn without_faults_everything_passes_and_nothing_is_drawn() {
 #[test]
 fn a_partition_cuts_both_planes_between_groups_and_the_unnamed_are_in_the_first() {
     let mut network = well();
-    assert!(network.begin(7, &FaultKind::Partition { groups: vec![hosts([0, 1]), hosts([2])] }));
+    assert!(network.begin(7, &FaultKind::Partition { groups: vec![hosts([0, 1]), hosts([2])], cuts: Cuts::All }));
     let mut rng = rng();
     for (from, to, passes) in [(0, 1, true), (0, 2, false), (2, 0, false), (3, 0, true), (3, 2, false)] {
         assert_eq!(network.passage(gossip(from, to), &mut rng) == AT_ONCE, passes, "{from} to {to}");
@@ -72,7 +73,7 @@ fn a_partition_cuts_both_planes_between_groups_and_the_unnamed_are_in_the_first(
 fn a_service_can_be_in_the_second_group() {
     let mut network = well();
     let groups = vec![hosts([0]), vec![Endpoint::Host(1), Endpoint::Service("db".to_owned())]];
-    network.begin(0, &FaultKind::Partition { groups });
+    network.begin(0, &FaultKind::Partition { groups, cuts: Cuts::All });
     assert_eq!(network.passage(call(0, 4), &mut rng()), Delivery::Lost);
     assert_eq!(network.passage(call(1, 4), &mut rng()), AT_ONCE);
 }
@@ -117,7 +118,7 @@ fn a_link_that_loses_does_so_without_a_fault() {
 fn all_faults_that_strike_one_datagram_count() {
     let mut network = well();
     network.begin(1, &FaultKind::Loss { share: 1.0 });
-    network.begin(2, &FaultKind::Partition { groups: vec![hosts([0]), hosts([1])] });
+    network.begin(2, &FaultKind::Partition { groups: vec![hosts([0]), hosts([1])], cuts: Cuts::All });
     network.begin(3, &FaultKind::Delay { by: Duration::from_millis(200) });
     assert_eq!(network.passage(gossip(0, 1), &mut rng()), Delivery::Lost);
     assert_eq!([1, 2, 3].map(|index| network.struck(index)), [1, 1, 1]);

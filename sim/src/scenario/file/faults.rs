@@ -1,6 +1,6 @@
 //! Reads faults. Each is a map with `at`, usually `for`, and one key that names its kind.
 //!
-//! Some kinds take a second key (`mode`, `fails`, `service`, `restart_after`). `for` may be a range, from which the
+//! Some kinds take a second key (`mode`, `only`, `fails`, `service`, `restart_after`). `for` may be a range, from which the
 //! seed draws a length. It is an error for `crash` and `rolling_restart`, which have no length of their own, and
 //! required for `pause`, since an endless pause is a crash. A fault must begin and end within the scenario, because a
 //! fault with no effect fails the run.
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use breaker_agent::config::error::Findings;
 use breaker_agent::config::section::{Found, Section, one_of};
-use breaker_agent::config::tree::Value;
+use breaker_agent::config::tree::{Value, quoted};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -98,7 +98,16 @@ impl<'a> Reader<'a, '_> {
             }
             (None, _) => {
                 let keys: Vec<_> = KINDS.iter().map(|kind| kind.key).collect();
-                self.line.complain(self.findings, format!("expected what goes wrong: {}", one_of(&keys)));
+                let is_beside =
+                    |key: &str| ["at", "for"].contains(&key) || KINDS.iter().any(|kind| kind.beside == Some(key));
+                let expected = format!("expected what goes wrong: {}", one_of(&keys));
+                match entries.iter().map(|(key, _)| key).find(|key| !is_beside(&key.text)) {
+                    Some(key) => {
+                        let unknown = format!("there is no fault {}, {expected}", quoted(&key.text));
+                        self.findings.add(key.place, &self.line.key, unknown);
+                    }
+                    None => self.line.complain(self.findings, expected),
+                }
                 None
             }
         }
@@ -121,11 +130,11 @@ impl<'a> Reader<'a, '_> {
         let at = at?;
         let begins = time(&at, self.findings)?;
         if begins >= self.stage.duration {
-            self.after_the_end(&at, "begins");
+            self.after_the_end(&at, "begins", begins);
             return None;
         }
-        if lasts.is_some_and(|lasts| begins + lasts > self.stage.duration) {
-            self.after_the_end(&section.found("for")?, "ends");
+        if let Some(ends) = lasts.map(|lasts| begins + lasts).filter(|ends| *ends > self.stage.duration) {
+            self.after_the_end(&section.found("for")?, "ends", ends);
             return None;
         }
         Some(Times { at: begins, lasts })
@@ -145,9 +154,9 @@ impl<'a> Reader<'a, '_> {
         Some(shortest + (longest - shortest) * part / 1_000)
     }
 
-    fn after_the_end(&mut self, found: &Found<'_>, does: &str) {
-        let end = humantime::format_duration(self.stage.duration);
-        found.complain(self.findings, format!("{does} after the scenario, which is over at {end}"));
+    fn after_the_end(&mut self, found: &Found<'_>, does: &str, at: Duration) {
+        let [end, at] = [self.stage.duration, at].map(humantime::format_duration);
+        found.complain(self.findings, format!("{does} after the scenario, which is over at {end}: it {does} at {at}"));
     }
 
     /// Restarts have ends of their own.
@@ -158,8 +167,9 @@ impl<'a> Reader<'a, '_> {
             FaultKind::RollingRestart { every } => Some(every.saturating_mul(hosts)),
             _ => None,
         });
-        if latest.max().is_some_and(|takes| times.at.saturating_add(takes) > self.stage.duration) {
-            self.after_the_end(value, "ends");
+        let ends = latest.max().map(|takes| times.at.saturating_add(takes));
+        if let Some(ends) = ends.filter(|ends| *ends > self.stage.duration) {
+            self.after_the_end(value, "ends", ends);
             return None;
         }
         Some(())

@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use breaker_agent::config::error::Findings;
 use breaker_agent::config::section::{Found, Section};
-use breaker_agent::config::tree::{Value, quoted};
+use breaker_agent::config::tree::{Scalar, Value, quoted};
 use breaker_agent::core::name::ServiceName;
 
 use super::hosts::{Endpoints, REST, host_number};
 use super::word::{count, count_of, decimal, duration, duration_of, percentage_of, rate, rate_of, text, unknown, word};
+use crate::metric::plain;
 use crate::plan::{Callers, Service, Warmup};
 
 /// The names of a map of services, with where each is described.
@@ -63,49 +64,98 @@ pub(super) fn expanded(text: &str) -> Vec<String> {
     }
 }
 
-/// What a service is like, given the calls a second that its callers make.
-pub(super) fn service(found: &Found<'_>, demand: f64, findings: &mut Findings) -> Option<Service> {
+/// What a service is like, given the calls a second that its callers make. They are unknown if a caller is invalid, and a
+/// size that depends on them then adds no error of its own.
+pub(super) fn service(found: &Found<'_>, demand: Option<f64>, findings: &mut Findings) -> Option<Service> {
     let section = found.section(&["capacity", "latency", "queue", "warmup"], findings);
     let capacity = required(found, &section, "capacity", findings)?;
-    let capacity = calls_a_second(&capacity, demand, findings)?;
+    let capacity = calls_a_second(&capacity, demand, findings);
     let latency = section.found("latency").map_or(Some(LATENCY), |found| duration(&found, findings));
     let queue = section.found("queue").map_or(Some(QUEUE), |found| queue(&found, capacity, findings));
     let warmup = section.found("warmup").map(|found| warmup(&found, demand, findings));
     let warmup = warmup.map_or(Some(None), |warmup| warmup.map(Some));
-    Some(Service { capacity, latency: latency?, queue: queue?, warmup: warmup? })
+    Some(Service { capacity: capacity?, latency: latency?, queue: queue?, warmup: warmup? })
 }
 
 /// A rate, or a share of the demand.
-fn calls_a_second(found: &Found<'_>, demand: f64, findings: &mut Findings) -> Option<f64> {
-    let expected = "a rate such as 240/s, or a percentage of the demand such as 120%";
-    let rate = word(found, findings, expected, |scalar| {
-        rate_of(scalar).or_else(|| percentage_of(scalar).map(|share| share * demand))
-    })?;
-    if rate <= 0.0 {
-        found.complain(findings, "expected more than nothing: nobody calls this service");
+fn calls_a_second(found: &Found<'_>, demand: Option<f64>, findings: &mut Findings) -> Option<f64> {
+    let expected =
+        "a rate above zero such as 240/s, up to 100000/s, or a percentage of the demand such as 120%, up to 10000%";
+    let share = |scalar: &Scalar| percentage_of(scalar).filter(|share| *share > 0.0);
+    match word(found, findings, expected, |scalar| {
+        rate_of(scalar).map(Size::Absolute).or_else(|| share(scalar).map(Size::Relative))
+    })? {
+        Size::Absolute(rate) => Some(rate),
+        Size::Relative(share) => of_demand(found, share, demand?, findings),
     }
-    (rate > 0.0).then_some(rate)
 }
 
-fn queue(found: &Found<'_>, capacity: f64, findings: &mut Findings) -> Option<usize> {
+/// A size as it is written.
+enum Size {
+    Absolute(f64),
+    /// A factor of a rate.
+    Relative(f64),
+}
+
+fn of_demand(found: &Found<'_>, factor: f64, demand: f64, findings: &mut Findings) -> Option<f64> {
+    if demand <= 0.0 {
+        found.complain(findings, "expected an absolute size: nobody calls this service, so it has no demand");
+    }
+    (demand > 0.0).then_some(factor * demand)
+}
+
+fn queue(found: &Found<'_>, capacity: Option<f64>, findings: &mut Findings) -> Option<usize> {
     let expected = format!("a number of calls from 0 to {QUEUE_MAX}, or the time to serve them such as 800ms");
-    word(found, findings, &expected, |scalar| {
-        let served_in = |time: Duration| (time.as_secs_f64() * capacity).ceil() as usize;
-        count_of(scalar).or_else(|| duration_of(scalar).map(served_in)).filter(|calls| *calls <= QUEUE_MAX)
-    })
+    let calls = |scalar: &Scalar| count_of(scalar).filter(|calls| *calls <= QUEUE_MAX).map(|calls| calls as f64);
+    match word(found, findings, &expected, |scalar| calls(scalar).map(Size::Absolute).or_else(|| seconds(scalar)))? {
+        Size::Absolute(calls) => Some(calls as usize),
+        Size::Relative(seconds) => {
+            calls_within(found, (seconds * capacity?).ceil(), capacity?, 0.0..=QUEUE_MAX as f64, findings)
+                .map(|calls| calls as usize)
+        }
+    }
 }
 
-fn warmup(found: &Found<'_>, demand: f64, findings: &mut Findings) -> Option<Warmup> {
+fn warmup(found: &Found<'_>, demand: Option<f64>, findings: &mut Findings) -> Option<Warmup> {
     let section = found.section(&["from", "work"], findings);
     let from = required(found, &section, "from", findings);
     let work = required(found, &section, "work", findings);
     let from = calls_a_second(&from?, demand, findings);
-    let expected = "a number of calls such as 12000, or the time of the demand that makes them such as 60s";
-    let work = word(&work?, findings, expected, |scalar| {
-        let of_demand = duration_of(scalar).map(|time| time.as_secs_f64() * demand);
-        of_demand.or_else(|| decimal(&scalar.text)).filter(|work| (1.0..=WORK_MAX).contains(work))
-    });
-    Some(Warmup { from: from?, work: work? })
+    let expected =
+        format!("a number of calls from 1 to {WORK_MAX}, or the time of the demand that makes them such as 60s");
+    let (work, calls) = (work?, |scalar: &Scalar| decimal(&scalar.text).filter(|work| (1.0..=WORK_MAX).contains(work)));
+    let work =
+        match word(&work, findings, &expected, |scalar| seconds(scalar).or_else(|| calls(scalar).map(Size::Absolute)))?
+        {
+            Size::Absolute(calls) => calls,
+            Size::Relative(seconds) => {
+                let calls = of_demand(&work, seconds, demand?, findings)?;
+                calls_within(&work, calls, demand?, 1.0..=WORK_MAX, findings)?
+            }
+        };
+    Some(Warmup { from: from?, work })
+}
+
+fn seconds(scalar: &Scalar) -> Option<Size> {
+    duration_of(scalar).map(|time| Size::Relative(time.as_secs_f64()))
+}
+
+/// Checks the number of calls that a time amounts to at `rate`.
+fn calls_within(
+    found: &Found<'_>,
+    calls: f64,
+    rate: f64,
+    range: RangeInclusive<f64>,
+    findings: &mut Findings,
+) -> Option<f64> {
+    if !range.contains(&calls) {
+        let (least, most) = range.clone().into_inner();
+        found.complain(
+            findings,
+            format!("expected {least} to {most} calls, but this time is {} calls at {}/s", plain(calls), plain(rate)),
+        );
+    }
+    range.contains(&calls).then_some(calls)
 }
 
 /// Reads the callers, expanding ranges of services.

@@ -54,13 +54,14 @@ fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &m
     let zones: Vec<_> = scenario.zones.iter().filter_map(|zone| zone.name.as_deref()).collect();
     let names = top.found("services").map(|found| services::names(&found, &zones, findings)).unwrap_or_default();
     let places = Endpoints::new(&scenario.zones, names.keys());
+    let errors = findings.count();
     scenario.callers =
         top.found("callers").map(|found| services::callers(&found, &places, findings)).unwrap_or_default();
-    let hosts = scenario.hosts();
+    let (hosts, is_demand_known) = (scenario.hosts(), findings.count() == errors);
     for (name, found) in names {
         let calls = |line: &Callers| line.rate * if line.hosts.is_empty() { hosts } else { line.hosts.len() } as f64;
         let demand = scenario.callers.iter().filter(|line| line.service == name).map(calls).sum();
-        if let Some(service) = services::service(&found, demand, findings) {
+        if let Some(service) = services::service(&found, is_demand_known.then_some(demand), findings) {
             scenario.services.insert(name, service);
         }
     }

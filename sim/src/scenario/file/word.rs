@@ -29,8 +29,11 @@ pub(super) fn word<T>(
 
 /// Reads a non-zero duration.
 pub(super) fn duration(found: &Found<'_>, findings: &mut Findings) -> Option<Duration> {
-    let expected = "a duration such as 30s, up to 24h";
-    word(found, findings, expected, |scalar| duration_of(scalar).filter(|duration| !duration.is_zero()))
+    let duration = time(found, findings)?;
+    if duration.is_zero() {
+        found.refuse(findings, "a duration above zero");
+    }
+    (!duration.is_zero()).then_some(duration)
 }
 
 /// A point of time, counted from the beginning.
@@ -67,7 +70,7 @@ pub(super) fn rate_of(scalar: &Scalar) -> Option<f64> {
 
 /// A rate of calls.
 pub(super) fn rate(found: &Found<'_>, findings: &mut Findings) -> Option<f64> {
-    word(found, findings, "a rate such as 10/s, 1/m or 2/h, up to 100000/s", rate_of)
+    word(found, findings, "a rate above zero such as 10/s, 1/m or 2/h, up to 100000/s", rate_of)
 }
 
 /// A percentage from 0 to 100, as a share.

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::super::{Turn, World};
 use super::*;
-use crate::plan::{Down, FabricKind, Fault, FaultKind, Link, Mode, Run, Scenario, Service, Zone};
+use crate::plan::{Cuts, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Run, Scenario, Service, Zone};
 use crate::trace::Recorder;
 
 /// A wire with two ends; what enters one comes out at the other.
@@ -145,8 +145,8 @@ async fn arrivals_are_poisson() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_call_is_tried_again_as_often_as_it_may() {
-    let (sum, bit, _) =
-        lived(&run(10.0, 2, vec![FaultKind::ServiceErrors { service: "payments".to_owned(), rate: 1.0 }])).await;
+    let errors = FaultKind::ServiceErrors { service: "payments".to_owned(), rate: 1.0 };
+    let (sum, bit, _) = lived(&Run { mode: Mode::Unguarded, ..run(10.0, 2, vec![errors]) }).await;
     assert_eq!(sum.served, 0);
     assert!(sum.granted.abs_diff(3 * sum.demand) < 10, "{sum:?}");
     assert!(sum.excused.abs_diff(sum.demand) < 10, "the scenario wanted it: {sum:?}");
@@ -162,10 +162,38 @@ async fn whoever_knows_everything_calls_nothing_that_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_oracle_makes_no_call_that_a_fault_dooms() {
+    let service = || "payments".to_owned();
+    let (host, payments) = (vec![Endpoint::Host(0)], vec![Endpoint::Service(service())]);
+    let partition = |cuts| FaultKind::Partition { groups: vec![host.clone(), payments.clone()], cuts };
+    for (fault, is_doomed) in [
+        (partition(Cuts::All), true),
+        (partition(Cuts::Gossip), false),
+        (FaultKind::OneWay { from: payments.clone(), to: host.clone() }, true),
+        (FaultKind::SickHost { hosts: vec![0], fails: 1.0 }, true),
+        (FaultKind::ServiceErrors { service: service(), rate: 1.0 }, true),
+        (FaultKind::ServiceErrors { service: service(), rate: 0.5 }, false),
+        (FaultKind::ServiceSlow { service: service(), by: Duration::from_millis(400) }, true),
+        (FaultKind::ServiceSlow { service: service(), by: Duration::from_millis(100) }, false),
+    ] {
+        let (sum, _, world) = lived(&run(1.0, 0, vec![fault.clone()])).await;
+        assert_eq!(sum.refused, if is_doomed { sum.demand } else { 0 }, "{fault:?}");
+        assert_eq!(world.lock().facts.ledger.needless, 0.0, "{fault:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_without_capacity_counts_as_an_effect() {
+    let stalled = FaultKind::Capacity { service: "payments".to_owned(), to: 0.0 };
+    let (sum, bit, _) = lived(&Run { mode: Mode::Unguarded, ..run(1.0, 0, vec![stalled]) }).await;
+    assert_eq!((sum.served, bit[0]), (0, u64::from(sum.offered)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_call_that_takes_too_long_is_given_up_and_still_served() {
     let by = Duration::from_millis(400);
-    let (sum, bit, world) =
-        lived(&run(10.0, 0, vec![FaultKind::ServiceSlow { service: "payments".to_owned(), by }])).await;
+    let slow = FaultKind::ServiceSlow { service: "payments".to_owned(), by };
+    let (sum, bit, world) = lived(&Run { mode: Mode::Unguarded, ..run(10.0, 0, vec![slow]) }).await;
     assert_eq!((sum.served, sum.good), (0, 0));
     assert!(sum.failed > 900 && bit[0] > 900, "{sum:?}");
     assert!(last_reports(&world).failed.is_some());

@@ -3,7 +3,7 @@
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice};
 use breaker_agent::core::breaker::state::StateKind;
 
-use crate::plan::{Callers, Down, Endpoint, Fault, FaultKind, Mode, Run, Zone};
+use crate::plan::{Callers, Cuts, Down, Endpoint, Fault, FaultKind, Mode, Run, Zone};
 use crate::world::calls::AttemptOutcome;
 use crate::world::tests::{Stand, adopted, fault, run, started};
 use crate::world::{HostChange, IncarnationFacts, Spent, Turn};
@@ -24,7 +24,10 @@ fn down() -> FaultKind {
 
 /// Two groups of hosts, the services with the first.
 fn partition(first: std::ops::Range<usize>, second: std::ops::Range<usize>) -> FaultKind {
-    FaultKind::Partition { groups: vec![first.map(Endpoint::Host).collect(), second.map(Endpoint::Host).collect()] }
+    FaultKind::Partition {
+        groups: vec![first.map(Endpoint::Host).collect(), second.map(Endpoint::Host).collect()],
+        cuts: Cuts::All,
+    }
 }
 
 fn breaks(stand: &Stand, invariant: &str) -> bool {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::plan::FaultKind;
 
+use super::super::agents::BreakerState;
 use super::super::facts::Facts;
 use super::super::roster::PathId;
 use super::recovery::Recovery;
@@ -20,7 +21,7 @@ pub(super) struct Agreement {
 
 /// A host's state for one path.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Stand {
+pub(super) enum Stand {
     Closed,
     Alone,
     Opening(u64),
@@ -41,14 +42,18 @@ impl Agreement {
     }
 }
 
-fn agree(facts: &Facts, path: PathId) -> bool {
+pub(super) fn agree(facts: &Facts, path: PathId) -> bool {
     let callers = facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host));
-    let stands = callers.map(|host| match facts.agents.number(host, path) {
-        Some(number) => Stand::Opening(number),
-        None if facts.agents.refuses(host, path) => Stand::Alone,
-        None => Stand::Closed,
-    });
+    let stands = callers.map(|host| facts.agents.at(host, path).map_or(Stand::Closed, stand));
     stands.collect::<BTreeSet<_>>().len() <= 1
+}
+
+pub(super) fn stand(breaker: &BreakerState) -> Stand {
+    match breaker.number() {
+        Some(number) => Stand::Opening(number),
+        None if breaker.refuses() => Stand::Alone,
+        None => Stand::Closed,
+    }
 }
 
 /// Tracks since when the run has been quiet.
@@ -71,7 +76,7 @@ impl Rest {
         // Checked only when needed, because it scans the whole ledger.
         if self.recovered.is_none() && at.saturating_sub(since) >= REST {
             let recovery = Recovery::of(facts);
-            let has_recovered = !recovery.is_awaited() || recovery.recovered().is_some();
+            let has_recovered = recovery.back().is_none() || recovery.recovered().is_some();
             // A service that has recovered by the first check has already had time to relapse.
             self.recovered = has_recovered.then_some(if self.looked.is_none() { since } else { at });
             self.looked = Some(at);
@@ -97,4 +102,4 @@ fn is_done(facts: &Facts) -> bool {
 }
 
 /// How long all must be recovered with no refusals: longer than the first backoff interval.
-const REST: Duration = Duration::from_secs(30);
+pub const REST: Duration = Duration::from_secs(30);

@@ -1,54 +1,62 @@
-//! Measures the first outage: when one host noticed, when nearly all refused, and how many calls failed.
+//! Measures outages: when one host noticed, when nearly all refused, and how many calls failed.
 //!
-//! Services that go down in the same moment are one outage; it is over for the callers when the last of them is refused.
-//! A caller refuses a service when its agent refuses it at any level of the path.
+//! A service that a partition hides is down for the hosts that are cut off. The metrics are those of the first
+//! `service_down`, or else of the first such partition. Services that go down in the same moment are one outage; it is
+//! over for the callers when the last of them is refused. A caller refuses a service when its agent refuses it at any
+//! level of the path.
 
 use std::time::Duration;
 
+use crate::partition::{MEASURED_MAX, blocks_calls};
 use crate::plan::{Fault, FaultKind};
 
 use super::super::facts::{Facts, WorldEvent};
 use super::super::roster::{PathId, Roster};
 use super::{Part, nearly_all};
 
-/// The first outage of a run.
+/// The outages of a run.
 pub(super) struct Outage {
     down: Vec<DownService>,
 }
 
-/// A service that goes down.
-struct DownService {
-    fault: usize,
-    service: PathId,
+/// A service that goes down for some or all of its callers.
+pub(crate) struct DownService {
+    pub(crate) fault: usize,
+    pub(crate) service: PathId,
+    /// The callers that lose it.
+    pub(crate) hosts: Vec<usize>,
+    /// Whether it belongs to the outage that the metrics are about.
+    is_first: bool,
     begun: Option<Duration>,
+    /// Whether it has ended and another fault has begun, which would explain any further trip.
+    is_past: bool,
     first_trip: Option<Duration>,
-    protected: Option<Duration>,
+    pub(crate) protected: Option<Duration>,
 }
 
 impl Outage {
     pub(super) fn new(faults: &[Fault], roster: &Roster) -> Self {
-        let down = faults.iter().enumerate().filter_map(|(index, fault)| match &fault.what {
-            FaultKind::ServiceDown { service, .. } => Some((index, fault.at, roster.find(service)?)),
-            _ => None,
-        });
-        let down: Vec<_> = down.collect();
-        let first = down.iter().map(|(_, at, _)| *at).min();
-        let of_first = down.into_iter().filter(|(_, at, _)| Some(*at) == first);
-        let down = of_first.map(|(fault, _, service)| DownService {
-            fault,
-            service,
-            begun: None,
-            first_trip: None,
-            protected: None,
-        });
-        Self { down: down.collect() }
+        let of_fault = |(index, fault): (usize, &Fault)| DownService::all(index, &fault.what, roster);
+        let is_outage = |(_, fault): &(usize, &Fault)| matches!(fault.what, FaultKind::ServiceDown { .. });
+        let (outages, others): (Vec<_>, Vec<_>) = faults.iter().enumerate().partition(is_outage);
+        let cuts = others.into_iter().map(of_fault).filter(|down| !down.is_empty()).take(MEASURED_MAX);
+        let mut down: Vec<_> = outages.iter().copied().map(of_fault).chain(cuts).flatten().collect();
+        let rank = |down: &DownService| {
+            let fault = &faults[down.fault];
+            (!is_outage(&(down.fault, fault)), fault.at)
+        };
+        let first = down.iter().map(rank).min();
+        down.iter_mut().for_each(|down| down.is_first = Some(rank(down)) == first);
+        Self { down }
     }
 
     pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         match what {
             WorldEvent::Fault => {
-                for down in &mut self.down {
-                    down.begun = facts.truth.faults().nth(down.fault).and_then(|(_, begun, _)| begun);
+                for down in self.down.iter_mut().filter(|down| !down.is_past && down.protected.is_none()) {
+                    let Some((_, begun, ended)) = facts.truth.faults().nth(down.fault) else { continue };
+                    down.begun = begun;
+                    down.is_past = ended.and_then(|ended| facts.truth.next_fault_after(ended)).is_some();
                     down.look(facts, at);
                 }
             }
@@ -70,32 +78,65 @@ impl Outage {
         }
     }
 
+    pub(super) fn all(&self) -> &[DownService] {
+        &self.down
+    }
+
+    fn first(&self) -> impl Iterator<Item = &DownService> {
+        self.down.iter().filter(|down| down.is_first)
+    }
+
     pub(super) fn first_trip(&self) -> Option<Duration> {
-        self.down.iter().filter_map(|down| Some(down.first_trip?.saturating_sub(down.begun?))).min()
+        self.first().filter_map(|down| Some(down.first_trip?.saturating_sub(down.begun?))).min()
     }
 
     /// Returns the time until nearly all hosts refused the last of the services.
     pub(super) fn all_protected(&self) -> Option<Duration> {
-        let each = self.down.iter().map(|down| Some(down.protected?.saturating_sub(down.begun?)));
+        let each = self.first().map(|down| Some(down.protected?.saturating_sub(down.begun?)));
         each.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
     pub(super) fn doomed_calls(&self, facts: &Facts, now: Duration) -> Option<f64> {
-        let begun = self.down.iter().filter(|down| down.begun.is_some());
-        let doomed: Vec<usize> = begun.filter_map(|down| down.doomed(facts, now)).collect();
+        let doomed: Vec<usize> = self.first().filter_map(|down| down.doomed(facts, now)).collect();
         (!doomed.is_empty()).then(|| doomed.into_iter().sum::<usize>() as f64)
     }
 }
 
 impl DownService {
+    /// Returns the services that a fault takes from their callers.
+    fn all(fault: usize, what: &FaultKind, roster: &Roster) -> Vec<Self> {
+        let of = |service: PathId| {
+            let name = roster.name(service);
+            let is_down = matches!(what, FaultKind::ServiceDown { service, .. } if service == name);
+            let callers = roster.callers(service).keys().copied();
+            let hosts: Vec<_> = callers.filter(|host| is_down || blocks_calls(what, *host, name)).collect();
+            (is_down || !hosts.is_empty()).then_some(Self {
+                fault,
+                service,
+                hosts,
+                is_first: false,
+                begun: None,
+                is_past: false,
+                first_trip: None,
+                protected: None,
+            })
+        };
+        match what {
+            FaultKind::ServiceDown { service, .. } => roster.find(service).and_then(of).into_iter().collect(),
+            FaultKind::Partition { .. } | FaultKind::OneWay { .. } => {
+                roster.services().filter_map(|(service, _)| of(service)).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     fn look(&mut self, facts: &Facts, at: Duration) {
-        if self.begun.is_none() || self.protected.is_some() {
+        if self.begun.is_none() || self.is_past || self.protected.is_some() {
             return;
         }
         let levels = facts.roster.levels(self.service);
         let refuses = |host: &usize| levels.iter().any(|level| facts.agents.refuses(*host, *level));
-        let live: Vec<usize> =
-            facts.roster.callers(self.service).keys().copied().filter(|host| facts.truth.is_live(*host)).collect();
+        let live: Vec<usize> = self.hosts.iter().copied().filter(|host| facts.truth.is_live(*host)).collect();
         let of_them = live.iter().filter(|host| refuses(host)).count();
         if of_them > 0 {
             self.first_trip.get_or_insert(at);

@@ -1,20 +1,21 @@
 //! Recovery metrics from the ledger: offered load, queueing delay, the time until demand is served again, and how the
 //! oracle would have served the same demand.
 //!
-//! They cover the services that faults name, or all if none is named. Demand excludes injected errors, and is served
+//! They cover the services that faults name or cut off, or else all. Demand excludes injected errors, and is served
 //! when any attempt succeeds in time. Peaks use sliding seconds of ten bins, because in a single bin chance alone shows
 //! 1.3 to 1.9 times the capacity.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::partition::blocks_calls;
 use crate::plan::FaultKind;
 use crate::series::BIN;
 
 use super::super::facts::Facts;
 use super::super::ledger::Bin;
 use super::super::oracle::{Ideal, ideal};
-use super::super::roster::PathId;
+use super::super::roster::{PathId, Roster};
 
 /// How services came back.
 pub(super) struct Recovery<'a> {
@@ -24,21 +25,32 @@ pub(super) struct Recovery<'a> {
     back: Option<Duration>,
     /// Since when load is judged.
     judged: usize,
-    has_outage: bool,
+    /// The bin after the last outage, or else after the last partition that cut a service off.
+    returned: Option<usize>,
+    /// The bin in which each service that was down came back.
+    restarts: BTreeMap<PathId, usize>,
 }
 
 /// The demand of a bin, and what was served of it.
 #[derive(Clone, Copy, Default)]
-struct Want {
-    demand: f64,
-    served: f64,
+pub(super) struct Want {
+    pub(super) demand: f64,
+    pub(super) served: f64,
 }
 
 impl<'a> Recovery<'a> {
     pub(super) fn of(facts: &'a Facts) -> Self {
         let mut services = BTreeSet::new();
         let (mut back, mut without_errors, mut goes_on, mut last_outage) = (None, None, false, None);
+        let (mut last_cut, mut restarts) = (None, BTreeMap::new());
         for (fault, begun, ended) in facts.truth.faults() {
+            let cut_off = cut_off(&facts.roster, &fault.what);
+            if !cut_off.is_empty() {
+                services.extend(cut_off);
+                goes_on |= begun.is_some() && ended.is_none();
+                back = back.max(ended);
+                last_cut = last_cut.max(Some(ended.unwrap_or(Duration::MAX)));
+            }
             let (FaultKind::ServiceDown { service, .. }
             | FaultKind::ServiceErrors { service, .. }
             | FaultKind::ServiceSlow { service, .. }
@@ -56,6 +68,10 @@ impl<'a> Recovery<'a> {
             }
             if matches!(fault.what, FaultKind::ServiceDown { .. }) {
                 last_outage = last_outage.max(Some(ended.unwrap_or(Duration::MAX)));
+                if let Some((service, ended)) = facts.roster.find(service).zip(ended) {
+                    let restart: &mut usize = restarts.entry(service).or_default();
+                    *restart = whole_bins(ended).max(*restart);
+                }
             }
         }
         if services.is_empty() {
@@ -66,13 +82,14 @@ impl<'a> Recovery<'a> {
             services,
             back: back.or(without_errors).filter(|_| !goes_on),
             judged: last_outage.map_or(0, whole_bins),
-            has_outage: last_outage.is_some(),
+            returned: last_outage.or(last_cut).map(whole_bins),
+            restarts,
         }
     }
 
-    /// Whether something is to come back.
-    pub(super) fn is_awaited(&self) -> bool {
-        self.back.is_some()
+    /// Returns when the services were back, if something was to come back.
+    pub(super) fn back(&self) -> Option<Duration> {
+        self.back
     }
 
     /// From when it was back until the start of the first five seconds with nearly all of the demand served.
@@ -114,15 +131,14 @@ impl<'a> Recovery<'a> {
     /// Returns the peak ratio of offered load to capacity over one second.
     pub(super) fn overshoot(&self) -> Option<f64> {
         let seconds = self.services.iter().flat_map(|service| self.loads(*service));
-        let largest = seconds.reduce(f64::max);
-        largest.filter(|_| self.has_outage)
+        seconds.reduce(f64::max)
     }
 
     /// Returns how long the offered load exceeded the capacity.
     pub(super) fn overload_seconds(&self) -> Option<f64> {
         let over = |service: &PathId| self.loads(*service).filter(|load| *load > 1.0).count();
         let longest = self.services.iter().map(over).max().map(seconds_long);
-        longest.filter(|_| self.has_outage)
+        longest.filter(|_| self.returned.is_some())
     }
 
     pub(super) fn queue_delay_max(&self) -> Duration {
@@ -162,7 +178,8 @@ impl<'a> Recovery<'a> {
 
     /// Returns the ratio of offered load to capacity in each sliding second.
     fn loads(&self, service: PathId) -> impl Iterator<Item = f64> + use<'a> {
-        self.judged(service).windows(SECOND).filter_map(|second| {
+        let bins = self.returned.and_then(|returned| self.facts.ledger.bins(service).get(returned..));
+        bins.unwrap_or_default().windows(SECOND).filter_map(|second| {
             let offered: f64 = second.iter().map(|bin| f64::from(bin.offered)).sum();
             let capacity: f64 = second.iter().map(|bin| bin.capacity * BIN.as_secs_f64()).sum();
             (capacity > 0.0).then(|| offered / capacity)
@@ -186,31 +203,40 @@ impl<'a> Recovery<'a> {
         let Some(back) = self.back.map(whole_bins) else { return Vec::new() };
         let all = |service: &PathId| self.facts.ledger.bins(*service);
         let until = self.services.iter().map(|service| all(service).len()).max().unwrap_or_default();
-        let until = until.saturating_sub(self.unsettled_bins());
+        let until = until.saturating_sub(unsettled_bins(&self.facts.roster, self.services.iter().copied()));
         let mut wants = vec![Want::default(); until.saturating_sub(back)];
         for (service, spec) in self.facts.roster.services().filter(|(service, _)| self.services.contains(service)) {
             let bins = all(&service);
-            let bins = bins.get(back..until.min(bins.len())).unwrap_or_default();
-            // Only one that was down comes back cold.
-            let warmup = spec.warmup.filter(|_| self.has_outage);
-            let served = served(bins, Ideal { capacity: spec.capacity, warmup });
-            for (want, (bin, served)) in wants.iter_mut().zip(bins.iter().zip(served)) {
+            // Only one that was down comes back cold, and it warms up during the faults that follow.
+            let restart = self.restarts.get(&service).map(|restart| back.min(*restart));
+            let from = restart.unwrap_or(back);
+            let bins = bins.get(from..until.min(bins.len())).unwrap_or_default();
+            let served = served(bins, Ideal { capacity: spec.capacity, warmup: restart.and(spec.warmup) });
+            for (want, (bin, served)) in wants.iter_mut().zip(bins.iter().zip(served).skip(back - from)) {
                 want.demand += f64::from(bin.demand.saturating_sub(bin.excused));
                 want.served += served;
             }
         }
         wants
     }
-
-    fn unsettled_bins(&self) -> usize {
-        let longest =
-            |service: &PathId| self.facts.roster.timeout(*service) * (1 + self.facts.roster.retries(*service));
-        let longest = self.services.iter().map(longest).max().unwrap_or_default();
-        whole_bins(longest.min(UNSETTLED_MAX))
-    }
 }
 
-fn first_full(wants: &[Want]) -> Option<usize> {
+/// Returns the services that a fault hides from some of their callers.
+fn cut_off(roster: &Roster, what: &FaultKind) -> Vec<PathId> {
+    if !matches!(what, FaultKind::Partition { .. } | FaultKind::OneWay { .. }) {
+        return Vec::new();
+    }
+    let is_cut = |path: &PathId| roster.callers(*path).keys().any(|host| blocks_calls(what, *host, roster.name(*path)));
+    roster.services().map(|(path, _)| path).filter(is_cut).collect()
+}
+
+/// Returns how many bins at the end of a run may have calls in flight.
+pub(super) fn unsettled_bins(roster: &Roster, services: impl Iterator<Item = PathId>) -> usize {
+    let longest = services.map(|service| roster.timeout(service) * (1 + roster.retries(service))).max();
+    whole_bins(longest.unwrap_or_default().min(UNSETTLED_MAX))
+}
+
+pub(super) fn first_full(wants: &[Want]) -> Option<usize> {
     wants.windows(FULL).position(|window| {
         let (demand, served) = sums(window);
         served >= demand * FULL_SHARE
@@ -227,11 +253,11 @@ fn sums(wants: &[Want]) -> (f64, f64) {
 }
 
 /// The first bin that begins at that time or after it.
-fn whole_bins(time: Duration) -> usize {
+pub(super) fn whole_bins(time: Duration) -> usize {
     usize::try_from(time.as_millis().div_ceil(BIN.as_millis())).unwrap_or(usize::MAX)
 }
 
-fn bins_long(bins: usize) -> Duration {
+pub(super) fn bins_long(bins: usize) -> Duration {
     BIN.saturating_mul(u32::try_from(bins).unwrap_or(u32::MAX))
 }
 
@@ -240,13 +266,13 @@ fn seconds_long(bins: usize) -> f64 {
 }
 
 /// Bins of a sliding second.
-const SECOND: usize = 10;
+pub(super) const SECOND: usize = 10;
 
 /// Bins of five seconds, in which nearly all of the demand must be served.
 const FULL: usize = 50;
 
 /// Nearly all: what a service at 83 % of its capacity serves in five seconds but for one time in a thousand.
-const FULL_SHARE: f64 = 0.985;
+pub(crate) const FULL_SHARE: f64 = 0.985;
 
 /// A relapse is a second in which the served share of the demand falls to this.
 const LOST_SHARE: f64 = 0.5;

@@ -8,7 +8,7 @@ use super::super::ledger::Bin;
 use super::super::tests::{Stand, adopted, fault, run, started};
 use super::super::{HostChange, IncarnationFacts, NetworkFacts, Turn};
 use super::*;
-use crate::plan::{Down, Endpoint, FaultKind, Run, Warmup};
+use crate::plan::{Cuts, Down, Endpoint, FaultKind, Run, Warmup};
 
 fn down() -> FaultKind {
     FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse }
@@ -116,7 +116,8 @@ fn an_open_that_nothing_justified_is_counted_after_a_second() {
 
 #[test]
 fn an_open_has_its_reason_for_three_seconds() {
-    let partition = FaultKind::Partition { groups: vec![vec![Endpoint::Host(1)], vec![Endpoint::Host(0)]] };
+    let partition =
+        FaultKind::Partition { groups: vec![vec![Endpoint::Host(1)], vec![Endpoint::Host(0)]], cuts: Cuts::All };
     let faults = [
         down(),
         partition,

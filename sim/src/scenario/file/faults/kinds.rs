@@ -10,7 +10,7 @@ use super::super::services::{required, service_named};
 use super::super::word::{duration, share, word};
 use super::Reader;
 use super::operations::{clock_skew, join, leave, operator};
-use crate::plan::{Down, FaultKind};
+use crate::plan::{Cuts, Down, FaultKind};
 
 /// A kind of fault.
 pub(super) struct Kind {
@@ -37,7 +37,7 @@ pub(super) const KINDS: &[Kind] = &[
     Kind { key: "service_errors", beside: None, length: Length::Free, read: service_errors },
     Kind { key: "service_slow", beside: None, length: Length::Free, read: service_slow },
     Kind { key: "capacity", beside: None, length: Length::Free, read: capacity },
-    Kind { key: "partition", beside: None, length: Length::Free, read: partition },
+    Kind { key: "partition", beside: Some("only"), length: Length::Free, read: partition },
     Kind { key: "one_way", beside: None, length: Length::Free, read: one_way },
     Kind { key: "sick_host", beside: Some("fails"), length: Length::Free, read: sick_host },
     Kind { key: "liar", beside: Some("service"), length: Length::Free, read: liar },
@@ -101,9 +101,16 @@ fn of_service<'a, T>(
     Some((services?, amount?))
 }
 
-fn partition<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
-    let groups = groups::partition(reader.stage.places, value, reader.findings)?;
-    Some(vec![FaultKind::Partition { groups }])
+fn partition<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
+    let groups = groups::partition(reader.stage.places, value, reader.findings);
+    let cuts = section.found("only").map_or(Some(Cuts::All), |found| {
+        word(&found, reader.findings, "gossip or calls", |scalar| match scalar.text.as_str() {
+            "gossip" => Some(Cuts::Gossip),
+            "calls" => Some(Cuts::Calls),
+            _ => None,
+        })
+    });
+    Some(vec![FaultKind::Partition { groups: groups?, cuts: cuts? }])
 }
 
 fn one_way<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {

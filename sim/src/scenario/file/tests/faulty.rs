@@ -58,9 +58,10 @@ fn services_say_what_they_need() {
     assert_eq!(of("pay: fast"), ["services.pay: expected a map of keys and values, got 'fast'"]);
     assert_eq!(
         of("pay: {capacity: 3}"),
-        ["services.pay.capacity: expected a rate such as 240/s, or a percentage of the demand such as 120%, got '3'"]
+        ["services.pay.capacity: expected a rate above zero such as 240/s, up to 100000/s, or a percentage of the \
+          demand such as 120%, up to 10000%, got '3'"]
     );
-    let nobody = "services.pay.capacity: expected more than nothing: nobody calls this service";
+    let nobody = "services.pay.capacity: expected an absolute size: nobody calls this service, so it has no demand";
     assert_eq!(of("pay: {capacity: 100%}"), [nobody]);
     assert_eq!(
         of("pay: {capacity: 3/s, queue: long}"),
@@ -70,12 +71,30 @@ fn services_say_what_they_need() {
     assert_eq!(of("pay: {capacity: 3/s, warmup: {from: 1/s}}"), ["services.pay.warmup: expected the key work"]);
     assert_eq!(
         of("pay: {capacity: 3/s, warmup: {from: 1/s, work: 0}}"),
-        ["services.pay.warmup.work: expected a number of calls such as 12000, or the time of the demand that makes \
-          them such as 60s, got '0'"]
+        ["services.pay.warmup.work: expected a number of calls from 1 to 1000000000, or the time of the demand that \
+          makes them such as 60s, got '0'"]
     );
     assert_eq!(of("h3: {capacity: 1/s}"), ["services.h3: 'h3' is the name of hosts already"]);
     assert_eq!(of("a-1..a-3: {capacity: 1/s}, a-2: {capacity: 1/s}"), ["services.a-2: 'a-2' is described twice"]);
     assert_eq!(of("'': {capacity: 1/s}").len(), 1);
+}
+
+#[test]
+fn a_relative_size_blames_the_value_that_is_wrong() {
+    let of = |service: &str, caller: &str| {
+        let services = format!("services: {{pay: {{{service}}}}}\ncallers: [{{service: pay, {caller}}}]");
+        faults_of(&format!("name: a\nduration: 1s\nhosts: 10\n{services}\n"))
+    };
+    let relative = "capacity: 200%, queue: 800ms, warmup: {from: 30%, work: 60s}";
+    assert_eq!(
+        of(relative, "rate: 1/s, timeout: 0ms"),
+        ["callers.0.timeout: expected a duration above zero, got '0ms'"]
+    );
+    let queue = "services.pay.queue: expected 0 to 1000000 calls, but this time is 1600000 calls at 2000000/s";
+    assert_eq!(of(relative, "rate: 100000/s"), [queue]);
+    let work = "services.pay.warmup.work: expected 1 to 1000000000 calls, but this time is 0.167 calls at 0.003/s";
+    assert_eq!(of(relative, "rate: 1/h"), [work]);
+    assert!(of("capacity: 0%", "rate: 1/s")[0].ends_with("got '0%'"));
 }
 
 #[test]
@@ -87,7 +106,7 @@ fn callers_say_what_they_need() {
     assert_eq!(of("pay"), ["callers: expected a list of callers, got 'pay'"]);
     assert_eq!(of("[{rate: 1/s}]"), ["callers.0: expected the key service"]);
     assert_eq!(of("[{service: pay}]"), ["callers.0: expected the key rate"]);
-    let rate = "callers.0.rate: expected a rate such as 10/s, 1/m or 2/h, up to 100000/s, got";
+    let rate = "callers.0.rate: expected a rate above zero such as 10/s, 1/m or 2/h, up to 100000/s, got";
     for wrong in ["10", "0/s", "-1/s", "1/d", "inf/s", "100001/s"] {
         assert_eq!(of(&format!("[{{service: pay, rate: {wrong}}}]")), [format!("{rate} '{wrong}'")]);
     }
@@ -101,7 +120,12 @@ fn a_fault_has_a_time_and_exactly_one_kind() {
     assert_eq!(wrong_fault("loss: 1%"), "faults.0: expected the key at");
     assert_eq!(wrong_fault("at: 1s, loss: 1%, crash: h1"), "faults.0: expected one fault, got loss and crash");
     let kinds = wrong_fault("at: 1s, flood: 1%");
-    assert!(kinds.starts_with("faults.0: expected what goes wrong: service_down, service_errors,"), "{kinds}");
+    assert!(
+        kinds.starts_with(
+            "faults.0: there is no fault 'flood', expected what goes wrong: service_down, service_errors,"
+        ),
+        "{kinds}"
+    );
     assert_eq!(
         faults_of(&around("faults:\n  - outage\n")),
         ["faults.0: expected a fault such as {at: 30s, for: 20s, loss: 30%}, got 'outage'"]
@@ -125,10 +149,13 @@ fn for_is_refused_where_it_has_no_sense_and_asked_for_where_it_must_be() {
 #[test]
 fn nothing_begins_or_ends_after_the_end() {
     let end = "after the scenario, which is over at 1m";
-    assert_eq!(wrong_fault("at: 60s, loss: 1%"), format!("faults.0.at: begins {end}"));
-    assert_eq!(wrong_fault("at: 50s, for: 10001ms, loss: 1%"), format!("faults.0.for: ends {end}"));
-    assert_eq!(wrong_fault("at: 50s, crash: h1, restart_after: 11s"), format!("faults.0.crash: ends {end}"));
-    let rolling = format!("faults.0.rolling_restart: ends {end}");
+    assert_eq!(wrong_fault("at: 60s, loss: 1%"), format!("faults.0.at: begins {end}: it begins at 1m"));
+    assert_eq!(wrong_fault("at: 50s, for: 10001ms, loss: 1%"), format!("faults.0.for: ends {end}: it ends at 1m 1ms"));
+    assert_eq!(
+        wrong_fault("at: 50s, crash: h1, restart_after: 11s"),
+        format!("faults.0.crash: ends {end}: it ends at 1m 1s")
+    );
+    let rolling = format!("faults.0.rolling_restart: ends {end}: it ends at 1m 4ms");
     assert_eq!(wrong_fault("at: 50s, rolling_restart: {every: 2501ms}"), rolling);
     for good in ["at: 59s, loss: 1%", "at: 50s, for: 10s, loss: 1%", "at: 50s, rolling_restart: {every: 2500ms}"] {
         super::fault(good);
@@ -183,7 +210,7 @@ fn faults_of_a_kind_say_what_they_need() {
         ("one_way: {from: h0}", "faults.0.one_way: expected the key to"),
         ("liar: h0", "faults.0: expected the key service"),
         ("delay: {}", "faults.0.delay: expected the key by"),
-        ("delay: {by: 0s}", "faults.0.delay.by: expected a duration such as 30s, up to 24h, got '0s'"),
+        ("delay: {by: 0s}", "faults.0.delay.by: expected a duration above zero, got '0s'"),
         ("reorder: 30", "faults.0.reorder: expected a percentage from 0% to 100% such as 30%, got '30'"),
     ] {
         let said = faults_of(&around(&format!("faults:\n  - {{at: 1s, {wrong}}}\n")));
@@ -200,7 +227,8 @@ fn bounds_of_expect_have_the_units_of_their_metrics() {
         "expect.recovered_ms: unknown key, expected doomed_calls, first_trip, \
         all_protected, alert_p99, false_opens, converged_within, probes, overshoot, overload_seconds, \
         queue_delay_max, collapse_seconds, brownout_goodput, recovered, oracle_recovered, recovered_excess, \
-        lost_demand_seconds, relapses, failed_calls, unserved_calls, spared_calls, pings_per_interval, ping_gap, gossip_bytes_per_host_s, datagrams_per_host_s, digest_bytes_max, spread_p50, \
+        lost_demand_seconds, relapses, succeeded_calls, failed_calls, rejected_calls, \
+         needless_rejections, unserved_calls, spared_calls, pings_per_interval, ping_gap, gossip_bytes_per_host_s, datagrams_per_host_s, digest_bytes_max, spread_p50, \
           spread_p99, spread_max, spread_datagrams_per_host or spread_bytes_per_host"
     );
     assert_eq!(of("overshoot: -1"), "expect.overshoot: expected a number such as 1.4, got '-1'");

@@ -142,7 +142,7 @@ fn a_share_of_hosts_is_the_largest_number_not_above_it() {
 #[test]
 fn partitions_are_dealt_from_the_start_and_leave_nobody_out() {
     let groups = |text: &str| match what(&format!("partition: {text}")) {
-        FaultKind::Partition { groups } => groups,
+        FaultKind::Partition { groups, .. } => groups,
         other => panic!("{other:?}"),
     };
     assert_eq!(groups("[50%, 50%]"), [hosts([0, 1]), hosts([2, 3])]);

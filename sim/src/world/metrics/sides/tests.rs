@@ -1,0 +1,61 @@
+//! A partition on the test bench, with known calls on each side.
+
+use breaker_agent::core::breaker::state::StateKind;
+
+use crate::plan::{Cuts, Endpoint, FaultKind};
+use crate::world::Turn;
+use crate::world::calls::AttemptOutcome;
+use crate::world::tests::{Stand, fault, run};
+
+/// h1 loses the service from 10 to 20 s. It fails for a second, and rejects until 3 s after the heal.
+fn lived(later: Vec<crate::plan::Fault>) -> Stand {
+    let groups = vec![vec![Endpoint::Host(0)], vec![Endpoint::Host(1)]];
+    let faults = [vec![fault(10, 20, FaultKind::Partition { groups, cuts: Cuts::All })], later].concat();
+    let stand = Stand::of(&run(2, &["a"], faults));
+    stand.until(10_000).fault(0, Turn::Begins);
+    for ms in (10_000..40_000).step_by(100) {
+        match (stand.until(ms), ms) {
+            (_, 11_000) => stand.changes(1, "a", StateKind::Open),
+            (_, 20_000) => stand.fault(0, Turn::Ends),
+            (_, 23_000) => stand.changes(1, "a", StateKind::Closed),
+            _ => &stand,
+        };
+        stand.call(0, "a", AttemptOutcome::Good);
+        match ms {
+            ..11_000 => stand.call(1, "a", AttemptOutcome::Failed),
+            11_000..23_000 => stand.rejects(1, "a"),
+            _ => stand.call(1, "a", AttemptOutcome::Good).call(1, "a", AttemptOutcome::Good),
+        };
+    }
+    stand.until(40_000);
+    stand
+}
+
+#[test]
+fn each_side_has_its_own_figures() {
+    let partition = lived(Vec::new()).finish().partitions.remove(0);
+    let [served, cut] = &partition.sides[..] else { panic!("{partition:?}") };
+    assert_eq!((&served.reaches, &cut.cut_from), (&vec!["a".to_owned()], &vec!["a".to_owned()]));
+    assert_eq!((served.first_trip_ms, served.failed_calls, served.rejected_calls), (None, 0, 0));
+    assert_eq!((served.agreed_ms, served.recovered_ms, served.peak_load), (Some(0.0), Some(0.0), Some(0.001)));
+    assert_eq!((cut.first_trip_ms, cut.failed_calls), (Some(1_000.0), 10));
+    assert_eq!((cut.rejected_calls, cut.needless_rejections), (120, 30), "only those after the heal are needless");
+    assert_eq!((cut.agreed_ms, cut.recovered_ms, cut.peak_load), (Some(3_000.0), Some(2_900.0), Some(0.002)));
+}
+
+#[test]
+fn a_partition_that_hides_a_service_is_measured_like_an_outage() {
+    let stand = lived(Vec::new());
+    let names = ["first_trip_ms", "all_protected_ms", "doomed_calls", "recovered_ms", "oracle_recovered_ms"];
+    assert_eq!(names.map(|name| stand.metric(name)), [1_000.0, 1_000.0, 10.0, 2_800.0, 0.0].map(Some));
+    assert!(stand.metric("overshoot").is_some());
+}
+
+#[test]
+fn a_later_fault_is_not_blamed_on_the_partition() {
+    let stand = lived(vec![fault(40, 50, FaultKind::SickHost { hosts: vec![0], fails: 1.0 })]);
+    stand.fault(1, Turn::Begins).call(0, "a", AttemptOutcome::Made).changes(0, "a", StateKind::Open).until(45_000);
+    let partition = stand.finish().partitions.remove(0);
+    assert_eq!((partition.until_s, partition.sides[0].failed_calls), (40.0, 0));
+    assert_eq!(partition.sides[1].agreed_ms, Some(3_000.0));
+}

@@ -1,0 +1,54 @@
+//! The chance that a call would succeed under the active faults, if the service had spare capacity.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::facts::Facts;
+use super::roster::PathId;
+use super::service::{Condition, share_faster_than};
+use super::truth::Window;
+
+/// What would become of a host's call to a service.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Odds {
+    /// The chance that it leaves the host.
+    pub(crate) leaves: f64,
+    /// The chance that a call that has left succeeds.
+    succeeds_then: f64,
+}
+
+impl Odds {
+    fn of(facts: &Facts, at: Duration, host: usize, service: PathId, condition: Condition) -> Self {
+        let roster = &facts.roster;
+        let lines = roster.lines(host).filter(|(path, _)| *path == service);
+        let timeout = lines.map(|(_, line)| line.timeout).max().unwrap_or(roster.timeout(service));
+        let latency = roster.service(service).map(|service| service.latency).unwrap_or_default();
+        let in_time = share_faster_than(latency, timeout.saturating_sub(condition.slow + roster.round_trip));
+        let is_lost =
+            condition.down.is_some() || facts.truth.blocks_calls(host, roster.name(service), Window::moment(at));
+        let succeeds_then = if is_lost { 0.0 } else { (1.0 - condition.errors) * in_time };
+        Self { leaves: 1.0 - facts.truth.sickness(host, at), succeeds_then }
+    }
+
+    pub(crate) fn succeeds(self) -> f64 {
+        self.leaves * self.succeeds_then
+    }
+
+    /// Returns whether the call is all but certain to fail.
+    pub(crate) fn is_futile(self) -> bool {
+        self.succeeds() < FUTILE
+    }
+}
+
+/// The odds of each host and service since the faults last changed.
+#[derive(Default)]
+pub(super) struct OddsCache(BTreeMap<(usize, PathId), Odds>);
+
+impl OddsCache {
+    pub(super) fn get(&mut self, facts: &Facts, at: Duration, call: (usize, PathId), condition: Condition) -> Odds {
+        *self.0.entry(call).or_insert_with(|| Odds::of(facts, at, call.0, call.1, condition))
+    }
+}
+
+/// Below this chance of success, the oracle rejects a call.
+const FUTILE: f64 = 0.01;
