@@ -30,6 +30,8 @@ struct EndedGuard {
 
 thread_local! {
     static ENDED: Cell<Option<EndedGuard>> = const { Cell::new(None) };
+    /// Whether that guard ended after the last acquire. Every call reads and writes this, so it is a single byte.
+    static IS_CURRENT: Cell<bool> = const { Cell::new(false) };
     static INHERITED: RefCell<Vec<Holder>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -39,24 +41,25 @@ pub(crate) fn guard_ended(entry: &ServiceEntry, outcome: Outcome) {
     if !matches!(outcome, Outcome::Cancelled | Outcome::Ignored) {
         let has_succeeded = outcome == Outcome::Success;
         ENDED.set(Some(EndedGuard { task: task::try_id(), service: entry.lineage(), has_succeeded }));
+        IS_CURRENT.set(true);
     }
 }
 
 /// Records an acquire: no guard that has ended so far is inside the new permit.
 #[inline(always)]
 pub(crate) fn acquiring() {
-    ENDED.set(None);
+    IS_CURRENT.set(false);
 }
 
 /// Returns whether a guard has ended on this thread since the last acquire.
 #[inline(always)]
 pub(crate) fn follows_guard() -> bool {
-    ENDED.get().is_some()
+    IS_CURRENT.get()
 }
 
 /// Returns whether an inner guard has already reported this outcome. A failure that only the holder sees is new.
 pub(crate) fn is_reported(entry: &ServiceEntry, outcome: Outcome) -> bool {
-    ENDED.take().is_some_and(|guard| {
+    ENDED.get().filter(|_| IS_CURRENT.replace(false)).is_some_and(|guard| {
         let is_same_call = guard.task == task::try_id() && entry.lineage().contains(guard.service);
         is_same_call && (outcome == Outcome::Success || !guard.has_succeeded)
     })

@@ -313,7 +313,7 @@ impl<'s> Permit<'s> {
     #[inline(always)]
     pub fn success(self) {
         if holder::follows_guard() {
-            return self.report(CallReport::success());
+            return self.succeed_after_guard(None);
         }
         match self.0 {
             PermitKind::Passed(passage) => passage.succeeded(None),
@@ -325,12 +325,18 @@ impl<'s> Permit<'s> {
     #[inline(always)]
     pub fn success_after(self, took: Duration) {
         if holder::follows_guard() {
-            return self.report(CallReport::success().took(took));
+            return self.succeed_after_guard(Some(took));
         }
         match self.0 {
             PermitKind::Passed(passage) => passage.succeeded(Some(nanos(took))),
             PermitKind::Boxed(boxed) => report_boxed(boxed, CallReport::success().took(took)),
         }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn succeed_after_guard(self, took: Option<Duration>) {
+        self.report(CallReport { duration_us: took.map(wire::micros), ..CallReport::success() });
     }
 
     /// Reports a failure of a kind such as `connect` or `http_503`.

@@ -182,6 +182,7 @@ def _settle(permit: Permit | None, call: Call | None) -> None:
     """Reports a call, or returns its permit unused."""
     if permit is not None:
         outcome, took_us, kind, origin, classes = call or UNUSED
+        permit._was_guard = True
         permit._end(outcome, kind, origin, took_us, classes)
 
 

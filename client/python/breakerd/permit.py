@@ -71,6 +71,7 @@ class Permit:
         "_scope",
         "_target",
         "_tell",
+        "_was_guard",
     )
 
     def __init__(
@@ -177,6 +178,7 @@ class Permit:
             offered[self._target.path.partition("/")[0]] = weakref.ref(self)
 
     def _leave(self) -> None:
+        self._was_guard = True
         if enclosing() is self:
             set_enclosing((self._scope and self._scope.outer) or NO_PERMIT)
 
@@ -213,14 +215,30 @@ class Permit:
         self._moment = None
         call = (outcome, self._took_us() if took_us is None else took_us, fitting(kind), origin, classes)
         scope = self._scope
+        is_repeated = outcome in FAILURES and self._repeats_inner_failure()
         if scope is None:
-            self._deliver(call)
+            self._deliver(UNUSED if is_repeated else call)
             return
         scope.ended(outcome, self._service())
         if scope.shared is not None:
             scope.shared.end(call)
         else:
             self._deliver(UNUSED if scope.is_reported(outcome) else call)
+
+    def _repeats_inner_failure(self) -> bool:
+        """Records the failure of a guard. For a held permit, returns whether a guard inside it has failed."""
+        service = self._service()
+        if service is None or self._began is None:
+            return False
+        if enclosing() is self or getattr(self, "_was_guard", False):
+            _failed_guard.set((service.path, self._began))
+            return False
+        path, began = _failed_guard.get()
+        if began <= self._began or not covers(service.path, path):
+            return False
+        _failed_guard.set(("", 0))
+        service.note_inner_guard()
+        return True
 
     def _deliver(self, call: Call) -> None:
         tell, self._tell = self._tell, None
@@ -424,5 +442,7 @@ enclosing, set_enclosing = _enclosing.get, _enclosing.set
 # Encloses the code of a context that holds permits without `with`, so that its guards take the slow path.
 HOLDING = Permit()
 held: ContextVar[tuple[weakref.ref[Permit], ...]] = ContextVar("breakerd_held", default=())
+# The service and the start of the last guard that failed.
+_failed_guard = ContextVar("breakerd_failed", default=("", 0))
 # By top-level service: a probe that a guard in any thread may borrow. It is released if its holder drops it.
 offered: dict[str, weakref.ref[Permit]] = {}

@@ -91,9 +91,12 @@ class Service:
         """Like `acquire`, for an adapter that makes the call itself. It shares a permit that the caller holds."""
         turn = self._turn
         if turn.words[turn.index] != turn.word or enclosing()._moment is not None:
-            return self._acquire(is_guard=True)
-        turn.begun.append(None)
-        return turn.permit(turn.moment, monotonic_ns())
+            permit = self._acquire(is_guard=True)
+        else:
+            turn.begun.append(None)
+            permit = turn.permit(turn.moment, monotonic_ns())
+        permit._was_guard = True
+        return permit
 
     def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Acquires a permit, calls the function, and reports the outcome."""

@@ -151,6 +151,23 @@ class Nesting(Stage):
                     succeeds(holding, service, inner, call % 3 == 0)
                 self.assertEqual(self.counted(agent, client, name), (30, 10), (name, keys))
 
+    def test_a_held_permit_is_recognized_at_its_first_failure(self):
+        agent = self.agent(COUNTING)
+        client = self.client(agent)
+        service = client.service("payments")
+        guarded = service.guard(work)
+        for fails in (False, False, False, True):
+            succeeds(guarded, fails)
+        first, second = service.acquire(), service.acquire()
+        second.failure("connect")
+        first.failure("connect")
+        self.assertEqual(self.counted(agent, client, "payments"), (6, 3))
+        for _ in range(3):
+            guarded(False)
+        for call in range(30):
+            succeeds(holding, service, lambda _, fails: guarded(fails), call % 3 == 0)
+        self.assertEqual(self.counted(agent, client, "payments"), (39, 13))
+
     def test_a_permit_without_a_with_block_recovers(self):
         agent = self.agent("failure_threshold: 1, recovery_timeout: 10ms, success_threshold: 1, ramp: off")
         client = self.client(agent)
