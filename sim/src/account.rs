@@ -49,7 +49,12 @@ pub fn trips(outcome: &Outcome) -> Vec<String> {
 
 /// Returns the heading of a partition's figures.
 pub fn partition_title(partition: &PartitionOutcome) -> String {
-    format!("Sides of the partition at {} s, measured until {} s", plain(partition.at_s), plain(partition.until_s))
+    let overlap = if partition.overlaps { ", including the effects of another partition" } else { "" };
+    format!(
+        "Sides of the partition at {} s, measured until {} s{overlap}",
+        plain(partition.at_s),
+        plain(partition.until_s)
+    )
 }
 
 impl fmt::Display for Account<'_> {
@@ -66,7 +71,7 @@ impl fmt::Display for Account<'_> {
             writeln!(f, "{at:>width$}  {}", text.trim_start())?;
         }
         for partition in &outcome.partitions {
-            writeln!(f, "\n{}", partition_title(partition))?;
+            writeln!(f, "\n{}", wrapped(&partition_title(partition), Indent::LINE))?;
             let rows = sides::rows(outcome, partition);
             for first in (0..partition.sides.len()).step_by(SIDES_IN_A_ROW) {
                 let last = partition.sides.len().min(first + SIDES_IN_A_ROW);

@@ -284,7 +284,7 @@ impl<'a> Engine<'a> {
             ended_early: (self.ended < scenario.duration).then(|| {
                 let (planned, rest) = (time(scenario.duration), time(REST));
                 format!(
-                    "the scenario allows {planned}, but all faults were over and no breaker had been open for {rest}"
+                    "the scenario allows {planned}, but all faults were over and no breaker had been open or half-open for {rest}"
                 )
             }),
             summary: findings.summary,

@@ -65,11 +65,13 @@ pub struct Moment {
     pub text: String,
 }
 
-/// A partition, measured from the cut until the first fault that begins after the heal.
+/// A partition, measured from the cut until the next fault that begins once it has healed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PartitionOutcome {
     pub at_s: f64,
     pub healed_s: Option<f64>,
+    /// Whether another partition was in force at the same time. Its effects are in the figures too.
+    pub overlaps: bool,
     /// When the measurement ended.
     pub until_s: f64,
     pub sides: Vec<SideOutcome>,

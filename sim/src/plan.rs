@@ -256,7 +256,19 @@ impl Scenario {
     }
 }
 
+impl Fault {
+    /// Returns whether it is in force at a time.
+    pub fn is_active(&self, at: Duration) -> bool {
+        self.at <= at && self.lasts.is_none_or(|lasts| at < self.at + lasts)
+    }
+}
+
 impl FaultKind {
+    /// Returns whether it is a partition in one direction or both.
+    pub fn is_partition(&self) -> bool {
+        matches!(self, Self::Partition { .. } | Self::OneWay { .. })
+    }
+
     /// Returns the service of a fault that has exactly one.
     pub fn service(&self) -> Option<&str> {
         match self {

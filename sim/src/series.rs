@@ -15,7 +15,7 @@ pub const BIN: Duration = Duration::from_millis(100);
 pub struct Series {
     /// The seconds between two values of a service.
     pub step_s: f64,
-    /// The services with the most calls that did not succeed.
+    /// The services with the most calls that did not succeed, by name.
     pub services: Vec<ServiceSeries>,
     /// How many services are left out.
     pub more_services: usize,

@@ -37,7 +37,7 @@ fn the_account_says_which_side_lost_the_service() {
         "5.00 s Partition: zone east (h0..h1) can reach ledger; zone west (h2..h3) cannot reach ledger; no gossip",
         "(west) opens ledger",
         "All protected: calls to ledger are rejected on zone west (h2..h3)",
-        "9.00 s Partition heals",
+        "9.00 s Partition from 5 s heals",
         "side east west reaches ledger no service time to trip no trip",
     ] {
         assert!(account.contains(expected), "{expected}: {account}");

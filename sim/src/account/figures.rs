@@ -31,7 +31,7 @@ pub const GROUPS: &[(&str, &[Figure])] = &[
         &[
             always("first_trip_ms", "time to the first trip", millis),
             always("all_protected_ms", "time until all were protected", millis),
-            always("doomed_calls", "failed before all were protected", calls),
+            always("doomed_calls", "failed until protected or the fault ended", calls),
             always("alert_p99_ms", "time until 99 % heard of the first trip", millis),
             unless_zero("false_opens", "trips without a cause", |trips| count(trips, "trip")),
             unless_zero("probes", "probes", calls),
@@ -75,7 +75,12 @@ pub type Group = (&'static str, Vec<(&'static str, String)>);
 /// Returns the figures that a run has.
 pub fn of(metrics: &BTreeMap<String, Option<f64>>) -> Vec<Group> {
     let row = |figure: &Figure| {
-        let value = metrics.get(figure.metric).copied().flatten().filter(|value| figure.shows(*value))?;
+        let measured = |name: &str| metrics.get(name).copied().flatten();
+        let value = measured(figure.metric).filter(|value| figure.shows(*value))?;
+        // Agreement says nothing if there was nothing to recover from.
+        if figure.metric == "converged_within_ms" && measured("recovered_ms").is_none_or(|took| took == 0.0) {
+            return None;
+        }
         Some((figure.label, (figure.format)(value)))
     };
     let groups = GROUPS.iter().map(|(heading, figures)| (*heading, figures.iter().filter_map(row).collect::<Vec<_>>()));

@@ -10,7 +10,10 @@ pub fn rows(outcome: &Outcome, partition: &PartitionOutcome) -> Vec<(&'static st
     let or = |value: Option<String>, side: &SideOutcome, missing: &str| {
         value.unwrap_or_else(|| if side.has_callers { missing } else { "no callers" }.to_owned())
     };
-    let mut rows = vec![row("side", &|side| side.name.clone()), row("reaches", &reach)];
+    let mut rows = vec![
+        row("side", &|side| side.name.clone()),
+        row(if partition.overlaps { "this cut leaves it" } else { "reaches" }, &reach),
+    ];
     if outcome.has_agents() {
         rows.push(row("time to trip", &|side| match side.first_trip_ms {
             Some(0.0) => "already open".to_owned(),
@@ -20,11 +23,12 @@ pub fn rows(outcome: &Outcome, partition: &PartitionOutcome) -> Vec<(&'static st
     rows.push(row("failed", &|side| calls(side.failed_calls as f64)));
     rows.push(row("rejected", &|side| calls(side.rejected_calls as f64)));
     rows.push(row("rejected needlessly", &|side| calls(side.needless_rejections as f64)));
-    if partition.healed_s.is_some_and(|healed| healed < partition.until_s) {
+    if let Some(measured) = partition.healed_s.map(|healed| partition.until_s - healed).filter(|time| *time > 0.0) {
+        let missing = if measured < MEASURED_MIN_S { "not measured" } else { "not reached" };
         if outcome.has_agents() {
-            rows.push(row("heal to agreement", &|side| or(side.agreed_ms.map(millis), side, "not reached")));
+            rows.push(row("heal to agreement", &|side| or(side.agreed_ms.map(millis), side, missing)));
         }
-        rows.push(row("heal to recovery", &|side| or(side.recovered_ms.map(millis), side, "not reached")));
+        rows.push(row("heal to recovery", &|side| or(side.recovered_ms.map(millis), side, missing)));
         rows.push(row("peak load after heal", &|side| or(side.peak_load.map(of_capacity), side, "not measured")));
     }
     rows
@@ -39,3 +43,6 @@ fn reach(side: &SideOutcome) -> String {
         _ => side.reaches.join(", "),
     }
 }
+
+/// A shorter time after the heal may be too short to see a recovery.
+const MEASURED_MIN_S: f64 = 10.0;

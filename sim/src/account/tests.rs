@@ -38,7 +38,8 @@ fn a_failed_run_says_so_first() {
 fn an_account_fits_in_80_columns() {
     let side =
         SideOutcome { name: "n".repeat(64), failed_calls: u64::MAX, peak_load: Some(1e6), ..SideOutcome::default() };
-    let partition = |sides| PartitionOutcome { at_s: 1.0, healed_s: Some(2.0), until_s: 86_400.0, sides };
+    let partition =
+        |sides| PartitionOutcome { at_s: 1.0, healed_s: Some(2.0), overlaps: true, until_s: 86_400.0, sides };
     let outcome = Outcome {
         scenario: "x".repeat(64),
         sim_seconds: 86_399.999,

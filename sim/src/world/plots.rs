@@ -44,6 +44,9 @@ impl HostStates {
         };
         let mut paths: Vec<_> = facts.roster.services().map(|(path, _)| path).collect();
         paths.sort_by_cached_key(|path| Reverse(unserved(path)));
+        let more_services = paths.len().saturating_sub(SERVICES_MAX);
+        paths.truncate(SERVICES_MAX);
+        paths.sort_unstable();
         let step = bin_of(end).div_ceil(VALUES_MAX).max(1);
         let of = |path: &PathId| {
             let bins = facts.ledger.bins(*path);
@@ -51,8 +54,8 @@ impl HostStates {
         };
         Series {
             step_s: BIN.as_secs_f64() * step as f64,
-            services: paths.iter().take(SERVICES_MAX).map(of).collect(),
-            more_services: paths.len().saturating_sub(SERVICES_MAX),
+            services: paths.iter().map(of).collect(),
+            more_services,
             bands,
             lanes: self.lanes.clone(),
         }

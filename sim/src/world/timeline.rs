@@ -1,6 +1,6 @@
 //! Tells a run as a timeline: its faults, the first trip after each, protection and recovery.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -24,8 +24,8 @@ pub(super) struct Timeline {
     moments: Vec<(Duration, String)>,
     /// How many faults had begun at the last trip that was noted.
     faults_at_trip: Option<usize>,
-    /// The hosts that have tripped since all breakers were last closed.
-    tripped: BTreeSet<usize>,
+    /// The hosts that have rejected calls since all breakers were last closed.
+    opened: BTreeSet<usize>,
     ever_tripped: BTreeSet<usize>,
 }
 
@@ -45,11 +45,15 @@ impl Timeline {
         for alike in faults.chunk_by(is_alike) {
             let services: Vec<_> = alike.iter().filter_map(|fault| fault.what.service()).collect();
             let first = groups.last().map_or(0, |group| group.faults.end);
-            let description = names.fault(&alike[0].what, &list(&services));
+            let (fault, mut description) = (&alike[0], names.fault(&alike[0].what, &list(&services)));
+            let is_earlier_cut = |other: &Fault| other.what.is_partition() && other.is_active(fault.at);
+            if fault.what.is_partition() && faults[..first].iter().any(is_earlier_cut) {
+                description.detail = format!("apart from what is already cut, {}", description.detail);
+            }
             groups.push(FaultGroup { faults: first..first + alike.len(), description });
         }
-        let (tripped, ever_tripped) = Default::default();
-        Self { names, groups, moments: Vec::new(), faults_at_trip: None, tripped, ever_tripped }
+        let (opened, ever_tripped) = Default::default();
+        Self { names, groups, moments: Vec::new(), faults_at_trip: None, opened, ever_tripped }
     }
 
     pub(super) fn names(&self) -> &Names {
@@ -58,19 +62,25 @@ impl Timeline {
 
     pub(super) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         match what {
-            WorldEvent::Notice { host, path, notice: Notice::Changed(changed), .. } if opened_by(changed).is_some() => {
-                let begun = facts.truth.faults().filter(|(_, begun, _)| begun.is_some()).count();
-                let is_first = self.faults_at_trip.replace(begun) != Some(begun);
-                if is_first || self.tripped.is_empty() {
-                    let (host, service) = (self.names.hosts(&[*host]), facts.roster.name(*path));
-                    let trip = if is_first { "First trip" } else { "Another trip" };
-                    self.note(at, format!("{trip}: {host} opens {service}: {}", changed.reason));
+            WorldEvent::Notice { host, path, notice: Notice::Changed(changed), .. } => {
+                if opened_by(changed).is_some() {
+                    let begun = facts.truth.faults().filter(|(_, begun, _)| begun.is_some()).count();
+                    let is_first = self.faults_at_trip.replace(begun) != Some(begun);
+                    if is_first || self.opened.is_empty() {
+                        let (host, service) = (self.names.hosts(&[*host]), facts.roster.name(*path));
+                        let trip = if is_first && self.opened.is_empty() { "First trip" } else { "Another trip" };
+                        self.note(at, format!("{trip}: {host} opens {service}: {}", changed.reason));
+                    }
+                    self.ever_tripped.insert(*host);
                 }
-                self.tripped.insert(*host);
-                self.ever_tripped.insert(*host);
+                self.opened.extend(facts.agents.refuses(*host, *path).then_some(*host));
             }
-            WorldEvent::Sweep if !self.tripped.is_empty() && are_all_closed(facts) => {
-                let hosts: Vec<_> = std::mem::take(&mut self.tripped).into_iter().collect();
+            WorldEvent::Sweep if !self.opened.is_empty() && are_all_closed(facts) => {
+                let live = std::mem::take(&mut self.opened).into_iter().filter(|host| facts.truth.is_live(*host));
+                let hosts: Vec<_> = live.collect();
+                if hosts.is_empty() {
+                    return;
+                }
                 self.note(at, format!("Breakers are closed again on {}", self.names.hosts(&hosts)));
             }
             _ => {}
@@ -88,10 +98,10 @@ impl Timeline {
         let mut all = Vec::new();
         for (group, (fault, begun, ended)) in self.spans(facts) {
             all.push((begun, group.description.line()));
-            all.extend(ended.filter(|ended| *ended > begun).zip(self.ending(facts, group, &fault.what)));
+            all.extend(ended.filter(|ended| *ended > begun).zip(self.ending(facts, group, fault)));
         }
         all.extend(self.moments.iter().cloned());
-        all.extend(self.groups.iter().filter_map(|group| self.protection(facts, group, milestones.outages)));
+        all.extend(self.groups.iter().flat_map(|group| self.protection(facts, group, milestones.outages)));
         let recovered = format!("Recovered: at least {} of the demand is served", percent(FULL_SHARE));
         all.extend(milestones.back.zip(milestones.recovered).map(|(back, took)| (back + took, recovered)));
         all.sort_by_key(|(at, _)| *at);
@@ -115,29 +125,34 @@ impl Timeline {
     /// Says in a clause or two how the hosts reacted, and how the service came back.
     pub(super) fn summary(&self, facts: &Facts, milestones: &Milestones<'_>) -> String {
         let tripped: Vec<_> = self.ever_tripped.iter().copied().collect();
-        let mut protected = self.groups.iter().filter_map(|group| {
-            let (fault, begun, _) = facts.truth.faults().nth(group.faults.start)?;
-            let took = time(self.protection(facts, group, milestones.outages)?.0.saturating_sub(begun?));
-            Some((matches!(fault.what, FaultKind::ServiceDown { .. }), took))
-        });
-        let outage = protected.clone().find(|(is_outage, _)| *is_outage).map(|(_, took)| took);
-        let cut = protected.find(|(is_outage, _)| !is_outage).map(|(_, took)| took);
-        let reaction = match (facts.roster.mode, outage, cut) {
+        // Only the first fault of each kind is told, as in the metrics.
+        let protected = |is_outage: bool, noun: &str| {
+            let mut losses = self.spans(facts).filter(|(group, (fault, ..))| {
+                fault.what.is_partition() != is_outage && group.losses(milestones.outages).next().is_some()
+            });
+            let (group, (_, begun, _)) = losses.next()?;
+            let all = group.losses(milestones.outages).map(|down| down.protected).collect::<Option<Vec<_>>>()?;
+            let first = if losses.next().is_some() { "first " } else { "" };
+            Some(format!("{} into the {first}{noun}", time(all.into_iter().max()?.saturating_sub(begun))))
+        };
+        let reaction = match (facts.roster.mode, protected(true, "outage"), protected(false, "partition")) {
             (Mode::Oracle, ..) => "the oracle decided on every call".to_owned(),
             (Mode::Unguarded, ..) => "no breaker guarded the calls".to_owned(),
-            _ if tripped.is_empty() => "no breaker tripped".to_owned(),
-            (_, Some(outage), Some(cut)) => {
-                format!("callers were protected {outage} into the outage and {cut} into the partition")
+            _ if tripped.is_empty() && facts.ledger.total(|bin| bin.refused) > 0.0 => {
+                "no breaker tripped by itself, but commands or limits rejected calls".to_owned()
             }
-            (_, Some(took), None) => format!("callers were protected {took} into the outage"),
-            (_, None, Some(took)) => format!("the callers that were cut off were protected {took} into the partition"),
+            _ if tripped.is_empty() => "no breaker tripped".to_owned(),
+            (_, Some(outage), Some(cut)) => format!("callers were protected {outage} and {cut}"),
+            (_, Some(outage), None) => format!("callers were protected {outage}"),
+            (_, None, Some(cut)) => format!("the callers that were cut off were protected {cut}"),
             (_, None, None) => format!("breakers tripped on {}", self.names.hosts(&tripped)),
         };
+        let last = if self.groups.len() > 1 { "the last fault of a service" } else { "the fault" };
         let oracle = milestones.oracle_recovered.filter(|took| !took.is_zero() && facts.roster.mode != Mode::Oracle);
         let oracle = oracle.map(|took| format!(" (an oracle needs {})", time(took))).unwrap_or_default();
         match (milestones.back, milestones.recovered) {
-            (_, Some(Duration::ZERO)) => format!("{reaction}, and demand was served as soon as the service was back"),
-            (_, Some(took)) => format!("{reaction}, and recovery took {}{oracle}", time(took)),
+            (_, Some(Duration::ZERO)) => format!("{reaction}, and demand was served as soon as {last} ended"),
+            (_, Some(took)) => format!("{reaction}, and recovery took {} after {last}{oracle}", time(took)),
             (Some(_), None) => format!("{reaction}, but the run ended before recovery was complete"),
             (None, None) => reaction,
         }
@@ -150,11 +165,11 @@ impl Timeline {
         })
     }
 
-    fn ending(&self, facts: &Facts, group: &FaultGroup, what: &FaultKind) -> Option<String> {
-        let label = &group.description.label;
+    fn ending(&self, facts: &Facts, group: &FaultGroup, fault: &Fault) -> Option<String> {
+        let (label, what) = (&group.description.label, &fault.what);
         let spec = what.service().and_then(|service| facts.roster.service(facts.roster.find(service)?));
         Some(match (what, spec.and_then(|spec| Some(spec.warmup?.from / spec.capacity))) {
-            (FaultKind::Partition { .. } | FaultKind::OneWay { .. }, _) => format!("{label} heals"),
+            _ if what.is_partition() => format!("{label} from {} heals", time(fault.at)),
             (FaultKind::ServiceDown { .. }, Some(share)) => {
                 format!("{label} ends: it starts cold, at {} of its capacity", percent(share))
             }
@@ -164,15 +179,27 @@ impl Timeline {
         })
     }
 
-    /// Returns when all hosts that a fault took a service from rejected their calls to it.
-    fn protection(&self, facts: &Facts, group: &FaultGroup, outages: &[DownService]) -> Option<(Duration, String)> {
-        let down: Vec<_> = outages.iter().filter(|down| group.faults.contains(&down.fault)).collect();
-        let at = down.iter().map(|down| down.protected).collect::<Option<Vec<_>>>()?.into_iter().max()?;
-        let services = list(&down.iter().map(|down| facts.roster.name(down.service)).collect::<Vec<_>>());
-        let hosts: BTreeSet<_> = down.iter().flat_map(|down| down.hosts.iter().copied()).collect();
-        let nearly = if hosts.len() >= 100 { "99 % of " } else { "" };
-        let hosts = self.names.hosts(&hosts.into_iter().collect::<Vec<_>>());
-        Some((at, format!("All protected: calls to {services} are rejected on {nearly}{hosts}")))
+    /// Returns when the hosts that a fault took services from rejected their calls, for each such set of hosts.
+    fn protection(&self, facts: &Facts, group: &FaultGroup, outages: &[DownService]) -> Vec<(Duration, String)> {
+        let mut by_hosts: BTreeMap<&[usize], Vec<&DownService>> = BTreeMap::new();
+        group.losses(outages).for_each(|down| by_hosts.entry(&down.hosts).or_default().push(down));
+        let moment = |(hosts, down): (&[usize], Vec<&DownService>)| {
+            let at = down.iter().map(|down| down.protected).collect::<Option<Vec<_>>>()?.into_iter().max()?;
+            let services = list(&down.iter().map(|down| facts.roster.name(down.service)).collect::<Vec<_>>());
+            let nearly = if hosts.len() >= 100 { "99 % of " } else { "" };
+            Some((
+                at,
+                format!("All protected: calls to {services} are rejected on {nearly}{}", self.names.hosts(hosts)),
+            ))
+        };
+        by_hosts.into_iter().filter_map(moment).collect()
+    }
+}
+
+impl FaultGroup {
+    /// Returns the services that these faults take from callers.
+    fn losses<'a>(&'a self, outages: &'a [DownService]) -> impl Iterator<Item = &'a DownService> {
+        outages.iter().filter(|down| self.faults.contains(&down.fault))
     }
 }
 
@@ -186,3 +213,45 @@ fn are_all_closed(facts: &Facts) -> bool {
 
 /// The most moments told.
 const MOMENTS_MAX: usize = 30;
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::{Stand, fault, run};
+    use super::super::{HostChange, Turn};
+    use super::*;
+    use crate::plan::{Cuts, Down, Endpoint};
+
+    fn told(stand: &Stand) -> Vec<String> {
+        stand.finish().timeline.into_iter().map(|moment| moment.text).collect()
+    }
+
+    #[test]
+    fn protection_names_the_live_hosts_that_lost_each_service() {
+        let second = vec![Endpoint::Host(1), Endpoint::Host(2), Endpoint::Service("b".to_owned())];
+        let cut = FaultKind::Partition { groups: vec![vec![Endpoint::Host(0)], second], cuts: Cuts::All };
+        let stand = Stand::of(&run(3, &["a", "b"], vec![fault(1, 9, cut)]));
+        stand.lives(2, HostChange::Crashed).until(1_000).fault(0, Turn::Begins);
+        stand.until(2_000).changes(0, "b", StateKind::Open).until(3_000).changes(1, "a", StateKind::Open);
+        let expected = ["All protected: calls to b are rejected on h0", "All protected: calls to a are rejected on h1"];
+        assert_eq!(told(&stand)[1..], expected);
+    }
+
+    #[test]
+    fn a_later_outage_does_not_protect_from_an_earlier_one() {
+        let down = || FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse };
+        let stand = Stand::of(&run(1, &["a"], vec![fault(1, 2, down()), fault(10, 20, down())]));
+        stand.until(1_000).fault(0, Turn::Begins).until(2_000).fault(0, Turn::Ends);
+        stand.until(10_000).fault(1, Turn::Begins).until(11_000).changes(0, "a", StateKind::Open);
+        assert_eq!(stand.metric("first_trip_ms"), None);
+        assert_eq!(told(&stand).iter().filter(|text| text.starts_with("All protected")).count(), 1);
+    }
+
+    #[test]
+    fn faults_that_differ_only_in_their_service_are_told_once() {
+        let down =
+            |service: &str| fault(1, 2, FaultKind::ServiceDown { service: service.to_owned(), mode: Down::Hang });
+        let stand = Stand::of(&run(1, &["a", "b"], vec![down("a"), down("b")]));
+        stand.until(1_000).fault(0, Turn::Begins).fault(1, Turn::Begins);
+        assert_eq!(told(&stand), ["Outage of a and b: calls hang"]);
+    }
+}

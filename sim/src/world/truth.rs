@@ -169,9 +169,9 @@ impl Truth {
         shares.fold(0.0, f64::max)
     }
 
-    /// Returns when the first fault after `at` began, if one has.
+    /// Returns when the first fault at or after `at` began, if one has.
     pub(crate) fn next_fault_after(&self, at: Duration) -> Option<Duration> {
-        self.faults.iter().filter_map(|told| told.begun).filter(|begun| *begun > at).min()
+        self.faults.iter().filter_map(|told| told.begun).filter(|begun| *begun >= at).min()
     }
 
     /// Whether a host's calls to a path were made to fail, or to look so, at some time of the window: it was sick, its

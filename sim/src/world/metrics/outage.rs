@@ -23,7 +23,7 @@ pub(super) struct Outage {
 pub(crate) struct DownService {
     pub(crate) fault: usize,
     pub(crate) service: PathId,
-    /// The callers that lose it.
+    /// The callers that lose it; once they are protected, those that were live then.
     pub(crate) hosts: Vec<usize>,
     /// Whether it belongs to the outage that the metrics are about.
     is_first: bool,
@@ -142,7 +142,7 @@ impl DownService {
             self.first_trip.get_or_insert(at);
         }
         if nearly_all(Part { of_them, all: live.len() }) {
-            self.protected = Some(at);
+            (self.protected, self.hosts) = (Some(at), live);
         }
     }
 

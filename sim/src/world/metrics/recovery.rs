@@ -223,7 +223,7 @@ impl<'a> Recovery<'a> {
 
 /// Returns the services that a fault hides from some of their callers.
 fn cut_off(roster: &Roster, what: &FaultKind) -> Vec<PathId> {
-    if !matches!(what, FaultKind::Partition { .. } | FaultKind::OneWay { .. }) {
+    if !what.is_partition() {
         return Vec::new();
     }
     let is_cut = |path: &PathId| roster.callers(*path).keys().any(|host| blocks_calls(what, *host, roster.name(*path)));

@@ -1,4 +1,4 @@
-//! Measures each side of a partition, from the cut until the first fault that begins after the heal.
+//! Measures each side of a partition, from the cut until the next fault that begins once it has healed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -167,6 +167,11 @@ impl Partition {
         Some(PartitionOutcome {
             at_s: begun.as_secs_f64(),
             healed_s: self.healed.map(|healed| healed.as_secs_f64()),
+            overlaps: facts.truth.faults().enumerate().any(|(index, (other, ..))| {
+                index != self.fault
+                    && other.what.is_partition()
+                    && (other.is_active(fault.at) || fault.is_active(other.at))
+            }),
             until_s: self.until.unwrap_or(end).as_secs_f64(),
             sides: self.sides.iter().map(of_side).collect(),
         })
