@@ -120,6 +120,12 @@ defaults:
     # neither, and do not count. 1 to 1000000000, or off.
     failure_threshold: 10
 
+    # When a breaker that opened on this host probes. adaptive: ten refused
+    # calls earn a probe, about once a second at most; with fewer calls it waits
+    # for recovery_timeout. fixed: it always waits. A policy that sets
+    # recovery_timeout or backoff without this key is fixed.
+    recovery: adaptive
+
     # How long the breaker stays Open the first time, up to a year. Longer keeps
     # a recovered service waiting, shorter probes a dead one more often.
     recovery_timeout: 30s

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::policy::{BackoffPlan, Conditions, HalfOpen, KindCondition, Policy, Verdict, WindowShape};
+use crate::core::policy::{BackoffPlan, Conditions, HalfOpen, KindCondition, Policy, Recovery, Verdict, WindowShape};
 
 use super::fallback::{Fallback, Monitoring};
 use super::layer::{KindLayer, Layer, Written};
@@ -53,6 +53,7 @@ impl Effective {
         layer.minimum_throughput = unwritten(Count(policy.minimum_throughput));
         layer.exceptions = unwritten(policy.exceptions.clone());
         layer.ignore = unwritten(policy.ignore.clone());
+        layer.recovery = unwritten(policy.recovery);
         layer.recovery_timeout = unwritten(policy.recovery_timeout);
         layer.success_threshold = successes;
         layer.permits = permits;
@@ -104,6 +105,7 @@ fn policy(layer: &Layer) -> Policy {
         conditions: conditions(layer, &default.conditions),
         exceptions: or(&layer.exceptions, default.exceptions),
         ignore: or(&layer.ignore, default.ignore),
+        recovery: or(&layer.recovery, if layer.sets_the_wait() { Recovery::Fixed } else { default.recovery }),
         recovery_timeout,
         backoff: BackoffPlan {
             multiplier_milli: or(&layer.multiplier, Multiplier(default.backoff.multiplier_milli)).0,

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::core::name::invisible_in;
 use crate::core::outcome::Kind;
-use crate::core::policy::{AfterMaxWait, BUCKETS_MAX, Jitter, LatencyLimit, RampPlan, Rate, Sensitivity};
+use crate::core::policy::{AfterMaxWait, BUCKETS_MAX, Jitter, LatencyLimit, RampPlan, Rate, Recovery, Sensitivity};
 
 use super::error::{Findings, Position};
 use super::fallback::Fallback;
@@ -100,6 +100,7 @@ macro_rules! layer {
 
 layer! {
     failure_threshold: Option<Calls> = ["failure_threshold"];
+    recovery: Recovery = ["recovery"];
     recovery_timeout: Duration = ["recovery_timeout"];
     success_threshold: FewCalls = ["success_threshold"];
     exceptions: Vec<Kind> = ["exceptions"];
@@ -165,6 +166,10 @@ impl Layer {
             below.permits = None;
             below.success_threshold = None;
         }
+        // A more specific wait is an order too, whatever the defaults say.
+        if self.sets_the_wait() {
+            below.recovery = None;
+        }
         if let Some(kind) = self.window_kind()
             && below.window_kind().unwrap_or(WindowType::Time) != kind
         {
@@ -173,6 +178,13 @@ impl Layer {
             below.buckets = None;
         }
         self.covering(below)
+    }
+
+    /// Whether this layer says when the breaker probes. Early probes would overrule that.
+    pub(super) fn sets_the_wait(&self) -> bool {
+        let backoff = self.multiplier.is_some() || self.backoff_max.is_some() || self.jitter.is_some();
+        let tuning = self.tune.as_ref().and_then(|written| written.value);
+        self.recovery_timeout.is_some() || backoff || tuning.is_some_and(|tuning| tuning.bounds_the_wait())
     }
 
     /// The window type that this layer sets or implies.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::core::name::invisible_in;
 use crate::core::outcome::Kind;
-use crate::core::policy::{AfterMaxWait, Jitter};
+use crate::core::policy::{AfterMaxWait, Jitter, Recovery};
 
 use super::error::Findings;
 use super::section::{Found, one_of};
@@ -82,6 +82,7 @@ impl Setting for Vec<Kind> {
 one_word_of! {
     Jitter { "equal" => Jitter::Equal, "full" => Jitter::Full, "none" => Jitter::None }
     AfterMaxWait { "open" => AfterMaxWait::Open, "closed" => AfterMaxWait::Closed }
+    Recovery { "adaptive" => Recovery::Adaptive, "fixed" => Recovery::Fixed }
     WindowType { "count" => WindowType::Count, "time" => WindowType::Time }
 }
 

@@ -24,6 +24,11 @@ pub struct Tuning {
 struct Range<T>(T, T);
 
 impl Tuning {
+    /// Whether it bounds the wait in Open.
+    pub(super) fn bounds_the_wait(&self) -> bool {
+        self.recovery_timeout.is_some()
+    }
+
     /// Whether a policy is within the bounds.
     pub fn allows(&self, policy: &Policy) -> bool {
         let within = |Range(least, most): Range<Calls>| {

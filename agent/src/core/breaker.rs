@@ -13,6 +13,7 @@ pub mod adaptive;
 pub mod backoff;
 mod change;
 pub mod conditions;
+mod early_probes;
 mod in_ramp;
 pub mod notice;
 mod read;
@@ -36,8 +37,9 @@ use super::time::MonoTime;
 use adaptive::Usual;
 use backoff::Backoff;
 use conditions::{Subset, SustainedTimers};
+use early_probes::EarlyProbes;
 use notice::Notice;
-use state::{Hold, State, StateKind};
+use state::{Hold, Pace, State, StateKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breaker {
@@ -55,6 +57,7 @@ pub struct Breaker {
     /// The announced deploy: its operator and its end.
     pub deploy: Option<Box<Hold>>,
     backoff: Backoff,
+    early: EarlyProbes,
     /// When it left Closed, by its own decision or the cluster's.
     away_since: Option<MonoTime>,
     /// Inputs for the next ramp, collected while probing.
@@ -146,6 +149,7 @@ impl Breaker {
             usual: policy.detection.map(|_| Box::default()),
             deploy: None,
             backoff: Backoff::default(),
+            early: EarlyProbes::default(),
             away_since: None,
             back: RampInputs::default(),
             latency_before: Duration::ZERO,
@@ -193,6 +197,9 @@ impl Breaker {
             State::Closed | State::Disabled(_) | State::MetricsOnly { .. } => Ok(()),
             State::Open { until } | State::Together { open_until: Some(until) } if now >= *until => Ok(()),
             State::Together { open_until: None } => Ok(()),
+            State::HalfOpen { pace: Pace::Paused(until), .. } if now < *until => {
+                Err(Refusal { retry_after: Some(until.since(now)), ..self.refusal(now, Reason::ProbeFailed) })
+            }
             State::HalfOpen { out, probes, .. } if self.free_permits(*out, probes) > 0 => Ok(()),
             State::HalfOpen { out, .. } => Err(self.refusal(now, Reason::ProbesOut { out: *out })),
             State::Ramping(ramp) => ramp.admits(self.demand.rate(now)).map_err(|reason| self.refusal(now, reason)),
@@ -225,8 +232,12 @@ impl Breaker {
             return (Grant::Ramped(self.ramped), None);
         }
         let notice = matches!(self.state, State::Open { until } if now >= until).then(|| self.half_open(now));
-        if let State::HalfOpen { out, .. } = &mut self.state {
+        if let State::HalfOpen { out, pace, .. } = &mut self.state {
             *out += 1;
+            // The whole wait has passed without many calls, so the backoff applies again.
+            if !self.early.is_earned() {
+                *pace = Pace::Once;
+            }
         }
         (Grant::State(self.generation), notice.flatten())
     }
@@ -380,7 +391,7 @@ impl Breaker {
             Verdict::Permits(_) => (false, None),
         };
         let notice = match against {
-            Some(reason) => self.trip(now, reason, rng),
+            Some(reason) => self.fail_probes(now, reason, rng),
             None if over || self.has_enough_answers(now) => self.recover_after_probes(now, rng),
             None => None,
         };

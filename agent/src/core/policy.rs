@@ -28,6 +28,7 @@ pub struct Policy {
     pub exceptions: Vec<Kind>,
     /// Kinds that are not counted.
     pub ignore: Vec<Kind>,
+    pub recovery: Recovery,
     /// How long Open lasts the first time.
     pub recovery_timeout: Duration,
     pub backoff: BackoffPlan,
@@ -180,6 +181,15 @@ pub struct HalfOpen {
     pub after_max_wait: AfterMaxWait,
 }
 
+/// When a breaker that opened on this host probes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recovery {
+    /// When refused calls have earned a probe, or else after the wait.
+    Adaptive,
+    /// Only after the wait.
+    Fixed,
+}
+
 /// How calls come back after HalfOpen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum RampPlan {
@@ -318,6 +328,7 @@ impl Default for Policy {
             latency_critical: None,
             exceptions: Vec::new(),
             ignore: Vec::new(),
+            recovery: Recovery::Adaptive,
             recovery_timeout: RECOVERY_TIMEOUT,
             backoff: BackoffPlan { multiplier_milli: 2_000, max: RECOVERY_TIMEOUT * 4, jitter: Jitter::Equal },
             half_open: HalfOpen {

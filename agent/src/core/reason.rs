@@ -26,6 +26,8 @@ pub enum Reason {
     AverageResponseTime { average: Duration, threshold: Duration },
     #[error("recovery timeout over, probing")]
     RecoveryTimeoutOver,
+    #[error("many calls were refused, probing early")]
+    ProbingEarly,
     #[error("{} decided for closing", many(.probes, "probe"))]
     ProbesSucceeded { probes: u64 },
     #[error("a probe failed")]
@@ -109,6 +111,7 @@ impl Reason {
             Self::Count { kind: Some(_), .. } => "kind_count",
             Self::AverageResponseTime { .. } => "average_response_time",
             Self::RecoveryTimeoutOver => "recovery_timeout_over",
+            Self::ProbingEarly => "probing_early",
             Self::ProbesSucceeded { .. } => "probes_succeeded",
             Self::ProbeFailed => "probe_failed",
             Self::ProbesOut { .. } => "probes_out",

@@ -108,7 +108,8 @@ mod tests {
             let yaml = format!("circuit_breaker: {{tune: {tune}}}");
             best(&Config::load(&yaml, "test.yaml").unwrap(), &service, &calls())
         };
-        let free = best("auto").unwrap();
+        assert_eq!(best("auto"), Some("{detection: adaptive}"), "early probes beat every fixed wait");
+        let free = best("auto, recovery: fixed").unwrap();
         assert!(free.contains("5s"), "a short trouble needs a short time: {free}");
         let bound = best("{recovery_timeout: 10s..1m}").unwrap();
         assert!(bound.contains("recovery_timeout: 10s"), "{bound}");

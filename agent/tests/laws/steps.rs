@@ -5,7 +5,7 @@ use std::time::Duration;
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::outcome::{Call, Kind, Origin, Outcome};
 use breaker_agent::core::policy::{
-    AfterMaxWait, BackoffPlan, Conditions, HalfOpen, Jitter, KindCondition, Policy, RampPlan, Rate, Verdict,
+    AfterMaxWait, BackoffPlan, Conditions, HalfOpen, Jitter, KindCondition, Policy, RampPlan, Rate, Recovery, Verdict,
     WindowShape,
 };
 use proptest::prelude::*;
@@ -93,6 +93,7 @@ pub(crate) fn any_policy() -> impl Strategy<Value = Policy> {
             window,
             minimum_throughput,
             conditions,
+            recovery: Recovery::Fixed,
             recovery_timeout: Duration::from_secs(1),
             backoff,
             half_open,

@@ -8,6 +8,7 @@ mod stand;
 
 mod abandoned;
 mod conditions;
+mod early_probes;
 mod half_open;
 mod operators;
 mod permits;

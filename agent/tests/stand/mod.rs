@@ -17,7 +17,7 @@ use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Outcome};
 use breaker_agent::core::policy::{
-    BackoffPlan, HalfOpen, Jitter, Policy, RampPlan, Ruling, Rulings, Verdict, WindowShape,
+    BackoffPlan, HalfOpen, Jitter, Policy, RampPlan, Recovery, Ruling, Rulings, Verdict, WindowShape,
 };
 use breaker_agent::core::registry::{Answer, Ask, Effects, Registry, ReportFate, Settings, UnknownPermit};
 use breaker_agent::core::services::permits::{Holder, PermitId};
@@ -241,7 +241,7 @@ pub(crate) fn three_in_a_row() -> Policy {
     let mut policy = Policy::default();
     policy.conditions.failure_threshold = Some(3);
     policy.conditions.error_rate = None;
-    policy.recovery_timeout = Duration::from_secs(1);
+    (policy.recovery, policy.recovery_timeout) = (Recovery::Fixed, Duration::from_secs(1));
     policy.backoff = BackoffPlan { multiplier_milli: 1_000, max: Duration::from_secs(4), jitter: Jitter::None };
     policy.half_open = HalfOpen { verdict: Verdict::Successes(1), ..policy.half_open };
     policy.ramp = RampPlan::Off;

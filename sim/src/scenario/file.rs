@@ -61,8 +61,8 @@ pub struct Changes {
     pub hosts: Option<usize>,
     /// Overridden values, in order.
     pub sets: Vec<Set>,
-    /// The ramp of the default policy, as YAML. `sets` take precedence.
-    pub ramp: Option<&'static str>,
+    /// Keys of the default policy, with their values as YAML. `sets` take precedence.
+    pub policy: &'static [(&'static str, &'static str)],
     /// Draws what the scenario gives as a range.
     pub seed: u64,
 }
@@ -78,8 +78,9 @@ impl File<'_> {
             findings.add(error.place.unwrap_or_default(), "", error.text);
             self.errors(findings)
         })?;
-        let ramp = changes.ramp.and_then(|ramp| Set::ramp(&tree, ramp, &changes.sets));
-        for set in changes.sets.iter().chain(&ramp) {
+        let of_policy = |(key, value): &(&str, &str)| Set::of_policy(&tree, key, value, &changes.sets);
+        let policy: Vec<_> = changes.policy.iter().filter_map(of_policy).collect();
+        for set in changes.sets.iter().chain(&policy) {
             set.apply(&mut tree).map_err(ScenarioErrors::outside)?;
         }
         let mut findings = Findings::default();

@@ -57,7 +57,8 @@ pub enum RequestError {
 impl Request {
     /// The run it names.
     pub fn run(&self) -> Result<Run, RequestError> {
-        let changes = Changes { hosts: self.hosts, sets: self.sets.clone(), ramp: ramp_of(self.mode), seed: self.seed };
+        let changes =
+            Changes { hosts: self.hosts, sets: self.sets.clone(), policy: policy_of(self.mode), seed: self.seed };
         let scenario = match (&self.scenario, self.fabric) {
             // A generated scenario and its fabric depend on each other, so use the fabric without limits.
             (Source::BuiltIn(built_in), None) if built_in.is_drawn() => {
@@ -191,12 +192,12 @@ impl fmt::Display for RequestError {
 
 impl std::error::Error for RequestError {}
 
-/// Returns a mode's default ramp. Conventional breakers have none.
-fn ramp_of(mode: Mode) -> Option<&'static str> {
+/// Returns what a mode changes in the default policy. Conventional breakers have no ramp and no early probes.
+fn policy_of(mode: Mode) -> &'static [(&'static str, &'static str)] {
     match mode {
-        Mode::Gossip | Mode::Oracle | Mode::Unguarded => None,
-        Mode::Local => Some("off"),
-        Mode::Steps => Some("{steps: [10%, 25%, 50%, 100%]}"),
+        Mode::Gossip | Mode::Oracle | Mode::Unguarded => &[],
+        Mode::Local => &[("ramp", "off"), ("recovery", "fixed")],
+        Mode::Steps => &[("ramp", "{steps: [10%, 25%, 50%, 100%]}")],
     }
 }
 

@@ -14,7 +14,7 @@ use crate::core::cluster::Authority;
 use crate::core::outcome::Kind;
 use crate::core::policy::{
     AfterMaxWait, BackoffPlan, Conditions, HalfOpen, Jitter, KindCondition, LatencyLimit, Policy, Quantile, RampPlan,
-    Rate, Sensitivity, Verdict, WindowShape,
+    Rate, Recovery, Sensitivity, Verdict, WindowShape,
 };
 
 const EXAMPLE: &str = include_str!("../../../breakerd.example.yaml");
@@ -39,6 +39,7 @@ fn the_first_document_loads_as_it_stands() {
         conditions: Conditions { failure_threshold: Some(5), ..Conditions::default() },
         half_open: HalfOpen { verdict: Verdict::Successes(2), ..default.half_open },
         exceptions: ["timeout", "connect", "ServiceUnavailableException"].map(|kind| Kind::parse(kind).unwrap()).into(),
+        recovery: Recovery::Fixed,
         ..default
     };
     assert_eq!(*policy(&config, "payments"), expected);
@@ -133,6 +134,7 @@ fn every_key_of_a_policy_reaches_it() {
     );
     let kind = |text| Kind::parse(text).unwrap();
     let expected = Policy {
+        recovery: Recovery::Fixed,
         window: WindowShape::Time { bucket: Duration::from_millis(500), buckets: 60 },
         minimum_throughput: 7,
         conditions: Conditions {
@@ -313,4 +315,22 @@ services:
     ];
     let expected = expected.map(|(service, check)| (name(service), check));
     assert_eq!(config.health_checks().as_ref().clone().into_iter().collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn a_written_wait_turns_early_probes_off_unless_they_are_asked_for() {
+    let recovery = |text: &str| policy(&load(text), "payments").recovery;
+    for (keys, expected) in [
+        ("{failure_threshold: 3}", Recovery::Adaptive),
+        ("{recovery: fixed}", Recovery::Fixed),
+        ("{recovery_timeout: 30s}", Recovery::Fixed),
+        ("{backoff: {max: 5m}}", Recovery::Fixed),
+        ("{tune: {recovery_timeout: 10s..1m}}", Recovery::Fixed),
+        ("{recovery: adaptive, recovery_timeout: 1m}", Recovery::Adaptive),
+    ] {
+        assert_eq!(recovery(&format!("circuit_breaker: {keys}")), expected, "{keys}");
+    }
+    let layered =
+        "circuit_breaker: {recovery: adaptive}\nservices: {payments: {circuit_breaker: {recovery_timeout: 10s}}}";
+    assert_eq!(recovery(layered), Recovery::Fixed);
 }

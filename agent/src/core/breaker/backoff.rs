@@ -85,9 +85,13 @@ fn grown(policy: &Policy, n: u32) -> (Duration, u32) {
 fn draw(wait: Duration, policy: &Policy, rng: &mut dyn Rng) -> Duration {
     match policy.backoff.jitter {
         Jitter::None => wait,
-        Jitter::Equal => wait / 2 + up_to(wait - wait / 2, rng),
+        Jitter::Equal => with_equal_jitter(wait, rng),
         Jitter::Full => up_to(wait, rng),
     }
+}
+
+pub(super) fn with_equal_jitter(wait: Duration, rng: &mut dyn Rng) -> Duration {
+    wait / 2 + up_to(wait - wait / 2, rng)
 }
 
 /// Uniform from zero to `most`. The bias of reducing 64 random bits is below one part in a billion for any wait under a

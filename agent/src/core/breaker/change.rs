@@ -9,12 +9,13 @@ use rand_core::Rng;
 
 use super::backoff::Backoff;
 use super::conditions::{self, Subset};
+use super::early_probes::EarlyProbes;
 use super::notice::{Notice, Transition};
-use super::state::{Action, Blame, Hold, State, StateKind};
+use super::state::{Action, Blame, Hold, Pace, State, StateKind};
 use super::{ANSWERS_DECIDE_AFTER, Breaker};
 use crate::core::calls::counts::Tally;
 use crate::core::calls::window::Window;
-use crate::core::policy::{AfterMaxWait, Verdict};
+use crate::core::policy::{AfterMaxWait, Recovery, Verdict};
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
@@ -104,7 +105,45 @@ impl Breaker {
     /// Enters HalfOpen from any state: because Open has expired, or else by an operator's action.
     pub fn half_open(&mut self, now: MonoTime) -> Option<Notice> {
         let due = matches!(self.state, State::Open { until } if now >= until);
-        self.enter_half_open(now, if due { Reason::RecoveryTimeoutOver } else { Reason::Operator(None) })
+        let reason = match (due, self.early.is_earned()) {
+            (true, true) => Reason::ProbingEarly,
+            (true, false) => Reason::RecoveryTimeoutOver,
+            (false, _) => Reason::Operator(None),
+        };
+        self.enter_half_open(now, reason)
+    }
+
+    /// Counts calls that were asked for while it waits to probe. Returns whether they have shortened the wait.
+    pub fn earn_probe(&mut self, now: MonoTime, calls: u32) -> bool {
+        let (State::Open { until } | State::HalfOpen { pace: Pace::Paused(until), .. }) = &mut self.state else {
+            return false;
+        };
+        if self.policy.recovery == Recovery::Fixed || now >= *until {
+            return false;
+        }
+        let Some(earned) = self.early.ask(calls).filter(|earned| earned < until) else { return false };
+        *until = earned.max(now);
+        true
+    }
+
+    /// Reopens after failed probes, or pauses if they were early ones.
+    pub(super) fn fail_probes(&mut self, now: MonoTime, reason: Reason, rng: &mut dyn Rng) -> Option<Notice> {
+        let State::HalfOpen { deadline, answered, probes, pace: pace @ (Pace::Early | Pace::Paused(_)), .. } =
+            &mut self.state
+        else {
+            return self.trip(now, reason, rng);
+        };
+        (*answered, *probes) = (0, Tally::new(self.policy.conditions.kinds.len()));
+        // Probes that were in flight together fail as one.
+        if !matches!(*pace, Pace::Paused(until) if now < until) {
+            let until = now + self.backoff.repeat(&self.policy, rng);
+            (*pace, *deadline) = (Pace::Paused(until), until + self.policy.half_open.max_wait);
+            self.early.failed(now, rng);
+        }
+        if let Some(usual) = &mut self.usual {
+            usual.confirm_trip();
+        }
+        None
     }
 
     /// If Open, stays Open for at least one `recovery_timeout` from now.
@@ -115,9 +154,12 @@ impl Breaker {
         }
     }
 
-    /// If Open, ends the wait so that the next call probes.
+    /// Ends the wait in Open, or between early probes, so that the next call probes.
     pub fn end_wait(&mut self, now: MonoTime) {
-        if let State::Open { until } | State::Together { open_until: Some(until) } = &mut self.state {
+        if let State::Open { until }
+        | State::HalfOpen { pace: Pace::Paused(until), .. }
+        | State::Together { open_until: Some(until) } = &mut self.state
+        {
             *until = (*until).min(now);
         }
     }
@@ -128,6 +170,7 @@ impl Breaker {
             return None;
         }
         let wait = self.backoff.open(now, &self.policy, wait, rng);
+        self.early = EarlyProbes::not_before(now + wait);
         self.enter(now, State::Open { until: now + wait }, Reason::Operator(None))
     }
 
@@ -207,7 +250,7 @@ impl Breaker {
         (self.state, self.since, self.reason) = (State::Closed, now, None);
         self.generation = self.generation.wrapping_add(1);
         self.away_since = None;
-        self.backoff = Backoff::default();
+        (self.backoff, self.early) = Default::default();
     }
 
     /// Closes without probes, because no call has come to make them. This is no verdict on the trip, so adaptive
@@ -224,6 +267,9 @@ impl Breaker {
             usual.confirm_trip();
         }
         let wait = self.backoff.open(now, &self.policy, None, rng);
+        if self.policy.recovery == Recovery::Adaptive {
+            self.early.failed(now, rng);
+        }
         self.enter(now, State::Open { until: now + wait }, reason)
     }
 
@@ -233,7 +279,7 @@ impl Breaker {
             usual.learn_false_trip(now);
         }
         let notice = self.enter(now, State::Closed, reason);
-        self.away_since = None;
+        (self.away_since, self.early) = Default::default();
         if notice.is_some() {
             self.backoff.closed(now);
         }
@@ -247,7 +293,8 @@ impl Breaker {
         let deadline = now + self.policy.half_open.max_wait;
         let probes = Tally::new(self.policy.conditions.kinds.len());
         let blame = Blame::default();
-        let state = State::HalfOpen { deadline, out: 0, overdue: 0, answered: 0, blame, probes, fastest: None };
+        let pace = if reason == Reason::ProbingEarly { Pace::Early } else { Pace::Once };
+        let state = State::HalfOpen { deadline, out: 0, overdue: 0, answered: 0, blame, probes, fastest: None, pace };
         self.enter(now, state, reason)
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Breaker;
 use super::conditions::{self, Subset};
-use super::state::{Hold, State};
+use super::state::{Hold, Pace, State, StateKind};
 use crate::core::calls::contribution::Contribution;
 use crate::core::calls::counts::{Streak, Tally};
 use crate::core::policy::Policy;
@@ -31,6 +31,14 @@ impl Breaker {
     /// When it last left Closed, or else when it entered its state.
     pub fn away_since(&self) -> MonoTime {
         self.away_since.unwrap_or(self.since)
+    }
+
+    /// Whether it waits in Open, or its latest early probe has failed.
+    pub fn is_failing(&self) -> bool {
+        match &self.state {
+            State::HalfOpen { pace: Pace::Paused(_), probes, .. } => probes.counts().total == 0,
+            state => state.kind() == StateKind::Open,
+        }
     }
 
     /// The planned duration of its last local Open.

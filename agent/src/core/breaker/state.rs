@@ -31,6 +31,7 @@ pub enum State {
         probes: Tally,
         /// The latency of the fastest successful probe.
         fastest: Option<Duration>,
+        pace: Pace,
     },
     /// Calls are refused and then probed by all hosts together, in an opening that has a budget of probes.
     Together {
@@ -49,6 +50,17 @@ pub enum State {
         /// Whether a notice was already sent that a condition holds.
         is_notified: bool,
     },
+}
+
+/// What a failed probe does in HalfOpen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pace {
+    /// It reopens the breaker.
+    Once,
+    /// It starts a pause, because the probes are early ones.
+    Early,
+    /// The same, and one has failed. The next may start at this time.
+    Paused(MonoTime),
 }
 
 /// The first child through which a probe failed, if any. One failing child must not keep its parent from recovering for

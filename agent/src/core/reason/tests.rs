@@ -47,6 +47,7 @@ fn all() -> Vec<Reason> {
         Reason::Saturated { most: 3 },
         Reason::RecoveredElsewhere,
         Reason::Unused,
+        Reason::ProbingEarly,
     ]
 }
 

@@ -53,8 +53,17 @@ impl Registry {
             service.last_asked = Some(turn.now);
             if service.state() != StateKind::Closed {
                 service.breaker.asked(turn.now, is_picked);
+                self.earn_probe(turn, *place, 1);
                 self.take_part(turn, *place, |part| part.half_open_if_over());
             }
+        }
+    }
+
+    /// Counts calls towards an early probe. Those of an exempt user wait for none.
+    fn earn_probe(&mut self, turn: &mut Turn<'_>, place: u32, calls: u32) {
+        let service = self.services.at_mut(place);
+        if !service.exempts(turn.caller) && service.breaker.earn_probe(turn.now, calls) {
+            self.propagate(turn, place, None);
         }
     }
 
@@ -138,6 +147,7 @@ impl Registry {
             would_refuse |= matches!(service.state(), StateKind::Open | StateKind::ForcedOpen);
             if service.state() != StateKind::Closed {
                 service.breaker.demand.asked(turn.now, granted.saturating_add(rejected).min(WANTED_MAX));
+                self.earn_probe(turn, *place, granted.saturating_add(rejected));
                 self.take_part(turn, *place, |part| part.half_open_if_over());
             }
         }

@@ -59,9 +59,10 @@ impl OwnEvidence {
     }
 
     /// Whether the breaker is Open on the service's failures, or was when it entered an opening that is still Open, so
-    /// that peers judge by the same evidence. It ends with HalfOpen, so that old evidence cannot reopen the service.
+    /// that peers judge by the same evidence. It ends with HalfOpen, so that old evidence cannot reopen the service;
+    /// a failed early probe renews it.
     pub fn is_standing(&self, breaker: &Breaker) -> bool {
-        self.standing && breaker.state().kind() == StateKind::Open
+        self.standing && breaker.is_failing()
     }
 
     fn stands(&self, now: MonoTime, breaker: &Breaker) -> bool {

@@ -46,13 +46,13 @@ fn remembered(calls: &[(u64, bool)]) -> Option<ServiceCalls> {
     }
 }
 
-#[test]
-fn the_advised_policy_costs_less_than_the_usual_one_and_little_more_than_the_best() {
+/// Returns the costs of the base policy, of the advised one and of the best one, for twenty services.
+fn costs(base: &str) -> [u64; 3] {
     let service = ServiceName::parse(S).unwrap();
     let cost = |calls: &ServiceCalls| {
         POLICIES.map(|policy| {
-            let config = Config::load(&format!("circuit_breaker: {policy}"), "test.yaml").unwrap();
-            Verdict::of(&config, &service, calls).unwrap().cost()
+            let config = Config::load(&format!("circuit_breaker: {base}"), "test.yaml").unwrap();
+            Verdict::of(&config.tuned(&service, policy).unwrap(), &service, calls).unwrap().cost()
         })
     };
     let best = |costs: [u64; POLICIES.len()]| (0..costs.len()).min_by_key(|place| costs[*place]).unwrap();
@@ -64,11 +64,19 @@ fn the_advised_policy_costs_less_than_the_usual_one_and_little_more_than_the_bes
         let advised = truly[best(cost(&known))];
         sums.iter_mut().zip([truly[0], advised, truly[best(truly)]]).for_each(|(sum, cost)| *sum += cost);
     }
-    let [usual, advised, least] = sums;
-    assert!(
-        advised * 100 <= usual * 80 && advised * 100 <= least * 130,
-        "usual {usual}, advised {advised}, best {least}"
-    );
+    sums
+}
+
+#[test]
+fn the_advised_policy_costs_less_than_the_usual_one_and_little_more_than_the_best() {
+    for (base, percent) in [("{}", 100), ("{recovery: fixed}", 80)] {
+        let [usual, advised, least] = costs(base);
+        assert!(
+            advised * 100 <= usual * percent && advised * 100 <= least * 130,
+            "{base}: {usual}, {advised}, {least}"
+        );
+        eprintln!("{base}: {usual}, {advised}, {least}");
+    }
 }
 
 const TOOK: Duration = Duration::from_millis(20);

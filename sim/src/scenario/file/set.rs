@@ -37,13 +37,15 @@ impl fmt::Display for Set {
 }
 
 impl Set {
-    /// Sets the ramp of the default policy, which has two possible paths; `None` if `others` already set it.
-    pub(super) fn ramp(tree: &Node, value: &str, others: &[Self]) -> Option<Self> {
+    /// Sets a key of the default policy, which has two possible paths; `None` if `others` already set it.
+    pub(super) fn of_policy(tree: &Node, key: &str, value: &str, others: &[Self]) -> Option<Self> {
         let has_top = below(tree, "agent").and_then(|agent| below(agent, "circuit_breaker")).is_some()
             || others.iter().any(|set| set.path.starts_with("agent.circuit_breaker"));
         let policy = if has_top { "agent.circuit_breaker" } else { "agent.defaults.circuit_breaker" };
-        let path = format!("{policy}.ramp");
-        let is_said = others.iter().any(|set| set.path.starts_with(&path));
+        let path = format!("{policy}.{key}");
+        let is_said = others
+            .iter()
+            .any(|set| set.path.strip_prefix(&path).is_some_and(|rest| rest.is_empty() || rest.starts_with('.')));
         (!is_said).then(|| Self { path, value: value.to_owned() })
     }
 
