@@ -240,8 +240,12 @@ class Service:
     def _acquire_to_hold(self) -> Permit:
         if holding.has_released():
             return self.acquire()
+        turn = self._turn
+        # Otherwise calls that overlap would keep each other on the slow path for ever.
+        is_recorded = turn.words[turn.index] != turn.word
         permit = self._acquire(is_guard=False)
-        holding.hold(permit)
+        if is_recorded:
+            holding.hold(permit)
         return permit
 
     def _acquire(self, is_guard: bool) -> Permit:

@@ -187,6 +187,21 @@ class Nesting(Stage):
                 call()
                 call()
 
+    def test_overlapping_permits_return_to_the_fast_path(self):
+        service = self.client(self.agent(COUNTING)).service("payments")
+        permits = [service.acquire()]
+
+        def overlap():
+            permits.append(service.acquire())
+            permits.pop(0).success()
+            return service.placed
+
+        wait_for("the slot", overlap)
+        for _ in range(4):
+            overlap()
+        with mock.patch.object(service, "_acquire", side_effect=AssertionError):
+            overlap()
+
     def test_an_instance_keeps_its_failures_around_a_pool(self):
         agent = self.agent(COUNTING)
         client = self.client(agent)
