@@ -124,7 +124,7 @@ defaults:
     # calls earn a probe, about once a second at most; with fewer calls it waits
     # for recovery_timeout. fixed: it always waits. A policy that sets
     # recovery_timeout or backoff without this key is fixed.
-    recovery: adaptive
+    recovery_mode: adaptive
 
     # How long the breaker stays Open the first time, up to a year. Longer keeps
     # a recovered service waiting, shorter probes a dead one more often.

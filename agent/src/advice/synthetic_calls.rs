@@ -146,7 +146,8 @@ mod tests {
             let config = Config::load(&format!("circuit_breaker: {policy}"), "test.yaml").unwrap();
             Verdict::of(&config, &ServiceName::parse("pay").unwrap(), &calls).unwrap()
         };
-        let (usual, adaptive) = (played("{recovery: fixed}"), played("{detection: adaptive, recovery_timeout: 5s}"));
+        let (usual, adaptive) =
+            (played("{recovery_mode: fixed}"), played("{detection: adaptive, recovery_timeout: 5s}"));
         assert_eq!((usual.trips, adaptive.false_trips), (2, 0));
         assert!(adaptive.cost() < usual.cost(), "{adaptive:?} {usual:?}");
     }

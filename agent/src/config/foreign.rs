@@ -159,6 +159,7 @@ const KEYS: &[(&str, &str, ForeignUnit)] = &[
     ("minrequests", "sliding_window.minimum_throughput", ForeignUnit::Same),
     ("windowsize", "sliding_window.size", ForeignUnit::Same),
     ("window", "sliding_window.size", ForeignUnit::Same),
+    ("recovery", "recovery_timeout", ForeignUnit::Span),
     ("recoverytime", "recovery_timeout", ForeignUnit::Span),
     ("resettimeout", "recovery_timeout", ForeignUnit::Span),
     ("opentimeout", "recovery_timeout", ForeignUnit::Span),

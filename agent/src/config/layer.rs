@@ -100,7 +100,7 @@ macro_rules! layer {
 
 layer! {
     failure_threshold: Option<Calls> = ["failure_threshold"];
-    recovery: Recovery = ["recovery"];
+    recovery: Recovery = ["recovery_mode"];
     recovery_timeout: Duration = ["recovery_timeout"];
     success_threshold: FewCalls = ["success_threshold"];
     exceptions: Vec<Kind> = ["exceptions"];

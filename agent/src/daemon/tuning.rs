@@ -109,7 +109,7 @@ mod tests {
             best(&Config::load(&yaml, "test.yaml").unwrap(), &service, &calls())
         };
         assert_eq!(best("auto"), Some("{detection: adaptive}"), "early probes beat every fixed wait");
-        let free = best("auto, recovery: fixed").unwrap();
+        let free = best("auto, recovery_mode: fixed").unwrap();
         assert!(free.contains("5s"), "a short trouble needs a short time: {free}");
         let bound = best("{recovery_timeout: 10s..1m}").unwrap();
         assert!(bound.contains("recovery_timeout: 10s"), "{bound}");

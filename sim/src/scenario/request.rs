@@ -196,7 +196,7 @@ impl std::error::Error for RequestError {}
 fn policy_of(mode: Mode) -> &'static [(&'static str, &'static str)] {
     match mode {
         Mode::Gossip | Mode::Oracle | Mode::Unguarded => &[],
-        Mode::Local => &[("ramp", "off"), ("recovery", "fixed")],
+        Mode::Local => &[("ramp", "off"), ("recovery_mode", "fixed")],
         Mode::Steps => &[("ramp", "{steps: [10%, 25%, 50%, 100%]}")],
     }
 }

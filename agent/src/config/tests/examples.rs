@@ -322,15 +322,15 @@ fn a_written_wait_turns_early_probes_off_unless_they_are_asked_for() {
     let recovery = |text: &str| policy(&load(text), "payments").recovery;
     for (keys, expected) in [
         ("{failure_threshold: 3}", Recovery::Adaptive),
-        ("{recovery: fixed}", Recovery::Fixed),
+        ("{recovery_mode: fixed}", Recovery::Fixed),
         ("{recovery_timeout: 30s}", Recovery::Fixed),
         ("{backoff: {max: 5m}}", Recovery::Fixed),
         ("{tune: {recovery_timeout: 10s..1m}}", Recovery::Fixed),
-        ("{recovery: adaptive, recovery_timeout: 1m}", Recovery::Adaptive),
+        ("{recovery_mode: adaptive, recovery_timeout: 1m}", Recovery::Adaptive),
     ] {
         assert_eq!(recovery(&format!("circuit_breaker: {keys}")), expected, "{keys}");
     }
     let layered =
-        "circuit_breaker: {recovery: adaptive}\nservices: {payments: {circuit_breaker: {recovery_timeout: 10s}}}";
+        "circuit_breaker: {recovery_mode: adaptive}\nservices: {payments: {circuit_breaker: {recovery_timeout: 10s}}}";
     assert_eq!(recovery(layered), Recovery::Fixed);
 }

@@ -69,13 +69,12 @@ fn costs(base: &str) -> [u64; 3] {
 
 #[test]
 fn the_advised_policy_costs_less_than_the_usual_one_and_little_more_than_the_best() {
-    for (base, percent) in [("{}", 100), ("{recovery: fixed}", 80)] {
+    for (base, percent) in [("{}", 100), ("{recovery_mode: fixed}", 80)] {
         let [usual, advised, least] = costs(base);
         assert!(
             advised * 100 <= usual * percent && advised * 100 <= least * 130,
             "{base}: {usual}, {advised}, {least}"
         );
-        eprintln!("{base}: {usual}, {advised}, {least}");
     }
 }
 
