@@ -85,8 +85,10 @@ const A_QUARTER_IS_SICK: &[(&str, &str)] = &[
 const MOST_ARE_CUT_OFF: &[(&str, &str)] =
     &[("duration", "50s"), ("callers.0.rate", "100/s"), ("faults.0.one_way", "{from: 70%, to: [payments]}")];
 
-/// A host that rarely calls a service recovers late, unless it opened and probed along with the others.
-const KNOWS_BY_OTHERS_ALONE: &[(&str, &str)] = &[("expect", "{recovered_excess: 3s}")];
+/// A host that rarely calls a service recovers late, unless it opened and probed along with the others. Early probes
+/// would hide that.
+const KNOWS_BY_OTHERS_ALONE: &[(&str, &str)] =
+    &[("agent.circuit_breaker.recovery_mode", "fixed"), ("expect", "{recovered_excess: 3s}")];
 
 /// Every host probes on its own, and each of these calls fails.
 const A_MINUTE_LONG: &[(&str, &str)] = &[("duration", "100s"), ("faults.0.for", "65s"), ("expect", "{probes: 1000}")];
