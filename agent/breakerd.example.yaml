@@ -115,25 +115,35 @@ unknown_services: admit
 # circuit_breaker means the same; write only one of them.
 defaults:
   circuit_breaker:
+    # The defaults that are commented out change more than their own value when
+    # they are written: see recovery_mode and degraded_mode.
+
     # So many failures in a row trip. A success begins a new row, and so does a
     # pause as long as the breaker would stay Open. Throttled calls (429) do
     # neither, and do not count. 1 to 1000000000, or off.
-    failure_threshold: 10
+    #   failure_threshold: 10  # default
 
-    # When a breaker that opened on this host probes. adaptive: ten refused
-    # calls earn a probe, about once a second at most; with fewer calls it waits
-    # for recovery_timeout. fixed: it always waits. A policy that sets
+    # adaptive: ten refused calls earn a probe, about once a second at most, and
+    # Retry-After sets the wait. fixed: the breaker always waits for
+    # recovery_timeout, and degraded_mode is off. A policy that sets
     # recovery_timeout or backoff without this key is fixed.
-    recovery_mode: adaptive
+    #   recovery_mode: adaptive  # default
+
+    # Whether calls are allowed again after a trip if only a part of them fails,
+    # and refusing them does not help. It is off in a policy that sets
+    # failure_threshold, error_rate, success_threshold, half_open.permits,
+    # adaptive detection or tune without this key.
+    #   degraded_mode: on  # default
 
     # How long the breaker stays Open the first time, up to a year. Longer keeps
-    # a recovered service waiting, shorter probes a dead one more often.
-    recovery_timeout: 30s
+    # a recovered service waiting, shorter probes a dead one more often. It is
+    # also the cap on Retry-After.
+    #   recovery_timeout: 30s  # default
 
     # So many successes in HalfOpen close; one failure opens again. 1 to 10000.
     # half_open.permits, if written, replaces it; only one of them in one
     # policy.
-    success_threshold: 3
+    #   success_threshold: 3  # default
 
     # The kinds of failure that count, at most 100; a failure of another kind
     # counts as a success, one without a kind is always a failure. []: all
@@ -204,7 +214,7 @@ defaults:
     # trips at or above its value, if there is at least one such call.
     failure_criteria:
       # Failed share of the calls.
-      error_rate: 50%
+      #   error_rate: 50%  # default
       # Share of the calls that took longer than slow_call_duration, failed ones
       # too.
       slow_call_rate: off
@@ -244,13 +254,13 @@ defaults:
     backoff:
       # Each opening lasts so many times as long as the last: 1 (no growth) to
       # 100, three decimals.
-      multiplier: 2
+      #   multiplier: 2  # default
       # But never longer than this. Default: four times recovery_timeout; below
       # recovery_timeout it is an error.
-      max: 2m
+      #   max: 2m  # default
       # What chance takes off a time d, so that hosts do not come back together:
       # equal (d/2 to d), full (0 to d) or none.
-      jitter: equal
+      #   jitter: equal  # default
 
     # Whether the agent changes this policy by what it has learned from the last
     # incidents of a service, as `breakerctl advise` shows it: off, auto, or

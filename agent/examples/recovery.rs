@@ -153,6 +153,7 @@ impl World {
                 steps: None,
                 usual,
                 before: Duration::ZERO,
+                failing: Rate::default(),
                 dwell: DWELL.mul_f64(world.rng.random_range(0.9..1.1)),
                 credit: world.rng.next_u32(),
                 guards: Guards::ON,
@@ -194,7 +195,7 @@ impl World {
         self.bin().wanted += 1.0;
         let (now, demand) = (time(self.now), (self.case.rate * 1_000.0) as u32);
         let ramp = &mut self.hosts[host].ramp;
-        ramp.asked(false);
+        ramp.asked(now, false, demand);
         if ramp.admits(demand).is_err() {
             return;
         }
@@ -249,7 +250,7 @@ impl World {
         let heard: Vec<PeerRamp> = heard
             .iter()
             .flatten()
-            .map(|&(at, _, seen, usual)| PeerRamp { seen, usual, age: Duration::from_secs_f64(now - at) })
+            .map(|&(at, share, seen, usual)| PeerRamp { share, seen, usual, age: Duration::from_secs_f64(now - at) })
             .collect();
         // The step is ignored, because no case here makes a ramp fail.
         ramp.look(time(now), &heard);

@@ -7,7 +7,9 @@
 use std::borrow::Cow;
 use std::error::Error;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
+use http::header::{DATE, RETRY_AFTER};
 use http::{HeaderMap, StatusCode};
 
 use crate::wire::{CallReport, Outcome};
@@ -95,13 +97,25 @@ judged_by_presence!((), String, &'static str);
 /// The failure kind of a call that got no response.
 const CONNECT: &str = "connect";
 
-/// Classifies an HTTP response.
+/// Classifies an HTTP response. A 429 or 503 carries its `Retry-After`.
 #[must_use]
 pub fn http_answer(status: StatusCode, headers: &HeaderMap) -> CallReport {
     if let Some(code) = grpc_status(headers) {
         return grpc_answer(code);
     }
-    CallReport::of_status(status.as_u16())
+    let call = CallReport::of_status(status.as_u16());
+    let may_ask_to_wait = matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE);
+    may_ask_to_wait.then(|| retry_after(headers)).flatten().into_iter().fold(call, CallReport::retry_after)
+}
+
+/// Reads `Retry-After` as seconds or as a date. A date counts from the response's own, because clocks differ.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
+    let date = |name| httpdate::parse_http_date(text(name)?).ok();
+    match text(RETRY_AFTER)?.parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => date(RETRY_AFTER)?.duration_since(date(DATE).unwrap_or_else(SystemTime::now)).ok(),
+    }
 }
 
 /// Classifies a gRPC status code.
@@ -158,6 +172,21 @@ mod tests {
             (599, Outcome::Failure),
         ] {
             assert_eq!(outcome(status), expected, "{status}");
+        }
+    }
+
+    #[test]
+    fn retry_after_is_read_as_seconds_or_as_a_date() {
+        let wait = |status: u16, value: &'static str| {
+            let date = HeaderValue::from_static("Sun, 06 Nov 1994 08:49:37 GMT");
+            let headers = HeaderMap::from_iter([(RETRY_AFTER, HeaderValue::from_static(value)), (DATE, date)]);
+            let kind = http_answer(StatusCode::from_u16(status).unwrap(), &headers).kind.unwrap();
+            crate::wire::split_retry_after(&kind).1.map(|wait| wait.as_millis())
+        };
+        assert_eq!([wait(429, "2"), wait(503, " 0.5 "), wait(500, "2")], [Some(2_000), Some(500), None]);
+        assert_eq!(wait(429, "Sun, 06 Nov 1994 08:49:40 GMT"), Some(3_000));
+        for invalid in ["", "soon", "-1", "NaN", "inf", "Sun, 06 Nov 1994 08:49:30 GMT"] {
+            assert_eq!(wait(429, invalid), None, "{invalid}");
         }
     }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::thread::available_parallelism;
 
 use breaker_sim::plan::{FabricKind, Mode};
-use breaker_sim::scenario::builtin::BUILT_IN;
+use breaker_sim::scenario::builtin::{BUILT_IN, RIVALS_PREFIX};
 use breaker_sim::scenario::file::{HOSTS_MAX, Set};
 use breaker_sim::scenario::request::{Request, Source};
 use breaker_sim::seeds::Seeds;
@@ -27,7 +27,7 @@ pub(crate) enum Verb {
     Run(RunArgs),
     /// Run many seeds of a scenario, or of all, each in a process of its own; 1 % of them twice
     Sweep(SweepArgs),
-    /// Run the same seeds in each mode and show them side by side
+    /// Run the same seeds in each mode and with four simple rivals, and show them side by side
     Compare(CompareArgs),
     /// Switch each guard off in turn; the simulator must catch each of them
     Mutants(MutantsArgs),
@@ -52,7 +52,7 @@ pub(crate) struct RunArgs {
     /// Where all chance comes from, 0 to 18446744073709551615
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
-    /// How hosts decide: as shipped, each alone, in fixed steps of recovery, or knowing the capacity
+    /// How hosts decide: as shipped, each alone, in fixed steps of recovery, knowing the capacity, or by a rival rule
     #[arg(long, value_enum, default_value_t = ModeArg::Gossip)]
     mode: ModeArg,
     /// An account for people, a table of all metrics, or one JSON document
@@ -111,9 +111,9 @@ pub(crate) struct SweepArgs {
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_HELP)]
 pub(crate) struct CompareArgs {
-    /// A built-in scenario, or a file (with a / or .yaml)
-    #[arg(value_name = "SCENARIO|FILE", value_parser = Source::named)]
-    scenario: Source,
+    /// A built-in scenario, a file (with a / or .yaml), or rivals for all scenarios named rivals-*
+    #[arg(value_name = "SCENARIO|FILE|rivals", value_parser = Which::compared)]
+    scenario: Which,
     /// Seeds 1 to K; A..B means A to B, both included
     #[arg(long, value_name = "K")]
     seeds: Seeds,
@@ -185,6 +185,9 @@ enum ModeArg {
     Steps,
     Oracle,
     Unguarded,
+    ShortBreaker,
+    Throttle,
+    Aimd,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -193,10 +196,12 @@ enum FabricArg {
     Memory,
 }
 
-/// What is swept.
+/// What is swept or compared.
 #[derive(Clone, Debug)]
 enum Which {
     All,
+    /// The scenarios that compare breakerd with its rivals.
+    Rivals,
     One(Source),
 }
 
@@ -210,22 +215,24 @@ impl RunArgs {
 impl SweepArgs {
     /// Returns all seeds of each scenario in turn.
     pub(crate) fn requests(&self) -> Vec<Request> {
-        let sources = match &self.scenario {
-            Which::All => BUILT_IN.iter().map(Source::BuiltIn).collect(),
-            Which::One(source) => vec![source.clone()],
-        };
         let of = |source: Source| {
             self.seeds.iter().map(move |seed| self.cluster.request(source.clone(), self.mode.into(), seed))
         };
-        sources.into_iter().flat_map(of).collect()
+        self.scenario.sources().into_iter().flat_map(of).collect()
     }
 }
 
 impl CompareArgs {
-    /// Returns one run per seed.
+    /// Returns all seeds of each scenario in turn.
     pub(crate) fn requests(&self) -> Vec<Request> {
-        let of = |seed| self.cluster.request(self.scenario.clone(), Mode::Gossip, seed);
-        self.seeds.iter().map(of).collect()
+        let of = |source: Source| {
+            self.seeds.iter().map(move |seed| self.cluster.request(source.clone(), Mode::Gossip, seed))
+        };
+        self.scenario.sources().into_iter().flat_map(of).collect()
+    }
+
+    pub(crate) fn is_of_one_scenario(&self) -> bool {
+        matches!(self.scenario, Which::One(_))
     }
 }
 
@@ -256,7 +263,21 @@ impl MutantsArgs {
 
 impl Which {
     fn named(word: &str) -> Result<Self, String> {
-        if word == "all" { Ok(Self::All) } else { Source::named(word).map(Self::One) }
+        if word == "all" { Ok(Self::All) } else { Self::compared(word) }
+    }
+
+    fn compared(word: &str) -> Result<Self, String> {
+        if word == "rivals" { Ok(Self::Rivals) } else { Source::named(word).map(Self::One) }
+    }
+
+    fn sources(&self) -> Vec<Source> {
+        match self {
+            Self::All => BUILT_IN.iter().map(Source::BuiltIn).collect(),
+            Self::Rivals => {
+                BUILT_IN.iter().filter(|one| one.name.starts_with(RIVALS_PREFIX)).map(Source::BuiltIn).collect()
+            }
+            Self::One(source) => vec![source.clone()],
+        }
     }
 }
 
@@ -268,6 +289,9 @@ impl From<ModeArg> for Mode {
             ModeArg::Steps => Self::Steps,
             ModeArg::Oracle => Self::Oracle,
             ModeArg::Unguarded => Self::Unguarded,
+            ModeArg::ShortBreaker => Self::ShortBreaker,
+            ModeArg::Throttle => Self::Throttle,
+            ModeArg::Aimd => Self::Aimd,
         }
     }
 }

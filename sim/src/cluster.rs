@@ -66,7 +66,7 @@ impl Cluster {
         let mut hosts = Vec::new();
         for number in 0..plan.hosts {
             let agent = match run.mode {
-                Mode::Oracle | Mode::Unguarded => None,
+                Mode::Oracle | Mode::Unguarded | Mode::ShortBreaker | Mode::Throttle | Mode::Aimd => None,
                 Mode::Gossip | Mode::Local | Mode::Steps => Some(AgentSetup {
                     config: Arc::new(config_of(number, &scenario.agent, run.mode, &fabric)?),
                     zone: scenario.zone_of(number).map(str::to_owned),

@@ -6,7 +6,9 @@
 //! never recovered, is marked, since its percentiles cover only the lucky runs.
 //!
 //! The table exists to show where a lone breaker does badly. So a comparison fails only if a run crashes or gossip mode
-//! misbehaves.
+//! misbehaves. It ends with the standings against the simple rivals (`standings`). Several scenarios get only those.
+
+mod standings;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,11 +25,12 @@ use crate::runner::{Runner, in_parallel};
 use crate::scenario::request::Request;
 use crate::sweep::{Progress, values};
 use crate::table::{Indent, Spread, cut, short, wrapped};
+use standings::{RIVALS, Standings};
 
 /// What is compared.
 #[derive(Debug)]
 pub struct Comparison {
-    /// One run per seed; its mode is ignored.
+    /// One run per scenario and seed; its mode is ignored.
     pub requests: Vec<Request>,
     /// How many of the first seeds also run in the other modes.
     pub others: usize,
@@ -40,17 +43,25 @@ pub struct Comparison {
 pub struct Compared {
     title: String,
     ran: BTreeMap<Mode, BTreeMap<u64, Outcome>>,
+    standings: Standings,
     failures: Vec<(Request, String)>,
 }
 
 impl Comparison {
     /// Returns every pair of seed and mode to run.
     pub fn planned(&self) -> Vec<Request> {
+        let modes = if self.scenarios().count() > 1 { &MODES[..1] } else { &MODES };
         let of = |mode: &'static Mode| {
-            let seeds = if *mode == Mode::Gossip { self.requests.len() } else { self.others };
-            self.requests.iter().take(seeds).map(|request| Request { mode: *mode, ..request.clone() })
+            let seeds = if *mode == Mode::Gossip { usize::MAX } else { self.others };
+            let requests = self.scenarios().flat_map(move |requests| requests.iter().take(seeds));
+            requests.map(|request| Request { mode: *mode, ..request.clone() })
         };
-        MODES.iter().flat_map(of).collect()
+        modes.iter().chain(RIVALS.iter().map(|(mode, _)| mode)).flat_map(of).collect()
+    }
+
+    /// Returns the requests of each scenario.
+    fn scenarios(&self) -> impl Iterator<Item = &[Request]> {
+        self.requests.chunk_by(|one, next| one.scenario == next.scenario)
     }
 
     /// Returns the runs that a page plots: the first seed in each mode.
@@ -69,7 +80,8 @@ impl Comparison {
         journal: &mut Journal,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Compared, JournalError> {
-        let mut compared = Compared { title: self.title(), ..Compared::default() };
+        let standings = Standings::of(self.scenarios().map(|requests| requests[0].scenario.to_string()));
+        let mut compared = Compared { title: self.title(), standings, ..Compared::default() };
         let planned = self.planned();
         let of = planned.len();
         let (done, work): (Vec<_>, Vec<_>) = planned.into_iter().partition(|one| journal.finished(one).is_some());
@@ -142,7 +154,7 @@ impl Compared {
         } else {
             format!(" {} failed.", count(self.failures.len() as f64, "run"))
         };
-        Medians { rows, caption: format!("{MODES_IN_WORDS}{failed}") }
+        Medians { rows, caption: format!("{MODES_IN_WORDS} {}{failed}", self.standings.conclusion()) }
     }
 
     fn add(&mut self, request: &Request, ran: Result<Outcome, String>) {
@@ -151,7 +163,10 @@ impl Compared {
             Ok(outcome) => {
                 let complaint = outcome.complaints().into_iter().next().filter(|_| is_judged(request.mode));
                 self.failures.extend(complaint.map(|complaint| (request.clone(), complaint)));
-                self.ran.entry(request.mode).or_default().insert(request.seed, outcome);
+                self.standings.add(request, &outcome);
+                if MODES.contains(&request.mode) && self.standings.is_of_one_scenario() {
+                    self.ran.entry(request.mode).or_default().insert(request.seed, outcome);
+                }
             }
         }
     }
@@ -189,14 +204,29 @@ impl Compared {
 
 /// Returns whether runs in this mode must meet the scenario's expectations.
 pub fn is_judged(mode: Mode) -> bool {
-    match mode {
-        Mode::Gossip => true,
-        Mode::Steps | Mode::Local | Mode::Oracle | Mode::Unguarded => false,
-    }
+    mode == Mode::Gossip
 }
 
 impl fmt::Display for Compared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.standings.is_of_one_scenario() {
+            self.write_metrics(f)?;
+        }
+        write!(f, "{}", self.standings)?;
+        let mut failures: Vec<_> = self.failures.iter().collect();
+        failures.sort_by_key(|(request, _)| (request.mode, request.seed));
+        for (request, why) in failures.into_iter().take(FAILURES_SHOWN_MAX) {
+            writeln!(f, "\nfailed: {request}\n{}", wrapped(why, Indent::BELOW))?;
+        }
+        if let more @ 1.. = self.failures.len().saturating_sub(FAILURES_SHOWN_MAX) {
+            writeln!(f, "\nand {more} more failed")?;
+        }
+        writeln!(f, "\n{}", wrapped(&self.standings.conclusion(), Indent::LINE))
+    }
+}
+
+impl Compared {
+    fn write_metrics(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}\n", wrapped(&self.title, Indent::LINE))?;
         write!(f, "{:24}", "")?;
         let titles: Vec<_> = MODES.iter().map(|mode| format!("{:>13} ", mode.as_str())).collect();
@@ -211,19 +241,9 @@ impl fmt::Display for Compared {
         if some_lack {
             writeln!(f, "\n* some runs had nothing of the sort, such as a recovery within their time")?;
         }
-        let mut failures: Vec<_> = self.failures.iter().collect();
-        failures.sort_by_key(|(request, _)| (request.mode, request.seed));
-        for (request, why) in failures.into_iter().take(FAILURES_SHOWN_MAX) {
-            writeln!(f, "\nfailed: {request}\n{}", wrapped(why, Indent::BELOW))?;
-        }
-        match self.failures.len().saturating_sub(FAILURES_SHOWN_MAX) {
-            0 => Ok(()),
-            more => writeln!(f, "\nand {more} more failed"),
-        }
+        writeln!(f)
     }
-}
 
-impl Compared {
     /// Metrics of which any run of any mode has a value, in order.
     fn names(&self) -> Vec<String> {
         let outcomes = self.ran.values().flat_map(BTreeMap::values);

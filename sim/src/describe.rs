@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::metric::plain;
 use crate::partition::{self, SIDES_MAX, blocks_calls, hosts_of};
 use crate::plan::{Cuts, Down, Endpoint, FaultKind, Scenario};
 
@@ -69,8 +70,12 @@ impl Names {
                 let detail = if *mode == Down::Hang { "calls hang" } else { "connections are refused" };
                 (format!("Outage of {services}"), detail.to_owned())
             }
-            FaultKind::ServiceErrors { rate, .. } => {
-                (format!("Error injection in {services}"), format!("{} of the calls fail", percent(*rate)))
+            FaultKind::ServiceErrors { rate, mode, .. } => {
+                let effect = if *mode == Down::Hang { "hang" } else { "fail" };
+                (format!("Error injection in {services}"), format!("{} of the calls {effect}", percent(*rate)))
+            }
+            FaultKind::RateLimit { to, .. } => {
+                (format!("Rate limit of {services}"), format!("calls above {} a second are throttled", plain(*to)))
             }
             FaultKind::ServiceSlow { by, .. } => {
                 (format!("Slowdown of {services}"), format!("calls take {} longer", time(*by)))

@@ -145,6 +145,7 @@ impl Timeline {
             FaultKind::Join { .. } | FaultKind::ClockSkew { .. } => Some(fault.at),
             FaultKind::ServiceDown { .. }
             | FaultKind::ServiceErrors { .. }
+            | FaultKind::RateLimit { .. }
             | FaultKind::ServiceSlow { .. }
             | FaultKind::Capacity { .. }
             | FaultKind::Partition { .. }
@@ -169,6 +170,7 @@ pub fn in_words(fault: &Fault) -> String {
     let what = match &fault.what {
         FaultKind::ServiceDown { service, .. } => format!("service_down {service}"),
         FaultKind::ServiceErrors { service, .. } => format!("service_errors {service}"),
+        FaultKind::RateLimit { service, .. } => format!("rate_limit {service}"),
         FaultKind::ServiceSlow { service, .. } => format!("service_slow {service}"),
         FaultKind::Capacity { service, .. } => format!("capacity {service}"),
         FaultKind::Partition { .. } => "partition".to_owned(),

@@ -192,6 +192,9 @@ fn sweep(words: &SweepArgs) -> Result<(), CommandError> {
 fn compare(words: &CompareArgs) -> Result<(), CommandError> {
     let requests = words.requests();
     check(&requests)?;
+    if words.html.is_some() && !words.is_of_one_scenario() {
+        return Err(CommandError::asked("--html: expected one scenario, such as rivals-brownout"));
+    }
     let others = words.others.map_or(requests.len(), NonZeroUsize::get);
     let comparison = Comparison { requests, others, jobs: words.many.jobs() };
     let mut journal = journal(&words.many, &comparison.planned())?;

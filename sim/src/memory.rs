@@ -67,7 +67,10 @@ fn callers(scenario: &Scenario, line: &Callers) -> f64 {
 fn longest_call(scenario: &Scenario, line: &Callers) -> f64 {
     let Some(service) = scenario.services.get(&line.service) else { return 0.0 };
     let can_hang = faults(scenario, line).any(|fault| {
-        !matches!(fault.what, FaultKind::ServiceDown { mode: Down::Refuse, .. } | FaultKind::ServiceErrors { .. })
+        !matches!(
+            fault.what,
+            FaultKind::ServiceDown { mode: Down::Refuse, .. } | FaultKind::ServiceErrors { mode: Down::Refuse, .. }
+        )
     });
     let capacity = service.warmup.map_or(service.capacity, |warmup| warmup.from.min(service.capacity));
     let can_queue = is_overloaded(scenario, line) || faults(scenario, line).next().is_some();

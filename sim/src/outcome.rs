@@ -176,7 +176,7 @@ impl fmt::Display for OpeningOutcome {
 impl Outcome {
     /// Returns whether agents decided on the calls.
     pub fn has_agents(&self) -> bool {
-        ![Mode::Oracle, Mode::Unguarded].iter().any(|mode| mode.as_str() == self.mode)
+        !Mode::ALL.iter().any(|mode| !mode.has_agents() && mode.as_str() == self.mode)
     }
 
     /// Returns whether every invariant held, every fault took effect and every bound was met.

@@ -53,17 +53,46 @@ pub struct Link {
     pub loss: f64,
 }
 
-/// A simulated service: a FIFO queue with one server.
+/// A simulated service: a FIFO queue with one server, or with a pool of workers.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Service {
-    /// Calls a second; each takes 0.5 to 1.5 of its inverse.
+    /// Calls a second. On one server, each takes 0.5 to 1.5 of its inverse.
     pub capacity: f64,
-    /// Median of the log-normal latency on top.
+    /// The median of the log-normal latency. It occupies a worker, but not the single server.
     pub latency: Duration,
+    pub shape: Shape,
     /// Calls that may wait; one more is refused at once.
     pub queue: usize,
     /// How it comes back from being down.
     pub warmup: Option<Warmup>,
+}
+
+/// How a service handles calls, apart from its size.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Shape {
+    /// The size of its worker pool; `None` for one server.
+    pub workers: Option<usize>,
+    /// The standard deviation of the latency's logarithm.
+    pub spread: f64,
+    /// The share of calls that a cache answers in [`Shape::CACHE_HIT`].
+    pub cache_hits: f64,
+}
+
+impl Shape {
+    pub const CACHE_HIT: Duration = Duration::from_millis(2);
+
+    /// Returns the mean latency in seconds, given its median without a cache.
+    pub fn mean(&self, median: Duration) -> f64 {
+        let miss = median.as_secs_f64() * (self.spread * self.spread / 2.0).exp();
+        self.cache_hits * Self::CACHE_HIT.as_secs_f64() + (1.0 - self.cache_hits) * miss
+    }
+}
+
+impl Default for Shape {
+    /// One call in a hundred takes twice the median.
+    fn default() -> Self {
+        Self { workers: None, spread: 0.3, cache_hits: 0.0 }
+    }
 }
 
 /// Capacity grows linearly from `from` to full over `work` successful calls since it came back.
@@ -84,6 +113,8 @@ pub struct Callers {
     pub rate: f64,
     /// How long a call may take.
     pub timeout: Duration,
+    /// Whether the agent is told the timeout with each call.
+    pub declares_timeout: bool,
     /// How often a failed call is tried again.
     pub retries: u32,
     /// On which hosts; all where empty.
@@ -104,8 +135,10 @@ pub struct Fault {
 pub enum FaultKind {
     /// A service is down.
     ServiceDown { service: String, mode: Down },
-    /// This share of its calls fails.
-    ServiceErrors { service: String, rate: f64 },
+    /// This share of its calls fails, with an error or without any answer.
+    ServiceErrors { service: String, rate: f64, mode: Down },
+    /// It throttles calls above `to` a second, and may say when to retry.
+    RateLimit { service: String, to: f64, retry_after: Option<Duration> },
     /// Its calls take longer by `by`.
     ServiceSlow { service: String, by: Duration },
     /// Its capacity falls to this share.
@@ -195,6 +228,12 @@ pub enum Mode {
     Oracle,
     /// No agent: all calls go, whatever becomes of them.
     Unguarded,
+    /// No agent: each host has a breaker that opens for about a second.
+    ShortBreaker,
+    /// No agent: each host throttles itself by its success rate.
+    Throttle,
+    /// No agent: each host limits its calls in flight.
+    Aimd,
 }
 
 /// On which network hosts are simulated.
@@ -274,6 +313,7 @@ impl FaultKind {
         match self {
             Self::ServiceDown { service, .. }
             | Self::ServiceErrors { service, .. }
+            | Self::RateLimit { service, .. }
             | Self::ServiceSlow { service, .. }
             | Self::Capacity { service, .. }
             | Self::Liar { service, .. } => Some(service),
@@ -313,6 +353,27 @@ impl std::fmt::Display for Command {
 }
 
 impl Mode {
+    pub const ALL: [Self; 8] = [
+        Self::Gossip,
+        Self::Local,
+        Self::Steps,
+        Self::Oracle,
+        Self::Unguarded,
+        Self::ShortBreaker,
+        Self::Throttle,
+        Self::Aimd,
+    ];
+
+    /// Whether agents decide on the calls.
+    pub fn has_agents(self) -> bool {
+        matches!(self, Self::Gossip | Self::Local | Self::Steps)
+    }
+
+    /// Whether those agents decide together.
+    pub fn is_clustered(self) -> bool {
+        matches!(self, Self::Gossip | Self::Steps)
+    }
+
     /// The word on the command line and in results.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -321,6 +382,9 @@ impl Mode {
             Self::Steps => "steps",
             Self::Oracle => "oracle",
             Self::Unguarded => "unguarded",
+            Self::ShortBreaker => "short-breaker",
+            Self::Throttle => "throttle",
+            Self::Aimd => "aimd",
         }
     }
 }

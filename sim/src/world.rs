@@ -39,7 +39,8 @@ pub(crate) mod orders;
 mod pings;
 mod plots;
 mod rejections;
-pub(crate) mod roster;
+pub(crate) mod rivals;
+mod roster;
 mod service;
 mod state;
 mod timeline;
@@ -117,7 +118,8 @@ impl World {
         seed: u64,
     ) -> impl Future<Output = Ended> + use<> {
         let open = Mutex::new(CallsInFlight { next: seed, waiting: BTreeMap::new() });
-        let applications = Applications { world: self.clone(), host, client, socket, services, open };
+        let applications =
+            Applications { world: self.clone(), host, client, rivals: Mutex::default(), socket, services, open };
         async move { applications.run(seed).await }
     }
 

@@ -54,6 +54,7 @@ impl Effective {
         layer.exceptions = unwritten(policy.exceptions.clone());
         layer.ignore = unwritten(policy.ignore.clone());
         layer.recovery = unwritten(policy.recovery);
+        layer.degraded_mode = unwritten(policy.degraded_mode);
         layer.recovery_timeout = unwritten(policy.recovery_timeout);
         layer.success_threshold = successes;
         layer.permits = permits;
@@ -94,6 +95,7 @@ pub(super) fn or<T: Clone>(written: &Option<Written<T>>, otherwise: T) -> T {
 fn policy(layer: &Layer) -> Policy {
     let default = Policy::default();
     let recovery_timeout = or(&layer.recovery_timeout, default.recovery_timeout);
+    let recovery = or(&layer.recovery, if layer.sets_the_wait() { Recovery::Fixed } else { default.recovery });
     let window = window(layer);
     let minimum_default = match window {
         WindowShape::Count { size } => default.minimum_throughput.min(size as u64),
@@ -105,7 +107,8 @@ fn policy(layer: &Layer) -> Policy {
         conditions: conditions(layer, &default.conditions),
         exceptions: or(&layer.exceptions, default.exceptions),
         ignore: or(&layer.ignore, default.ignore),
-        recovery: or(&layer.recovery, if layer.sets_the_wait() { Recovery::Fixed } else { default.recovery }),
+        recovery,
+        degraded_mode: or(&layer.degraded_mode, recovery == Recovery::Adaptive && !layer.sets_a_threshold()),
         recovery_timeout,
         backoff: BackoffPlan {
             multiplier_milli: or(&layer.multiplier, Multiplier(default.backoff.multiplier_milli)).0,

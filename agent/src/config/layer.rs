@@ -101,6 +101,7 @@ macro_rules! layer {
 layer! {
     failure_threshold: Option<Calls> = ["failure_threshold"];
     recovery: Recovery = ["recovery_mode"];
+    degraded_mode: bool = ["degraded_mode"];
     recovery_timeout: Duration = ["recovery_timeout"];
     success_threshold: FewCalls = ["success_threshold"];
     exceptions: Vec<Kind> = ["exceptions"];
@@ -170,6 +171,10 @@ impl Layer {
         if self.sets_the_wait() {
             below.recovery = None;
         }
+        let is_fixed = self.recovery.as_ref().map_or(self.sets_the_wait(), |mode| mode.value == Recovery::Fixed);
+        if is_fixed || self.sets_a_threshold() {
+            below.degraded_mode = None;
+        }
         if let Some(kind) = self.window_kind()
             && below.window_kind().unwrap_or(WindowType::Time) != kind
         {
@@ -180,11 +185,27 @@ impl Layer {
         self.covering(below)
     }
 
+    /// This layer with all else from `effective`, the complete layer that it results in.
+    pub(super) fn completed_by(self, effective: Self) -> Self {
+        let (recovery, degraded_mode) = (effective.recovery.clone(), effective.degraded_mode.clone());
+        let layer = self.over(effective);
+        Self { recovery: layer.recovery.or(recovery), degraded_mode: layer.degraded_mode.or(degraded_mode), ..layer }
+    }
+
     /// Whether this layer says when the breaker probes. Early probes would overrule that.
     pub(super) fn sets_the_wait(&self) -> bool {
         let backoff = self.multiplier.is_some() || self.backoff_max.is_some() || self.jitter.is_some();
         let tuning = self.tune.as_ref().and_then(|written| written.value);
         self.recovery_timeout.is_some() || backoff || tuning.is_some_and(|tuning| tuning.bounds_the_wait())
+    }
+
+    /// Whether this layer says which failures trip the breaker or which probes close it. Degraded mode would overrule
+    /// that.
+    pub(super) fn sets_a_threshold(&self) -> bool {
+        let is_learned = self.detection.as_ref().is_some_and(|written| written.value.is_some());
+        let is_tuned = self.tune.as_ref().is_some_and(|written| written.value.is_some());
+        let trips = self.failure_threshold.is_some() || self.error_rate.is_some() || is_learned || is_tuned;
+        trips || self.success_threshold.is_some() || self.permits.is_some()
     }
 
     /// The window type that this layer sets or implies.

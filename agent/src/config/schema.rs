@@ -47,9 +47,10 @@ pub fn schema() -> Value {
             value => {
                 // Validation of the value is left to `config check`.
                 entry = json!({ "description": entry["description"] });
-                let example = if setting.is_some() { "examples" } else { "default" };
-                let value = json!(value.trim_matches('"'));
-                entry[example] = if setting.is_some() { json!([value]) } else { value };
+                match value.strip_suffix("  # default").or(setting.is_none().then_some(value)) {
+                    Some(default) => entry["default"] = json!(default.trim_matches('"')),
+                    None => entry["examples"] = json!([value.trim_matches('"')]),
+                }
             }
         }
         let known = place["properties"].as_object_mut();
@@ -79,7 +80,7 @@ fn object(description: &str) -> Value {
     json!({ "description": description, "type": ["object", "null"], "additionalProperties": false, "properties": properties })
 }
 
-/// Whether a line of a comment is a setting without a default.
+/// Whether a line of a comment is a setting: an example, or a default that is marked as one.
 fn is_setting(text: &str) -> bool {
     let is_key = |key: &str| !key.is_empty() && key.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
     text.split_once(": ").is_some_and(|(key, _)| is_key(key))

@@ -73,7 +73,7 @@ impl Config {
             notes.push("not admitted: it is not listed, and unknown_services is refuse".to_owned());
         }
         let mut page = Listing { notes, lines: Vec::new() };
-        let complete = self.services.merged(service).over(self.services.effective(service).layer());
+        let complete = self.services.merged(service).completed_by(self.services.effective(service).layer());
         self.push_layer(&mut page, &["circuit_breaker"], &complete);
         page.only_say(&[LEASE]);
         page
@@ -87,7 +87,7 @@ impl Config {
         };
         self.push_host(&mut page);
         let [defaults, listed @ ..] = self.services.layers() else { return page };
-        let complete = defaults.written.clone().over(self.services.defaults().layer());
+        let complete = defaults.written.clone().completed_by(self.services.defaults().layer());
         self.push_layer(&mut page, &["circuit_breaker"], &complete);
         page.only_say(FOLLOWING);
         for NamedLayer { name, written } in listed {

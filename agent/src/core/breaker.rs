@@ -13,10 +13,13 @@ pub mod adaptive;
 pub mod backoff;
 mod change;
 pub mod conditions;
+mod degraded;
 mod early_probes;
 mod in_ramp;
+mod latest_failures;
 pub mod notice;
 mod read;
+mod retry_after;
 pub mod snapshot;
 pub mod state;
 
@@ -32,12 +35,15 @@ use super::calls::window::Window;
 use super::guards::Guards;
 use super::policy::{Policy, Rate, Verdict};
 use super::reason::Reason;
+use super::recovery::probe_history::ProbeHistory;
 use super::recovery::ramp::CallLimits;
 use super::time::MonoTime;
 use adaptive::Usual;
 use backoff::Backoff;
 use conditions::{Subset, SustainedTimers};
+use degraded::FailureRate;
 use early_probes::EarlyProbes;
+use latest_failures::LatestFailures;
 use notice::Notice;
 use state::{Hold, Pace, State, StateKind};
 
@@ -58,12 +64,20 @@ pub struct Breaker {
     pub deploy: Option<Box<Hold>>,
     backoff: Backoff,
     early: EarlyProbes,
+    /// The latest probes of this host since it left Closed.
+    probed: ProbeHistory,
+    /// The failure rate since the last recovery, until the service is healthy.
+    failure_rate: Option<Box<FailureRate>>,
+    failures: LatestFailures,
+    /// Whether the other children of its parent were healthy when it was last probed.
+    pub has_healthy_siblings: bool,
+    /// The end of the wait that the latest failed call asked for.
+    retry_at: Option<MonoTime>,
     /// When it left Closed, by its own decision or the cluster's.
     away_since: Option<MonoTime>,
     /// Inputs for the next ramp, collected while probing.
     pub back: RampInputs,
-    /// The latency of the faster calls before it opened; zero if unknown.
-    pub latency_before: Duration,
+    pub before: BeforeTrip,
     /// The rate of acquires while calls may be refused.
     pub demand: Demand,
     /// The serial number of the last call granted in a ramp.
@@ -93,6 +107,18 @@ pub enum Grant {
     Unenforced,
 }
 
+/// The calls of this host before the breaker left Closed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BeforeTrip {
+    /// The latency of the faster calls; zero if unknown.
+    pub latency: Duration,
+    /// Calls per 1,000 s.
+    pub rate: u32,
+    /// The failure rate of the last second, if it had many calls and stayed below the threshold. At such a rate a run of
+    /// failures can trip by chance.
+    pub failing: Rate,
+}
+
 /// What a ramp needs to know about the recovering service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RampInputs {
@@ -100,6 +126,8 @@ pub struct RampInputs {
     pub usual: Duration,
     /// The total demand of all hosts that recover together, in calls per 1,000 s.
     pub demand: u64,
+    /// Whether a probe failed after one that succeeded.
+    pub are_probes_mixed: bool,
     pub guards: Guards,
 }
 
@@ -150,9 +178,14 @@ impl Breaker {
             deploy: None,
             backoff: Backoff::default(),
             early: EarlyProbes::default(),
+            probed: ProbeHistory::default(),
+            failure_rate: None,
+            failures: LatestFailures::default(),
+            has_healthy_siblings: false,
+            retry_at: None,
             away_since: None,
             back: RampInputs::default(),
-            latency_before: Duration::ZERO,
+            before: BeforeTrip::default(),
             demand: Demand::default(),
             ramped: 0,
             enforce_debt: 0,
@@ -202,7 +235,7 @@ impl Breaker {
             }
             State::HalfOpen { out, probes, .. } if self.free_permits(*out, probes) > 0 => Ok(()),
             State::HalfOpen { out, .. } => Err(self.refusal(now, Reason::ProbesOut { out: *out })),
-            State::Ramping(ramp) => ramp.admits(self.demand.rate(now)).map_err(|reason| self.refusal(now, reason)),
+            State::Ramping(ramp) => ramp.admits(self.wanted(now)).map_err(|reason| self.refusal(now, reason)),
             State::Open { .. } | State::Together { .. } | State::ForcedOpen(_) => {
                 Err(self.refusal(now, self.reason.clone().unwrap_or(Reason::Operator(None))))
             }
@@ -228,7 +261,9 @@ impl Breaker {
     pub fn grant(&mut self, now: MonoTime, limits: CallLimits) -> (Grant, Option<Notice>) {
         if let State::Ramping(ramp) = &mut self.state {
             self.ramped = self.ramped.wrapping_add(1);
-            ramp.granted(now, self.ramped.into(), limits);
+            // A timeout that is close to the baseline is not the limit of whole calls.
+            let timeout = limits.timeout.or(self.failures.timeout().map(|seen| seen.max(ramp.usual() * 2)));
+            ramp.granted(now, self.ramped.into(), CallLimits { timeout, ..limits });
             return (Grant::Ramped(self.ramped), None);
         }
         let notice = matches!(self.state, State::Open { until } if now >= until).then(|| self.half_open(now));
@@ -325,6 +360,7 @@ impl Breaker {
             }
         }
         self.window.record(now, sample);
+        self.note_for_degraded_mode(now, sample);
         if sample.extends_streak() {
             if self.row(begun()) == 0 {
                 self.streak.end();
@@ -350,6 +386,9 @@ impl Breaker {
         if !self.is_parent && self.usual.as_ref().is_some_and(|usual| usual.is_known()) {
             reason = unusual.or(reason.filter(|reason| !reason.is_of_failures()));
         }
+        if self.failure_rate.is_some() {
+            reason = self.relax(now, reason);
+        }
         if let State::MetricsOnly { is_notified, .. } = &mut self.state {
             let was_notified = std::mem::replace(is_notified, reason.is_some());
             return reason.filter(|_| !was_notified).map(Notice::Exceeded);
@@ -359,6 +398,12 @@ impl Breaker {
             return None;
         }
         self.trip(now, reason?, rng)
+    }
+
+    /// Returns a condition that holds and that degraded mode does not relax.
+    fn other_condition(&self) -> Option<Reason> {
+        let reasons = conditions::reasons(&self.policy, Subset::All, self.window.rolled(), 0);
+        reasons.flatten().find(|reason| !reason.is_of_failures()).filter(|_| self.policy.conditions.sustained.is_none())
     }
 
     fn settle_probe(&mut self, now: MonoTime, call: Classified, rng: &mut dyn Rng) -> Settled {
@@ -390,6 +435,9 @@ impl Breaker {
             }
             Verdict::Permits(_) => (false, None),
         };
+        self.probed.record(!sample.is_failure());
+        self.note_for_degraded_mode(now, sample);
+        let over = over || self.may_degrade() && self.probed.successes() >= self.policy.half_open.verdict.probes();
         let notice = match against {
             Some(reason) => self.fail_probes(now, reason, rng),
             None if over || self.has_enough_answers(now) => self.recover_after_probes(now, rng),

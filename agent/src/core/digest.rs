@@ -75,6 +75,8 @@ pub struct Flags {
     pub advisory: bool,
     /// A client on the host asked for the service in the last ten seconds.
     pub wanted: bool,
+    /// The host refuses calls, and the service has asked it to wait.
+    pub waiting: bool,
 }
 
 /// A host's stay in an opening.

@@ -47,7 +47,7 @@ guards! {
     probe_budget,
     /// A call that takes too long counts before it ends.
     early_signal,
-    /// A ramp limits the calls in flight in proportion to its share.
+    /// A ramp limits the calls in flight in proportion to its level.
     outstanding,
 }
 

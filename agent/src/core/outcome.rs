@@ -41,11 +41,13 @@ pub struct Call {
     pub duration: Option<Duration>,
     pub kind: Option<Kind>,
     pub origin: Origin,
+    /// How long the service has asked its callers to wait.
+    pub retry_after: Option<Duration>,
 }
 
 impl Call {
     pub fn of(outcome: Outcome) -> Self {
-        Self { outcome, duration: None, kind: None, origin: Origin::Service }
+        Self { outcome, duration: None, kind: None, origin: Origin::Service, retry_after: None }
     }
 
     /// Returns the cause of a failed call: a timeout for every [`Outcome::Timeout`], otherwise the reported kind.

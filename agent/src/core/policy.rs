@@ -29,6 +29,8 @@ pub struct Policy {
     /// Kinds that are not counted.
     pub ignore: Vec<Kind>,
     pub recovery: Recovery,
+    /// Whether calls are allowed again after a trip if only some of them fail.
+    pub degraded_mode: bool,
     /// How long Open lasts the first time.
     pub recovery_timeout: Duration,
     pub backoff: BackoffPlan,
@@ -184,7 +186,7 @@ pub struct HalfOpen {
 /// When a breaker that opened on this host probes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
-    /// When refused calls have earned a probe, or else after the wait.
+    /// When the service has asked for or refused calls have earned a probe, or else after the wait.
     Adaptive,
     /// Only after the wait.
     Fixed,
@@ -329,6 +331,7 @@ impl Default for Policy {
             exceptions: Vec::new(),
             ignore: Vec::new(),
             recovery: Recovery::Adaptive,
+            degraded_mode: true,
             recovery_timeout: RECOVERY_TIMEOUT,
             backoff: BackoffPlan { multiplier_milli: 2_000, max: RECOVERY_TIMEOUT * 4, jitter: Jitter::Equal },
             half_open: HalfOpen {

@@ -30,6 +30,10 @@ pub enum Reason {
     ProbingEarly,
     #[error("{} decided for closing", many(.probes, "probe"))]
     ProbesSucceeded { probes: u64 },
+    #[error("the service asked callers to wait (Retry-After)")]
+    RetryAfter,
+    #[error("degraded: about {percent} % of the calls fail; calls are allowed, retries are not")]
+    Degraded { percent: u32 },
     #[error("a probe failed")]
     ProbeFailed,
     #[error("{} out, no more may go before that", many(.out, "probe"))]
@@ -60,8 +64,8 @@ pub enum Reason {
     ClusterHastened { failed: u32, calls: u32, failing_hosts: u32, callers: u32 },
     #[error("it comes back, and only {} % of the calls go", .share.ppm().div_ceil(10_000))]
     Ramping { share: Rate },
-    #[error("it comes back, and is busy with {share} of the calls")]
-    RampBusy { share: Rate },
+    #[error("it is at its capacity, with {} in flight from this host", many(.in_flight, "call"))]
+    RampBusy { in_flight: u64 },
     #[error("it bears all calls again")]
     RampOver,
     #[error("it bears next to none of the calls")]
@@ -113,6 +117,8 @@ impl Reason {
             Self::RecoveryTimeoutOver => "recovery_timeout_over",
             Self::ProbingEarly => "probing_early",
             Self::ProbesSucceeded { .. } => "probes_succeeded",
+            Self::RetryAfter => "retry_after",
+            Self::Degraded { .. } => "degraded",
             Self::ProbeFailed => "probe_failed",
             Self::ProbesOut { .. } => "probes_out",
             Self::PermitsOut => "permits_out",

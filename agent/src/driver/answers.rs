@@ -6,6 +6,7 @@ use std::time::Duration;
 use breaker_client::wire::{
     CLASS_SEPARATOR, CLASSES_MAX, CallReport, Failure, FailureCode, FallbackRule, Operator, Origin as WireOrigin,
     Outcome as WireOutcome, Permit, Recovery, Rejection, Response, Retry, ServiceStatus, Standing, WindowStatus,
+    split_retry_after,
 };
 
 use super::encoding::{micros, millis, millis_up, reason, state};
@@ -102,7 +103,7 @@ pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
         state: state(view.state()),
         since_ms: millis(now.since(view.breaker.since())),
         retry_after_ms: view.breaker.state().refuses_until().map(|until| millis_up(until.since(now))),
-        reason: view.breaker.reason().map(|why| {
+        reason: view.breaker.degradation(now).as_ref().or(breaker.reason()).map(|why| {
             let mut reason = reason(why);
             if view.goes_on_for_some() {
                 reason.text.push_str("; goes on for users whose calls do not fail");
@@ -134,7 +135,12 @@ pub fn call(report: &CallReport) -> Result<Call, Failure> {
         }
         us => us.map(Duration::from_micros),
     };
-    let kind = report.kind.as_deref().map(kind).transpose().map_err(|error| invalid(format!("kind: {error}")))?;
+    let (word, retry_after) = match report.kind.as_deref().map(split_retry_after) {
+        Some(("", Some(wait))) => (None, Some(wait)),
+        Some((word, wait)) => (Some(word), wait),
+        None => (None, None),
+    };
+    let kind = word.map(kind).transpose().map_err(|error| invalid(format!("kind: {error}")))?;
     let outcome = match report.outcome {
         WireOutcome::Success => Outcome::Success,
         WireOutcome::Failure => Outcome::Failure,
@@ -148,7 +154,7 @@ pub fn call(report: &CallReport) -> Result<Call, Failure> {
         WireOrigin::Service => Origin::Service,
         WireOrigin::Host => Origin::Host,
     };
-    Ok(Call { outcome, duration, kind, origin })
+    Ok(Call { outcome, duration, kind, origin, retry_after })
 }
 
 /// Parses a reported kind, and the class names that may follow it.
@@ -244,7 +250,7 @@ fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
         }
         State::Ramping(ramp) => {
             let next_ms = millis_up(ramp.next_step().since(now));
-            Some(Recovery::Ramping { share_ppm: ramp.share().ppm(), next_ms })
+            Some(Recovery::Ramping { share_ppm: ramp.allowed_share().ppm(), next_ms })
         }
         State::Closed | State::ForcedOpen(_) | State::Disabled(_) | State::MetricsOnly { .. } => None,
     }

@@ -113,7 +113,7 @@ pub(super) fn authority(authority: Authority) -> WireAuthority {
 
 fn peer(testimony: &Testimony, zone: Option<&str>) -> PeerDigest {
     let (digest, age) = (&testimony.digest, testimony.age);
-    let Flags { standing, sick, deaf, advisory, wanted } = digest.flags;
+    let Flags { standing, sick, deaf, advisory, wanted, waiting: _ } = digest.flags;
     PeerDigest {
         node: testimony.host.to_string(),
         zone: zone.map(str::to_owned),

@@ -220,14 +220,21 @@ pub(super) fn is_valid_name(text: &str) -> bool {
 }
 
 fn bits(flags: Flags) -> u8 {
-    let Flags { standing, sick, deaf, advisory, wanted } = flags;
-    (0..).zip([standing, sick, deaf, advisory, wanted]).map(|(bit, is_set)| u8::from(is_set) << bit).sum()
+    let Flags { standing, sick, deaf, advisory, wanted, waiting } = flags;
+    (0..).zip([standing, sick, deaf, advisory, wanted, waiting]).map(|(bit, is_set)| u8::from(is_set) << bit).sum()
 }
 
 /// Ignores bits that a later version may add.
 fn flags_of(bits: u8) -> Flags {
     let is_set = |bit: u8| bits & 1 << bit != 0;
-    Flags { standing: is_set(0), sick: is_set(1), deaf: is_set(2), advisory: is_set(3), wanted: is_set(4) }
+    Flags {
+        standing: is_set(0),
+        sick: is_set(1),
+        deaf: is_set(2),
+        advisory: is_set(3),
+        wanted: is_set(4),
+        waiting: is_set(5),
+    }
 }
 
 fn differences(spans: &Spans) -> [(u32, u32); SPANS] {

@@ -85,6 +85,8 @@ pub(super) struct Report {
     /// The kind of failure in a word, such as connect or http_503.
     #[schemars(length(max = 64))]
     pub(super) kind: Option<String>,
+    /// How long the service asked its callers to wait (Retry-After), in milliseconds.
+    pub(super) retry_after_ms: Option<u64>,
     /// Whose fault a failure was.
     #[serde(default)]
     pub(super) origin: Origin,

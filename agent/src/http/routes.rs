@@ -134,11 +134,12 @@ async fn report(
     Extension(asker): Extension<Asker>,
     report: Result<Json<Report>, JsonRejection>,
 ) -> Result<Answer, Problem> {
-    let Report { permit, service, caller, outcome, duration_ms, kind, origin } = body(report)?;
+    let Report { permit, service, caller, outcome, duration_ms, kind, retry_after_ms, origin } = body(report)?;
     let caller =
         caller.as_deref().map(ServiceName::parse).transpose().map_err(|wrong| Problem::invalid(wrong.to_string()))?;
     let duration_us = duration_ms.map(|ms| ms.saturating_mul(1_000));
     let call = CallReport { outcome, duration_us, kind, origin };
+    let call = retry_after_ms.map(Duration::from_millis).into_iter().fold(call, CallReport::retry_after);
     let request = match (permit, service) {
         (Some(permit), None) => {
             let permit = permit

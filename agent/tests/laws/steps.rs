@@ -84,6 +84,7 @@ pub(crate) fn call_of(done: Done) -> Call {
         duration: done.ms.map(Duration::from_millis),
         kind: (done.outcome != Outcome::Success).then(|| Kind::parse(kind).expect("a kind")),
         origin: Origin::Service,
+        retry_after: None,
     }
 }
 
@@ -94,6 +95,7 @@ pub(crate) fn any_policy() -> impl Strategy<Value = Policy> {
             minimum_throughput,
             conditions,
             recovery: Recovery::Fixed,
+            degraded_mode: false,
             recovery_timeout: Duration::from_secs(1),
             backoff,
             half_open,

@@ -8,11 +8,15 @@ mod stand;
 
 mod abandoned;
 mod conditions;
+mod degraded;
 mod early_probes;
 mod half_open;
 mod operators;
+mod overload;
 mod permits;
 mod reopening;
+mod retry_after;
 mod sustained;
+mod traffic;
 mod unused;
 mod users;

@@ -244,7 +244,7 @@ pub(crate) fn three_in_a_row() -> Policy {
     (policy.recovery, policy.recovery_timeout) = (Recovery::Fixed, Duration::from_secs(1));
     policy.backoff = BackoffPlan { multiplier_milli: 1_000, max: Duration::from_secs(4), jitter: Jitter::None };
     policy.half_open = HalfOpen { verdict: Verdict::Successes(1), ..policy.half_open };
-    policy.ramp = RampPlan::Off;
+    (policy.ramp, policy.degraded_mode) = (RampPlan::Off, false);
     policy
 }
 

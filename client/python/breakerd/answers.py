@@ -79,13 +79,13 @@ def _complete(answer: Any, permit: Permit) -> Any:
     if limit is not None and began and microseconds_since(began) > limit * 1e6:
         # The call ran past its time-out but could not be interrupted.
         permit.timeout()
-    permit._end(*of_answer(answer))
+    permit._returned(answer)
     return answer
 
 
 def _aiohttp_response(answer: Any, permit: Permit) -> Any:
     """Tracks the body through its stream's end and exception, because the application reads it directly."""
-    reading, content = Reading.of_status(permit, answer.status), answer.content
+    reading, content = Reading.of_status(permit, answer.status, answer.headers), answer.content
 
     def end() -> None:
         error = content.exception()
@@ -113,7 +113,7 @@ def _future(future: Any, permit: Permit) -> Any:
         elif error := future._exception if hasattr(future, "_exception") else future.exception():
             permit._fail(error)
         else:
-            permit._end(*of_answer(future.result()))
+            permit._returned(future.result())
 
     future.add_done_callback(end)
     return future
@@ -237,7 +237,7 @@ class _StandIn:
         finally:
             self._permit._leave()
             if error is None:
-                self._permit._end(*of_answer(self._entered))
+                self._permit._returned(self._entered)
             else:
                 self._permit._fail(error, _of_exit(error, body_error, self._entered))
 

@@ -20,9 +20,9 @@ from collections.abc import Callable, Iterator
 from time import monotonic, monotonic_ns
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
 
-from .outcomes import ABANDONED, CANCELLED, IGNORED, SERVICE, SUCCESS
+from .outcomes import ABANDONED, CANCELLED, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from .permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
-from .wire import Answer
+from .wire import CALL_US_MAX, Answer
 
 T = TypeVar("T")
 
@@ -145,8 +145,9 @@ class Turn:
             self.sample_us, self.is_attentive = took_us, tally.has_left or tally.call_timeout is not None
             self.ended.append(None)
         else:
-            # Omit the latency so that equal outcomes can be reported as one entry.
-            self.ended.append((outcome, None, kind, origin, classes))
+            # Equal outcomes are reported as one entry, so only a timeout keeps its latency, to two digits.
+            timeout_us = round(took_us, 2 - len(str(took_us))) if took_us and outcome == TIMEOUT else None
+            self.ended.append((outcome, timeout_us and min(timeout_us, CALL_US_MAX), kind, origin, classes))
         if outcome not in (SUCCESS, IGNORED, CANCELLED):
             tally.session.tell_at_once(tally.path)
         elif tally.has_left:

@@ -12,7 +12,7 @@ from threading import get_ident
 from time import monotonic_ns
 from typing import Protocol, TypeVar
 
-from .causes import leaves
+from .causes import attribute, leaves
 from .outcomes import (
     CANCELLED,
     FAILURE,
@@ -26,15 +26,17 @@ from .outcomes import (
     TIMEOUT,
     Outcome,
     classes_of,
+    of_answer,
     of_error,
     of_status,
 )
 from .rejected import Rejected
+from .retry_after import wait_in_error, wait_in_headers, wait_of
 from .wire import CALL_US_MAX, KIND_MAX
 
 T = TypeVar("T")
 Self = TypeVar("Self", bound="Permit")
-# The outcome, microseconds, the kind of failure, whose fault, and the class names of the exception.
+# The outcome, microseconds, the kind of failure, whose fault, and the class names of the exception with any wait last.
 Call = tuple[int, int | None, str | None, int, tuple[str, ...]]
 
 
@@ -130,9 +132,9 @@ class Permit:
         """The call took too long."""
         self._end(TIMEOUT)
 
-    def throttled(self) -> None:
-        """The service refused the call for load."""
-        self._end(THROTTLED)
+    def throttled(self, retry_after: float | None = None) -> None:
+        """The service refused the call for load. `retry_after` is the wait in seconds that it asked for."""
+        self._end(THROTTLED, classes=wait_of(retry_after))
 
     def ignored(self) -> None:
         """The outcome says nothing about the service's health."""
@@ -142,9 +144,10 @@ class Permit:
         """The call did not happen."""
         self._end(CANCELLED)
 
-    def answered(self, status: int) -> None:
-        """Reports the outcome by HTTP status. Client errors (4xx other than 429) are ignored."""
-        self._end(*of_status(status))
+    def answered(self, status: int, headers: object = None) -> None:
+        """Reports the outcome by HTTP status, with any `Retry-After` in `headers`. 4xx other than 429 is ignored."""
+        outcome = of_status(status)
+        self._end(*outcome, None, wait_in_headers(outcome[1], headers))
 
     def __enter__(self: Self) -> Self:
         self._enclose()
@@ -159,6 +162,14 @@ class Permit:
 
     def _service(self) -> Target | None:
         return self._target
+
+    def _returned(self, answer: object) -> None:
+        """Ends the call with its answer, which may be an HTTP response."""
+        outcome = of_answer(answer)
+        if outcome is GOOD:
+            self._end(SUCCESS)
+        else:
+            self._end(*outcome, None, wait_in_headers(outcome[1], attribute(answer, "headers")))
 
     def _enclose(self) -> None:
         """Makes this the permit that encloses the running code, until `_leave`."""
@@ -200,7 +211,7 @@ class Permit:
                     service.offers_probes |= is_related(cause.service, service.path)
             if outcome[0] in FAILURES:
                 vars(error)[REPORTED_BY] = (service.path, self._began, get_ident())
-        self._end(*outcome, took_us, classes_of(error) if outcome[0] in FAILURES else ())
+        self._end(*outcome, took_us, classes_of(error) + wait_in_error(outcome[1], error) if outcome[0] in FAILURES else ())
 
     def _end(
         self,
@@ -335,11 +346,11 @@ class Reading:
         permit._rest()
 
     @classmethod
-    def of_status(cls, permit: Permit, status: int) -> Reading:
+    def of_status(cls, permit: Permit, status: int, headers: object) -> Reading:
         """Tracks the body of an HTTP response. An error status is reported at once, regardless of the body."""
         outcome = of_status(status)
         if outcome != GOOD:
-            permit._end(*outcome)
+            permit.answered(status, headers)
         reading = cls(permit, outcome)
         reading._took_us = permit._took_us()
         return reading

@@ -43,6 +43,8 @@ from .wire import (
     CANCEL,
     CLASS_SEPARATOR,
     CLASSES_SINCE,
+    RETRY_AFTER_PREFIX,
+    RETRY_AFTER_SINCE,
     DEGRADED,
     DELAYED,
     FAILED,
@@ -485,10 +487,14 @@ class Session:
         return pack("tnNTnn", path, *self._fields(call), repeat), repeat
 
     def _fields(self, call: Call) -> tuple[int, int | None, str | None, int]:
-        """Returns the fields of a report. The kind carries the class names, if the agent understands that."""
+        """Returns the fields of a report. The kind carries the class names and the wait, if the agent understands that."""
         outcome, took_us, kind, origin, classes = call
+        wait = classes[-1] if classes and classes[-1].startswith(RETRY_AFTER_PREFIX) else None
+        classes = classes[:-1] if wait else classes
         if classes and self._version >= CLASSES_SINCE and (kind or outcome == TIMEOUT):
             kind = CLASS_SEPARATOR.join((kind or "timeout", *classes))
+        if wait and self._version >= RETRY_AFTER_SINCE:
+            kind = CLASS_SEPARATOR.join((kind or "", wait))
         return outcome, took_us, kind, origin
 
     def _news_of_fallbacks(self) -> list[tuple[bytes, int]]:

@@ -74,7 +74,7 @@ class BreakerTransport(httpx.BaseTransport):
         except BaseException as error:
             permit.failure(error)
             raise
-        response.stream = _Body(response.stream, permit, response.status_code)
+        response.stream = _Body(response.stream, Reading.of_status(permit, response.status_code, response.headers))
         return response
 
     def close(self) -> None:
@@ -109,7 +109,7 @@ class AsyncBreakerTransport(httpx.AsyncBaseTransport):
         except BaseException as error:
             permit.failure(error)
             raise
-        response.stream = _AsyncBody(response.stream, permit, response.status_code)
+        response.stream = _AsyncBody(response.stream, Reading.of_status(permit, response.status_code, response.headers))
         return response
 
     async def aclose(self) -> None:
@@ -120,9 +120,9 @@ class AsyncBreakerTransport(httpx.AsyncBaseTransport):
 
 
 class _Body(httpx.SyncByteStream):
-    def __init__(self, stream: Any, permit: Permit, status: int) -> None:
+    def __init__(self, stream: Any, reading: Reading) -> None:
         self._stream = stream
-        self._reading = Reading.of_status(permit, status)
+        self._reading = reading
 
     def __iter__(self) -> Iterator[bytes]:
         return self._reading.all_of(self._stream)
@@ -134,9 +134,9 @@ class _Body(httpx.SyncByteStream):
 
 
 class _AsyncBody(httpx.AsyncByteStream):
-    def __init__(self, stream: Any, permit: Permit, status: int) -> None:
+    def __init__(self, stream: Any, reading: Reading) -> None:
         self._stream = stream
-        self._reading = Reading.of_status(permit, status)
+        self._reading = reading
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         with self._reading.piece():

@@ -50,7 +50,7 @@ class BreakerAdapter(HTTPAdapter):
         except BaseException as error:
             permit.failure(error)
             raise
-        response.raw = _Body(response.raw, Reading.of_status(permit, response.status_code))
+        response.raw = _Body(response.raw, Reading.of_status(permit, response.status_code, response.headers))
         return response
 
 

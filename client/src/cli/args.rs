@@ -155,6 +155,9 @@ pub(crate) struct Report {
     /// The kind of failure in a word, such as connect or http_503
     #[arg(long, requires = "outcome")]
     pub(crate) kind: Option<String>,
+    /// How long the service asked its callers to wait (Retry-After), such as 2s
+    #[arg(long, value_parser = breaker_client::duration::parse, requires = "outcome")]
+    pub(crate) retry_after: Option<Duration>,
     /// The permit that `check` printed
     #[arg(long, value_parser = permit, requires = "outcome")]
     pub(crate) permit: Option<u64>,
@@ -365,6 +368,7 @@ impl Report {
             Ended::Ignored => Outcome::Ignored,
         };
         let call = CallReport { kind: self.kind.clone(), ..CallReport::of(outcome) };
+        let call = self.retry_after.into_iter().fold(call, CallReport::retry_after);
         self.duration.map_or(call.clone(), |duration| call.took(duration))
     }
 }

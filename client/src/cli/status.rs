@@ -113,7 +113,7 @@ fn services(seen: &FullStatus) -> Table {
         let retry = service.retry_after_ms.or_else(|| above?.retry_after_ms);
         table.push(vec![
             service.service.as_str().into(),
-            Cell::of_state(service.state),
+            Cell::of_service(service),
             percent(service.window.failure_rate_ppm).into(),
             percent(service.window.slow_rate_ppm).into(),
             count(service.window.total).into(),

@@ -5,7 +5,7 @@
 //! fits, each row becomes a paragraph with the titles in it.
 
 use breaker_client::text::visible;
-use breaker_client::wire::State;
+use breaker_client::wire::{ServiceStatus, State};
 
 use super::screen::{Ink, Screen};
 use super::text::{cut, elide, state, width, wrap};
@@ -51,6 +51,14 @@ impl Cell {
             State::Disabled | State::MetricsOnly => Ink::Special,
         };
         Self::inked(state(of), ink)
+    }
+
+    /// A service's state. A closed one shows as degraded while it is.
+    pub(crate) fn of_service(service: &ServiceStatus) -> Self {
+        match service.state {
+            State::Closed if service.is_degraded() => Self::inked("degraded", Ink::Warning),
+            other => Self::of_state(other),
+        }
     }
 
     /// Another text in the same colour.

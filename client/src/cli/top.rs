@@ -110,7 +110,7 @@ pub(crate) fn frame(
         let (calls, refusals) = before.map_or((0.0, 0.0), |before| before.rates(service));
         table.push(vec![
             service.service.as_str().into(),
-            Cell::of_state(service.state),
+            Cell::of_service(service),
             percent(service.window.failure_rate_ppm).into(),
             rate(calls).into(),
             rate(refusals).into(),

@@ -51,16 +51,31 @@ impl CallReport {
         Self { duration_us: Some(micros(duration)), ..self }
     }
 
+    /// Adds how long the service has asked its callers to wait, as with the header `Retry-After`. If such calls trip
+    /// the breaker, it probes after that time. Call this after setting the kind.
+    #[must_use]
+    pub fn retry_after(self, wait: Duration) -> Self {
+        let word = self.kind.as_deref().map_or("", |kind| split_retry_after(kind).0);
+        let ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
+        Self { kind: Some(format!("{word}{RETRY_AFTER_PREFIX}{ms}")), ..self }
+    }
+
+    /// Removes the wait, for agents before version 16.
+    pub(crate) fn drop_retry_after(&mut self) {
+        if let Some((word, Some(_))) = self.kind.as_deref().map(split_retry_after) {
+            self.kind = Some(word.to_owned()).filter(|word| !word.is_empty());
+        }
+    }
+
     /// Adjusts values that the agent would refuse, so that one bad value cannot lose a whole batch.
     #[must_use]
     pub(crate) fn fitting(self) -> Self {
-        let kind = self.kind.map(|kind| {
-            let mut word = kind.replace(char::is_control, "");
-            word.truncate(word.floor_char_boundary(KIND_MAX));
-            word
-        });
+        let (word, wait) = self.kind.as_deref().map_or(("", None), split_retry_after);
+        let mut word = word.replace(char::is_control, "");
+        word.truncate(word.floor_char_boundary(KIND_MAX));
         let duration_us = self.duration_us.map(|us| us.min(CALL_US_MAX));
-        Self { duration_us, kind: kind.filter(|word| !word.is_empty()), ..self }
+        let call = Self { duration_us, kind: Some(word).filter(|word| !word.is_empty()), ..self };
+        wait.into_iter().fold(call, Self::retry_after)
     }
 
     /// Marks the failure as this host's fault: name resolution, no route, out of sockets.
@@ -68,6 +83,13 @@ impl CallReport {
     pub fn own_fault(self) -> Self {
         Self { origin: Origin::Host, ..self }
     }
+}
+
+/// Splits a reported kind from the wait that may end it. The kind is empty if the report has only a wait.
+#[must_use]
+pub fn split_retry_after(kind: &str) -> (&str, Option<Duration>) {
+    let split = kind.rsplit_once(RETRY_AFTER_PREFIX).and_then(|(word, ms)| Some((word, ms.parse().ok()?)));
+    split.map_or((kind, None), |(word, ms)| (word, Some(Duration::from_millis(ms))))
 }
 
 /// A duration as it travels: whole microseconds, at most what the field holds.
@@ -122,6 +144,9 @@ const KIND_MAX: usize = 64;
 /// Separates a kind from the class names of its exception, and those from each other. Since version 15.
 pub const CLASS_SEPARATOR: char = '\u{1f}';
 
+/// Precedes a wait in milliseconds at the end of a kind. Since version 16.
+const RETRY_AFTER_PREFIX: &str = "\u{1f}retry_after_ms=";
+
 /// The most class names of a report that the agent reads.
 pub const CLASSES_MAX: usize = 32;
 
@@ -152,5 +177,16 @@ mod tests {
         assert_eq!(kind(&format!("a{}", "ö".repeat(40))), Some(format!("a{}", "ö".repeat(31))));
         assert_eq!(CallReport::success().took(Duration::MAX).fitting().duration_us, Some(CALL_US_MAX));
         assert_eq!(CallReport::success().fitting(), CallReport::success());
+    }
+
+    #[test]
+    fn a_wait_follows_the_kind_and_survives_fitting() {
+        let wait = Duration::from_secs(2);
+        for plain in [CallReport::failure("a".repeat(100)), CallReport::of(Outcome::Throttled)] {
+            let mut call = plain.clone().retry_after(Duration::MAX).retry_after(wait).fitting();
+            assert_eq!(split_retry_after(call.kind.as_deref().unwrap()).1, Some(wait));
+            call.drop_retry_after();
+            assert_eq!(call, plain.fitting());
+        }
     }
 }

@@ -89,7 +89,7 @@ pub struct Waiting {
 impl Request {
     /// Translates the request for this protocol version; `None` if that version cannot express it.
     #[must_use]
-    pub fn spoken_in(self, version: u16) -> Option<Self> {
+    pub fn spoken_in(mut self, version: u16) -> Option<Self> {
         if version < EVENTS_SINCE
             && matches!(
                 self,
@@ -120,6 +120,12 @@ impl Request {
         if version < DRILLS_SINCE && matches!(self, Self::Drill { .. } | Self::EndDrill | Self::Drills) {
             return None;
         }
+        match &mut self {
+            _ if version >= RETRY_AFTER_SINCE => {}
+            Self::Report { call, .. } => call.drop_retry_after(),
+            Self::ReportBatch { entries } => entries.iter_mut().for_each(|entry| entry.call.drop_retry_after()),
+            _ => {}
+        }
         if version >= DETAILS_SINCE {
             return Some(self);
         }
@@ -137,6 +143,9 @@ impl Request {
 
 /// The version of the protocol that brought what this file has, and [`Outcome::Abandoned`].
 const DETAILS_SINCE: u16 = 7;
+
+/// The protocol version that added the wait of a throttled call.
+const RETRY_AFTER_SINCE: u16 = 16;
 
 /// The protocol version that added past events.
 const EVENTS_SINCE: u16 = 8;

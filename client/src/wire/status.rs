@@ -130,6 +130,12 @@ impl ServiceStatus {
         }
     }
 
+    /// Returns whether many calls fail, but are allowed because refusing them did not help.
+    #[must_use]
+    pub fn is_degraded(&self) -> bool {
+        self.reason.as_ref().is_some_and(|reason| reason.code == "degraded")
+    }
+
     /// Returns whether health checks, rather than calls, opened the breaker.
     #[must_use]
     pub fn is_refused_for_its_checks(&self) -> bool {

@@ -29,7 +29,7 @@ fn the_other_modes_can_have_fewer_seeds_and_the_table_says_so() {
     assert_eq!(MODES.map(seeds_of), [(1..=30).collect::<Vec<_>>(), vec![1, 2], vec![1, 2], vec![1, 2]]);
     let compared = few.run(&|request| Ok(measured(request, &[])), &mut Journal::default(), &mut |_| ()).unwrap();
     assert!(compared.to_string().contains("of 30 seeds, of 2 in the other modes\n"), "{compared}");
-    assert_eq!(Comparison { others: 9, ..comparison(3) }.planned().len(), 12);
+    assert_eq!(Comparison { others: 9, ..comparison(3) }.planned().len(), 24);
 }
 
 #[test]
@@ -38,7 +38,7 @@ fn medians_and_percentiles_stand_side_by_side() {
         let failed = match request.mode {
             Mode::Gossip => request.seed as f64,
             Mode::Local | Mode::Steps => 100.0 * request.seed as f64,
-            Mode::Oracle | Mode::Unguarded => 0.0,
+            _ => 0.0,
         };
         Ok(measured(request, &[("doomed_calls", Some(failed))]))
     });
@@ -99,4 +99,45 @@ fn the_table_fits_in_80_columns_with_the_largest_numbers_there_can_be() {
     });
     let page = compared.to_string();
     assert!(page.lines().all(|line| line.chars().count() <= PAGE), "{page}");
+}
+
+fn costing(request: &Request, cost: f64) -> Result<Outcome, String> {
+    Ok(measured(request, &[("cost", Some(cost)), ("served_share", Some(0.9)), ("failed_calls", Some(5.0))]))
+}
+
+fn last_sentence(compared: &Compared) -> String {
+    compared.to_string().rsplit("\n\n").next().unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn it_ends_with_a_conclusion_that_names_the_best_rival() {
+    for (own, word) in [(5.0, "ahead"), (12.0, "level"), (12.1, "behind")] {
+        let compared = compared(2, &move |request: &Request| match request.mode {
+            Mode::Gossip => costing(request, own),
+            Mode::Aimd => costing(request, 10.0),
+            Mode::Oracle => costing(request, 1.0),
+            _ => costing(request, 30.0),
+        });
+        let expected =
+            format!("breakerd is {word} here: its cost is {own:.1} against 10.0 for the best rival (AIMD limit).");
+        assert_eq!(last_sentence(&compared), expected);
+    }
+}
+
+#[test]
+fn several_scenarios_run_with_the_rivals_only_and_are_summed() {
+    let requests = vec![of("rivals-blip", 1), of("rivals-blip", 2), of("rivals-quota", 1), of("rivals-quota", 2)];
+    let comparison = Comparison { requests, others: 1, jobs: jobs(2) };
+    assert_eq!(comparison.planned().len(), 4 + 2 * RIVALS.len());
+    let runner = |request: &Request| {
+        let is_lost = request.mode == Mode::Gossip && request.scenario.to_string() == "rivals-quota";
+        // The rivals did not run the second seed, so it must not count.
+        costing(request, if is_lost { 9.0 } else { 2.0 } * request.seed as f64)
+    };
+    let compared = comparison.run(&runner, &mut Journal::default(), &mut |_| ()).unwrap();
+    assert!(
+        last_sentence(&compared)
+            .starts_with("breakerd is behind in 1 of 2 scenarios (quota), and its total cost is 11.0 against 4.0")
+    );
+    assert!(compared.to_string().lines().all(|line| line.chars().count() <= PAGE), "{compared}");
 }

@@ -5,7 +5,9 @@ use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
 
 use super::*;
-use crate::plan::{Callers, Cuts, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Zone};
+use crate::plan::{
+    Callers, Cuts, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Shape, Zone,
+};
 
 fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
@@ -16,8 +18,15 @@ fn millis(ms: u64) -> Duration {
 }
 
 fn plan(fabric: FabricKind, hosts: usize, faults: Vec<Fault>) -> Run {
-    let service = Service { capacity: 1_000.0, latency: millis(2), queue: 100, warmup: None };
-    let callers = Callers { service: "db".to_owned(), rate: 5.0, timeout: millis(500), retries: 0, hosts: Vec::new() };
+    let service = Service { capacity: 1_000.0, latency: millis(2), shape: Shape::default(), queue: 100, warmup: None };
+    let callers = Callers {
+        service: "db".to_owned(),
+        rate: 5.0,
+        timeout: millis(500),
+        declares_timeout: true,
+        retries: 0,
+        hosts: Vec::new(),
+    };
     let scenario = Scenario {
         guards: Guards::ON,
         gone_guards: Vec::new(),

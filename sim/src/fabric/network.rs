@@ -100,6 +100,7 @@ impl Network {
             }
             FaultKind::ServiceDown { .. }
             | FaultKind::ServiceErrors { .. }
+            | FaultKind::RateLimit { .. }
             | FaultKind::ServiceSlow { .. }
             | FaultKind::Capacity { .. }
             | FaultKind::SickHost { .. }

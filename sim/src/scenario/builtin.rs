@@ -52,17 +52,24 @@ impl BuiltIn {
     }
 }
 
+/// How the names of the scenarios for the rivals begin.
+pub const RIVALS_PREFIX: &str = "rivals-";
+
 macro_rules! files {
-    ($($name:literal)+) => {
+    ($($name:literal)+; $($case:literal)+) => {
         &[
             $(BuiltIn { name: $name, content: Content::File(include_str!(concat!("../../scenarios/", $name, ".yaml"))) },)+
+            $(BuiltIn {
+                name: concat!("rivals-", $case),
+                content: Content::File(include_str!(concat!("../../scenarios/rivals/", $case, ".yaml"))),
+            },)+
             BuiltIn { name: "swarm", content: Content::Swarm },
             BuiltIn { name: "month", content: Content::Month },
         ]
     };
 }
 
-/// All of them.
+/// All of them. Those after the semicolon compare breakerd with its rivals.
 pub const BUILT_IN: &[BuiltIn] = files! {
     "spread" "outage" "outage-hang" "brownout" "errors" "sick-host" "liars" "cold-recovery" "warm-recovery" "flapping"
     "partition" "partition-during-recovery" "one-way" "zone-outage" "zone-cut-cold"
@@ -70,5 +77,8 @@ pub const BUILT_IN: &[BuiltIn] = files! {
     "slow-callers" "two-hosts" "lone-host" "pause" "sick-in-outage" "quiet-caller" "recovery-lossy" "recovery-no-alerts" "recovery-split"
     "recovery-sick-host" "recovery-errors" "recovery-doubled" "recovery-mixed" "recovery-two" "recovery-impatient"
     "recovery-patient" "recovery-hang" "override-late-joiner" "override-partition" "override-idle-host" "override-restarts"
-    "key-rotation"
+    "key-rotation" "retry-after";
+    "outage" "hang" "blip" "brownout" "cold" "mild-overload" "errors-35"
+    "errors-60" "hang-30" "quota" "slower-after" "cache-hits" "long-calls"
+    "one-host-glitch" "one-caller-blip" "lone-blip" "lone-brownout" "busy-errors-40"
 };

@@ -195,7 +195,7 @@ impl std::error::Error for RequestError {}
 /// Returns what a mode changes in the default policy. Conventional breakers have no ramp and no early probes.
 fn policy_of(mode: Mode) -> &'static [(&'static str, &'static str)] {
     match mode {
-        Mode::Gossip | Mode::Oracle | Mode::Unguarded => &[],
+        Mode::Gossip | Mode::Oracle | Mode::Unguarded | Mode::ShortBreaker | Mode::Throttle | Mode::Aimd => &[],
         Mode::Local => &[("ramp", "off"), ("recovery_mode", "fixed")],
         Mode::Steps => &[("ramp", "{steps: [10%, 25%, 50%, 100%]}")],
     }

@@ -2,7 +2,7 @@
 //!
 //! They ask the agent through the real client, call over the network, give up after the timeout, and report. A sick
 //! host's calls fail before they leave it, and its clients blame the service because they cannot tell the difference. A
-//! liar's clients report successes as failures. In oracle mode there is no agent, and the oracle decides.
+//! liar's clients report successes as failures. In modes without an agent, the oracle or a rival rule decides.
 //!
 //! A host's calls are futures of one parent rather than tasks, so pausing or dropping the parent stops them all.
 
@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use breaker_agent::datagram::Datagrams;
+use breaker_client::wire::{CallReport, Outcome};
 use breaker_client::{AcquireOptions, Client, Permit};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -22,11 +23,12 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::fabric::Ended;
-use crate::plan::Callers;
+use crate::plan::{Callers, Mode};
 
 use super::World;
 use super::calls::{Attempt, AttemptOutcome, Close};
 use super::ledger::Reported;
+use super::rivals::{Ending, Rival, Ticket};
 use super::roster::PathId;
 use super::service::{ANSWER_BYTES, Answer, Verdict, question};
 
@@ -34,8 +36,10 @@ use super::service::{ANSWER_BYTES, Answer, Verdict, question};
 pub(super) struct Applications {
     pub(super) world: World,
     pub(super) host: usize,
-    /// Its way to the agent; none in oracle mode.
+    /// Its way to the agent, if the mode has agents.
     pub(super) client: Option<Client>,
+    /// The rule of each service, in the modes of rivals.
+    pub(super) rivals: Mutex<BTreeMap<PathId, Rival>>,
     /// Where calls leave.
     pub(super) socket: Arc<dyn Datagrams>,
     /// Where services are.
@@ -50,6 +54,13 @@ pub(super) struct CallsInFlight {
     pub(super) next: u64,
     /// The waiting calls, by number.
     pub(super) waiting: BTreeMap<u64, oneshot::Sender<Verdict>>,
+}
+
+/// The permission for one call, by who gave it.
+enum Pass<'c> {
+    Agent(Permit<'c>),
+    Rival(Ticket),
+    Oracle,
 }
 
 /// A stream of calls of one host.
@@ -67,6 +78,8 @@ enum CallResult {
     Failed,
     /// The scenario injected the failure.
     Made,
+    /// A rate limit refused it.
+    Throttled,
     /// It took too long.
     Late,
     /// It was not allowed.
@@ -117,8 +130,8 @@ impl Applications {
         for _ in 0..callers.retries {
             match came {
                 CallResult::Well | CallResult::Refused => break,
-                CallResult::Failed | CallResult::Made | CallResult::Late if !may_retry => break,
-                CallResult::Failed | CallResult::Made | CallResult::Late => {}
+                _ if !may_retry => break,
+                CallResult::Failed | CallResult::Made | CallResult::Throttled | CallResult::Late => {}
             }
             sleep(RETRY_JITTER_MAX.mul_f64(rng.random())).await;
             (came, may_retry) = self.attempt(service, &callers, &mut rng).await?;
@@ -129,7 +142,7 @@ impl Applications {
                 CallResult::Well => Close::Served,
                 CallResult::Made => Close::Excused,
                 _ if self.world.is_sick(self.host) => Close::Excused,
-                CallResult::Failed | CallResult::Late | CallResult::Refused => Close::Lost,
+                CallResult::Failed | CallResult::Throttled | CallResult::Late | CallResult::Refused => Close::Lost,
             },
         );
         Ok(())
@@ -138,22 +151,33 @@ impl Applications {
     /// Makes one attempt. Returns its result and whether the agent allows a retry.
     async fn attempt(&self, service: PathId, callers: &Callers, rng: &mut StdRng) -> io::Result<(CallResult, bool)> {
         let asked = self.world.ask(self.host, service);
-        let permit = match &self.client {
-            None if self.world.oracle_admits(self.host, service) => None,
-            None => return Ok((self.refused(&asked), true)),
-            Some(client) => {
-                let options = AcquireOptions { timeout: Some(callers.timeout), ..AcquireOptions::default() };
-                match client.acquire_with(&callers.service, options).await {
-                    Ok(permit) => Some(permit),
-                    Err(_) => return Ok((self.refused(&asked), true)),
-                }
-            }
-        };
-        let may_retry = permit.as_ref().is_none_or(Permit::may_retry);
-        let attempt = self.world.grant(&asked, permit.as_ref().map(Permit::standing));
+        let Some(pass) = self.acquire(service, callers, rng).await else { return Ok((self.refused(&asked), true)) };
+        let permit = if let Pass::Agent(permit) = &pass { Some(permit) } else { None };
+        let may_retry = permit.is_none_or(Permit::may_retry);
+        let attempt = self.world.grant(&asked, permit.map(Permit::standing));
         let came = if self.world.falls_sick(self.host, rng) { CallResult::Made } else { self.call(callers).await? };
-        self.report(attempt, permit, came);
+        self.report(attempt, pass, came, rng);
         Ok((came, may_retry))
+    }
+
+    /// Asks whoever decides in this mode. Returns `None` if the call is refused.
+    async fn acquire(&self, service: PathId, callers: &Callers, rng: &mut StdRng) -> Option<Pass<'_>> {
+        if let Some(client) = &self.client {
+            let timeout = callers.declares_timeout.then_some(callers.timeout);
+            let options = AcquireOptions { timeout, ..AcquireOptions::default() };
+            return client.acquire_with(&callers.service, options).await.ok().map(Pass::Agent);
+        }
+        match self.world.mode() {
+            Mode::Oracle => self.world.oracle_admits(self.host, service).then_some(Pass::Oracle),
+            mode => {
+                let (now, mut rivals) = (self.world.now(), self.rivals());
+                rivals
+                    .entry(service)
+                    .or_insert_with(|| Rival::of(mode))
+                    .acquire(now, callers.timeout, rng)
+                    .map(Pass::Rival)
+            }
+        }
     }
 
     fn refused(&self, asked: &super::calls::Asked) -> CallResult {
@@ -172,13 +196,15 @@ impl Applications {
         Ok(match answered {
             Ok(Ok(Verdict::Good)) => CallResult::Well,
             Ok(Ok(Verdict::Error)) => CallResult::Made,
+            Ok(Ok(Verdict::Throttled)) => CallResult::Throttled,
             Ok(Ok(Verdict::Refused) | Err(_)) => CallResult::Failed,
             Err(_) => CallResult::Late,
         })
     }
 
-    fn report(&self, attempt: Attempt, permit: Option<Permit>, came: CallResult) {
-        let lies = came == CallResult::Well && self.world.lies(self.host, attempt.service());
+    fn report(&self, attempt: Attempt, pass: Pass<'_>, came: CallResult, rng: &mut StdRng) {
+        let service = attempt.service();
+        let lies = came == CallResult::Well && self.world.lies(self.host, service);
         let reported = if came == CallResult::Well && !lies { Reported::Good } else { Reported::Failed };
         self.world.settle(
             attempt,
@@ -186,15 +212,34 @@ impl Applications {
             match came {
                 CallResult::Well => AttemptOutcome::Good,
                 CallResult::Made => AttemptOutcome::Made,
-                CallResult::Failed | CallResult::Late | CallResult::Refused => AttemptOutcome::Failed,
+                CallResult::Late => AttemptOutcome::TimedOut,
+                CallResult::Failed | CallResult::Throttled | CallResult::Refused => AttemptOutcome::Failed,
             },
         );
-        match (permit, reported) {
-            (None, _) => {}
-            (Some(permit), Reported::Good) => permit.success(),
-            (Some(permit), Reported::Failed) if came == CallResult::Late => permit.timeout(),
-            (Some(permit), Reported::Failed) => permit.failure(FAILURE),
+        let ending = match came {
+            _ if reported == Reported::Good => Ending::Success,
+            CallResult::Late => Ending::Timeout,
+            CallResult::Throttled => Ending::Throttled,
+            CallResult::Well | CallResult::Failed | CallResult::Made | CallResult::Refused => Ending::Failure,
+        };
+        match (pass, ending) {
+            (Pass::Oracle, _) => {}
+            (Pass::Rival(ticket), _) => {
+                let now = self.world.now();
+                self.rivals().entry(service).and_modify(|rival| rival.report(now, ticket, ending, rng));
+            }
+            (Pass::Agent(permit), Ending::Success) => permit.success(),
+            (Pass::Agent(permit), Ending::Timeout) => permit.timeout(),
+            (Pass::Agent(permit), Ending::Failure) => permit.failure(FAILURE),
+            (Pass::Agent(permit), Ending::Throttled) => {
+                let waits = self.world.retry_after(service).into_iter();
+                permit.report(waits.fold(CallReport::of(Outcome::Throttled), CallReport::retry_after));
+            }
         }
+    }
+
+    fn rivals(&self) -> MutexGuard<'_, BTreeMap<PathId, Rival>> {
+        self.rivals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn answered(&self, datagram: &[u8]) {

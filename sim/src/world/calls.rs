@@ -59,8 +59,8 @@ pub(crate) struct Attempt {
 pub(crate) enum AttemptOutcome {
     /// Its good answer came in time.
     Good,
-    /// It failed, or took too long.
     Failed,
+    TimedOut,
     /// The scenario injected the failure.
     Made,
 }
@@ -181,8 +181,9 @@ impl World {
         ledger.reported(at, host, service, reported);
         match fate {
             AttemptOutcome::Good => ledger.bin(service, at).good += 1,
-            AttemptOutcome::Made | AttemptOutcome::Failed => {
+            AttemptOutcome::Made | AttemptOutcome::Failed | AttemptOutcome::TimedOut => {
                 ledger.bin(service, at).failed += 1;
+                ledger.bin(service, at).timed_out += u32::from(fate == AttemptOutcome::TimedOut);
                 ledger.books(service).failed.push(FailedCall { from, to: at, is_made: fate == AttemptOutcome::Made });
                 state.watch.see_call(host, CallEvent::Failed);
             }
@@ -192,13 +193,19 @@ impl World {
         drop(attempt);
     }
 
+    pub(crate) fn mode(&self) -> Mode {
+        self.lock().facts.roster.mode
+    }
+
+    /// Returns how long a service asks its throttled callers to wait.
+    pub(crate) fn retry_after(&self, service: PathId) -> Option<Duration> {
+        self.lock().queues.get(&service)?.condition().retry_after
+    }
+
     /// Returns whether the oracle admits a call.
     pub(crate) fn oracle_admits(&self, host: usize, service: PathId) -> bool {
         let at = self.now();
         let state = &mut *self.lock();
-        if state.facts.roster.mode == Mode::Unguarded {
-            return true;
-        }
         let (odds, capacity) = (state.odds(at, host, service), state.capacity(at, service));
         !odds.is_futile() && state.oracle.admits(service, capacity, odds.leaves)
     }

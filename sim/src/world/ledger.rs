@@ -54,6 +54,8 @@ pub(crate) struct Bin {
     pub(crate) probes: u32,
     /// Attempts that failed.
     pub(crate) failed: u32,
+    /// Those of them that timed out.
+    pub(crate) timed_out: u32,
     /// Calls that reached the service.
     pub(crate) offered: u32,
     /// Calls whose good answer came in time, by the moment it came.

@@ -16,6 +16,7 @@ use super::roster::Roster;
 mod agreement;
 mod alert;
 mod false_opens;
+mod losses;
 mod outage;
 mod pings;
 mod recovery;
@@ -28,6 +29,7 @@ pub(super) use recovery::FULL_SHARE;
 use agreement::{Agreement, Rest};
 use alert::Alert;
 use false_opens::FalseOpens;
+use losses::Losses;
 use outage::Outage;
 use pings::Pings;
 use recovery::Recovery;
@@ -104,16 +106,11 @@ impl MetricsCollector {
     pub(super) fn finish(&self, facts: &Facts, at: Duration, network: &NetworkFacts) -> BTreeMap<String, Option<f64>> {
         let ms = |time: Option<Duration>| time.map(|time| time.as_secs_f64() * 1_000.0);
         let recovery = Recovery::of(facts);
-        let oracle = match facts.roster.mode {
-            Mode::Oracle => recovery.recovered(),
-            Mode::Gossip | Mode::Local | Mode::Steps | Mode::Unguarded => recovery.oracle_recovered(),
-        };
+        let mode = facts.roster.mode;
+        let oracle = if mode == Mode::Oracle { recovery.recovered() } else { recovery.oracle_recovered() };
         let excess = recovery.recovered().zip(oracle).map(|(own, oracle)| own.saturating_sub(oracle));
-        let gossips = match facts.roster.mode {
-            Mode::Gossip | Mode::Steps => Some(network),
-            Mode::Local | Mode::Oracle | Mode::Unguarded => None,
-        };
-        let decides = !matches!(facts.roster.mode, Mode::Oracle | Mode::Unguarded);
+        let (gossips, decides) = (mode.is_clustered().then_some(network), mode.has_agents());
+        let losses = Losses::of(facts);
         let measured = [
             ("doomed_calls", self.outage.doomed_calls(facts, at)),
             ("first_trip_ms", ms(self.outage.first_trip())),
@@ -134,6 +131,9 @@ impl MetricsCollector {
             ("relapses", recovery.relapses()),
             ("failed_calls", Some(facts.ledger.failed_calls() as f64)),
             ("unserved_calls", Some(facts.ledger.total(|bin| bin.demand.saturating_sub(bin.served)))),
+            ("timed_out_calls", Some(facts.ledger.total(|bin| bin.timed_out))),
+            ("served_share", losses.map(Losses::served_share)),
+            ("cost", losses.map(Losses::cost)),
             ("succeeded_calls", Some(facts.ledger.total(|bin| bin.good))),
             ("rejected_calls", Some(facts.ledger.total(|bin| bin.refused))),
             ("needless_rejections", Some(facts.ledger.needless.round())),

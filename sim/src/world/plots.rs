@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::state::StateKind;
 
-use crate::plan::Mode;
 use crate::series::{BIN, Band, HostState, LANES_MAX, Lane, SERVICES_MAX, Series, ServiceSeries, VALUES_MAX};
 
 use super::facts::{Facts, WorldEvent};
@@ -20,7 +19,7 @@ pub(super) struct HostStates {
 
 impl HostStates {
     pub(super) fn new(roster: &Roster) -> Self {
-        let hosts = if matches!(roster.mode, Mode::Oracle | Mode::Unguarded) { 0 } else { roster.hosts() };
+        let hosts = if roster.mode.has_agents() { roster.hosts() } else { 0 };
         let lane = |host| Lane { zone: roster.zone(host).map(str::to_owned), states: Vec::new() };
         Self { lanes: (0..hosts.min(LANES_MAX)).map(lane).collect() }
     }

@@ -20,6 +20,8 @@ pub(crate) struct PathId(pub(super) usize);
 /// A scenario's paths and callers.
 pub(crate) struct Roster {
     pub(crate) mode: Mode,
+    /// The planned length of the run.
+    pub(crate) duration: Duration,
     /// How often agents exchange state.
     pub(crate) interval: Duration,
     /// The mean time that a call and its response spend on the network.
@@ -84,12 +86,13 @@ impl Roster {
         let lines = scenario.callers.iter().filter_map(|line| Some((find(&line.service)?, line.clone())));
         Self {
             mode: run.mode,
+            duration: scenario.duration,
             interval: scenario.agent.gossip.interval.value,
             round_trip: scenario.link.latency_min + scenario.link.latency_max,
             bounded: scenario.expect.keys().cloned().collect(),
             is_operated: scenario.is_operated(),
             saved_state: scenario.saved_state,
-            follows_orders: matches!(run.mode, Mode::Gossip | Mode::Steps)
+            follows_orders: run.mode.is_clustered()
                 && scenario.agent.gossip.on.value
                 && scenario.agent.cluster.authority.value == Authority::Authoritative,
             zones: (0..scenario.hosts()).map(|host| scenario.zone_of(host).map(str::to_owned)).collect(),

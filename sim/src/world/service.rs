@@ -1,9 +1,11 @@
-//! A simulated service: a FIFO queue with one server, in exact virtual time, and the software that answers for it.
+//! A simulated service: a FIFO queue in exact virtual time, and the software that answers for it.
 //!
 //! Service time is uniform from 0.5 to 1.5 times the inverse of the capacity. A call is served even if its caller has
 //! long given up, which makes overload self-sustaining. A log-normal latency is added that does not occupy the server.
 //! A call that finds the queue full is refused at once. After being down the service starts empty and cold: its
 //! capacity grows linearly with its successful calls.
+//!
+//! In a worker pool, the latency itself occupies a worker. Less capacity then makes every call slower.
 //!
 //! Service times are computed lazily, in nanoseconds ([`ServiceQueue::advance`]). Only sending a response waits for a
 //! millisecond timer, so timer resolution does not limit the throughput.
@@ -16,16 +18,20 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::plan::{Down, Service};
+use crate::plan::{Down, Service, Shape};
 
-/// A FIFO queue with one server.
+/// A FIFO queue with one server or a pool of workers.
 pub(crate) struct ServiceQueue {
     service: Service,
     condition: Condition,
     /// Good calls since it came back; `None` if it never was down.
     warmed: Option<f64>,
     waiting: VecDeque<Call>,
-    served: Option<InService>,
+    /// The calls being served, by when they end and a serial number.
+    served: BTreeMap<(Duration, u64), Call>,
+    started: u64,
+    /// The calls that its rate limit has saved up, and when that was.
+    quota: (f64, Duration),
     answers: BTreeMap<(Duration, u64), Answer>,
     answered: u64,
     rng: StdRng,
@@ -40,6 +46,12 @@ pub(crate) struct Condition {
     pub(crate) down: Option<Down>,
     /// This share of its calls fails.
     pub(crate) errors: f64,
+    /// This share of its calls is never answered.
+    pub(crate) hangs: f64,
+    /// It throttles calls above this many a second.
+    pub(crate) rate_limit: Option<f64>,
+    /// How long it asks throttled callers to wait.
+    pub(crate) retry_after: Option<Duration>,
     /// The extra latency of its calls.
     pub(crate) slow: Duration,
     /// It has this share of its capacity.
@@ -53,6 +65,7 @@ pub(crate) struct FaultHits {
     pub(crate) down: u64,
     /// Calls made to fail.
     pub(crate) errors: u64,
+    pub(crate) throttled: u64,
     /// Calls made to take longer.
     pub(crate) slow: u64,
     /// Calls served, held or refused at less than its capacity.
@@ -68,13 +81,6 @@ pub(crate) struct Call {
     pub(crate) from: SocketAddr,
     /// When it came.
     pub(crate) at: Duration,
-}
-
-/// The call being served.
-#[derive(Clone, Copy, Debug)]
-struct InService {
-    call: Call,
-    ends: Duration,
 }
 
 /// What a caller is told.
@@ -95,6 +101,8 @@ pub(crate) enum Verdict {
     Error,
     /// It was refused: the service is down, or its queue is full.
     Refused,
+    /// It was above the rate limit.
+    Throttled,
 }
 
 /// A queue event for the ledger.
@@ -112,7 +120,15 @@ pub(crate) enum Note {
 }
 
 impl Condition {
-    pub(crate) const WELL: Self = Self { down: None, errors: 0.0, slow: Duration::ZERO, capacity: 1.0 };
+    pub(crate) const WELL: Self = Self {
+        down: None,
+        errors: 0.0,
+        hangs: 0.0,
+        rate_limit: None,
+        retry_after: None,
+        slow: Duration::ZERO,
+        capacity: 1.0,
+    };
 }
 
 impl ServiceQueue {
@@ -122,7 +138,9 @@ impl ServiceQueue {
             condition: Condition::WELL,
             warmed: None,
             waiting: VecDeque::new(),
-            served: None,
+            served: BTreeMap::new(),
+            started: 0,
+            quota: (0.0, Duration::ZERO),
             answers: BTreeMap::new(),
             answered: 0,
             rng: StdRng::seed_from_u64(seed),
@@ -160,7 +178,7 @@ impl ServiceQueue {
         match condition.down {
             Some(mode) if was_up => {
                 let lost: Vec<Call> =
-                    self.served.take().map(|turn| turn.call).into_iter().chain(self.waiting.drain(..)).collect();
+                    std::mem::take(&mut self.served).into_values().chain(self.waiting.drain(..)).collect();
                 self.bites.down += std::mem::take(&mut self.answers).len() as u64;
                 for call in lost {
                     self.strike_down(at, mode, call);
@@ -170,17 +188,20 @@ impl ServiceQueue {
             Some(_) | None => {}
         }
         self.bites.capacity += u64::from(self.is_stalled() && !self.waiting.is_empty());
-        notes.extend(self.serve_next(at));
+        notes.extend(std::iter::from_fn(|| self.serve_next(at)));
         notes
     }
 
     /// A call reached it.
     pub(crate) fn arrive(&mut self, call: Call) -> Vec<Note> {
         let mut notes = self.advance(call.at);
-        let is_full = self.waiting.len() >= self.service.queue && (self.served.is_some() || self.is_stalled());
+        let is_full = self.waiting.len() >= self.service.queue && (self.is_busy() || self.is_stalled());
         self.bites.capacity += u64::from(self.is_stalled() || is_full && self.condition.capacity < 1.0);
         if let Some(mode) = self.condition.down {
             self.strike_down(call.at, mode, call);
+        } else if self.throttles(call.at) {
+            self.bites.throttled += 1;
+            self.answer(call.at, call, Verdict::Throttled);
         } else if is_full {
             self.answer(call.at, call, Verdict::Refused);
             notes.push(Note::Full);
@@ -194,9 +215,10 @@ impl ServiceQueue {
     /// Advances to `now`, finishing each call at its exact time.
     pub(crate) fn advance(&mut self, now: Duration) -> Vec<Note> {
         let mut notes = Vec::new();
-        while let Some(turn) = self.served.take_if(|turn| turn.ends <= now) {
-            self.finish(turn);
-            notes.extend(self.serve_next(turn.ends));
+        while let Some(first) = self.served.first_entry().filter(|first| first.key().0 <= now) {
+            let ((ends, _), call) = first.remove_entry();
+            self.finish(ends, call);
+            notes.extend(self.serve_next(ends));
         }
         notes
     }
@@ -210,7 +232,7 @@ impl ServiceQueue {
     /// When to look again.
     pub(crate) fn next(&self) -> Option<Duration> {
         let answer = self.answers.keys().next().map(|(at, _)| *at);
-        [answer, self.served.map(|turn| turn.ends)].into_iter().flatten().min()
+        [answer, self.served.keys().next().map(|(ends, _)| *ends)].into_iter().flatten().min()
     }
 
     /// Returns whether a fault has taken all of its capacity.
@@ -218,35 +240,62 @@ impl ServiceQueue {
         self.is_up() && self.condition.capacity <= 0.0
     }
 
+    fn is_busy(&self) -> bool {
+        self.served.len() >= self.service.shape.workers.unwrap_or(1)
+    }
+
+    /// Applies the rate limit to a call.
+    fn throttles(&mut self, at: Duration) -> bool {
+        let Some(rate) = self.condition.rate_limit else { return false };
+        let (saved, since) = self.quota;
+        let saved = (saved + at.saturating_sub(since).as_secs_f64() * rate).min((rate * QUOTA_BURST).max(1.0));
+        self.quota = (if saved < 1.0 { saved } else { saved - 1.0 }, at);
+        saved < 1.0
+    }
+
     fn serve_next(&mut self, at: Duration) -> Option<Note> {
         let capacity = self.capacity();
-        if self.served.is_some() || capacity <= 0.0 {
+        if self.is_busy() || capacity <= 0.0 {
             return None;
         }
         let call = self.waiting.pop_front()?;
-        let takes = self.rng.random_range(TURN_MIN..TURN_MAX) / capacity;
+        let takes = match self.service.shape.workers {
+            Some(_) => self.latency().as_secs_f64() * self.service.capacity / capacity,
+            None => self.rng.random_range(TURN_MIN..TURN_MAX) / capacity,
+        };
         let takes = Duration::try_from_secs_f64(takes).unwrap_or(TURN_LONGEST).min(TURN_LONGEST);
         self.bites.capacity += u64::from(self.condition.capacity < 1.0);
-        self.served = Some(InService { call, ends: at + takes });
+        self.served.insert((at + takes, self.started), call);
+        self.started += 1;
         Some(Note::Waited { came: call.at, wait: at.saturating_sub(call.at) })
     }
 
-    fn finish(&mut self, turn: InService) {
-        let fails = self.condition.errors > 0.0 && self.rng.random::<f64>() < self.condition.errors;
-        self.bites.errors += u64::from(fails);
+    fn finish(&mut self, at: Duration, call: Call) {
+        let (fails, hangs) = (self.happens(self.condition.errors), self.happens(self.condition.hangs));
+        self.bites.errors += u64::from(fails || hangs);
+        if hangs {
+            return;
+        }
         self.bites.slow += u64::from(!self.condition.slow.is_zero());
         if let (Some(done), false) = (&mut self.warmed, fails) {
             *done += 1.0;
         }
-        let latency = self.latency() + self.condition.slow;
-        self.answer(turn.ends + latency, turn.call, if fails { Verdict::Error } else { Verdict::Good });
+        let latency = if self.service.shape.workers.is_some() { Duration::ZERO } else { self.latency() };
+        self.answer(at + latency + self.condition.slow, call, if fails { Verdict::Error } else { Verdict::Good });
     }
 
-    /// Log-normal by the method of Box and Muller.
+    fn happens(&mut self, chance: f64) -> bool {
+        chance > 0.0 && self.rng.random::<f64>() < chance
+    }
+
+    /// Log-normal by the method of Box and Muller, unless the cache answers.
     fn latency(&mut self) -> Duration {
+        if self.happens(self.service.shape.cache_hits) {
+            return Shape::CACHE_HIT;
+        }
         let (radius, angle) = (1.0 - self.rng.random::<f64>(), TAU * self.rng.random::<f64>());
         let normal = (-2.0 * radius.ln()).sqrt() * angle.cos();
-        self.service.latency.mul_f64((LATENCY_SIGMA * normal).exp())
+        self.service.latency.mul_f64((self.service.shape.spread * normal).exp())
     }
 
     fn strike_down(&mut self, at: Duration, mode: Down, call: Call) {
@@ -263,14 +312,15 @@ impl ServiceQueue {
     }
 }
 
-/// Returns the share of the latencies around `median` that are below `limit`.
-pub(crate) fn share_faster_than(median: Duration, limit: Duration) -> f64 {
+/// Returns the share of a service's latencies that are below `limit`.
+pub(crate) fn share_faster_than(service: &Service, limit: Duration) -> f64 {
     if limit.is_zero() {
         return 0.0;
     }
+    let Shape { spread, cache_hits, .. } = service.shape;
     // A logistic curve is within 0.01 of the normal distribution (Haley 1952).
-    let deviations = limit.div_duration_f64(median).ln() / LATENCY_SIGMA;
-    1.0 / (1.0 + (-1.702 * deviations).exp())
+    let deviations = limit.div_duration_f64(service.latency).ln() / spread.max(f64::EPSILON);
+    cache_hits * f64::from(Shape::CACHE_HIT < limit) + (1.0 - cache_hits) / (1.0 + (-1.702 * deviations).exp())
 }
 
 /// A call as it travels to a service.
@@ -290,6 +340,7 @@ impl Answer {
             Verdict::Good => 0,
             Verdict::Error => 1,
             Verdict::Refused => 2,
+            Verdict::Throttled => 3,
         };
         let [a, b, c, d, e, f, g, h] = self.id.to_le_bytes();
         [a, b, c, d, e, f, g, h, verdict]
@@ -302,6 +353,7 @@ impl Answer {
             [0] => Verdict::Good,
             [1] => Verdict::Error,
             [2] => Verdict::Refused,
+            [3] => Verdict::Throttled,
             _ => return None,
         };
         Some((asked(id)?, verdict))
@@ -321,8 +373,8 @@ const TURN_MAX: f64 = 1.5;
 /// A turn at next to no capacity: longer than any run.
 const TURN_LONGEST: Duration = Duration::from_secs(48 * 3_600);
 
-/// How much latencies spread: the sigma of their logarithm. One in a hundred takes twice the median.
-const LATENCY_SIGMA: f64 = 0.3;
+/// The seconds of its rate that a rate limit saves up.
+const QUOTA_BURST: f64 = 0.5;
 
 #[cfg(test)]
 mod tests;

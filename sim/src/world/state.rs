@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::describe::Names;
 use crate::fabric::host_name;
-use crate::plan::{FaultKind, Run};
+use crate::plan::{Down, FaultKind, Run};
 use crate::series::BIN;
 use crate::trace::Recorder;
 use crate::world::invariants::Judge;
@@ -105,7 +105,8 @@ impl State {
     }
 
     pub(super) fn capacity(&self, at: Duration, service: PathId) -> CurrentCapacity {
-        CurrentCapacity { at, capacity: self.queues.get(&service).map_or(0.0, ServiceQueue::capacity) }
+        let allowed = |queue: &ServiceQueue| queue.capacity().min(queue.condition().rate_limit.unwrap_or(f64::MAX));
+        CurrentCapacity { at, capacity: self.queues.get(&service).map_or(0.0, allowed) }
     }
 
     pub(super) fn noticed(&mut self, at: Duration, host: usize, name: &str, notice: &Notice) {
@@ -159,8 +160,13 @@ impl State {
                 self.facts.truth.in_force(Window::moment(at)).fold(Condition::WELL, |mut condition, what| {
                     match what {
                         FaultKind::ServiceDown { service, mode } if service == name => condition.down = Some(*mode),
-                        FaultKind::ServiceErrors { service, rate } if service == name => {
-                            condition.errors = 1.0 - (1.0 - condition.errors) * (1.0 - rate);
+                        FaultKind::ServiceErrors { service, rate, mode } if service == name => {
+                            let share = if *mode == Down::Hang { &mut condition.hangs } else { &mut condition.errors };
+                            *share = 1.0 - (1.0 - *share) * (1.0 - rate);
+                        }
+                        FaultKind::RateLimit { service, to, retry_after } if service == name => {
+                            condition.rate_limit = Some(condition.rate_limit.map_or(*to, |other| other.min(*to)));
+                            condition.retry_after = condition.retry_after.max(*retry_after);
                         }
                         FaultKind::ServiceSlow { service, by } if service == name => condition.slow += *by,
                         FaultKind::Capacity { service, to } if service == name => condition.capacity *= to,
@@ -183,6 +189,7 @@ impl State {
         match &fault.what {
             FaultKind::ServiceDown { service, .. } => bites(service).down,
             FaultKind::ServiceErrors { service, .. } => bites(service).errors,
+            FaultKind::RateLimit { service, .. } => bites(service).throttled,
             FaultKind::ServiceSlow { service, .. } => bites(service).slow,
             FaultKind::Capacity { service, .. } => bites(service).capacity,
             FaultKind::SickHost { hosts, .. } => hosts.iter().filter_map(|host| self.sick_calls.get(host)).sum(),

@@ -18,7 +18,7 @@ use super::calls::{AttemptOutcome, Close};
 use super::ledger::Reported;
 use super::*;
 use crate::fabric::host_name;
-use crate::plan::{Callers, Cuts, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Zone};
+use crate::plan::{Callers, Cuts, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Shape, Zone};
 
 /// A world with methods to drive it.
 pub(crate) struct Stand {
@@ -28,11 +28,18 @@ pub(crate) struct Stand {
 
 /// A scenario of so many hosts that all call each of these services ten times a second.
 pub(crate) fn run(hosts: usize, services: &[&str], faults: Vec<Fault>) -> Run {
-    let service = Service { capacity: 10_000.0, latency: Duration::from_millis(5), queue: 100, warmup: None };
+    let service = Service {
+        capacity: 10_000.0,
+        latency: Duration::from_millis(5),
+        shape: Shape::default(),
+        queue: 100,
+        warmup: None,
+    };
     let callers = |name: &&str| Callers {
         service: (*name).to_owned(),
         rate: 10.0,
         timeout: Duration::from_millis(500),
+        declares_timeout: true,
         retries: 0,
         hosts: Vec::new(),
     };
@@ -165,7 +172,7 @@ impl Stand {
         let (reported, close) = match fate {
             AttemptOutcome::Good => (Reported::Good, Close::Served),
             AttemptOutcome::Made => (Reported::Failed, Close::Excused),
-            AttemptOutcome::Failed => (Reported::Failed, Close::Lost),
+            AttemptOutcome::Failed | AttemptOutcome::TimedOut => (Reported::Failed, Close::Lost),
         };
         world.settle(attempt, reported, fate);
         world.close(demand, close);

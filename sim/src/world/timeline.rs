@@ -138,6 +138,7 @@ impl Timeline {
         let reaction = match (facts.roster.mode, protected(true, "outage"), protected(false, "partition")) {
             (Mode::Oracle, ..) => "the oracle decided on every call".to_owned(),
             (Mode::Unguarded, ..) => "no breaker guarded the calls".to_owned(),
+            (mode, ..) if !mode.has_agents() => format!("each host decided by the rule {}", mode.as_str()),
             _ if tripped.is_empty() && facts.ledger.total(|bin| bin.refused) > 0.0 => {
                 "no breaker tripped by itself, but commands or limits rejected calls".to_owned()
             }

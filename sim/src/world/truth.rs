@@ -270,9 +270,10 @@ impl JudgedBy {
 fn harms(roster: &Roster, path: PathId, what: &FaultKind, by: JudgedBy) -> bool {
     let service = match what {
         FaultKind::ServiceDown { service, .. }
+        | FaultKind::RateLimit { service, .. }
         | FaultKind::ServiceSlow { service, .. }
         | FaultKind::Capacity { service, .. } => service,
-        FaultKind::ServiceErrors { service, rate } if *rate > by.errors_well_max() => service,
+        FaultKind::ServiceErrors { service, rate, .. } if *rate > by.errors_well_max() => service,
         _ => return false,
     };
     roster.covers(path).iter().any(|covered| roster.name(*covered) == service.as_str())
@@ -289,6 +290,7 @@ fn is_of_network(what: &FaultKind) -> bool {
         | FaultKind::GossipDead { .. } => true,
         FaultKind::ServiceDown { .. }
         | FaultKind::ServiceErrors { .. }
+        | FaultKind::RateLimit { .. }
         | FaultKind::ServiceSlow { .. }
         | FaultKind::Capacity { .. }
         | FaultKind::SickHost { .. }

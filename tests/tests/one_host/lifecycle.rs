@@ -200,7 +200,7 @@ fn an_agent_whose_log_nobody_takes_goes_on_and_can_be_stopped() {
 #[test]
 fn it_says_where_it_listens_and_what_to_try_next() {
     let agent = Agent::alone("");
-    let log = agent.log();
+    let log = wait_until("the whole greeting", STOP_MAX, || Some(agent.log()).filter(|log| log.contains("run demo")));
     for words in ["is ready", "a.sock", "clients ", "config.yaml", "gossip  off", "a.sock status", "a.sock run demo"] {
         assert!(log.contains(words), "{words:?} is missing:\n{log}");
     }

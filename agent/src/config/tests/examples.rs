@@ -40,6 +40,7 @@ fn the_first_document_loads_as_it_stands() {
         half_open: HalfOpen { verdict: Verdict::Successes(2), ..default.half_open },
         exceptions: ["timeout", "connect", "ServiceUnavailableException"].map(|kind| Kind::parse(kind).unwrap()).into(),
         recovery: Recovery::Fixed,
+        degraded_mode: false,
         ..default
     };
     assert_eq!(*policy(&config, "payments"), expected);
@@ -68,6 +69,7 @@ fn the_second_document_loads_as_it_stands() {
         window: WindowShape::Count { size: 20 },
         minimum_throughput: 10,
         conditions: Conditions { slow_call_rate: Some(Rate::percent(80)), ..Conditions::default() },
+        degraded_mode: false,
         ..Policy::default()
     };
     assert_eq!(*policy(&config, "payments"), expected);
@@ -135,6 +137,7 @@ fn every_key_of_a_policy_reaches_it() {
     let kind = |text| Kind::parse(text).unwrap();
     let expected = Policy {
         recovery: Recovery::Fixed,
+        degraded_mode: false,
         window: WindowShape::Time { bucket: Duration::from_millis(500), buckets: 60 },
         minimum_throughput: 7,
         conditions: Conditions {
@@ -333,4 +336,23 @@ fn a_written_wait_turns_early_probes_off_unless_they_are_asked_for() {
     let layered =
         "circuit_breaker: {recovery_mode: adaptive}\nservices: {payments: {circuit_breaker: {recovery_timeout: 10s}}}";
     assert_eq!(recovery(layered), Recovery::Fixed);
+}
+
+#[test]
+fn a_written_threshold_turns_degraded_mode_off() {
+    let is_on = |text: &str| load(text).policy_of(&name("a")).degraded_mode;
+    for (policy, expected) in [
+        ("{timeout: 1s}", true),
+        ("{detection: fixed, tune: off}", true),
+        ("{failure_threshold: 10}", false),
+        ("{failure_criteria: {error_rate: 50%}}", false),
+        ("{success_threshold: 3}", false),
+        ("{detection: adaptive}", false),
+        ("{recovery_mode: fixed}", false),
+        ("{recovery_mode: adaptive, failure_threshold: 5}", false),
+        ("{degraded_mode: on, failure_threshold: 5}", true),
+    ] {
+        assert_eq!(is_on(&format!("circuit_breaker: {policy}")), expected, "{policy}");
+    }
+    assert!(!is_on("circuit_breaker: {degraded_mode: on}\nservices: {a: {circuit_breaker: {failure_threshold: 5}}}"));
 }

@@ -195,7 +195,7 @@ fn lists_are_covered_whole() {
 
 #[test]
 fn equal_policies_are_one_shared_value() {
-    let config = load("services:\n  a: {}\n  b/*: {}\n  c: {circuit_breaker: {failure_threshold: 10}}\n");
+    let config = load("services:\n  a: {}\n  b/*: {}\n  c: {circuit_breaker: {enforce: 100%}}\n");
     let all = ["a", "a/x", "b", "b/x", "c", "unlisted"].map(|service| policy(&config, service));
     assert!(all.iter().all(|policy| Arc::ptr_eq(policy, &all[0])));
 }

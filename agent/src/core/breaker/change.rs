@@ -17,6 +17,7 @@ use crate::core::calls::counts::Tally;
 use crate::core::calls::window::Window;
 use crate::core::policy::{AfterMaxWait, Recovery, Verdict};
 use crate::core::reason::Reason;
+use crate::core::recovery::probe_history::ProbeHistory;
 use crate::core::time::MonoTime;
 
 impl Breaker {
@@ -24,7 +25,7 @@ impl Breaker {
     /// condition. For the end of Open see [`Breaker::half_open_due`].
     pub fn deadline(&self) -> Option<MonoTime> {
         match &self.state {
-            State::Closed => self.sustained.deadline(&self.policy),
+            State::Closed => self.sustained.deadline(&self.policy).into_iter().chain(self.degraded_until()).min(),
             State::HalfOpen { deadline, .. } => Some(*deadline),
             State::Open { .. } | State::Together { .. } => None,
             State::Ramping(ramp) => self.sustained.deadline(&self.policy).into_iter().chain([ramp.next_look()]).min(),
@@ -99,6 +100,9 @@ impl Breaker {
     /// Rolls the window and evaluates the conditions again.
     pub(super) fn look_again(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         self.window.roll(now);
+        if self.degraded_until().is_some_and(|until| until <= now) {
+            self.failure_rate = None;
+        }
         self.look(now, None, rng)
     }
 
@@ -128,6 +132,9 @@ impl Breaker {
 
     /// Reopens after failed probes, or pauses if they were early ones.
     pub(super) fn fail_probes(&mut self, now: MonoTime, reason: Reason, rng: &mut dyn Rng) -> Option<Notice> {
+        if self.retry_at(now).is_some() {
+            return self.trip(now, reason, rng);
+        }
         let State::HalfOpen { deadline, answered, probes, pace: pace @ (Pace::Early | Pace::Paused(_)), .. } =
             &mut self.state
         else {
@@ -154,13 +161,15 @@ impl Breaker {
         }
     }
 
-    /// Ends the wait in Open, or between early probes, so that the next call probes.
+    /// Ends the wait in Open, or between early probes, so that the next call probes. A wait that the service
+    /// asked for stays.
     pub fn end_wait(&mut self, now: MonoTime) {
+        let earliest = self.retry_at(now).unwrap_or(now);
         if let State::Open { until }
         | State::HalfOpen { pace: Pace::Paused(until), .. }
         | State::Together { open_until: Some(until) } = &mut self.state
         {
-            *until = (*until).min(now);
+            *until = (*until).min(earliest);
         }
     }
 
@@ -249,7 +258,7 @@ impl Breaker {
         self.empty();
         (self.state, self.since, self.reason) = (State::Closed, now, None);
         self.generation = self.generation.wrapping_add(1);
-        self.away_since = None;
+        (self.away_since, self.failure_rate, self.retry_at) = (None, None, None);
         (self.backoff, self.early) = Default::default();
     }
 
@@ -266,8 +275,11 @@ impl Breaker {
         if let Some(usual) = self.usual.as_mut().filter(|_| self.state.kind() != StateKind::Closed) {
             usual.confirm_trip();
         }
-        let wait = self.backoff.open(now, &self.policy, None, rng);
-        if self.policy.recovery == Recovery::Adaptive {
+        let asked = self.retry_at(now).map(|at| at.since(now));
+        let wait = self.backoff.open(now, &self.policy, asked, rng);
+        if asked.is_some() {
+            self.early = EarlyProbes::not_before(now + wait);
+        } else if self.policy.recovery == Recovery::Adaptive {
             self.early.failed(now, rng);
         }
         self.enter(now, State::Open { until: now + wait }, reason)
@@ -304,6 +316,13 @@ impl Breaker {
         if from == StateKind::Closed && to != from {
             self.backoff.leave_closed(now, &self.policy);
             self.away_since.get_or_insert(now);
+        }
+        if !matches!(to, StateKind::Open | StateKind::HalfOpen) {
+            self.probed = ProbeHistory::default();
+        }
+        // A recovery begins to measure after this transition, and the measurement outlasts its ramp.
+        if reason != Reason::RampOver {
+            self.failure_rate = None;
         }
         self.state = state;
         if from == to {

@@ -11,7 +11,7 @@ use super::notice::Notice;
 use super::state::State;
 use super::{Breaker, RampInputs, Settled};
 use crate::core::calls::counts::Classified;
-use crate::core::policy::{RampPlan, Rate};
+use crate::core::policy::{RampPlan, Rate, Recovery};
 use crate::core::reason::Reason;
 use crate::core::recovery::ramp::{CallEnd, DWELL, PeerRamp, Ramp, RampStart, RampStep};
 use crate::core::time::MonoTime;
@@ -20,9 +20,15 @@ impl Breaker {
     /// Counts an acquire while calls may be refused. `is_picked` means the client has already applied the share.
     pub fn asked(&mut self, now: MonoTime, is_picked: bool) {
         self.demand.asked(now, 1);
+        let wanted = self.wanted(now);
         if let State::Ramping(ramp) = &mut self.state {
-            ramp.asked(is_picked);
+            ramp.asked(now, is_picked, wanted);
         }
+    }
+
+    /// The local demand in calls per 1,000 s. A short outage is not enough to measure it.
+    pub(super) fn wanted(&self, now: MonoTime) -> u32 {
+        self.demand.rate(now).max(self.before.rate)
     }
 
     pub fn ramp(&self) -> Option<&Ramp> {
@@ -55,24 +61,34 @@ impl Breaker {
         rng: &mut dyn Rng,
     ) -> Option<Notice> {
         let start = self.start(now, back, Some(share), rng)?;
-        self.enter_ramp(now, start, Reason::RampAdopted { number })
+        let notice = self.enter_ramp(now, start, Reason::RampAdopted { number });
+        self.measure_failures(now, false);
+        notice
     }
 
     /// Starts the recovery after local probes succeeded. Does nothing outside HalfOpen.
     pub(super) fn recover_after_probes(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
         let State::HalfOpen { probes, answered, fastest, .. } = &self.state else { return None };
-        let probes = probes.counts().total + answered;
+        let probes =
+            (probes.counts().total + answered).max(if self.may_degrade() { self.probed.successes() } else { 0 });
         let (reason, usual) = (Reason::ProbesSucceeded { probes }, fastest.unwrap_or_default());
         let demand = self.back.demand.max(self.demand.rate(now).into());
-        self.recover(now, reason, RampInputs { usual, demand, ..self.back }, rng)
+        self.recover(
+            now,
+            reason,
+            RampInputs { usual, demand, are_probes_mixed: self.probed.is_mixed(), ..self.back },
+            rng,
+        )
     }
 
     /// Starts a ramp after successful probes, or closes if no ramp is needed.
     pub fn recover(&mut self, now: MonoTime, reason: Reason, back: RampInputs, rng: &mut dyn Rng) -> Option<Notice> {
-        match self.start(now, back, None, rng) {
+        let notice = match self.start(now, back, None, rng) {
             Some(start) => self.enter_ramp(now, start, reason),
             None => self.close(now, reason),
-        }
+        };
+        self.measure_failures(now, back.are_probes_mixed);
+        notice
     }
 
     fn enter_ramp(&mut self, now: MonoTime, start: RampStart, reason: Reason) -> Option<Notice> {
@@ -106,13 +122,25 @@ impl Breaker {
         };
         let away = self.away_since.map_or(Duration::ZERO, |since| now.since(since));
         let share = share.unwrap_or_else(|| RampStart::first_share(away, back.demand, steps.as_deref()));
-        if share == Rate::ALL {
+        // A short outage may have been an overload, which would return without the ramp's limit on calls in flight.
+        let needs_limit = self.policy.recovery == Recovery::Adaptive
+            && !RampStart::is_harmless(back.demand.max(self.before.rate.into()));
+        if share == Rate::ALL && !needs_limit {
             return None;
         }
         let [credit, jitter] = [rng.next_u32(), rng.next_u32()];
         let dwell = DWELL * (900 + jitter % 201) / 1_000;
         // Most calls are slower than the fastest probe, but a larger margin on a slow probe would hide a queue.
         let usual = back.usual * 13 / 10;
-        Some(RampStart { share, steps, usual, before: self.latency_before, dwell, credit, guards: back.guards })
+        Some(RampStart {
+            share,
+            steps,
+            usual,
+            before: self.before.latency,
+            failing: self.before.failing,
+            dwell,
+            credit,
+            guards: back.guards,
+        })
     }
 }

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use crate::core::outcome::{Call, Outcome};
+use crate::core::time::MonoTime;
 
 /// How long the last answers of a service took.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +19,10 @@ pub struct AnswerTimes {
     latest: [u32; KEPT],
     /// The number of answers. It wraps from twice `KEPT` back to `KEPT`.
     seen: u8,
+    /// When the latest success was reported.
+    succeeded: MonoTime,
+    /// Timeouts since then.
+    timeouts: u32,
 }
 
 impl AnswerTimes {
@@ -26,6 +31,24 @@ impl AnswerTimes {
     pub fn note(&mut self, took: Duration) {
         self.latest[usize::from(self.seen) % KEPT] = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
         self.seen = if self.seen + 1 == 2 * KEPT as u8 { KEPT as u8 } else { self.seen + 1 };
+    }
+
+    /// Records `calls` equal outcomes, for [`AnswerTimes::is_burst`].
+    #[inline]
+    pub fn note_order(&mut self, now: MonoTime, outcome: Outcome, calls: u32) {
+        match outcome {
+            Outcome::Success => (self.succeeded, self.timeouts) = (now, 0),
+            Outcome::Timeout => self.timeouts = self.timeouts.saturating_add(calls),
+            _ => {}
+        }
+    }
+
+    /// Whether an abandoned call belongs to a burst, as when clients close their long polls: the service answered
+    /// later calls while it waited, and several others have already counted as timeouts since the latest answer.
+    #[cold]
+    pub fn is_burst(&self, now: MonoTime, call: &Call, out: Duration) -> bool {
+        let began = now.before(call.duration.unwrap_or(out));
+        self.timeouts >= BURST && self.succeeded > began + self.patience()
     }
 
     /// Classifies a call abandoned after `waited` as timed out or cancelled.
@@ -58,6 +81,9 @@ const KEPT: usize = 16;
 
 /// How many of them are treated as outliers.
 const SLOW_ONES: usize = 2;
+
+/// The timeouts of a burst that count. A service that leaves most of its calls unanswered still exceeds 50 %.
+pub const BURST: u32 = 3;
 
 /// Of two hedged calls the slower one is dropped after twice the usual time or so, and three times is more than that.
 const SEVERAL: u32 = 3;

@@ -127,6 +127,10 @@ impl Sample {
         self.has(FAILED)
     }
 
+    pub fn is_timeout(self) -> bool {
+        self.has(TIMED_OUT)
+    }
+
     /// Whether it is a failure by the host's own fault, which says nothing about the service.
     pub fn is_host_fault(self) -> bool {
         self.has(HOST_FAULT)

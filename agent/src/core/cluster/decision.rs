@@ -84,7 +84,7 @@ impl<'a> EligibleCallers<'a> {
         for number in callers.iter().filter_map(|caller| caller.stay()).map(|stay| stay.number).chain(ours) {
             *inside.entry(number).or_default() += 1;
         }
-        let (criteria, cutoff) = (criteria(&cluster.settings, service), numbers.cutoff(now));
+        let (criteria, cutoff) = (criteria(now, &cluster.settings, service), numbers.cutoff(now));
         Self { cluster, callers, own, opening, is_fit, criteria, numbers, cutoff, inside }
     }
 
@@ -294,12 +294,16 @@ impl<'a> EligibleCallers<'a> {
     }
 }
 
-fn criteria(settings: &ClusterSettings, service: Option<&Service>) -> Criteria {
+fn criteria(now: MonoTime, settings: &ClusterSettings, service: Option<&Service>) -> Criteria {
     let default = Policy::default();
     let policy = service.map_or(&default, |service| service.breaker.policy());
     let threshold = policy.conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
-    let (minimum, shortest_span) = (policy.minimum_throughput, settings.shortest_span);
-    Criteria { threshold, minimum, shortest_span, guards: settings.guards }
+    let minimum = policy.minimum_throughput;
+    let (threshold, minimum) = match service.and_then(|service| service.breaker.tolerance(now)) {
+        Some(tolerance) => (threshold.max(tolerance.rate), minimum.max(tolerance.run)),
+        None => (threshold, minimum),
+    };
+    Criteria { threshold, minimum, shortest_span: settings.shortest_span, guards: settings.guards }
 }
 
 /// One local failure is not a trend, whatever peers report.

@@ -96,6 +96,8 @@ impl Cluster {
                 deaf: self.is_deaf,
                 advisory: self.settings.authority == Authority::Advisory,
                 wanted: service.is_wanted(now),
+                waiting: matches!(state, StateKind::Open | StateKind::HalfOpen)
+                    && service.breaker.retry_at(now).is_some(),
             },
             spans,
             stay,

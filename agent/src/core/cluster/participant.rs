@@ -14,7 +14,7 @@ use rand_core::Rng;
 use super::decision::SharedRamp;
 use super::{Cluster, ClusterDecision};
 use crate::core::breaker::notice::{ClusterNotice, Notice, WayIn};
-use crate::core::breaker::{Disposition, Grant};
+use crate::core::breaker::{Disposition, Grant, RampInputs};
 use crate::core::calls::counts::{Classified, Sample};
 use crate::core::digest::{Testimony, Urgency};
 use crate::core::reason::Reason;
@@ -87,12 +87,13 @@ impl Participant<'_> {
     fn leave(&mut self, reason: Reason) {
         let Some(opening) = self.service.opening_mut() else { return };
         let (number, fastest) = (opening.number(), opening.probes.fastest());
+        let are_probes_mixed = opening.probes.history().is_mixed();
         opening.close(self.now);
         self.service.evidence.forget();
         self.cluster.peers.numbers_mut(&self.service.name).close(self.now, number);
         let left = ClusterNotice::Left { number, reason: reason.clone() };
         self.changes.push(SideEffect::Step(left));
-        let back = self.cluster.ramp_inputs(self.now, self.service, fastest);
+        let back = RampInputs { are_probes_mixed, ..self.cluster.ramp_inputs(self.now, self.service, fastest) };
         let notice = self.service.breaker.recover(self.now, reason, back, self.rng);
         self.changes.push(SideEffect::Shared(notice));
     }
@@ -123,9 +124,10 @@ impl Participant<'_> {
         if self.service.reported_until().is_some_and(|until| until <= self.now) {
             self.service.evidence.opening = None;
             self.changes.push(SideEffect::Released);
-        } else if self.service.is_wanted(self.now) {
-            self.half_open_if_over();
         } else {
+            if self.service.is_wanted(self.now) {
+                self.half_open_if_over();
+            }
             self.decide_by_probes();
         }
     }
@@ -227,15 +229,18 @@ impl Participant<'_> {
         }
     }
 
-    /// Leaves the opening once enough probes of any hosts have succeeded and Open has expired here.
+    /// Leaves the opening once enough probes of any hosts have succeeded, and this host's waits are over.
     fn decide_by_probes(&mut self) {
         let needed = self.service.breaker.policy().half_open.verdict.in_a_row();
         let told = self.cluster.peers.of(&self.service.name).into_iter().flat_map(|known| known.testimonies());
+        let (may_degrade, must_wait) =
+            (self.service.breaker.may_degrade(), self.service.breaker.retry_at(self.now).is_some());
         let Some(opening) = self.service.opening_mut() else { return };
         let stays = told.filter_map(|told| told.testimony.digest.stay.as_ref());
         let number = opening.number();
         let good = opening.probes.pool(stays.filter(|stay| stay.number == number).map(|stay| &stay.probes));
-        if good < needed {
+        let good = if may_degrade && good > 0 { good.max(opening.probes.history().successes()) } else { good };
+        if good < needed || must_wait {
             return;
         }
         match self.service.breaker.state().refuses_until() {

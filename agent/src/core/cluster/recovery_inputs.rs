@@ -15,6 +15,7 @@ use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, aged};
 use crate::core::digest::{FailureDigest, Flags};
 use crate::core::name::ServiceName;
+use crate::core::policy::Recovery;
 use crate::core::recovery::ramp::PeerRamp;
 use crate::core::services::opening::Opening;
 use crate::core::services::{Elsewhere, Service};
@@ -49,6 +50,22 @@ impl Cluster {
         });
         let at = due + opening.probes.wait_of(ahead.count());
         if now < at { Err(Some(at)) } else { Ok(()) }
+    }
+
+    /// Whether the service has asked this host or two of its peers to wait; if so, until when, if known. One peer may
+    /// have a rate limit of its own.
+    pub(crate) fn retry_turn(&self, now: MonoTime, service: &Service) -> Result<(), Option<MonoTime>> {
+        if let Some(at) = service.breaker.retry_at(now) {
+            return Err(Some(at));
+        }
+        let policy = service.breaker.policy();
+        let digests = self.peer_digests(now, &service.name);
+        let waiting = digests.filter(|(digest, age)| digest.flags.waiting && *age < policy.recovery_timeout);
+        if policy.recovery == Recovery::Adaptive && waiting.take(QUORUM_MIN).count() == QUORUM_MIN {
+            Err(None)
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether a peer may take the next probe. It must have demand, and be in this opening or failing and about to
@@ -96,13 +113,13 @@ impl Cluster {
     pub(crate) fn ramp_inputs(&self, now: MonoTime, service: &Service, fastest: Option<Duration>) -> RampInputs {
         let theirs = self.peer_digests(now, &service.name).map(|(digest, _)| u64::from(digest.demand));
         let demand = u64::from(service.breaker.demand.rate(now)) + theirs.sum::<u64>();
-        RampInputs { usual: fastest.unwrap_or_default(), demand, guards: self.settings.guards }
+        RampInputs { usual: fastest.unwrap_or_default(), demand, are_probes_mixed: false, guards: self.settings.guards }
     }
 
     /// Returns the reports of ramping peers.
     pub(super) fn peer_ramps(&self, now: MonoTime, name: &ServiceName) -> Vec<PeerRamp> {
         let told = self.peer_digests(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
-        told.map(|(word, age)| PeerRamp { seen: word.seen, usual: word.usual, age }).collect()
+        told.map(|(word, age)| PeerRamp { share: word.share, seen: word.seen, usual: word.usual, age }).collect()
     }
 
     /// Returns the latest digest of each eligible peer, with its age.

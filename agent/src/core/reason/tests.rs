@@ -40,7 +40,7 @@ fn all() -> Vec<Reason> {
         Reason::ClusterHastened { failed: 2, calls: 3, failing_hosts: 9, callers: 20 },
         Reason::NotOurProbe { number: 3 },
         Reason::Ramping { share: Rate::percent(35) },
-        Reason::RampBusy { share: Rate::percent(35) },
+        Reason::RampBusy { in_flight: 4 },
         Reason::RampOver,
         Reason::RampFailed,
         Reason::RampAdopted { number: 3 },

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use super::probe_history::ProbeHistory;
 use crate::core::time::MonoTime;
 
 /// What a host knows of the probes of its opening.
@@ -26,6 +27,8 @@ pub struct ProbeBudget {
     out: BTreeMap<u32, u32>,
     /// Successes of all hosts since the last failure.
     pooled: u64,
+    /// The probes up to the last failure, as far as this host has heard of them.
+    earlier: ProbeHistory,
     /// A probe that was returned unused, and how many levels below this service it was granted.
     unused: Option<(u32, usize)>,
 }
@@ -127,6 +130,13 @@ impl ProbeBudget {
         self.pooled
     }
 
+    /// The latest probes of all hosts.
+    pub fn history(&self) -> ProbeHistory {
+        let mut history = self.earlier;
+        (0..self.pooled.min(u16::BITS.into())).for_each(|_| history.record(true));
+        history
+    }
+
     pub fn next(&self) -> u32 {
         self.known.highest.saturating_add(1)
     }
@@ -154,6 +164,8 @@ impl ProbeBudget {
 
     fn raise_failed(&mut self, failed: u32) {
         if failed > self.known.failed {
+            self.earlier = self.history();
+            self.earlier.record(false);
             self.known.failed = failed;
             self.good = self.good.split_off(&(failed.saturating_add(1)));
             self.pooled = 0;

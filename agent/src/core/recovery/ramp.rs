@@ -5,14 +5,15 @@
 //! long as the callers' timeout before the first call fails. The timely signal is *delay*: latency above that of the
 //! fastest early calls, as a fraction of the tolerable delay. A call in flight counts with its delay so far.
 //!
-//! The time at one share is a *stage*, and lasts at least one dwell. Each dwell changes the share by a tenth of the gap
-//! between the predicted and the target delay, which keeps the service slightly busy. While there is no delay, a
-//! growing *push* is added to find recovered capacity. The push starts at its maximum of 50 % (the *climb*). The first
-//! delay undoes a little more than the last stage, and the push restarts small. With few calls, the largest step is
-//! halved. If more calls fail than usual, local ones included, each stage cuts the share by a fifth. A host whose calls
-//! are late sends no more until they return, because the share takes half a second to react to a queue. With no call in
-//! flight the share grows, and no stage lasts longer than [`STAY_MAX`], whatever peers report. The ramp ends after
-//! [`FULL_FOR`] at nearly full share.
+//! The ramp controls a [`Level`], which sets both the share and a limit on calls in flight. The limit clocks itself: a
+//! call starts when another ends, so an overloaded service gets what it can serve and the queue cannot grow. The share
+//! does that job for proxies, and for hosts with less than one call in flight.
+//!
+//! The time at one level is a *stage*, and lasts at least one dwell. The level first *climbs* by half in each stage. The
+//! first delay undoes a little more than the last stage. From then on, each stage steers towards a target delay, which
+//! keeps the service busy. If more calls fail than the baseline explains, local ones included, each stage cuts the share
+//! by a fifth. With no call in flight the level grows, and no stage lasts longer than [`STAY_MAX`], whatever peers report.
+//! The ramp ends after [`FULL_FOR`] at nearly full share, once the limit refuses nothing.
 //!
 //! The input is the last quarter of a second of calls, local and from ramping peers. So hosts rise together without
 //! comparing their shares.
@@ -22,7 +23,9 @@
 
 mod baseline;
 mod delays;
+mod level;
 mod outstanding;
+mod refusals;
 mod signals;
 
 use std::time::Duration;
@@ -33,7 +36,9 @@ use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 use baseline::RampBaseline;
 use delays::{BUCKET, BUCKETS, DELAY_NONE, DELAY_TARGET};
+use level::Level;
 use outstanding::{Outstanding, tolerable_latency};
+use refusals::Refusals;
 use signals::SHARE_COLD;
 
 pub use delays::{DELAY_CLASSES, Delays, SPAN};
@@ -43,25 +48,30 @@ pub use signals::{CallEnd, PeerRamp, RampStart, RampStep, StepCause};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ramp {
     start: RampStart,
-    share: Rate,
-    /// The share to fall back to: that of the previous stage if it was lower, because the service tolerated it.
-    before: Rate,
+    level: Level,
+    /// The level to fall back to: that of the previous stage if it was lower, because the service tolerated it.
+    before: Level,
     stage: RampStage,
     /// When the share became nearly full, if it is.
     full_since: Option<MonoTime>,
-    /// Which of [`PUSHES`] is next.
-    pace: usize,
+    /// Whether there is no sign of overload, so that the level rises by the largest step.
+    is_climbing: bool,
+    /// Consecutive stages without delay or failures.
+    calm: u32,
     /// The delay at the last decision.
     delay: u32,
-    /// When the share was last decided on.
+    /// When the level was last decided on.
     decided: MonoTime,
     looked: MonoTime,
     /// Credit towards the next call, in millionths of a call.
     credit: u32,
     out: Outstanding,
+    refusals: Refusals,
     baseline: RampBaseline,
     /// The delays and failures of recently completed calls.
     recent: Trailing<Delays, BUCKETS>,
+    /// Local successes since the last local failure.
+    successes: u32,
     /// Whether an ignored answer has arrived since the last decision.
     is_answered: bool,
 }
@@ -75,50 +85,64 @@ struct RampStage {
 
 impl Ramp {
     pub fn begin(now: MonoTime, start: RampStart) -> Self {
+        let level = Level::of(start.share);
         Self {
-            share: start.share,
-            before: times(start.share, HALF).max(start.share.min(SHARE_COLD)),
+            level,
+            before: level.changed_by(HALF).max(level.min(Level::of(SHARE_COLD))),
             stage: RampStage { number: 1, since: now },
-            full_since: None,
-            pace: CLIMBING,
+            full_since: (start.share >= NEARLY_ALL).then_some(now),
+            is_climbing: true,
+            calm: 0,
             delay: 0,
             decided: now,
             // Hosts start their ramps together, so their checks are staggered.
             looked: MonoTime::from_nanos(now.as_nanos().saturating_sub(u64::from(start.credit) % LOOKS_NANOS)),
             credit: start.credit % Rate::ALL.ppm(),
             out: Outstanding::default(),
-            baseline: RampBaseline::of(start.usual, start.before),
+            refusals: Refusals::default(),
+            baseline: RampBaseline::of(start.usual, start.before, start.failing),
             recent: Trailing::default(),
+            successes: 0,
             is_answered: false,
             start,
         }
     }
 
     /// Adds the share to the credit for one acquire. A call that the client has already picked earns full credit.
-    pub fn asked(&mut self, is_picked: bool) {
-        let part = if is_picked { Rate::ALL } else { self.share };
+    pub fn asked(&mut self, now: MonoTime, is_picked: bool, demand: u32) {
+        let part = if is_picked { Rate::ALL } else { self.share() };
         self.credit = self.credit.min(Rate::ALL.ppm()) + part.ppm();
+        match self.admits(demand) {
+            Err(Reason::Ramping { .. }) => {}
+            admitted => self.refusals.record(now, admitted.is_err()),
+        }
     }
 
     /// Checks whether a call is admitted, given the local `demand` in calls per 1,000 s. Changes nothing.
     pub fn admits(&self, demand: u32) -> Result<(), Reason> {
-        if self.share == Rate::ALL {
-            return Ok(());
+        let (share, in_flight) = (self.share(), self.out.counted());
+        if share < Rate::ALL && self.credit < Rate::ALL.ppm() {
+            return Err(Reason::Ramping { share });
         }
-        if self.credit < Rate::ALL.ppm() {
-            return Err(Reason::Ramping { share: self.share });
+        if self.limit(demand).is_some_and(|most| in_flight >= most) {
+            return Err(Reason::RampBusy { in_flight });
         }
-        if !self.start.guards.outstanding {
-            return Ok(());
-        }
-        let busy = Err(Reason::RampBusy { share: self.share });
-        if self.out.is_late {
-            return busy;
-        }
-        // The limit is the number in flight if every call took the longest tolerable time, plus one.
-        let wanted = u128::from(demand) * u128::from(self.share.ppm()) * self.out.limit.as_micros();
-        let most = wanted.div_ceil(1_000 * 1_000_000 * 1_000_000) + 1;
-        if (self.out.len() as u128) < most { Ok(()) } else { busy }
+        Ok(())
+    }
+
+    /// Returns the limit on calls in flight, if there is one. By Little's law, it is the number in flight if the
+    /// level's part of the demand took half the target latency. So it binds before the share does.
+    fn limit(&self, demand: u32) -> Option<u64> {
+        let (usual, tolerable) = (self.baseline.time(), self.out.tolerable);
+        let target = usual + tolerable.saturating_sub(usual) * DELAY_TARGET / delays::TOLERABLE;
+        let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(usual * 2) };
+        let calls = u128::from(demand) * u128::from(self.level.ppm()) * time.as_micros() / 1_000 / 1_000_000;
+        // Hosts round differently, so that their limits do not all step at the same level.
+        let rounding = u128::from(self.start.credit % Rate::ALL.ppm());
+        let most = u64::try_from((calls + rounding) / 1_000_000).unwrap_or(u64::MAX);
+        // While it climbs, a second call must not be refused just because it overlaps the first.
+        let spare = if self.is_climbing { 2 } else { 1 };
+        (self.start.guards.outstanding && self.level < self.start.highest()).then_some(most.saturating_add(spare))
     }
 
     /// Records a granted call. `number` must be unique in this ramp.
@@ -129,17 +153,19 @@ impl Ramp {
 
     /// Records the end of a call. Returns whether it belonged to this ramp.
     pub fn ended(&mut self, now: MonoTime, number: u64, met: CallEnd) -> bool {
-        let Some(call) = self.out.end(now, number) else { return false };
-        let delay = call.delay(now, self.baseline.time());
+        let Some(call) = self.out.end(number, met) else { return false };
+        let (delay, took) = (call.delay(now, self.baseline.time()), now.since(call.at));
+        let has_failed = met == CallEnd::Failure;
         if met == CallEnd::Success {
-            self.baseline.took(now.since(call.at), self.is_quiet());
+            self.baseline.took(took, self.is_quiet());
         }
         let newest = self.recent.at(now.count_of(BUCKET));
         // A cancelled or ignored call counts only if it was already too late.
-        if matches!(met, CallEnd::Success | CallEnd::Failure) || delay >= delays::TOLERABLE {
+        if met == CallEnd::Success || has_failed || delay >= delays::TOLERABLE {
             *newest = *newest + Delays::delayed_by(delay);
         }
-        newest.failed = newest.failed.saturating_add(u32::from(met == CallEnd::Failure));
+        newest.failed = newest.failed.saturating_add(u32::from(has_failed));
+        self.successes = if has_failed { 0 } else { self.successes.saturating_add(u32::from(met == CallEnd::Success)) };
         self.is_answered |= met == CallEnd::Answer;
         true
     }
@@ -161,12 +187,18 @@ impl Ramp {
     }
 
     pub fn share(&self) -> Rate {
-        self.share
+        self.level.share()
+    }
+
+    /// The share without the calls that the limit has recently refused.
+    pub fn allowed_share(&self) -> Rate {
+        self.share().times(self.refusals.share(self.looked).rest())
     }
 
     /// When the next decision is due; at nearly full share, when the ramp ends.
     pub fn next_step(&self) -> MonoTime {
-        self.full_since.map_or(self.decided + self.start.dwell, |since| since + FULL_FOR)
+        let full_since = self.full_since.filter(|_| self.refusals.share(self.looked) == Rate::default());
+        full_since.map_or(self.decided + self.start.dwell, |since| since + FULL_FOR)
     }
 
     pub fn next_look(&self) -> MonoTime {
@@ -181,98 +213,115 @@ impl Ramp {
         let own = self.seen(now);
         let fresh = heard.iter().filter(|peer| peer.age < SPAN);
         let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
-        self.baseline.see(all, self.is_quiet());
-        let is_proven = self.share == Rate::ALL && now.since(self.stage.since) >= PROVEN_AFTER;
-        if self.pace == CLIMBING && if is_proven { all.is_a_queue() } else { all.ends_a_climb() } {
-            self.pace = 0;
-            let back = self.start.lower(self.share, times(self.before, BACK));
-            if back < self.share {
-                return Some(self.go_to(now, back, StepCause::Delay));
+        let is_unlimited = self.level == self.start.highest();
+        if self.is_climbing && if is_unlimited { all.is_a_queue() } else { all.ends_a_climb() } {
+            (self.is_climbing, self.calm) = (false, 0);
+            let back = self.start.lower(self.level, self.before.changed_by(BACK));
+            if back < self.level {
+                return self.go_to(now, back, StepCause::Delay);
             }
         }
-        if self.full_since.is_some_and(|since| now.since(since) >= FULL_FOR) {
+        let is_full = self.full_since.is_some_and(|since| now.since(since) >= FULL_FOR);
+        if is_full && self.refusals.share(now) == Rate::default() {
             return Some(RampStep::Done);
         }
-        self.decide(now, own, all)
+        self.decide(now, own, all, self.pooled_share(own, heard))
     }
 
-    /// Adjusts the share once per dwell. Without any outcome yet, it waits for the calls in flight.
-    fn decide(&mut self, now: MonoTime, own: Delays, all: Delays) -> Option<RampStep> {
+    /// Returns the share of their demand that this host and its peers have sent together.
+    fn pooled_share(&self, own: Delays, heard: &[PeerRamp]) -> Rate {
+        let peers =
+            heard.iter().filter(|peer| peer.age < SPAN).map(|peer| (peer.seen.at_most(OF_ONE_PEER), peer.share));
+        let (sent, demand) = peers.chain([(own, self.share())]).fold((0, 0), |(sent, demand), (seen, share)| {
+            let calls = u64::from(seen.calls()) * 1_000;
+            (sent + calls, demand + calls * u64::from(Rate::ALL.ppm()) / u64::from(share.max(SHARE_LEAST).ppm()))
+        });
+        Rate::of(sent, demand).unwrap_or(self.share())
+    }
+
+    /// Adjusts the level once per dwell. Without any outcome yet, it waits for the calls in flight.
+    fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, pooled: Rate) -> Option<RampStep> {
         let has_stayed = now.since(self.stage.since) >= STAY_MAX;
-        let is_told = all.calls() > 0 || self.is_answered || self.out.len() == 0;
+        let is_told = all.calls() > 0 || self.is_answered || self.out.is_empty();
         if now < self.decided + self.start.dwell || !is_told && !has_stayed {
             return None;
         }
-        let fails = self.baseline.is_exceeded_by(all);
-        let share = if has_stayed {
-            self.start.above(self.share)
+        let failed_before = self.fails(all);
+        // Peers that keep a high share must not push this one down to nothing, so twice its own share also counts.
+        let share = pooled.min(Level::of(self.share()).changed_by(1_000_000).share());
+        if share <= self.start.lightest() || all.calls() <= LIGHT_CALLS {
+            self.baseline.learn_failures(all);
+        }
+        let fails = self.fails(all);
+        self.calm = if fails || all.delay() >= DELAY_NONE { 0 } else { self.calm.saturating_add(1) };
+        // The climb resumes when failures turn out not to depend on load, or when capacity is clearly back.
+        self.is_climbing = !fails && (self.is_climbing || failed_before || self.calm > CALM_STAGES);
+        if self.baseline.test_delay(self.level, all.delay() >= DELAY_TARGET && !fails) {
+            (self.is_climbing, self.recent) = (true, Trailing::default());
+            self.out.rebase(self.baseline.time());
+        }
+        let level = if has_stayed {
+            self.start.above(self.level)
         } else {
             let most = match fails {
-                false => Rate::ALL,
-                true if own.failed == 0 => self.share,
-                true => self.start.lower(self.share, times(self.share, FAILING)),
+                false => Level::UNLIMITED,
+                true if own.failed == 0 => self.level,
+                true => self.start.lower(self.level, Level::of(self.share()).changed_by(FAILING)),
             };
-            self.next_share(all.delay(), all.calls()).min(most)
+            self.next_level(all.delay(), all.calls()).min(most)
         };
         (self.decided, self.is_answered) = (now, false);
-        if self.start.steps.is_none() && share < self.share.min(SHARE_LEAST) {
+        if self.start.steps.is_none() && level < self.level.min(Level::of(SHARE_LEAST)) {
             return Some(RampStep::Failed);
         }
-        let why = match share < self.share {
+        let why = match level < self.level {
             false => StepCause::Borne,
             true if fails => StepCause::Failures,
             true => StepCause::Delay,
         };
-        (share != self.share).then(|| self.go_to(now, share, why))
+        if level == self.level { None } else { self.go_to(now, level, why) }
+    }
+
+    /// Whether more calls fail than the baseline explains, and this host is affected.
+    fn fails(&self, all: Delays) -> bool {
+        self.baseline.is_exceeded_by(all) && self.successes < UNAFFECTED
     }
 
     /// Whether the ramp is in its first stages, before any overload.
     fn is_quiet(&self) -> bool {
-        self.pace == CLIMBING && self.stage.number <= QUIET_STAGES
+        self.is_climbing && self.stage.number <= QUIET_STAGES
     }
 
-    /// Returns the next share for a `delay` measured over `calls` calls.
-    fn next_share(&mut self, delay: u32, calls: u32) -> Rate {
+    /// Returns the next level for a `delay` measured over `calls` calls.
+    fn next_level(&mut self, delay: u32, calls: u32) -> Level {
         if self.start.steps.is_some() {
             return if delay < DELAY_TARGET {
-                self.start.above(self.share)
+                self.start.above(self.level)
             } else {
-                self.start.lower(self.share, self.share)
+                self.start.lower(self.level, self.level)
             };
         }
         // Even a slight overload keeps a queue growing, so steering by length alone would oscillate.
-        let ahead = 2 * i64::from(delay) - i64::from(std::mem::replace(&mut self.delay, delay));
-        let steer = (i64::from(DELAY_TARGET) - ahead) * STEERING;
-        if delay >= DELAY_NONE {
-            // The delay may be noise, so the push drops by only two steps.
-            self.pace = self.pace.saturating_sub(2);
-            return times(self.share, steer.min(STEP_MAX));
+        let growth = i64::from(delay) - i64::from(std::mem::replace(&mut self.delay, delay));
+        if self.is_climbing && delay < DELAY_NONE {
+            // Having no calls does not slow the ramp, and in the first stage peers have had no time to report.
+            let says_enough = calls == 0 || calls >= ENOUGH || self.stage.number == 1;
+            return self.level.changed_by(if says_enough { STEP_MAX } else { STEP_MAX / 2 });
         }
-        let push = PUSHES[self.pace];
-        // Having no calls does not slow the ramp, and in the first stage peers have had no time to report.
-        let says_enough = calls == 0 || calls >= ENOUGH || self.stage.number == 1;
-        // It never climbs again, which would overrun a cold service.
-        if says_enough && self.pace + 1 < CLIMBING {
-            self.pace += 1;
-        }
-        times(self.share, (steer + push).min(if says_enough { STEP_MAX } else { STEP_MAX / 2 }))
+        let gap = i64::from(DELAY_TARGET) - i64::from(delay);
+        self.level.changed_by(gap * if gap > 0 { GAIN_UP } else { GAIN_DOWN } - growth * DAMPING)
     }
 
-    fn go_to(&mut self, now: MonoTime, share: Rate, why: StepCause) -> RampStep {
-        self.before = self.share.min(share);
-        self.share = share;
+    /// Begins a stage. Returns the step if the share has changed.
+    fn go_to(&mut self, now: MonoTime, level: Level, why: StepCause) -> Option<RampStep> {
+        let (before, share) = (self.share(), level.share());
+        self.before = self.level.min(level);
+        self.level = level;
         self.full_since = (share >= NEARLY_ALL).then(|| self.full_since.unwrap_or(now));
         self.decided = now;
         self.stage = RampStage { number: self.stage.number.saturating_add(1), since: now };
-        RampStep::To { share, why }
+        (share != before).then_some(RampStep::To { share, why })
     }
-}
-
-/// Applies a relative change, in parts per million, to a share.
-fn times(share: Rate, change: i64) -> Rate {
-    let all = i64::from(Rate::ALL.ppm());
-    let changed = i64::from(share.ppm()) * (all + change) / all;
-    u32::try_from(changed.max(0)).ok().and_then(Rate::from_ppm).unwrap_or(Rate::ALL)
 }
 
 /// Below this share the ramp fails, and the service is probed again.
@@ -297,21 +346,14 @@ const LOOKS_NANOS: u64 = DWELL.as_nanos() as u64 / LOOKS as u64;
 /// The first stages have no queue yet, so their latency is the baseline.
 const QUIET_STAGES: u32 = 2;
 
-/// After this long at full share without delay, the climb has not overshot. Only a real queue then reverses it, not
-/// occasional slow calls.
-const PROVEN_AFTER: Duration = Duration::from_secs(1);
-
 /// The largest step, as a part of the share in parts per million. Doubling overshoots a cold service by a third.
 pub const STEP_MAX: i64 = 500_000;
 
-/// The controller's gain of one tenth: parts per million of the share for each thousandth by which the delay,
-/// extrapolated one dwell ahead, is below the target.
-const STEERING: i64 = 100;
-
-/// What is added in a stage without a delay, in parts per million of the share: 3 %, and half more each time; from one half to full
-/// takes six stages. The last is the climb at the beginning. It ends with the first delay, which takes the last stage back.
-const PUSHES: [i64; 6] = [30_000, 45_000, 67_500, 101_300, 151_900, STEP_MAX];
-const CLIMBING: usize = PUSHES.len() - 1;
+/// The change of the level, in parts per million, for each thousandth of the tolerable delay: below the target, above
+/// it, and of growth since the last stage. Without any delay the level rises by a tenth a stage.
+const GAIN_UP: i64 = 300;
+const GAIN_DOWN: i64 = 150;
+const DAMPING: i64 = 100;
 
 /// Most calls counted per peer, enough for a host with a thousand a second. One bad report must not outweigh all
 /// others.
@@ -324,8 +366,16 @@ const ENOUGH: u32 = 6;
 /// The extra cut below the previous stage when a climb ends, because a queue has already formed.
 const BACK: i64 = -150_000;
 
-/// The cut per stage while more calls fail than usual, in parts per million of the share. Without this a service that
-/// refuses what it cannot serve is sent 1.5 times its capacity instead of 1.4.
+/// After this many stages without a sign of overload, the level has risen by half, and climbs again.
+const CALM_STAGES: u32 = 4;
+
+/// So few calls in a span are a light load at any share.
+const LIGHT_CALLS: u32 = 3;
+
+/// A host with this many successes in a row ignores the failures of its peers, which may be sick.
+const UNAFFECTED: u32 = 20;
+
+/// The cut per stage while more calls fail than the baseline explains, in parts per million of the share.
 const FAILING: i64 = -200_000;
 
 /// The cut to a first share that was too large. That share is large after a short outage, which is typical of a service

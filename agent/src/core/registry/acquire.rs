@@ -177,6 +177,11 @@ impl Registry {
         let refused = |reason, until: Option<MonoTime>| {
             Err(Refusal { state: service.state(), reason, retry_after: until.map(|until| until.since(now)) })
         };
+        if service.opening().is_some()
+            && let Err(at) = self.cluster.retry_turn(now, service)
+        {
+            return refused(Reason::RetryAfter, at);
+        }
         if let Some(opening) = service.opening()
             && !opening.probes.is_handed_over_to(levels_below)
             && let Err(at) = self.cluster.probe_turn(now, service, opening)
@@ -220,6 +225,9 @@ impl Registry {
                 self.own_change(turn, *place, notice);
             }
         }
+        if is_probe {
+            path.compare_with_siblings(&mut self.services, turn.now);
+        }
         let place = path.places()[0];
         let service = self.services.at_mut(place);
         let refused = how.contains(&Admission::WouldRefuse);
@@ -236,7 +244,7 @@ impl Registry {
             lease,
             timeout,
             slow: path.slow(&self.services, timeout),
-            may_retry: path.may_retry(&self.services, turn.caller),
+            may_retry: path.may_retry(&self.services, turn.now, turn.caller),
         }
     }
 }

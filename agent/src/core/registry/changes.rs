@@ -34,9 +34,7 @@ impl Registry {
         if let Some(change) = notice.as_ref().and_then(Notice::opening) {
             self.services.withdraw(turn.now, place);
             if change.from == StateKind::Closed {
-                // Latency is kept for a minute or two, and the outage may last longer.
-                let service = self.services.at_mut(place);
-                service.breaker.latency_before = service.latency.third(turn.now).unwrap_or_default();
+                self.services.at_mut(place).remember_calls(turn.now);
             }
         }
         if let Some(notice) = notice {

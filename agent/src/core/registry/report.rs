@@ -6,6 +6,7 @@ use super::{Registry, ReportFate, UnknownPermit};
 use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::{State, StateKind};
 use crate::core::breaker::{Disposition, Grant, Settled};
+use crate::core::calls::answer_times::BURST;
 use crate::core::calls::counts::{Classified, Lineage, Sample};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Policy;
@@ -41,9 +42,9 @@ impl Registry {
         if let Holder::User(uid) = permit.holder {
             turn.caller = Caller::User(uid);
         }
-        let service = self.services.at_mut(permit.service);
-        let call = service.interpret(turn.now, call, turn.now.since(permit.since));
-        service.note_end(turn.now, &call, 1);
+        let path = self.services.path(permit.service);
+        let call = path.interpret(&self.services, turn.now, call, turn.now.since(permit.since));
+        self.note_end(turn, path, &call, 1);
         Ok(self.settle_permit(turn, &permit, CallResult::Reported(&call)))
     }
 
@@ -62,10 +63,20 @@ impl Registry {
             return Ok(None);
         };
         let path = self.services.path(place);
-        let call = self.services.at(place).interpret(turn.now, call, Duration::ZERO);
+        if call.outcome == Outcome::Abandoned && calls > BURST {
+            // The first few may count as timeouts, and the rest as a burst.
+            let parts = [BURST, calls - BURST];
+            return Ok(Some(parts.into_iter().map(|calls| self.settle_unasked(turn, path, call, calls)).sum()));
+        }
+        Ok(Some(self.settle_unasked(turn, path, call, calls)))
+    }
+
+    fn settle_unasked(&mut self, turn: &mut Turn<'_>, path: Path, call: &Call, calls: u32) -> u32 {
+        let place = path.places()[0];
+        let call = path.interpret(&self.services, turn.now, call, Duration::ZERO);
         self.register_user(turn, path);
+        self.note_end(turn, path, &call, calls);
         let service = self.services.at_mut(place);
-        service.note_end(turn.now, &call, calls);
         service.totals.unasked += u64::from(calls);
         // Successes arrive by the million and are recorded in batches; other outcomes one by one.
         let is_good = call.outcome == Outcome::Success;
@@ -87,7 +98,7 @@ impl Registry {
             left -= u32::from(some);
         }
         self.services.touch(place);
-        Ok(Some(counted))
+        counted
     }
 
     /// The lease of a probe is over. A caller that is still connected keeps its permit, and another probe may go.
@@ -119,6 +130,20 @@ impl Registry {
                 }
                 path.call_ended(&mut self.services);
                 self.services.touch(permit.service);
+            }
+        }
+    }
+
+    /// Records what completed calls show in any state, even if no window counts them.
+    #[inline]
+    fn note_end(&mut self, turn: &mut Turn<'_>, path: Path, call: &Call, calls: u32) {
+        self.services.at_mut(path.places()[0]).note_end(turn.now, call, calls);
+        for place in path.places() {
+            let service = self.services.at_mut(*place);
+            service.answer_times.note_order(turn.now, call.outcome, calls);
+            service.breaker.note_retry_after(turn.now, call, turn.rng);
+            if call.retry_after.is_some() && service.opening().is_some() {
+                self.propagate(turn, *place, None);
             }
         }
     }
@@ -174,6 +199,7 @@ impl Registry {
         }
         let is_exempt = self.services.at(place).exempts(turn.caller);
         let breaker = &mut self.services.at_mut(place).breaker;
+        let was_degraded = breaker.degradation(turn.now).is_some();
         let Settled { fate, mut notice } = match grant {
             _ if is_exempt => self.settle_exempt(turn, place, judged),
             Some(grant) => breaker.settle(turn.now, grant, judged, turn.rng),
@@ -198,8 +224,10 @@ impl Registry {
             }
             Disposition::Answered | Disposition::Nowhere | Disposition::Dropped => None,
         };
-        // Without a notice, only a sustained condition can have moved the deadline.
-        if notice.is_some() || self.services.at(place).breaker.policy().conditions.sustained.is_some() {
+        // Without a notice, only degraded mode or a sustained condition can have changed the outlook or the deadline.
+        let breaker = &self.services.at(place).breaker;
+        let is_degraded = was_degraded || breaker.degradation(turn.now).is_some();
+        if notice.is_some() || is_degraded || breaker.policy().conditions.sustained.is_some() {
             self.own_change(turn, place, notice);
         }
         let fails = testified.is_some_and(|calls| calls.failed > 0);

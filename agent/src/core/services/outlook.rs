@@ -47,12 +47,12 @@ pub struct Located {
 impl Services {
     /// Returns the outlook of the service at `place`, or `None` if the place is vacant.
     pub fn outlook(&self, now: MonoTime, place: u32) -> Option<Outlook> {
-        self.combine(place, |service, enforce| service.page_level(now, enforce))
+        self.combine(now, place, |service, enforce| service.page_level(now, enforce))
     }
 
     /// Returns the outlook of a service for a proxy, which cannot follow single probes.
     pub fn outlook_of(&self, now: MonoTime, service: &str) -> Option<Outlook> {
-        self.combine(self.find(service)?, |service, enforce| service.level(now, enforce))
+        self.combine(now, self.find(service)?, |service, enforce| service.level(now, enforce))
     }
 
     /// Returns whether the service at `place` may refuse calls by its own state or limit.
@@ -62,11 +62,12 @@ impl Services {
     }
 
     /// Combines the levels of a path.
-    fn combine(&self, place: u32, level_of: impl Fn(&Service, Rate) -> Level) -> Option<Outlook> {
+    fn combine(&self, now: MonoTime, place: u32, level_of: impl Fn(&Service, Rate) -> Level) -> Option<Outlook> {
         let leaf = self.get(place)?;
         let path = self.path(place);
         let (mut share, mut needs_permit, mut purpose) = (Rate::ALL, false, PermitPurpose::Tracking);
-        let mut least = Level { state: leaf.state(), share: Rate::ALL, needs_permit, purpose, until: None };
+        let mut least =
+            Level { state: leaf.state(), share: Rate::ALL, needs_permit, purpose, until: None, may_retry: true };
         let (mut enforced, mut by) = (Rate::ALL, &leaf.name);
         // Top down, so that on a tie the highest level gives the reason.
         for (depth, place) in path.places().iter().enumerate().rev() {
@@ -86,7 +87,7 @@ impl Services {
             share,
             needs_permit,
             purpose,
-            may_retry: path.may_retry(self, Caller::Nobody),
+            may_retry: path.may_retry(self, now, Caller::Nobody),
             state: least.state,
             enforced,
             by: by.clone(),

@@ -1,5 +1,6 @@
 //! A service and its ancestors: what they decide together about one call, and how its outcome is shared among them.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use super::users::Caller;
@@ -9,7 +10,8 @@ use crate::core::breaker::state::StateKind;
 use crate::core::calls::counts::{Lineage, Sample};
 use crate::core::calls::spans::Span;
 use crate::core::name::SEGMENTS_MAX;
-use crate::core::policy::{Rate, SEGMENTS_BELOW_MAX};
+use crate::core::outcome::{Call, Outcome};
+use crate::core::policy::SEGMENTS_BELOW_MAX;
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
@@ -63,19 +65,24 @@ impl Path {
 
     /// Whether a call may be retried. Every level must admit all calls; otherwise there is no capacity for a second
     /// attempt.
-    pub fn may_retry(self, services: &Services, caller: Caller) -> bool {
+    pub fn may_retry(self, services: &Services, now: MonoTime, caller: Caller) -> bool {
         let has_room = |place: &u32| {
             let service = services.at(*place);
-            if service.exempts(caller) {
-                return true;
-            }
-            match service.state() {
-                StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => true,
-                StateKind::Ramping => service.breaker.ramp().is_none_or(|ramp| ramp.share() == Rate::ALL),
-                StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen => false,
-            }
+            service.exempts(caller) || service.allows_retries(now)
         };
         self.places().iter().all(has_room)
+    }
+
+    /// Notes for each level whether its parent's other children are healthy. Its own calls left the parent's window when
+    /// it opened.
+    #[cold]
+    pub fn compare_with_siblings(self, services: &mut Services, now: MonoTime) {
+        for pair in self.places().windows(2) {
+            let parent = services.at(pair[1]);
+            let counts = *parent.breaker.tally(now).counts();
+            let is_healthy = counts.total >= SIBLING_CALLS_MIN && counts.failed * 4 < counts.total;
+            services.at_mut(pair[0]).breaker.has_healthy_siblings = is_healthy && parent.state() == StateKind::Closed;
+        }
     }
 
     /// Returns the lowest slow-call threshold on the path, if any. A ramp's tolerable latency takes precedence.
@@ -103,6 +110,21 @@ impl Path {
             *serial = services.at(*place).serial;
         }
         lineage
+    }
+
+    /// Reclassifies a call as [`Service::interpret`](super::Service::interpret) does. With degraded mode, an abandoned one
+    /// is cancelled if it belongs to a burst on any level.
+    #[inline]
+    pub fn interpret<'c>(self, services: &Services, now: MonoTime, call: &'c Call, out: Duration) -> Cow<'c, Call> {
+        let called = services.at(self.places[0]);
+        let is_burst = |place: &u32| services.at(*place).answer_times.is_burst(now, call, out);
+        if call.outcome == Outcome::Abandoned
+            && called.breaker.policy().degraded_mode
+            && self.places().iter().any(is_burst)
+        {
+            return Cow::Owned(Call { outcome: Outcome::Cancelled, ..call.clone() });
+        }
+        called.interpret(now, call, out)
     }
 
     /// Counts an issued permit on every level.
@@ -142,3 +164,6 @@ impl Path {
         }
     }
 }
+
+/// Fewest calls of a parent that show its other children to be healthy.
+const SIBLING_CALLS_MIN: u64 = 10;

@@ -11,16 +11,17 @@ use super::testimony::OwnEvidence;
 use super::users::{Caller, Users};
 use crate::core::breaker::notice::{Notice, Transition};
 use crate::core::breaker::state::{State, StateKind};
-use crate::core::breaker::{Breaker, Disposition};
+use crate::core::breaker::{BeforeTrip, Breaker, Disposition};
 use crate::core::calls::answer_times::AnswerTimes;
 use crate::core::calls::contribution::Contribution;
 use crate::core::calls::counts::Sample;
 use crate::core::calls::durations::Durations;
+use crate::core::calls::spans::index_of;
 use crate::core::calls::totals::Totals;
 use crate::core::latency::Latency;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
-use crate::core::policy::{Rate, Ruling};
+use crate::core::policy::{DEFAULT_ERROR_RATE, Rate, Ruling};
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +79,7 @@ pub struct Level {
     pub purpose: PermitPurpose,
     /// When refusing ends, if known.
     pub until: Option<MonoTime>,
+    pub may_retry: bool,
 }
 
 /// What a permit enforces, from the least to the most restrictive.
@@ -193,6 +195,16 @@ impl Service {
         matches!(self.state(), StateKind::Disabled | StateKind::MetricsOnly)
     }
 
+    /// Whether it has capacity for second attempts, and they are likely to succeed.
+    pub fn allows_retries(&self, now: MonoTime) -> bool {
+        let allows_all = match self.breaker.state() {
+            State::Closed | State::Disabled(_) | State::MetricsOnly { .. } => true,
+            State::Ramping(ramp) => ramp.allowed_share() == Rate::ALL,
+            State::Open { .. } | State::HalfOpen { .. } | State::Together { .. } | State::ForcedOpen(_) => false,
+        };
+        allows_all && self.breaker.degradation(now).is_none()
+    }
+
     /// Whether any client on this host has acquired or reported a call.
     pub fn was_called(&self) -> bool {
         let Totals { granted, rejected, unasked, .. } = self.totals;
@@ -220,7 +232,14 @@ impl Service {
         let cap = if self.never_refuses() { PermitPurpose::Tracking } else { PermitPurpose::Limit };
         let permit = permit.max(self.breaker.policy().max_concurrent.map(|_| cap));
         let until = until.filter(|until| *until > now);
-        Level { state, share, needs_permit: permit.is_some(), purpose: permit.unwrap_or_default(), until }
+        Level {
+            state,
+            share,
+            needs_permit: permit.is_some(),
+            purpose: permit.unwrap_or_default(),
+            until,
+            may_retry: self.allows_retries(now),
+        }
     }
 
     /// The level for clients that read the page: they also refuse calls between probes.
@@ -242,6 +261,19 @@ impl Service {
             self.evidence.standing = false;
         }
         change.to == StateKind::Open && self.evidence.standing
+    }
+
+    /// Saves what a ramp needs to know of the calls before a trip, because the outage may outlast their statistics.
+    pub fn remember_calls(&mut self, now: MonoTime) {
+        let second = self.evidence.spans.counted(now)[usize::from(index_of(Duration::from_millis(1_024)))];
+        let failing = Rate::of(second.failed.into(), second.calls.into());
+        self.breaker.before = BeforeTrip {
+            latency: self.latency.third(now).unwrap_or_default(),
+            rate: self.evidence.spans.rate(now),
+            failing: failing
+                .filter(|rate| second.calls >= MANY_CALLS && *rate < DEFAULT_ERROR_RATE)
+                .unwrap_or_default(),
+        };
     }
 
     /// Whether an outcome is hidden from the ancestors: it was not counted here, and the service is tripped or
@@ -268,7 +300,12 @@ impl Service {
         let is_timed = ends == OpenEnds::InTime;
         let open_until = self.breaker.state().refuses_until().filter(|_| self.state() == StateKind::Open);
         let next_probe = self.probe_wait.and_then(|wait| wait.until);
-        let timed = open_until.into_iter().chain(next_probe).chain(self.reviews()).filter(|at| is_timed && *at > now);
+        let retry_at = self.breaker.retry_at(now).filter(|_| self.is_together());
+        let timed = [open_until, next_probe, retry_at]
+            .into_iter()
+            .flatten()
+            .chain(self.reviews())
+            .filter(|at| is_timed && *at > now);
         timed.chain(self.breaker.deadline()).chain(self.reported_until()).min()
     }
 
@@ -285,7 +322,8 @@ impl Service {
         let trips = counts.then(|| self.users.note(turn.now, turn.caller, sample, turn.rng)).flatten();
         let Some(reason) = trips.filter(|_| notice.is_none()) else { return notice };
         // One of its children may be to blame, which has a breaker of its own.
-        if self.breaker.is_parent {
+        // In degraded mode, each user has many failures.
+        if self.breaker.is_parent || reason.is_of_failures() && self.breaker.tolerance(turn.now).is_some() {
             self.users.excuse(turn.now, turn.caller);
             return None;
         }
@@ -337,3 +375,6 @@ impl Service {
 /// How long an acquire counts as demand. A service with demand enters HalfOpen when Open expires; any other waits for
 /// the next acquire.
 pub(super) const DEMAND_SECONDS: u64 = 10;
+
+/// With fewer calls in a second, the failures that trip the breaker dominate that second's failure rate.
+const MANY_CALLS: u32 = 100;

@@ -16,9 +16,11 @@ use breaker_agent::config::tree::{Scalar, Value, quoted};
 use breaker_agent::core::name::ServiceName;
 
 use super::hosts::{Endpoints, REST, host_number};
-use super::word::{count, count_of, decimal, duration, duration_of, percentage_of, rate, rate_of, text, unknown, word};
+use super::word::{
+    count, count_of, decimal, duration, duration_of, percentage_of, rate, rate_of, share, switch, text, unknown, word,
+};
 use crate::metric::plain;
-use crate::plan::{Callers, Service, Warmup};
+use crate::plan::{Callers, Service, Shape, Warmup};
 
 /// The names of a map of services, with where each is described.
 pub(super) fn names<'a>(found: &Found<'a>, zones: &[&str], findings: &mut Findings) -> BTreeMap<String, Found<'a>> {
@@ -67,14 +69,35 @@ pub(super) fn expanded(text: &str) -> Vec<String> {
 /// What a service is like, given the calls a second that its callers make. They are unknown if a caller is invalid, and a
 /// size that depends on them then adds no error of its own.
 pub(super) fn service(found: &Found<'_>, demand: Option<f64>, findings: &mut Findings) -> Option<Service> {
-    let section = found.section(&["capacity", "latency", "queue", "warmup"], findings);
-    let capacity = required(found, &section, "capacity", findings)?;
-    let capacity = calls_a_second(&capacity, demand, findings);
+    let keys = ["capacity", "workers", "latency", "spread", "cache_hits", "queue", "warmup"];
+    let section = found.section(&keys, findings);
     let latency = section.found("latency").map_or(Some(LATENCY), |found| duration(&found, findings));
+    let shape = shape(&section, findings);
+    let capacity = match (section.found("workers"), section.found("capacity")) {
+        (None, _) => calls_a_second(&required(found, &section, "capacity", findings)?, demand, findings),
+        (Some(_), None) => {
+            shape.zip(latency).and_then(|(shape, median)| Some(shape.workers? as f64 / shape.mean(median)))
+        }
+        (Some(_), Some(capacity)) => {
+            capacity.complain(findings, "expected capacity or workers: a pool's capacity follows from its latency");
+            None
+        }
+    };
     let queue = section.found("queue").map_or(Some(QUEUE), |found| queue(&found, capacity, findings));
     let warmup = section.found("warmup").map(|found| warmup(&found, demand, findings));
     let warmup = warmup.map_or(Some(None), |warmup| warmup.map(Some));
-    Some(Service { capacity: capacity?, latency: latency?, queue: queue?, warmup: warmup? })
+    Some(Service { capacity: capacity?, latency: latency?, shape: shape?, queue: queue?, warmup: warmup? })
+}
+
+fn shape(section: &Section<'_>, findings: &mut Findings) -> Option<Shape> {
+    let default = Shape::default();
+    let workers = section.found("workers").map_or(Some(None), |found| count(&found, findings, &WORKERS).map(Some));
+    let spread = section.found("spread").map_or(Some(default.spread), |found| {
+        let read = |scalar: &Scalar| decimal(&scalar.text).filter(|spread| (0.0..=2.0).contains(spread));
+        word(&found, findings, "a number from 0 to 2, such as 0.3", read)
+    });
+    let cache_hits = section.found("cache_hits").map_or(Some(default.cache_hits), |found| share(&found, findings));
+    Some(Shape { workers: workers?, spread: spread?, cache_hits: cache_hits? })
 }
 
 /// A rate, or a share of the demand.
@@ -179,10 +202,11 @@ pub(super) fn callers(found: &Found<'_>, places: &Endpoints, findings: &mut Find
 }
 
 fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<Callers>> {
-    let section = found.section(&["service", "rate", "timeout", "retries", "hosts"], findings);
+    let section = found.section(&["service", "rate", "timeout", "declares_timeout", "retries", "hosts"], findings);
     let service = required(found, &section, "service", findings);
     let rate_found = required(found, &section, "rate", findings);
     let timeout = section.found("timeout").map_or(Some(TIMEOUT), |found| duration(&found, findings));
+    let declares_timeout = section.found("declares_timeout").map_or(Some(true), |found| switch(&found, findings));
     let retries = section.found("retries").map_or(Some(0), |found| count(&found, findings, &RETRIES));
     let hosts = section.found("hosts").map_or(Some(Vec::new()), |found| places.set_of_hosts(&found, findings));
     let services = service_named(&service?, places, findings);
@@ -191,6 +215,7 @@ fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) ->
         service: String::new(),
         rate: rate?,
         timeout: timeout?,
+        declares_timeout: declares_timeout?,
         retries: u32::try_from(retries?).ok()?,
         hosts: hosts?,
     };
@@ -227,6 +252,9 @@ const LATENCY: Duration = Duration::from_millis(20);
 
 /// The default: more than clients with typical timeouts wait for.
 const QUEUE: usize = 1_000;
+
+/// The sizes of a worker pool.
+const WORKERS: RangeInclusive<usize> = 1..=100_000;
 
 /// The default call timeout.
 const TIMEOUT: Duration = Duration::from_millis(500);

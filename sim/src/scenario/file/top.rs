@@ -12,7 +12,7 @@ use breaker_agent::core::guards::Guards;
 
 use super::hosts::{Endpoints, REST, host_number};
 use super::services::{self, required};
-use super::word::{count, duration, plain_duration, share, word};
+use super::word::{count, duration, plain_duration, share, switch, word};
 use super::{Changes, agent, expect, faults};
 use crate::plan::{Callers, FaultKind, Link, Scenario, Zone};
 
@@ -169,14 +169,6 @@ fn guards(found: &Found<'_>, findings: &mut Findings) -> (Guards, Vec<&'static s
         }
     }
     (guards, GONE.into_iter().filter(|name| section.found(name).is_some()).collect())
-}
-
-fn switch(found: &Found<'_>, findings: &mut Findings) -> Option<bool> {
-    word(found, findings, "on or off", |scalar| match scalar.text.as_str() {
-        "on" => Some(true),
-        "off" => Some(false),
-        _ => None,
-    })
 }
 
 /// Scenarios written for agents that had these guards still run.

@@ -27,6 +27,14 @@ pub(super) fn word<T>(
     value
 }
 
+pub(super) fn switch(found: &Found<'_>, findings: &mut Findings) -> Option<bool> {
+    word(found, findings, "on or off", |scalar| match scalar.text.as_str() {
+        "on" => Some(true),
+        "off" => Some(false),
+        _ => None,
+    })
+}
+
 /// Reads a non-zero duration.
 pub(super) fn duration(found: &Found<'_>, findings: &mut Findings) -> Option<Duration> {
     let duration = time(found, findings)?;

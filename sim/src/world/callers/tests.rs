@@ -10,7 +10,9 @@ use tokio::sync::Notify;
 
 use super::super::{Turn, World};
 use super::*;
-use crate::plan::{Cuts, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Run, Scenario, Service, Zone};
+use crate::plan::{
+    Cuts, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Run, Scenario, Service, Shape, Zone,
+};
 use crate::trace::Recorder;
 
 /// A wire with two ends; what enters one comes out at the other.
@@ -63,11 +65,18 @@ impl Datagrams for WireEnd {
 }
 
 fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
-    let service = Service { capacity: 1_000.0, latency: Duration::from_millis(5), queue: 100, warmup: None };
+    let service = Service {
+        capacity: 1_000.0,
+        latency: Duration::from_millis(5),
+        shape: Shape::default(),
+        queue: 100,
+        warmup: None,
+    };
     let callers = Callers {
         service: "payments".to_owned(),
         rate,
         timeout: Duration::from_millis(200),
+        declares_timeout: true,
         retries,
         hosts: Vec::new(),
     };
@@ -145,7 +154,7 @@ async fn arrivals_are_poisson() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_call_is_tried_again_as_often_as_it_may() {
-    let errors = FaultKind::ServiceErrors { service: "payments".to_owned(), rate: 1.0 };
+    let errors = FaultKind::ServiceErrors { service: "payments".to_owned(), rate: 1.0, mode: Down::Refuse };
     let (sum, bit, _) = lived(&Run { mode: Mode::Unguarded, ..run(10.0, 2, vec![errors]) }).await;
     assert_eq!(sum.served, 0);
     assert!(sum.granted.abs_diff(3 * sum.demand) < 10, "{sum:?}");
@@ -171,8 +180,8 @@ async fn the_oracle_makes_no_call_that_a_fault_dooms() {
         (partition(Cuts::Gossip), false),
         (FaultKind::OneWay { from: payments.clone(), to: host.clone() }, true),
         (FaultKind::SickHost { hosts: vec![0], fails: 1.0 }, true),
-        (FaultKind::ServiceErrors { service: service(), rate: 1.0 }, true),
-        (FaultKind::ServiceErrors { service: service(), rate: 0.5 }, false),
+        (FaultKind::ServiceErrors { service: service(), rate: 1.0, mode: Down::Refuse }, true),
+        (FaultKind::ServiceErrors { service: service(), rate: 0.5, mode: Down::Refuse }, false),
         (FaultKind::ServiceSlow { service: service(), by: Duration::from_millis(400) }, true),
         (FaultKind::ServiceSlow { service: service(), by: Duration::from_millis(100) }, false),
     ] {

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::Notice;
 
-use crate::plan::Mode;
 use crate::world::facts::{Facts, WorldEvent};
 
 use super::{Invariant, breaker_label};
@@ -27,10 +26,7 @@ impl Invariant for OwnBreakerOnly {
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let WorldEvent::Notice { host, path, notice: Notice::Cluster(notice), .. } = what else { return None };
         let callers = facts.roster.callers(*path).len();
-        let is_off = match facts.roster.mode {
-            Mode::Local | Mode::Oracle | Mode::Unguarded => true,
-            Mode::Gossip | Mode::Steps => false,
-        };
+        let is_off = !facts.roster.mode.is_clustered();
         (is_off || callers <= 1).then(|| {
             let label = breaker_label(facts, *host, *path);
             let why = if is_off { "gossip is off".to_owned() } else { format!("{callers} hosts call it") };

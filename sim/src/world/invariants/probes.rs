@@ -12,6 +12,7 @@ use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
 use breaker_agent::core::digest::Phase;
 use breaker_agent::core::recovery::probes::{GAP_FIRST, GAP_MAX};
 
+use crate::plan::FaultKind;
 use crate::world::facts::{Facts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
@@ -122,7 +123,13 @@ fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Opti
         |host: &usize| facts.agents.host(*host).is_some_and(|it| it.deaf_since.is_none() && it.sick_since.is_none());
     let halfway = |host: &usize| facts.agents.of(*host, path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
     let callers: Vec<usize> = facts.truth.live().filter(|host| fit(host) && halfway(host)).collect();
-    if callers.is_empty() || facts.truth.is_network_troubled(Window::before(at, SETTLING)) {
+    let asks_to_wait = facts.truth.faults().any(|(fault, begun, ended)| match fault.what {
+        FaultKind::RateLimit { retry_after: Some(wait), .. } => {
+            begun.is_some() && ended.is_none_or(|ended| at < ended + wait.mul_f64(1.1))
+        }
+        _ => false,
+    });
+    if callers.is_empty() || asks_to_wait || facts.truth.is_network_troubled(Window::before(at, SETTLING)) {
         *moved = at;
         return None;
     }

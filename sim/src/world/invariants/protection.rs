@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::plan::{FaultKind, Mode};
+use crate::plan::FaultKind;
 use crate::world::facts::{Facts, NetworkFacts, WorldEvent};
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
@@ -121,10 +121,7 @@ impl TotalOutage {
 
 /// Returns whether an outage that begins now is isolated.
 fn is_clear(facts: &Facts, at: Duration, service: PathId) -> bool {
-    let gossips = match facts.roster.mode {
-        Mode::Gossip | Mode::Steps => true,
-        Mode::Local | Mode::Oracle | Mode::Unguarded => false,
-    };
+    let gossips = facts.roster.mode.is_clustered();
     let callers = facts.roster.callers(service);
     let others = facts.truth.faults().filter(|(_, begun, ended)| {
         begun.is_some_and(|begun| begun < at) && ended.is_none_or(|ended| ended + REMEMBERED > at)

@@ -120,8 +120,9 @@ impl Invariant for GoesOn {
         let late = |host: usize| {
             let life = facts.truth.host(host);
             let ramps = facts.agents.paths(host).filter(|(_, breaker)| breaker.state == StateKind::Ramping);
-            let mut stages =
-                ramps.map(|(path, breaker)| (path, breaker.share.map_or(breaker.since, |(_, since)| since)));
+            // At full share, the limit on calls in flight stays for as long as an overload does.
+            let ramps = ramps.filter(|(_, breaker)| breaker.share.is_some_and(|(share, _)| share < Rate::ALL));
+            let mut stages = ramps.filter_map(|(path, breaker)| Some((path, breaker.share?.1)));
             let is_late = |since: Duration| at.saturating_sub(since.max(life.since)) > STAY_MAX + LOOKING;
             stages
                 .find(|(_, since)| life.is == HostStatus::Up && is_late(*since))

@@ -10,7 +10,7 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::HostNotice;
 
 use crate::fabric::host_name;
-use crate::plan::{FaultKind, Mode};
+use crate::plan::FaultKind;
 use crate::world::facts::{Facts, WorldEvent};
 use crate::world::truth::Window;
 
@@ -65,10 +65,7 @@ fn sick(facts: &Facts, at: Duration) -> impl Iterator<Item = usize> {
 
 /// Whether nothing is wrong, and was lately, but for a few sick hosts.
 fn is_plain(facts: &Facts, at: Duration) -> bool {
-    let gossips = match facts.roster.mode {
-        Mode::Gossip | Mode::Steps => true,
-        Mode::Local | Mode::Oracle | Mode::Unguarded => false,
-    };
+    let gossips = facts.roster.mode.is_clustered();
     let mut others = facts.truth.in_force(Window::before(at, REMEMBERED));
     gossips
         && others.all(|what| matches!(what, FaultKind::SickHost { .. }))

@@ -53,6 +53,7 @@ impl<'a> Recovery<'a> {
             }
             let (FaultKind::ServiceDown { service, .. }
             | FaultKind::ServiceErrors { service, .. }
+            | FaultKind::RateLimit { service, .. }
             | FaultKind::ServiceSlow { service, .. }
             | FaultKind::Capacity { service, .. }) = &fault.what
             else {

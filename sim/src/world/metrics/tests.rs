@@ -123,7 +123,7 @@ fn an_open_has_its_reason_for_three_seconds() {
         partition,
         FaultKind::SickHost { hosts: vec![0], fails: 1.0 },
         FaultKind::Liar { hosts: vec![0], service: "a".to_owned() },
-        FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.11 },
+        FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.11, mode: Down::Refuse },
         FaultKind::ServiceSlow { service: "a".to_owned(), by: Duration::from_millis(1) },
         FaultKind::Capacity { service: "a".to_owned(), to: 0.9 },
     ];
@@ -142,7 +142,7 @@ fn trouble_of_others_is_no_reason() {
     let faults = [
         FaultKind::SickHost { hosts: vec![1], fails: 1.0 },
         FaultKind::Loss { share: 0.3 },
-        FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.10 },
+        FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.10, mode: Down::Refuse },
         FaultKind::ServiceDown { service: "b".to_owned(), mode: Down::Hang },
     ];
     for what in faults {
@@ -234,7 +234,7 @@ fn recovered_is_the_start_of_the_first_five_full_seconds() {
 
 #[test]
 fn errors_the_scenario_injects_are_no_lost_demand_and_no_outage() {
-    let errors = FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.5 };
+    let errors = FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.5, mode: Down::Refuse };
     let stand = Stand::of(&run(10, &["a"], vec![fault(10, 20, down()), fault(5, 60, errors)]));
     stand.until(5_000).fault(1, Turn::Begins);
     stand.until(10_000).fault(0, Turn::Begins);

@@ -4,7 +4,7 @@ use super::*;
 use crate::plan::Warmup;
 
 fn spec(capacity: f64, queue: usize) -> Service {
-    Service { capacity, latency: Duration::from_millis(20), queue, warmup: None }
+    Service { capacity, latency: Duration::from_millis(20), shape: Shape::default(), queue, warmup: None }
 }
 
 fn call(id: u64, ms: u64) -> Call {
@@ -53,7 +53,7 @@ fn its_throughput_is_its_capacity_whatever_the_timers() {
         (0..20_000).for_each(|id| drop(queue.arrive(call(id, 0))));
         let mut last = Duration::ZERO;
         for ms in 0..200_000 {
-            if queue.advance(Duration::from_millis(ms)).is_empty() && queue.served.is_none() {
+            if queue.advance(Duration::from_millis(ms)).is_empty() && queue.served.is_empty() {
                 break;
             }
             last = Duration::from_millis(ms);
@@ -134,13 +134,13 @@ fn it_comes_back_empty_and_cold_and_warms_up_by_its_good_calls() {
 fn errors_slowness_and_less_capacity_are_each_counted() {
     let mut queue = ServiceQueue::new(spec(100.0, 10_000), 5);
     let slow = Duration::from_millis(300);
-    queue.set(Duration::ZERO, Condition { down: None, errors: 0.2, slow, capacity: 0.5 });
+    queue.set(Duration::ZERO, Condition { errors: 0.2, slow, capacity: 0.5, ..Condition::WELL });
     assert_eq!(queue.capacity(), 50.0);
     (0..1_000).for_each(|id| drop(queue.arrive(call(id, 0))));
     let answers = drain(&mut queue);
     let failed = answers.iter().filter(|(_, answer)| answer.verdict == Verdict::Error).count();
     assert!((150..250).contains(&failed), "{failed}");
-    assert_eq!(queue.bites, FaultHits { down: 0, errors: failed as u64, slow: 1_000, capacity: 1_000 });
+    assert_eq!(queue.bites, FaultHits { down: 0, errors: failed as u64, throttled: 0, slow: 1_000, capacity: 1_000 });
     let last = answers.last().unwrap().0.as_secs_f64();
     assert!((19.0..21.5).contains(&last), "{last}");
 }
@@ -158,7 +158,7 @@ fn without_any_capacity_calls_wait_until_there_is_some() {
 
 #[test]
 fn what_travels_comes_back_as_it_was_and_garbage_is_nothing() {
-    for verdict in [Verdict::Good, Verdict::Error, Verdict::Refused] {
+    for verdict in [Verdict::Good, Verdict::Error, Verdict::Refused, Verdict::Throttled] {
         let answer = Answer { id: u64::MAX - 1, to: call(0, 0).from, verdict };
         assert_eq!(Answer::read(&answer.bytes()), Some((u64::MAX - 1, verdict)));
     }
@@ -169,6 +169,30 @@ fn what_travels_comes_back_as_it_was_and_garbage_is_nothing() {
         assert_eq!(Answer::read(cut).is_some(), length == ANSWER_BYTES);
         assert_eq!(asked(cut).is_some(), length == ANSWER_BYTES - 1);
     }
-    assert_eq!(Answer::read(&[1, 0, 0, 0, 0, 0, 0, 0, 3]), None);
+    assert_eq!(Answer::read(&[1, 0, 0, 0, 0, 0, 0, 0, 4]), None);
     assert_eq!(Answer::read(&[0; ANSWER_BYTES + 1]), None);
+}
+
+#[test]
+fn a_pool_serves_its_capacity_and_is_slower_with_less_of_it() {
+    let shape = Shape { workers: Some(8), spread: 0.4, cache_hits: 0.25 };
+    let service = Service { shape, ..spec(8.0 / shape.mean(Duration::from_millis(20)), usize::MAX) };
+    for part in [1.0, 0.5] {
+        let mut queue = ServiceQueue::new(service, 1);
+        queue.set(Duration::ZERO, Condition { capacity: part, ..Condition::WELL });
+        (0..10_000).for_each(|id| drop(queue.arrive(call(id, 0))));
+        assert_eq!(queue.served.len(), 8);
+        let rate = 10_000.0 / drain(&mut queue).last().unwrap().0.as_secs_f64();
+        assert!((rate / (part * service.capacity) - 1.0).abs() < 0.03, "{rate} of {}", service.capacity);
+    }
+}
+
+#[test]
+fn a_rate_limit_throttles_the_excess_and_hanging_calls_get_no_answer() {
+    let mut queue = ServiceQueue::new(spec(10_000.0, 100), 1);
+    queue.set(Duration::ZERO, Condition { rate_limit: Some(100.0), hangs: 0.5, ..Condition::WELL });
+    (0..10_000).for_each(|id| drop(queue.arrive(call(id, id))));
+    let answers = drain(&mut queue);
+    let count = |verdict| answers.iter().filter(|(_, answer)| answer.verdict == verdict).count();
+    assert!((9_000..=9_010).contains(&count(Verdict::Throttled)) && (450..550).contains(&count(Verdict::Good)));
 }

@@ -82,6 +82,7 @@ fn any_call() -> impl Strategy<Value = Call> {
         duration: ms.map(Duration::from_millis),
         kind: kind.map(|word| Kind::parse(word).unwrap()),
         origin: if host { Origin::Host } else { Origin::Service },
+        retry_after: None,
     })
 }
 

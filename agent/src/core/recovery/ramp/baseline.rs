@@ -1,19 +1,17 @@
-//! A ramp's baseline: the service's latency without a queue, and its background failure rate.
-//!
-//! Both are learnt in the first stages of a ramp, where nothing is overloaded yet.
+//! A ramp's baseline: what the service does when load is not the cause.
 //!
 //! **Latency.** The probes give the first estimate, but all three may have been slow, and a high estimate hides a
 //! queue. So the ramp's first calls refine it, here and on all other hosts. But hosts differ: one is farther away,
 //! another sends heavier requests, a third lies. So the baseline is never below the fastest local call, whatever peers
-//! report, nor below half of the probes' estimate.
+//! report, nor below the latency before the outage. It rises only by a test: if cutting the level by half has not
+//! changed the latency, there is no queue. So an overload never becomes the baseline, however long it lasts.
 //!
-//! **Failures.** A service with 15 % errors recovers 2 s late, or 8 s if that rate is learnt slowly. Failures that
-//! begin later may mean overload, so they take seconds to enter the baseline. Otherwise a service that sheds load would
-//! be sent 1.5 times its capacity.
+//! **Failures.** The rate starts at what Closed tolerated before the trip, and is learned only at a low share. Failures that appear at a higher one lower the share, until they
+//! either stop or are learned.
 
 use std::time::Duration;
 
-use super::Delays;
+use super::{Delays, Level};
 use crate::core::policy::Rate;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,25 +24,65 @@ pub(super) struct RampBaseline {
     fastest: Duration,
     /// The number of successful local calls.
     calls: u32,
-    /// Failures in a million calls.
-    failing: u32,
+    /// The pooled calls and failures at a low share, in thousandths. Older ones fade.
+    light: (u64, u64),
+    test: Option<DelayTest>,
+}
+
+/// The latency of successful calls since the delay exceeded its target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct DelayTest {
+    /// The level at that time.
+    from: Level,
+    is_cut: bool,
+    before_cut: Mean,
+    after_cut: Mean,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Mean {
+    sum: Duration,
+    calls: u32,
 }
 
 impl RampBaseline {
     /// Starts from the latency of the probes and that from before the outage. Probes have the service to themselves,
     /// and a service that always handles many calls at once takes longer for each.
-    pub(super) fn of(probes: Duration, before: Duration) -> Self {
-        Self { time: probes.max(before), least: before.max(probes / 2), fastest: Duration::MAX, calls: 0, failing: 0 }
+    pub(super) fn of(probes: Duration, before: Duration, failing: Rate) -> Self {
+        Self {
+            time: probes.max(before),
+            least: if before.is_zero() { probes / 2 } else { before },
+            fastest: Duration::MAX,
+            calls: 0,
+            light: if failing == Rate::default() {
+                (0, 0)
+            } else {
+                (LIGHT_MEMORY, LIGHT_MEMORY * u64::from(failing.ppm()) / 1_000_000)
+            },
+            test: None,
+        }
     }
 
     pub(super) fn time(self) -> Duration {
         if self.calls < OWN_MIN { self.time } else { self.time.max(self.fastest * 13 / 10) }
     }
 
-    /// Whether more of these calls fail than is normal: one failure is chance.
+    /// Whether more of these calls fail than the baseline, a margin and chance explain. One failure is always chance.
     pub(super) fn is_exceeded_by(self, all: Delays) -> bool {
-        let most = u64::from(self.failing) + u64::from(MARGIN.ppm());
-        u64::from(all.failed.saturating_sub(1)) * u64::from(Rate::ALL.ppm()) > most * u64::from(all.calls())
+        let rate = Rate::of(self.light.1, self.light.0).unwrap_or_default();
+        let calls = u64::from(all.calls());
+        // The standard deviations of these failures, and at most that of the learned rate, in millionths.
+        let deviation = (calls * u64::from(rate.times(rate.rest()).ppm())).isqrt() * 1_000;
+        let error = if self.light.1 == 0 { 0 } else { 500_000_000 / (self.light.0 * 1_000).isqrt().max(1) };
+        let most = (u64::from(rate.ppm() + MARGIN.ppm()) + error) * calls + deviation;
+        u64::from(all.failed.saturating_sub(1)) * u64::from(Rate::ALL.ppm()) > most
+    }
+
+    /// Adds the pooled calls of a stage at a low share to the failure rate.
+    pub(super) fn learn_failures(&mut self, all: Delays) {
+        let quarters = if self.light.0 > LIGHT_MEMORY { 3 } else { 4 };
+        let faded = |sum: u64, more: u32| sum * quarters / 4 + u64::from(more) * 1_000;
+        self.light = (faded(self.light.0, all.calls()), faded(self.light.1, all.failed));
     }
 
     /// Records the latency of a successful local call. `is_quiet` means that the ramp is in its first stages.
@@ -53,6 +91,10 @@ impl RampBaseline {
         self.calls = self.calls.saturating_add(1);
         if is_quiet {
             self.lower_to(time * FASTEST_OF_MANY / 10);
+        }
+        if let Some(test) = &mut self.test {
+            let mean = if test.is_cut { &mut test.after_cut } else { &mut test.before_cut };
+            *mean = Mean { sum: mean.sum.saturating_add(time), calls: mean.calls.saturating_add(1) };
         }
     }
 
@@ -63,31 +105,38 @@ impl RampBaseline {
         }
     }
 
-    /// Updates the failure rate from the pooled calls, at every check. Very small samples are ignored.
-    pub(super) fn see(&mut self, all: Delays, is_quiet: bool) {
-        let learns = if is_quiet { AT_ONCE } else { SLOWLY };
-        let failing = Rate::of(all.failed.into(), all.calls().into()).filter(|_| all.calls() >= CALLS_MIN);
-        if let Some(failing) = failing {
-            let change = (i64::from(failing.ppm()) - i64::from(self.failing)) / learns;
-            self.failing = u32::try_from(i64::from(self.failing) + change).unwrap_or(0);
-        }
+    /// Continues the test for a queue at each decision, while calls are delayed but succeed. Returns whether it has
+    /// found none, and raised the baseline.
+    pub(super) fn test_delay(&mut self, level: Level, is_delayed: bool) -> bool {
+        let begun = DelayTest { from: level, is_cut: false, before_cut: Mean::default(), after_cut: Mean::default() };
+        let Some(mut test) = is_delayed.then(|| self.test.unwrap_or(begun)) else {
+            self.test = None;
+            return false;
+        };
+        test.is_cut |= level.ppm() <= test.from.ppm() / 2;
+        let means = test.before_cut.value().zip(test.after_cut.value());
+        self.test = Some(test).filter(|test| test.after_cut.value().is_none());
+        let unchanged = means.filter(|(before, after)| (*before * 4 / 5..*before * 5 / 4).contains(after));
+        let Some((_, latency)) = unchanged else { return false };
+        (self.time, self.least) = (latency, latency);
+        true
+    }
+}
+
+impl Mean {
+    fn value(self) -> Option<Duration> {
+        (self.calls >= OWN_MIN).then(|| self.sum / self.calls)
     }
 }
 
 /// The ratio of the typical latency to the fastest of a few dozen calls, in tenths.
 const FASTEST_OF_MANY: u32 = 18;
 
-/// Fewest local calls for their fastest to count: one or two may be slow by chance.
+/// Fewest local calls for their latency to count: one or two may be slow by chance.
 const OWN_MIN: u32 = 3;
 
-/// Fewest pooled calls that update the failure rate.
-const CALLS_MIN: u32 = 4;
+/// The calls at a low share, in thousandths, above which older ones fade.
+const LIGHT_MEMORY: u64 = 16_000;
 
 /// How far the failure rate may exceed the baseline.
 const MARGIN: Rate = Rate::percent(15);
-
-/// The smoothing divisor of the failure rate in the first stages: a mean over a quarter of a second.
-const AT_ONCE: i64 = 5;
-
-/// The divisor in later stages: a mean over twenty seconds.
-const SLOWLY: i64 = 400;

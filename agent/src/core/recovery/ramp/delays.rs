@@ -55,9 +55,9 @@ impl Delays {
         calls >= FEW && half >= DELAY_NONE && half.saturating_mul(calls) >= DELAY_SURE
     }
 
-    /// Whether the median delay reaches the target.
+    /// Whether the median delay is no longer tolerable.
     pub(super) fn is_a_queue(self) -> bool {
-        self.below(50) >= DELAY_TARGET
+        self.below(50) >= TOLERABLE
     }
 
     fn below(self, percent: u64) -> u32 {

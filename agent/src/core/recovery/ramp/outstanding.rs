@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::delays::{DELAY_NONE, Delays, TOLERABLE};
+use super::CallEnd;
+use super::delays::{DELAY_NONE, Delays, SPAN, TOLERABLE};
 use crate::core::time::MonoTime;
 
 /// How long a granted call may take.
@@ -20,73 +21,90 @@ pub struct CallLimits {
 pub(super) struct Outstanding {
     calls: BTreeMap<u64, PendingCall>,
     /// The longest tolerable latency among them, so that one short timeout does not throttle all other callers.
-    pub(super) limit: Duration,
-    /// Whether half of the calls have used half their tolerable delay. Another call would only queue behind them.
-    pub(super) is_late: bool,
+    pub(super) tolerable: Duration,
+    /// How many of them do not count towards the limit.
+    excused: u64,
+    /// The number of the latest call that succeeded.
+    answered: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PendingCall {
     pub(super) at: MonoTime,
+    timeout: Option<Duration>,
     /// How much later than usual it may end.
     tolerable_delay: Duration,
-    slow_at: MonoTime,
+    /// When it is assumed to hang: after twice its tolerable latency. It then says nothing about a queue.
+    hangs_at: MonoTime,
+    is_excused: bool,
     /// When the call is given up: at the end of its lease, or at four times its tolerable latency. A client that
     /// acquires but never calls must not block others for long.
     until: MonoTime,
 }
 
 impl Outstanding {
-    pub(super) fn len(&self) -> usize {
-        self.calls.len()
+    pub(super) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    /// Returns the number of calls that count towards the limit.
+    pub(super) fn counted(&self) -> u64 {
+        self.calls.len() as u64 - self.excused
     }
 
     pub(super) fn begin(&mut self, now: MonoTime, number: u64, usual: Duration, limits: CallLimits) {
-        let limit = tolerable_latency(usual, limits.timeout);
-        let tolerable_delay = limit.saturating_sub(usual);
-        self.limit = if self.calls.is_empty() { limit } else { self.limit.max(limit) };
-        let until = now + limits.lease.min((limit * 4).max(MISSED_MIN));
-        let call = PendingCall { at: now, tolerable_delay, slow_at: now + limit, until };
+        let tolerable = tolerable_latency(usual, limits.timeout);
+        self.tolerable = if self.calls.is_empty() { tolerable } else { self.tolerable.max(tolerable) };
+        let call = PendingCall {
+            at: now,
+            timeout: limits.timeout,
+            tolerable_delay: tolerable.saturating_sub(usual),
+            hangs_at: now + tolerable * 2,
+            is_excused: false,
+            until: now + limits.lease.min((tolerable * 4).max(MISSED_MIN)),
+        };
         self.calls.insert(number, call);
     }
 
-    pub(super) fn end(&mut self, now: MonoTime, number: u64) -> Option<PendingCall> {
+    pub(super) fn end(&mut self, number: u64, met: CallEnd) -> Option<PendingCall> {
         let call = self.calls.remove(&number)?;
-        self.is_late = self.is_late && self.are_late(now);
+        self.excused -= u64::from(call.is_excused);
+        if met == CallEnd::Success {
+            self.answered = self.answered.max(number);
+        }
         Some(call)
+    }
+
+    /// Judges the calls in flight by a new baseline latency.
+    pub(super) fn rebase(&mut self, usual: Duration) {
+        for call in self.calls.values_mut() {
+            call.tolerable_delay = tolerable_latency(usual, call.timeout).saturating_sub(usual);
+        }
     }
 
     /// Returns the delays so far of the calls in flight. Calls that are not yet delayed are left out.
     pub(super) fn so_far(&self, now: MonoTime, usual: Duration) -> Delays {
-        let delays = self.awaited(now).map(|call| call.delay(now, usual));
-        delays
-            .filter(|delay| *delay >= DELAY_NONE)
-            .fold(Delays::default(), |seen, delay| seen + Delays::delayed_by(delay))
+        let delays = self.calls.values().filter(|call| now < call.hangs_at).map(|call| call.delay(now, usual));
+        let delays = delays.filter(|delay| *delay >= DELAY_NONE);
+        // A long call is in flight during several spans, but completes in one. So only a part of them is counted.
+        let spans = usize::try_from(usual.as_millis() / SPAN.as_millis()).unwrap_or(usize::MAX).max(1);
+        delays.skip(spans - 1).step_by(spans).fold(Delays::default(), |seen, delay| seen + Delays::delayed_by(delay))
     }
 
-    /// Drops the calls that are given up, and updates `is_late`.
+    /// Drops the calls that are given up. Excuses those that hang although a later one succeeded, such as long polls,
+    /// and one more so that there can be a later one. The others keep counting, or calls to a hanging service would pile
+    /// up.
     pub(super) fn look(&mut self, now: MonoTime) {
         self.calls.retain(|_, call| call.until > now);
-        self.is_late = self.are_late(now);
-    }
-
-    fn are_late(&self, now: MonoTime) -> bool {
-        let count = |(late, all), call: &PendingCall| (late + u32::from(call.is_late(now)), all + 1);
-        let (late, all) = self.awaited(now).fold((0, 0), count);
-        late > 0 && late * 2 >= all
-    }
-
-    /// Returns the calls younger than twice their tolerable latency. Older ones are assumed to hang.
-    fn awaited(&self, now: MonoTime) -> impl Iterator<Item = &PendingCall> {
-        self.calls.values().filter(move |call| now < call.slow_at + call.slow_at.since(call.at))
+        let mut has_spare = true;
+        for (number, call) in &mut self.calls {
+            call.is_excused = now >= call.hangs_at && (*number < self.answered || std::mem::take(&mut has_spare));
+        }
+        self.excused = self.calls.values().filter(|call| call.is_excused).count() as u64;
     }
 }
 
 impl PendingCall {
-    fn is_late(&self, now: MonoTime) -> bool {
-        now + self.tolerable_delay / 2 >= self.slow_at
-    }
-
     /// Returns its time above the baseline at `now`, in thousandths of the tolerable delay.
     pub(super) fn delay(&self, now: MonoTime, usual: Duration) -> u32 {
         let late = now.since(self.at).saturating_sub(usual).as_nanos();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Delays, STEP_MAX, times};
+use super::{Delays, Level, STEP_MAX};
 use crate::core::guards::Guards;
 use crate::core::policy::Rate;
 
@@ -16,6 +16,8 @@ pub struct RampStart {
     pub usual: Duration,
     /// The latency of the faster calls before the outage. Any queueing in it was tolerable.
     pub before: Duration,
+    /// The failure rate before the trip, if it was below the threshold.
+    pub failing: Rate,
     /// How long a stage lasts at least on this host: [`super::DWELL`], give or take a tenth, so that hosts do not step together.
     pub dwell: Duration,
     /// The initial credit, in millionths of a call. It is random, so that hosts do not send their first calls together.
@@ -32,20 +34,35 @@ impl RampStart {
         least.max(harmless.unwrap_or(Rate::ALL))
     }
 
-    /// Returns the next higher fixed step, or 1.5 times `share` in an adaptive ramp.
-    pub(super) fn above(&self, share: Rate) -> Rate {
+    /// Whether a total `demand`, in calls per 1,000 s, is too small to overload a service.
+    pub fn is_harmless(demand: u64) -> bool {
+        demand <= HARMLESS
+    }
+
+    /// Returns the next higher fixed step, or 1.5 times `level` in an adaptive ramp.
+    pub(super) fn above(&self, level: Level) -> Level {
         match &self.steps {
-            Some(steps) => steps.iter().find(|step| **step > share).copied().unwrap_or(Rate::ALL),
-            None => times(share, STEP_MAX),
+            Some(steps) => Level::of(steps.iter().find(|step| **step > level.share()).copied().unwrap_or(Rate::ALL)),
+            None => level.changed_by(STEP_MAX),
         }
     }
 
     /// Returns the next lower fixed step, or `free` in an adaptive ramp.
-    pub(super) fn lower(&self, share: Rate, free: Rate) -> Rate {
+    pub(super) fn lower(&self, level: Level, free: Level) -> Level {
         match &self.steps {
-            Some(steps) => steps.iter().rev().find(|step| **step < share).copied().unwrap_or(share),
+            Some(steps) => steps.iter().rev().find(|step| **step < level.share()).copied().map_or(level, Level::of),
             None => free,
         }
+    }
+
+    /// Returns the level at which calls in flight are not limited.
+    pub(super) fn highest(&self) -> Level {
+        if self.steps.is_some() { Level::of(Rate::ALL) } else { Level::UNLIMITED }
+    }
+
+    /// Returns the share up to which failures are taken not to depend on load.
+    pub(super) fn lightest(&self) -> Rate {
+        self.steps.as_deref().and_then(<[Rate]>::first).map_or(SHARE_LIGHT, |first| SHARE_LIGHT.max(*first))
     }
 }
 
@@ -62,6 +79,7 @@ pub enum CallEnd {
 /// The report of a ramping peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerRamp {
+    pub share: Rate,
     pub seen: Delays,
     /// Its estimate of the latency without a queue.
     pub usual: Duration,
@@ -107,6 +125,9 @@ fn after(away: Duration) -> Rate {
 
 const WARM_FOR: Duration = Duration::from_secs(1);
 pub(super) const SHARE_COLD: Rate = Rate::percent(23);
+
+/// Just above the first share of a cold service.
+const SHARE_LIGHT: Rate = Rate::percent(25);
 
 /// Calls per 1,000 s that are safe for a service that has just answered probes at a higher rate.
 const HARMLESS: u64 = 5_000;

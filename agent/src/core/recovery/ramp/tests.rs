@@ -13,6 +13,10 @@ fn met(failed: bool) -> CallEnd {
     if failed { CallEnd::Failure } else { CallEnd::Success }
 }
 
+fn times(share: Rate, change: i64) -> Rate {
+    Level::of(share).changed_by(change).share()
+}
+
 fn at(ms: u64) -> MonoTime {
     MonoTime::from_millis(ms)
 }
@@ -23,6 +27,7 @@ fn start(share: Rate) -> RampStart {
         steps: None,
         usual: Duration::from_millis(20),
         before: Duration::ZERO,
+        failing: Rate::default(),
         dwell: DWELL,
         credit: 0,
         guards: Guards::ON,
@@ -38,7 +43,12 @@ const LIMITS: CallLimits = CallLimits { timeout: Some(Duration::from_millis(500)
 /// A fresh peer report.
 fn heard(delay: u32, failed: u32) -> PeerRamp {
     let seen = (0..10).fold(Delays::default(), |seen, _| seen + Delays::delayed_by(delay));
-    PeerRamp { seen: Delays { failed, ..seen }, usual: Duration::from_millis(20), age: Duration::from_millis(10) }
+    PeerRamp {
+        share: Rate::percent(20),
+        seen: Delays { failed, ..seen },
+        usual: Duration::from_millis(20),
+        age: Duration::from_millis(10),
+    }
 }
 
 /// Looks every tenth of a second and notes what follows, with its time.
@@ -77,7 +87,7 @@ proptest! {
         for step in steps {
             match step {
                 Step::Ask => {
-                    ramp.asked(false);
+                    ramp.asked(at(0), false, 100_000);
                     owed += u64::from(ramp.share().ppm());
                     if ramp.admits(1_000).is_ok() {
                         number += 1;
@@ -164,10 +174,10 @@ fn the_first_delay_takes_back_the_last_step_and_ends_the_climb() {
 }
 
 #[test]
-fn full_for_a_second_it_goes_back_for_a_queue_and_not_for_a_short_delay() {
-    for (after, delay, back) in [(900, 150, true), (1_100, 150, false), (1_100, 900, true)] {
+fn without_a_limit_it_goes_back_for_a_queue_and_not_for_a_tolerable_delay() {
+    for (after, delay, back) in [(900, 150, false), (900, 900, false), (900, 1_500, true)] {
         let mut ramp = ramp(100);
-        ramp.before = Rate::percent(80);
+        (ramp.level, ramp.before) = (Level::UNLIMITED, Level::of(Rate::percent(80)));
         look(&mut ramp, 0..after, &[heard(0, 0)]);
         let moves = look(&mut ramp, after..after + 100, &[heard(delay, 0)]);
         assert_eq!(!moves.is_empty(), back, "{delay} after {after} ms");
@@ -180,7 +190,7 @@ fn half_of_three_calls_end_a_climb_only_if_they_were_much_delayed() {
         let mut ramp = ramp(20);
         look(&mut ramp, 0..700, &[heard(0, 0)]);
         let seen = (0..3).fold(Delays::default(), |seen, _| seen + Delays::delayed_by(delay));
-        let few = PeerRamp { seen, usual: Duration::ZERO, age: Duration::ZERO };
+        let few = PeerRamp { share: Rate::percent(20), seen, usual: Duration::ZERO, age: Duration::ZERO };
         assert_eq!(!look(&mut ramp, 700..800, &[few]).is_empty(), ends, "{delay}");
     }
 }
@@ -214,7 +224,7 @@ fn a_service_that_took_as_long_before_the_trouble_is_not_held_back() {
             Ramp::begin(at(0), RampStart { usual, before: Duration::from_millis(before), ..start(Rate::percent(30)) });
         let mut moves = Vec::new();
         for ms in 0..20_000 {
-            ramp.asked(false);
+            ramp.asked(at(0), false, 100_000);
             if ms % 10 == 0 && ramp.admits(100_000).is_ok() {
                 ramp.granted(at(ms), ms, LIMITS);
             }
@@ -224,15 +234,16 @@ fn a_service_that_took_as_long_before_the_trouble_is_not_held_back() {
                 moves.extend(ramp.look(at(ms), &[]));
             }
         }
-        assert_eq!(moves.contains(&RampStep::Done), expected, "{before}: {moves:?}");
+        let is_held_back = moves.iter().any(|step| matches!(step, RampStep::To { why: StepCause::Delay, .. }));
+        assert_eq!((!is_held_back, moves.contains(&RampStep::Done)), (expected, true), "{before}: {moves:?}");
     }
 }
 
 #[test]
 fn a_long_delay_lowers_the_share_and_a_short_one_keeps_it_about() {
-    for (delay, expected) in [(0, 1), (150, 0), (900, -1)] {
+    for (delay, expected) in [(0, 1), (250, 0), (900, -1)] {
         let mut ramp = ramp(40);
-        ramp.pace = 0;
+        ramp.is_climbing = false;
         look(&mut ramp, 0..400, &[heard(delay, 0)]);
         let change = i64::from(ramp.share().ppm()) - 400_000;
         assert_eq!((change / 10_000).signum(), expected, "{delay}: {change}");
@@ -243,7 +254,7 @@ fn a_long_delay_lowers_the_share_and_a_short_one_keeps_it_about() {
 fn a_delay_that_grows_lowers_the_share_while_it_is_short_and_one_that_shrinks_raises_it_while_it_is_long() {
     for (before, delay, rises) in [(150, 150, true), (0, 250, false), (900, 900, false), (1_500, 900, true)] {
         let mut ramp = ramp(40);
-        ramp.pace = 0;
+        ramp.is_climbing = false;
         look(&mut ramp, 0..400, &[heard(before, 0)]);
         let share = ramp.share();
         look(&mut ramp, 400..700, &[heard(delay, 0)]);
@@ -283,15 +294,23 @@ fn failures_beyond_those_of_every_day_take_a_fifth_of_the_share_of_whoever_meets
 }
 
 #[test]
-fn what_fails_from_the_first_stages_on_or_elsewhere_for_seconds_is_usual() {
-    for (since, own) in [(0, 1), (1_000, 0)] {
-        let mut ramp = ramp(20);
-        for (number, ms) in (0..).zip((0..40_000).step_by(50)) {
-            fail(&mut ramp, ms, number..number + own);
-            ramp.look(at(ms), &[heard(0, if ms < since { 0 } else { 3 }); 4]);
-            assert!(ms != 2_000 || (ramp.share() == Rate::ALL) == (since == 0), "{}", ramp.share());
+fn failures_lower_the_share_until_they_stop_or_prove_not_to_depend_on_it() {
+    // Of 400 calls a second, either all but 160 fail, or three in five.
+    for (depends_on_load, expected) in [(true, 400_000..600_000), (false, 1_000_000..1_000_001)] {
+        let (mut ramp, mut number, mut shares) = (ramp(100), 0, Vec::new());
+        for ms in (0..9_000).step_by(50) {
+            let sent = u64::from(ramp.share().ppm()) * 20 / 1_000_000;
+            let good = if depends_on_load { sent.min(8) } else { sent * 2 / 5 };
+            for call in 0..sent {
+                number += 1;
+                ramp.granted(at(ms), number, LIMITS);
+                ramp.ended(at(ms), number, met(call >= good));
+            }
+            ramp.look(at(ms), &[]);
+            shares.push(ramp.share().ppm());
         }
-        assert_eq!(ramp.share(), Rate::ALL);
+        let settled = shares[120..].iter().sum::<u32>() / 60;
+        assert!(expected.contains(&settled), "{shares:?}");
     }
 }
 
@@ -325,16 +344,6 @@ fn where_nobody_calls_the_share_grows_and_calls_that_are_under_way_are_waited_fo
 }
 
 #[test]
-fn what_is_cut_below_two_percent_has_failed() {
-    let mut ramp = ramp(5);
-    let moves = (1..200).filter_map(|step| {
-        fail(&mut ramp, 300 * step, 2 * step..2 * step + 2);
-        ramp.look(at(300 * step), &[])
-    });
-    assert!(moves.into_iter().any(|then| then == RampStep::Failed));
-}
-
-#[test]
 fn given_steps_are_taken_one_after_the_other_and_back() {
     let steps: Arc<[Rate]> = [10, 25, 50].map(Rate::percent).into();
     let mut ramp = Ramp::begin(at(0), RampStart { steps: Some(steps), ..start(Rate::percent(10)) });
@@ -364,20 +373,20 @@ fn the_first_share_is_smaller_the_longer_a_service_was_away_and_lets_five_calls_
 }
 
 #[test]
-fn as_many_calls_are_under_way_as_the_share_keeps_busy_and_one() {
+fn as_many_calls_are_under_way_as_the_share_keeps_busy_and_two() {
     let mut ramp = ramp(50);
     let mut granted = 0;
     for _ in 0..100 {
-        ramp.asked(false);
+        ramp.asked(at(0), false, 100_000);
         if ramp.admits(100_000).is_ok() {
             granted += 1;
             ramp.granted(at(0), granted, LIMITS);
         }
     }
-    assert_eq!(granted, 11, "half of 100 a second for 200 ms, and one");
-    assert_eq!(ramp.admits(100_000), Err(Reason::RampBusy { share: ramp.share() }));
+    assert_eq!(granted, 4, "half of 100 a second for half the target of 83 ms, and two");
+    assert_eq!(ramp.admits(100_000), Err(Reason::RampBusy { in_flight: 4 }));
     assert!(ramp.ended(at(10), 1, CallEnd::Nothing));
-    ramp.asked(false);
+    ramp.asked(at(0), false, 100_000);
     assert_eq!(ramp.admits(100_000), Ok(()));
 }
 

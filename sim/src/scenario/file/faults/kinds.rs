@@ -7,7 +7,7 @@ use breaker_agent::config::section::{Found, Section};
 
 use super::super::groups;
 use super::super::services::{required, service_named};
-use super::super::word::{duration, share, word};
+use super::super::word::{duration, rate, share, word};
 use super::Reader;
 use super::operations::{clock_skew, join, leave, operator};
 use crate::plan::{Cuts, Down, FaultKind};
@@ -15,7 +15,7 @@ use crate::plan::{Cuts, Down, FaultKind};
 /// A kind of fault.
 pub(super) struct Kind {
     pub(super) key: &'static str,
-    /// A second key that only this kind knows.
+    /// A second key that this kind knows.
     pub(super) beside: Option<&'static str>,
     pub(super) length: Length,
     pub(super) read: for<'a, 'f> fn(&mut Reader<'a, 'f>, &Found<'a>, &Section<'a>) -> Option<Vec<FaultKind>>,
@@ -34,7 +34,8 @@ pub(super) enum Length {
 
 pub(super) const KINDS: &[Kind] = &[
     Kind { key: "service_down", beside: Some("mode"), length: Length::Free, read: service_down },
-    Kind { key: "service_errors", beside: None, length: Length::Free, read: service_errors },
+    Kind { key: "service_errors", beside: Some("mode"), length: Length::Free, read: service_errors },
+    Kind { key: "rate_limit", beside: Some("retry_after"), length: Length::Free, read: rate_limit },
     Kind { key: "service_slow", beside: None, length: Length::Free, read: service_slow },
     Kind { key: "capacity", beside: None, length: Length::Free, read: capacity },
     Kind { key: "partition", beside: Some("only"), length: Length::Free, read: partition },
@@ -61,19 +62,30 @@ const ROLLING_INSTEAD: &str = "it ends with the last host";
 
 fn service_down<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
     let services = service_named(value, reader.stage.places, reader.findings);
-    let mode = section.found("mode").map_or(Some(Down::Refuse), |found| {
+    let mode = mode(reader, section)?;
+    Some(services?.into_iter().map(|service| FaultKind::ServiceDown { service, mode }).collect())
+}
+
+fn mode<'a>(reader: &mut Reader<'a, '_>, section: &Section<'a>) -> Option<Down> {
+    section.found("mode").map_or(Some(Down::Refuse), |found| {
         word(&found, reader.findings, "refuse or hang", |scalar| match scalar.text.as_str() {
             "refuse" => Some(Down::Refuse),
             "hang" => Some(Down::Hang),
             _ => None,
         })
-    })?;
-    Some(services?.into_iter().map(|service| FaultKind::ServiceDown { service, mode }).collect())
+    })
 }
 
-fn service_errors<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
-    let (services, rate) = of_service(reader, value, "rate", share)?;
-    Some(services.into_iter().map(|service| FaultKind::ServiceErrors { service, rate }).collect())
+fn service_errors<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
+    let mode = mode(reader, section);
+    let ((services, rate), mode) = of_service(reader, value, "rate", share).zip(mode)?;
+    Some(services.into_iter().map(|service| FaultKind::ServiceErrors { service, rate, mode }).collect())
+}
+
+fn rate_limit<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
+    let wait = section.found("retry_after").map_or(Some(None), |found| duration(&found, reader.findings).map(Some));
+    let ((services, to), retry_after) = of_service(reader, value, "to", rate).zip(wait)?;
+    Some(services.into_iter().map(|service| FaultKind::RateLimit { service, to, retry_after }).collect())
 }
 
 fn service_slow<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {

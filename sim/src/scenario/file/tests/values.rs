@@ -7,7 +7,7 @@ use breaker_agent::config::Config;
 use breaker_agent::core::name::ServiceName;
 
 use super::{around, at_size, fault, good, what};
-use crate::plan::{Callers, Down, Endpoint, FaultKind, Link, Service, Warmup};
+use crate::plan::{Callers, Down, Endpoint, FaultKind, Link, Service, Shape, Warmup};
 
 fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -55,10 +55,16 @@ expect: {overshoot: 1.4, collapse_seconds: 0, false_opens: 0, recovered_excess: 
     assert_eq!((scenario.name.as_str(), scenario.duration, scenario.hosts()), ("cold-recovery", secs(200), 20));
     assert_eq!(scenario.link, Link { latency_min: millis(1), latency_max: millis(3), loss: 0.0 });
     let warmup = Some(Warmup { from: 60.0, work: 12_000.0 });
-    let service = Service { capacity: 240.0, latency: millis(20), queue: 200, warmup };
+    let service = Service { capacity: 240.0, latency: millis(20), shape: Shape::default(), queue: 200, warmup };
     assert_eq!(scenario.services, BTreeMap::from([("payments".to_owned(), service)]));
-    let callers =
-        Callers { service: "payments".to_owned(), rate: 10.0, timeout: millis(500), retries: 2, hosts: vec![] };
+    let callers = Callers {
+        service: "payments".to_owned(),
+        rate: 10.0,
+        timeout: millis(500),
+        declares_timeout: true,
+        retries: 2,
+        hosts: vec![],
+    };
     assert_eq!(scenario.callers, [callers]);
     assert_eq!(scenario.faults.len(), 14);
     assert_eq!(scenario.faults[0].at, secs(20), "in order of time");
@@ -77,7 +83,7 @@ fn what_is_left_out_has_a_default() {
     let scenario = good("name: a\nduration: 1s\nhosts: 1\nservices: {pay: {capacity: 1/s}}\n");
     assert_eq!(scenario.link, Link { latency_min: millis(1), latency_max: millis(3), loss: 0.0 });
     assert_eq!(scenario.agent, Config::default());
-    let service = Service { capacity: 1.0, latency: millis(20), queue: 1_000, warmup: None };
+    let service = Service { capacity: 1.0, latency: millis(20), shape: Shape::default(), queue: 1_000, warmup: None };
     assert_eq!(scenario.services["pay"], service);
     assert!(scenario.callers.is_empty() && scenario.faults.is_empty() && scenario.expect.is_empty());
     assert_eq!(what("service_down: pay"), FaultKind::ServiceDown { service: "pay".to_owned(), mode: Down::Refuse });

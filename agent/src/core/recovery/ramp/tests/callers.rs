@@ -15,7 +15,7 @@ fn call(
     for ms in (0..seconds * 1_000).step_by(10) {
         out.retain(|(number, ends)| *ends > ms || !ramp.ended(at(ms), *number, CallEnd::Success));
         if ms % 100 == 0 {
-            ramp.asked(false);
+            ramp.asked(at(0), false, 100_000);
             if ramp.admits(10_000).is_ok() {
                 ramp.granted(at(ms), ms, limits);
                 out.push((ms, ms + took(ms)));
@@ -65,7 +65,7 @@ fn what_is_delayed_at_any_share_has_failed_and_is_probed_again() {
 #[test]
 fn failures_do_not_keep_a_share_up_that_is_too_large() {
     let mut ramp = ramp(40);
-    ramp.pace = 0;
+    ramp.is_climbing = false;
     look(&mut ramp, 0..700, &[heard(900, 3)]);
     assert!(ramp.share() < Rate::percent(40));
 }
@@ -87,38 +87,32 @@ fn one_or_two_calls_nobody_reports_take_little_from_others_and_hold_their_place_
     ramp.granted(at(0), 1, LIMITS);
     look(&mut ramp, 0..2_000, &[]);
     assert!(ramp.share() >= Rate::percent(90), "{}", ramp.share());
-    assert_eq!(ramp.out.len(), 1);
+    assert!(!ramp.out.is_empty());
     ramp.look(at(10_000), &[]);
-    assert_eq!(ramp.out.len(), 0);
+    assert!(ramp.out.is_empty());
 }
 
 #[test]
 fn who_waits_for_little_does_not_hold_up_those_who_wait_for_more() {
     let mut ramp = ramp(50);
-    (1..=9).for_each(|number| ramp.granted(at(0), number, patient_for(5_000)));
+    (1..=2).for_each(|number| ramp.granted(at(0), number, patient_for(5_000)));
     ramp.granted(at(0), 10, patient_for(50));
-    ramp.asked(true);
-    assert_eq!(ramp.admits(100_000), Ok(()), "half of 100 a second for 200 ms are ten");
+    ramp.asked(at(0), true, 100_000);
+    assert_eq!(ramp.admits(100_000), Ok(()), "half of 100 a second for 41 ms, and two");
 }
 
 #[test]
-fn no_call_follows_into_a_queue_that_holds_up_half_of_those_before() {
+fn hanging_calls_count_towards_the_limit_until_a_later_call_succeeds() {
     let mut ramp = ramp(50);
-    ramp.pace = 0;
     (1..=4).for_each(|number| ramp.granted(at(0), number, LIMITS));
-    (5..=8).for_each(|number| ramp.granted(at(50), number, LIMITS));
-    let mut goes = |ms: u64, ends: Option<u64>| {
-        ends.into_iter().for_each(|number| assert!(ramp.ended(at(ms), number, CallEnd::Success)));
-        ramp.look(at(ms), &[]);
-        ramp.asked(true);
-        ramp.admits(100_000).is_ok()
-    };
-    assert!(goes(109, None));
-    assert!(!goes(110, None), "four of eight are late by half of 180 ms");
-    assert!(goes(111, Some(1)), "three of seven");
-    assert!(!goes(160, None));
-    assert!(!goes(449, None));
-    assert!(goes(450, None), "who never says how they went holds up nobody for long");
+    ramp.look(at(399), &[]);
+    assert_eq!(ramp.out.counted(), 4);
+    ramp.look(at(400), &[]);
+    assert_eq!(ramp.out.counted(), 3, "one is excused, so that there can be a later call");
+    ramp.granted(at(400), 5, LIMITS);
+    ramp.ended(at(420), 5, CallEnd::Success);
+    ramp.look(at(450), &[]);
+    assert_eq!(ramp.out.counted(), 0);
 }
 
 #[test]

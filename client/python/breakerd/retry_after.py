@@ -1,0 +1,63 @@
+"""Reads the wait that a service asks for with `Retry-After`."""
+
+from __future__ import annotations
+
+import math
+import time
+from contextlib import suppress
+from email.utils import mktime_tz, parsedate_tz
+
+from .causes import attribute, leaves
+from .wire import RETRY_AFTER_PREFIX
+
+
+def wait_of(seconds: float | None) -> tuple[str, ...]:
+    """Returns the wait as it follows the kind in a report, or nothing if it is not a positive number."""
+    if seconds is None or not 0 < seconds < math.inf:
+        return ()
+    return (f"{RETRY_AFTER_PREFIX}{math.ceil(min(seconds, SECONDS_MAX) * 1000)}",)
+
+
+def wait_in_headers(kind: str | None, headers: object) -> tuple[str, ...]:
+    """Returns the wait in the headers of a response that failed with this kind."""
+    return wait_of(_seconds(headers)) if kind in KINDS else ()
+
+
+def wait_in_error(kind: str | None, error: BaseException) -> tuple[str, ...]:
+    """Returns the wait in the response that an exception carries."""
+    for cause in leaves(error) if kind in KINDS else ():
+        response = attribute(cause, "response")
+        # botocore's responses are dicts.
+        metadata = response.get("ResponseMetadata") if isinstance(response, dict) else None
+        of_botocore = metadata.get("HTTPHeaders") if isinstance(metadata, dict) else None
+        for headers in (attribute(response, "headers"), attribute(cause, "headers"), of_botocore):
+            if wait := wait_in_headers(kind, headers):
+                return wait
+    return ()
+
+
+def _seconds(headers: object) -> float | None:
+    """Reads seconds or a date. A date counts from the response's own, because clocks differ."""
+    text = _header(headers, "Retry-After")
+    with suppress(ValueError):
+        return float(text)
+    until = _date(text)
+    return None if until is None else until - (_date(_header(headers, "Date")) or int(time.time()))
+
+
+def _header(headers: object, name: str) -> str:
+    with suppress(Exception):
+        get = attribute(headers, "get")
+        return str(get(name) or get(name.lower()) or "")
+    return ""
+
+
+def _date(text: str) -> int | None:
+    with suppress(ValueError, OverflowError, IndexError):
+        parsed = parsedate_tz(text)
+        return None if parsed is None else mktime_tz(parsed)
+    return None
+
+
+KINDS = ("http_429", "http_503")
+SECONDS_MAX = 86_400  # The agent applies a much lower cap.

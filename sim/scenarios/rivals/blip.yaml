@@ -1,0 +1,10 @@
+# Every call fails for half a second.
+name: rivals-blip
+duration: 64s
+hosts: 6
+services:
+  payments: {workers: 1000, latency: 20ms, spread: 0.4}
+callers:
+  - {service: payments, rate: 40/s, timeout: 500ms, declares_timeout: off}
+faults:
+  - {at: 14s, for: 500ms, service_down: payments}

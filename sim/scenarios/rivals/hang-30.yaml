@@ -1,0 +1,10 @@
+# 30 % of the calls are never answered, whatever the load.
+name: rivals-hang-30
+duration: 64s
+hosts: 6
+services:
+  payments: {workers: 1000, latency: 20ms, spread: 0.4}
+callers:
+  - {service: payments, rate: 40/s, timeout: 500ms, declares_timeout: off}
+faults:
+  - {at: 14s, for: 25s, service_errors: {service: payments, rate: 30%}, mode: hang}

@@ -1,0 +1,10 @@
+# No call is answered for 25 s.
+name: rivals-hang
+duration: 64s
+hosts: 6
+services:
+  payments: {workers: 1000, latency: 20ms, spread: 0.4}
+callers:
+  - {service: payments, rate: 40/s, timeout: 500ms, declares_timeout: off}
+faults:
+  - {at: 14s, for: 25s, service_down: payments, mode: hang}
