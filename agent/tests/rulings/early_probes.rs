@@ -67,3 +67,10 @@ fn calls_that_the_page_refused_earn_a_probe() {
     stand.wait_ms(100).turn(|registry, turn| registry.used(turn, S, 0, 11)).unwrap();
     assert!(stand.would_allow(S));
 }
+
+#[test]
+fn a_script_that_fails_ten_times_and_succeeds_later_needs_no_ramp() {
+    let mut stand = Stand::new(Policy::default());
+    stand.calls(S, Failure, 10).wait_ms(30_000).calls(S, Success, 3);
+    assert_eq!(stand.state(S), Closed);
+}

@@ -22,7 +22,7 @@ import httpx
 
 import breakerd
 from breakerd.hosts import host_name
-from breakerd.permit import Permit, Reading
+from breakerd.permit import Reading
 
 __all__ = ["AsyncBreakerTransport", "BreakerTransport", "guard", "host_of"]
 

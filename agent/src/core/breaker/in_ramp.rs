@@ -124,7 +124,7 @@ impl Breaker {
         let share = share.unwrap_or_else(|| RampStart::first_share(away, back.demand, steps.as_deref()));
         // A short outage may have been an overload, which would return without the ramp's limit on calls in flight.
         let needs_limit = self.policy.recovery == Recovery::Adaptive
-            && !RampStart::is_harmless(back.demand.max(self.before.rate.into()));
+            && RampStart::may_be_overload(away, back.demand.max(self.before.rate.into()));
         if share == Rate::ALL && !needs_limit {
             return None;
         }

@@ -47,7 +47,7 @@ impl Queries<'_> {
             state: view.state(),
             since: now.since(view.breaker.since()),
             next: next.map(|next| next.since(now)),
-            share_ppm: ramp.map(|ramp| ramp.share().ppm()),
+            share_ppm: ramp.map(|ramp| ramp.allowed_share().ppm()),
             failed_ppm: window.failure_rate_ppm,
             slow_ppm: window.slow_rate_ppm,
             latency: latency.as_ref().and_then(|latency| latency.quantiles),

@@ -34,9 +34,10 @@ impl RampStart {
         least.max(harmless.unwrap_or(Rate::ALL))
     }
 
-    /// Whether a total `demand`, in calls per 1,000 s, is too small to overload a service.
-    pub fn is_harmless(demand: u64) -> bool {
-        demand <= HARMLESS
+    /// Whether an outage of length `away` was too short to lower the first share, at a total `demand` that can overload a
+    /// service.
+    pub fn may_be_overload(away: Duration, demand: u64) -> bool {
+        away <= WARM_FOR && demand > HARMLESS
     }
 
     /// Returns the next higher fixed step, or 1.5 times `level` in an adaptive ramp.
