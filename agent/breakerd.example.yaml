@@ -125,7 +125,7 @@ defaults:
 
     # adaptive: ten refused calls earn a probe, about once a second at most, and
     # Retry-After sets the wait. fixed: the breaker always waits for
-    # recovery_timeout, and degraded_mode is off. A policy that sets
+    # recovery_timeout, and degraded_mode defaults to off. A policy that sets
     # recovery_timeout or backoff without this key is fixed.
     #   recovery_mode: adaptive  # default
 

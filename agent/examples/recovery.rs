@@ -154,6 +154,7 @@ impl World {
                 usual,
                 before: Duration::ZERO,
                 failing: Rate::default(),
+                harmless: RampStart::harmless_share(demand),
                 dwell: DWELL.mul_f64(world.rng.random_range(0.9..1.1)),
                 credit: world.rng.next_u32(),
                 guards: Guards::ON,

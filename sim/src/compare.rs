@@ -116,7 +116,7 @@ impl Comparison {
         let seeds = self.requests.len();
         let others =
             if self.others < seeds { format!(", of {} in the other modes", self.others) } else { String::new() };
-        format!("{first}: median and 95th percentile of {seeds} seeds{others}")
+        format!("{first}: median and 95th percentile of {}{others}", count(seeds as f64, "seed"))
     }
 }
 

@@ -17,6 +17,7 @@ use crate::core::breaker::{Admission, Breaker, Refusal};
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Kind, KindError, Origin, Outcome};
 use crate::core::policy::Rate;
+use crate::core::reason::Reason;
 use crate::core::registry::{Granted, ReportFate};
 use crate::core::services::{OpeningView, Rejected, Service, Unserved};
 use crate::core::time::MonoTime;
@@ -98,13 +99,17 @@ pub fn standing(how: Admission) -> Standing {
 pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
     let breaker = &view.breaker;
     let totals = view.totals;
+    let asked = breaker.waits_until(now);
     ServiceStatus {
         service: view.name.to_string(),
         state: state(view.state()),
         since_ms: millis(now.since(view.breaker.since())),
-        retry_after_ms: view.breaker.state().refuses_until().map(|until| millis_up(until.since(now))),
+        retry_after_ms: breaker.state().refuses_until().max(asked).map(|until| millis_up(until.since(now))),
         reason: view.breaker.degradation(now).as_ref().or(breaker.reason()).map(|why| {
             let mut reason = reason(why);
+            if asked.is_some() {
+                reason.text = format!("{}; {}", reason.text, Reason::RetryAfter);
+            }
             if view.goes_on_for_some() {
                 reason.text.push_str("; goes on for users whose calls do not fail");
             }
@@ -236,6 +241,9 @@ pub(super) fn endless() -> Failure {
 /// The progress of a service's automatic recovery, if it is in one.
 fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
     let verdict = view.breaker.policy().half_open.verdict;
+    if let Some(until) = view.opening().and(view.breaker.waits_until(now)) {
+        return Some(Recovery::Waiting { ms: millis_up(until.since(now)) });
+    }
     match view.breaker.state() {
         State::Together { open_until: None } => {
             let good = view.opening().map_or(0, |opening| opening.probes.good());

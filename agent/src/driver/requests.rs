@@ -12,6 +12,7 @@ use super::failures::failing;
 use super::queries::Selection;
 use super::reload::ReplyTo;
 use super::{Asker, Driver, Watcher, answers};
+use crate::core::calls::answer_times::BURST;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};
 use crate::core::services::permits::{Holder, PermitId};
@@ -220,6 +221,23 @@ impl Driver {
 
     /// Records identical calls that had no permit. Returns how many counted; `None` if the service is not tracked.
     pub(super) fn report_unasked(
+        &mut self,
+        now: MonoTime,
+        asker: Asker<'_>,
+        service: &str,
+        call: &Call,
+        calls: u32,
+    ) -> Result<Option<u32>, Unserved> {
+        if call.outcome != Outcome::Abandoned || calls <= BURST {
+            return self.report_alike(now, asker, service, call, calls);
+        }
+        // The first few may count as timeouts, and the rest as a burst.
+        let first = self.report_alike(now, asker, service, call, BURST)?;
+        Ok(self.report_alike(now, asker, service, call, calls - BURST)?.map(|rest| rest + first.unwrap_or_default()))
+    }
+
+    /// As [`Driver::report_unasked`], for calls that are all interpreted alike.
+    fn report_alike(
         &mut self,
         now: MonoTime,
         asker: Asker<'_>,

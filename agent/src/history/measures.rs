@@ -23,6 +23,7 @@ pub struct Measures {
     pub next: Option<Duration>,
     /// The share of calls admitted while ramping.
     pub share_ppm: Option<u32>,
+    pub is_degraded: bool,
     /// The failed share of its window, where that is defined.
     pub failed_ppm: Option<u32>,
     /// The slow share of its window, where that is defined.

@@ -124,6 +124,8 @@ impl Scrape {
         }
         let help = "The share of the calls that go, while the service comes back.";
         self.encode_gauges(to, "ramp_share", help, |service| service.share_ppm.map(ratio))?;
+        let help = "1 while many calls fail but are allowed; absent otherwise.";
+        self.encode_gauges(to, "degraded", help, |service| service.is_degraded.then_some(1.0))?;
         let help = "Failed calls in the breaker's window, of all; undefined below the minimum throughput.";
         self.encode_gauges(to, "failure_rate", help, |service| service.failed_ppm.map(ratio))?;
         let help = "Slow calls in the breaker's window, of all; undefined below the minimum throughput.";

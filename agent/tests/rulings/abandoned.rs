@@ -115,21 +115,7 @@ fn giving_up_ends_no_row_of_failures() {
 }
 
 #[test]
-fn long_polls_that_are_closed_together_open_nothing_while_other_calls_succeed() {
-    let mut stand = answered(Policy::default(), 5);
-    stand.wait_ms(3_000).call_of(S, &took(Success, 5));
-    for _ in 0..50 {
-        stand.wait_ms(3).call_of(S, &took(Abandoned, 3_000));
-    }
-    stand.turn(|registry, turn| registry.report_unasked(turn, S, &took(Abandoned, 3_000), 500)).unwrap();
-    assert_eq!((stand.state(S), stand.counts(S).timeouts), (StateKind::Closed, 3));
-    // Nothing was answered while these waited.
-    stand.wait_ms(5_000).turn(|registry, turn| registry.report_unasked(turn, S, &took(Abandoned, 3_000), 10)).unwrap();
-    assert_eq!(stand.state(S), StateKind::Open);
-}
-
-#[test]
-fn nor_do_they_when_they_are_spread_over_many_instances() {
+fn long_polls_to_many_instances_that_are_closed_together_open_nothing() {
     let mut stand = Stand::new(Policy::default());
     stand.wait_ms(3_000).calls("payments/0", Success, 10);
     for poll in 0..50 {

@@ -83,3 +83,17 @@ fn an_instance_with_healthy_siblings_stays_refused() {
     }
     assert!(sent < 200, "{sent}");
 }
+
+#[test]
+fn errors_that_begin_in_a_ramp_do_not_keep_it_going() {
+    for (rate, errors) in [(20.0, 0.3), (100.0, 0.15), (100.0, 0.22), (400.0, 0.13), (400.0, 0.17), (40.0, 0.5)] {
+        let mut traffic = Traffic::new(Policy::default(), rate, 1_000);
+        traffic.run(5, DEAD);
+        traffic.run(5, HEALTHY);
+        let served = traffic.run(60, failing(errors));
+        assert!(
+            traffic.stand.state(S) == Closed && served.refused * 5 < served.good,
+            "{errors} at {rate}/s: {served:?}"
+        );
+    }
+}

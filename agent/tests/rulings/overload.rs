@@ -59,3 +59,14 @@ fn the_limit_does_not_misfire_at_low_traffic() {
         assert_eq!((served.refused, traffic.stand.state(S)), (0, Closed), "{rate}/s");
     }
 }
+
+#[test]
+fn a_quota_is_not_mistaken_for_a_partial_failure() {
+    for (rate, quota) in [(60.0, 15), (300.0, 30), (60.0, 25)] {
+        let (mut traffic, behaviour) = (Traffic::new(Policy::default(), rate, 1_000), Behaviour { quota, ..HEALTHY });
+        traffic.run(60, behaviour);
+        let served = traffic.run(120, behaviour);
+        let is_used = served.good * 10 >= 8 * 120 * quota;
+        assert!(is_used && served.failed < served.good * 2 / 3 && served.trips == 0, "{quota} of {rate}/s: {served:?}");
+    }
+}

@@ -22,6 +22,8 @@ pub(crate) struct Traffic {
     next: MonoTime,
     /// When each worker is free.
     free: Vec<MonoTime>,
+    /// The current second, and the calls in it.
+    used: (u64, u64),
     in_flight: BTreeMap<(MonoTime, u64), (PermitId, Call)>,
 }
 
@@ -32,6 +34,8 @@ pub(crate) struct Behaviour {
     pub(crate) work_ms: f64,
     pub(crate) errors: f64,
     pub(crate) hangs: f64,
+    /// It serves this many calls in each second, and throttles the others.
+    pub(crate) quota: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -42,7 +46,7 @@ pub(crate) struct Served {
     pub(crate) trips: usize,
 }
 
-pub(crate) const HEALTHY: Behaviour = Behaviour { work_ms: 20.0, errors: 0.0, hangs: 0.0 };
+pub(crate) const HEALTHY: Behaviour = Behaviour { work_ms: 20.0, errors: 0.0, hangs: 0.0, quota: u64::MAX };
 pub(crate) const DEAD: Behaviour = Behaviour { errors: 1.0, ..HEALTHY };
 
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -56,6 +60,7 @@ impl Traffic {
             rng: StdRng::seed_from_u64(1),
             next: MonoTime::START,
             free: vec![MonoTime::START; workers],
+            used: (0, 0),
             in_flight: BTreeMap::new(),
         };
         traffic.run(10, HEALTHY);
@@ -86,6 +91,11 @@ impl Traffic {
     }
 
     fn serve(&mut self, behaviour: Behaviour) -> (Outcome, Duration) {
+        let second = self.stand.now.count_of(Duration::from_secs(1));
+        self.used = (second, if second == self.used.0 { self.used.1 + 1 } else { 1 });
+        if self.used.1 > behaviour.quota {
+            return (Outcome::Throttled, Duration::from_millis(4));
+        }
         if self.rng.random_bool(behaviour.errors) {
             return (Outcome::Failure, Duration::from_millis(4));
         }

@@ -106,7 +106,11 @@ impl Case {
 impl fmt::Display for Standings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(seeds @ 1..) = self.0.iter().map(|case| case.complete().count()).max() else { return Ok(()) };
-        writeln!(f, "Cost and demand served from the first fault on; mean of {}\n", count(seeds as f64, "seed"))?;
+        writeln!(
+            f,
+            "Cost, and the share of demand served, from the first fault on; mean of {}\n",
+            count(seeds as f64, "seed")
+        )?;
         writeln!(f, "{:17}{}", "", contenders().map(|(_, name)| format!("{name:>12}")).collect::<String>())?;
         for (name, row) in self.rows() {
             let cells = row

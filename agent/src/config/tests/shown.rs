@@ -34,6 +34,7 @@ fn a_service_s_page_names_the_layer_of_each_value() {
 circuit_breaker:
   failure_threshold: 5                          # breakerd.yaml:2, defaults
   recovery_mode: adaptive                       # default
+  degraded_mode: false                          # default
   recovery_timeout: 30s                         # default
   exceptions: [timeout, "http 503", "off"]      # breakerd.yaml:3, defaults
   ignore: []                                    # default

@@ -22,6 +22,8 @@ pub(super) struct FailureRate {
     failed: u64,
     /// Failures since the latest success.
     run: u64,
+    /// When the latest success was reported, if only throttled calls have followed it.
+    throttled_since: Option<MonoTime>,
     /// Whether the probes have already shown a partial failure.
     is_expected: bool,
     is_degraded: bool,
@@ -49,9 +51,12 @@ impl Breaker {
         self.measured(now)?.tolerance()
     }
 
-    /// Returns why the service shows as degraded, if it does.
+    /// Returns why the service shows as degraded, if it does. It does not while a ramp refuses calls.
     pub fn degradation(&self, now: MonoTime) -> Option<Reason> {
         let rate = self.measured(now).filter(|rate| rate.is_degraded)?;
+        if self.ramp().is_some_and(|ramp| ramp.allowed_share() < Rate::ALL) {
+            return None;
+        }
         Some(Reason::Degraded { percent: (Rate::of(rate.failed, rate.calls)?.ppm() + 5_000) / 10_000 })
     }
 
@@ -62,8 +67,15 @@ impl Breaker {
 
     /// Starts measuring the failure rate of a recovery.
     pub(super) fn measure_failures(&mut self, now: MonoTime, are_probes_mixed: bool) {
-        let rate =
-            FailureRate { calls: 0, failed: 0, run: 0, is_expected: are_probes_mixed, is_degraded: false, latest: now };
+        let rate = FailureRate {
+            calls: 0,
+            failed: 0,
+            run: 0,
+            throttled_since: Some(now),
+            is_expected: are_probes_mixed,
+            is_degraded: false,
+            latest: now,
+        };
         self.failure_rate = self.may_degrade().then(|| Box::new(rate));
     }
 
@@ -87,7 +99,8 @@ impl Breaker {
         let Some((rate, tolerance)) = self.measured(now).and_then(|rate| Some((rate, rate.tolerance()?))) else {
             return reason;
         };
-        if rate.run >= tolerance.run {
+        let is_quota = rate.throttled_since.is_some_and(|since| now.since(since) < QUOTA_PERIOD);
+        if rate.run >= tolerance.run && !is_quota {
             return Some(Reason::ConsecutiveFailures { failures: rate.run, threshold: tolerance.run });
         }
         reason.and_then(|reason| if reason.is_of_failures() { self.other_condition() } else { Some(reason) })
@@ -105,8 +118,10 @@ impl FailureRate {
         self.latest = now;
         if sample.is_failure() {
             self.run += u64::from(sample.calls());
+            self.throttled_since = self.throttled_since.filter(|_| sample.is_throttled());
             return;
         }
+        self.throttled_since = Some(now);
         let failed = std::mem::take(&mut self.run) * CALL;
         (self.calls, self.failed) = (self.calls + failed + u64::from(sample.calls()) * CALL, self.failed + failed);
         if self.calls > MEMORY {
@@ -153,6 +168,9 @@ const EXPECTED: Rate = Rate::percent(80);
 /// A run of failures trips if its chance is below one in a million.
 const CERTAIN: u64 = 1_000_000_000_000;
 const BY_CHANCE: u64 = CERTAIN / 1_000_000;
+
+/// A quota that is renewed every second throttles in runs that are shorter than this.
+const QUOTA_PERIOD: Duration = Duration::from_millis(1_500);
 
 /// The default `failure_threshold`.
 const RUN_MIN: u64 = 10;

@@ -101,6 +101,7 @@ impl Breaker {
         let met = match call {
             // A host fault is no evidence of the service's capacity.
             Classified::Counts(sample) if sample.is_host_fault() => CallEnd::Nothing,
+            Classified::Counts(sample) if sample.is_throttled() => CallEnd::Throttled,
             Classified::Counts(sample) if sample.is_failure() => CallEnd::Failure,
             Classified::Counts(_) => CallEnd::Success,
             Classified::Answered => CallEnd::Answer,
@@ -122,9 +123,11 @@ impl Breaker {
         };
         let away = self.away_since.map_or(Duration::ZERO, |since| now.since(since));
         let share = share.unwrap_or_else(|| RampStart::first_share(away, back.demand, steps.as_deref()));
+        // Demand is averaged over a second at least, which understates it after a shorter outage.
+        let stretch = 1_000 / u64::try_from(away.as_millis()).unwrap_or(u64::MAX).clamp(100, 1_000);
+        let demand = back.demand.saturating_mul(stretch).max(self.before.rate.into());
         // A short outage may have been an overload, which would return without the ramp's limit on calls in flight.
-        let needs_limit = self.policy.recovery == Recovery::Adaptive
-            && RampStart::may_be_overload(away, back.demand.max(self.before.rate.into()));
+        let needs_limit = self.policy.recovery == Recovery::Adaptive && RampStart::may_be_overload(away, demand);
         if share == Rate::ALL && !needs_limit {
             return None;
         }
@@ -138,6 +141,7 @@ impl Breaker {
             usual,
             before: self.before.latency,
             failing: self.before.failing,
+            harmless: RampStart::harmless_share(demand),
             dwell,
             credit,
             guards: back.guards,

@@ -33,6 +33,11 @@ impl Breaker {
         matches!(self.state.kind(), StateKind::Open | StateKind::HalfOpen)
     }
 
+    /// As [`Breaker::retry_at`], but only while calls are refused.
+    pub fn waits_until(&self, now: MonoTime) -> Option<MonoTime> {
+        self.retry_at(now).filter(|_| self.is_waiting())
+    }
+
     /// Returns the end of the wait that the service asked for, while it lasts.
     pub fn retry_at(&self, now: MonoTime) -> Option<MonoTime> {
         self.retry_at.filter(|at| *at > now)

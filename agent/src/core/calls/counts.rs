@@ -127,6 +127,10 @@ impl Sample {
         self.has(FAILED)
     }
 
+    pub fn is_throttled(self) -> bool {
+        self.has(SOFT)
+    }
+
     pub fn is_timeout(self) -> bool {
         self.has(TIMED_OUT)
     }

@@ -96,8 +96,7 @@ impl Cluster {
                 deaf: self.is_deaf,
                 advisory: self.settings.authority == Authority::Advisory,
                 wanted: service.is_wanted(now),
-                waiting: matches!(state, StateKind::Open | StateKind::HalfOpen)
-                    && service.breaker.retry_at(now).is_some(),
+                waiting: service.breaker.waits_until(now).is_some(),
             },
             spans,
             stay,

@@ -70,6 +70,8 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
     let (failing, standing) = (callers.failing(index), callers.standing(index));
     let by_rate = pool.failed >= failed_needed && failing.is_reached();
     let Quorum { hosts, needed } = if !by_rate && standing.is_reached() { standing } else { failing };
+    // Standing hosts say nothing about the last moments, in which even a busy host may have had too few calls.
+    let is_good = callers.first_hand_good(index) || !by_rate && callers.has_only_successes(index.max(RECENT));
     Judgement {
         trips: by_rate || standing.is_reached(),
         scope,
@@ -81,7 +83,7 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
         standing_hosts: standing.hosts,
         hosts_needed: needed,
         callers: callers.count(),
-        first_hand_good: criteria.guards.first_hand && callers.first_hand_good(index),
+        first_hand_good: criteria.guards.first_hand && is_good,
     }
 }
 
@@ -108,6 +110,9 @@ impl Criteria {
         at_threshold.saturating_add(margin).div_ceil(MILLION)
     }
 }
+
+/// The span of a quarter of a second.
+const RECENT: usize = 2;
 
 /// Fewest callers for a zone to be judged on its own.
 const ZONE_MIN: usize = 3;

@@ -72,6 +72,10 @@ pub struct Ramp {
     recent: Trailing<Delays, BUCKETS>,
     /// Local successes since the last local failure.
     successes: u32,
+    /// Whether more calls fail than the baseline explains, and this host is affected.
+    is_failing: bool,
+    /// Whether the latest local failure was a throttled call.
+    is_throttled: bool,
     /// Whether an ignored answer has arrived since the last decision.
     is_answered: bool,
 }
@@ -103,6 +107,8 @@ impl Ramp {
             baseline: RampBaseline::of(start.usual, start.before, start.failing),
             recent: Trailing::default(),
             successes: 0,
+            is_failing: false,
+            is_throttled: false,
             is_answered: false,
             start,
         }
@@ -155,7 +161,10 @@ impl Ramp {
     pub fn ended(&mut self, now: MonoTime, number: u64, met: CallEnd) -> bool {
         let Some(call) = self.out.end(number, met) else { return false };
         let (delay, took) = (call.delay(now, self.baseline.time()), now.since(call.at));
-        let has_failed = met == CallEnd::Failure;
+        let has_failed = matches!(met, CallEnd::Failure | CallEnd::Throttled);
+        if has_failed {
+            self.is_throttled = met == CallEnd::Throttled;
+        }
         if met == CallEnd::Success {
             self.baseline.took(took, self.is_quiet());
         }
@@ -246,16 +255,11 @@ impl Ramp {
         if now < self.decided + self.start.dwell || !is_told && !has_stayed {
             return None;
         }
-        let failed_before = self.fails(all);
-        // Peers that keep a high share must not push this one down to nothing, so twice its own share also counts.
-        let share = pooled.min(Level::of(self.share()).changed_by(1_000_000).share());
-        if share <= self.start.lightest() || all.calls() <= LIGHT_CALLS {
-            self.baseline.learn_failures(all);
-        }
-        let fails = self.fails(all);
+        let is_learned = self.judge_failures(all, pooled);
+        let fails = self.is_failing;
         self.calm = if fails || all.delay() >= DELAY_NONE { 0 } else { self.calm.saturating_add(1) };
         // The climb resumes when failures turn out not to depend on load, or when capacity is clearly back.
-        self.is_climbing = !fails && (self.is_climbing || failed_before || self.calm > CALM_STAGES);
+        self.is_climbing = !fails && (self.is_climbing || is_learned || self.calm > CALM_STAGES);
         if self.baseline.test_delay(self.level, all.delay() >= DELAY_TARGET && !fails) {
             (self.is_climbing, self.recent) = (true, Trailing::default());
             self.out.rebase(self.baseline.time());
@@ -282,9 +286,21 @@ impl Ramp {
         if level == self.level { None } else { self.go_to(now, level, why) }
     }
 
-    /// Whether more calls fail than the baseline explains, and this host is affected.
-    fn fails(&self, all: Delays) -> bool {
-        self.baseline.is_exceeded_by(all) && self.successes < UNAFFECTED
+    /// Updates `is_failing` for a stage at this `pooled` share. Returns whether failures have just become the baseline.
+    fn judge_failures(&mut self, all: Delays, pooled: Rate) -> bool {
+        self.baseline.see(all);
+        // Once begun, the cuts continue until the failures are nearly gone. Otherwise a failure rate close to the margin
+        // would keep the share hovering, and never be learned.
+        let fails = if self.is_failing { !self.baseline.is_restored() } else { self.baseline.is_exceeded() };
+        // Peers that keep a high share must not push this one down to nothing, so twice its own share also counts.
+        let share = pooled.min(Level::of(self.share()).changed_by(1_000_000).share());
+        let is_light = share <= self.start.lightest(self.is_throttled);
+        if is_light {
+            self.baseline.learn_failures(all);
+        }
+        let is_learned = fails && is_light && !self.baseline.is_exceeded();
+        self.is_failing = fails && !is_learned && self.successes < UNAFFECTED;
+        is_learned
     }
 
     /// Whether the ramp is in its first stages, before any overload.
@@ -368,9 +384,6 @@ const BACK: i64 = -150_000;
 
 /// After this many stages without a sign of overload, the level has risen by half, and climbs again.
 const CALM_STAGES: u32 = 4;
-
-/// So few calls in a span are a light load at any share.
-const LIGHT_CALLS: u32 = 3;
 
 /// A host with this many successes in a row ignores the failures of its peers, which may be sick.
 const UNAFFECTED: u32 = 20;

@@ -6,7 +6,6 @@ use super::{Registry, ReportFate, UnknownPermit};
 use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::{State, StateKind};
 use crate::core::breaker::{Disposition, Grant, Settled};
-use crate::core::calls::answer_times::BURST;
 use crate::core::calls::counts::{Classified, Lineage, Sample};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Policy;
@@ -63,16 +62,6 @@ impl Registry {
             return Ok(None);
         };
         let path = self.services.path(place);
-        if call.outcome == Outcome::Abandoned && calls > BURST {
-            // The first few may count as timeouts, and the rest as a burst.
-            let parts = [BURST, calls - BURST];
-            return Ok(Some(parts.into_iter().map(|calls| self.settle_unasked(turn, path, call, calls)).sum()));
-        }
-        Ok(Some(self.settle_unasked(turn, path, call, calls)))
-    }
-
-    fn settle_unasked(&mut self, turn: &mut Turn<'_>, path: Path, call: &Call, calls: u32) -> u32 {
-        let place = path.places()[0];
         let call = path.interpret(&self.services, turn.now, call, Duration::ZERO);
         self.register_user(turn, path);
         self.note_end(turn, path, &call, calls);
@@ -98,7 +87,7 @@ impl Registry {
             left -= u32::from(some);
         }
         self.services.touch(place);
-        counted
+        Ok(Some(counted))
     }
 
     /// The lease of a probe is over. A caller that is still connected keeps its permit, and another probe may go.

@@ -52,10 +52,10 @@ impl Services {
         &self.at(place).name
     }
 
-    /// As [`Service::interpret`], by name. The service need not be tracked.
+    /// As [`Path::interpret`](super::Path::interpret), by name. The service need not be tracked.
     pub fn interpret<'c>(&self, now: MonoTime, name: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
         match self.find(name) {
-            Some(place) => self.at(place).interpret(now, call, out),
+            Some(place) => self.path(place).interpret(self, now, call, out),
             None if call.outcome == Outcome::Abandoned => Cow::Owned(AnswerTimes::default().interpret(call, out)),
             None => Cow::Borrowed(call),
         }

@@ -48,6 +48,7 @@ impl Queries<'_> {
             since: now.since(view.breaker.since()),
             next: next.map(|next| next.since(now)),
             share_ppm: ramp.map(|ramp| ramp.allowed_share().ppm()),
+            is_degraded: view.breaker.degradation(now).is_some(),
             failed_ppm: window.failure_rate_ppm,
             slow_ppm: window.slow_rate_ppm,
             latency: latency.as_ref().and_then(|latency| latency.quantiles),

@@ -57,6 +57,22 @@ fn callers_who_gave_up_after_long_are_timeouts_and_those_in_a_hurry_are_nothing(
 }
 
 #[test]
+fn a_burst_of_closed_long_polls_counts_as_three_timeouts_while_other_calls_succeed() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(None);
+    let closed = |polls| entry(S, CallReport::of(Outcome::Abandoned).took(SECOND * 3), polls);
+    stand.pass(SECOND * 5);
+    let entries = vec![entry(S, CallReport::success(), 30), closed(500), closed(1), closed(1)];
+    stand.ask(&mut client, Request::ReportBatch { entries });
+    let status = stand.service(&mut client, S);
+    assert_eq!((status.state, status.window.timeouts), (State::Closed, 3));
+    // Nothing was answered while these waited.
+    stand.pass(SECOND * 5);
+    stand.ask(&mut client, Request::ReportBatch { entries: vec![closed(10)] });
+    assert_eq!(stand.service(&mut client, S).state, State::Open);
+}
+
+#[test]
 fn permitted_calls_that_were_out_for_long_are_listed_when_their_process_is_killed() {
     let mut stand = Stand::new();
     let (mut worker, mut other) = (stand.connect(None), stand.connect(None));

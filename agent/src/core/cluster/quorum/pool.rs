@@ -110,6 +110,12 @@ impl<'a> Witnesses<'a> {
         })
     }
 
+    /// Whether this host has made several calls in this span, and none has failed.
+    pub(super) fn has_only_successes(&self, index: usize) -> bool {
+        let mut own = self.witnesses.iter().filter(|witness| witness.myself).map(|witness| self.hear(witness, index));
+        own.next().is_some_and(|own| own.calls / PARTS >= FIRST_HAND_MIN && own.failed == 0)
+    }
+
     fn heard(&self, index: usize) -> impl Iterator<Item = (&'a Witness<'a>, SpanEvidence)> {
         self.witnesses.iter().map(move |witness| (*witness, self.hear(witness, index)))
     }

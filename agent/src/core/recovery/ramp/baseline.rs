@@ -26,6 +26,8 @@ pub(super) struct RampBaseline {
     calls: u32,
     /// The pooled calls and failures at a low share, in thousandths. Older ones fade.
     light: (u64, u64),
+    /// The same for the latest stage, with earlier calls added if it had few.
+    latest: (u64, u64),
     test: Option<DelayTest>,
 }
 
@@ -59,6 +61,7 @@ impl RampBaseline {
             } else {
                 (LIGHT_MEMORY, LIGHT_MEMORY * u64::from(failing.ppm()) / 1_000_000)
             },
+            latest: (0, 0),
             test: None,
         }
     }
@@ -67,21 +70,35 @@ impl RampBaseline {
         if self.calls < OWN_MIN { self.time } else { self.time.max(self.fastest * 13 / 10) }
     }
 
-    /// Whether more of these calls fail than the baseline, a margin and chance explain. One failure is always chance.
-    pub(super) fn is_exceeded_by(self, all: Delays) -> bool {
+    /// Records the pooled calls of a stage.
+    pub(super) fn see(&mut self, all: Delays) {
+        let (calls, failed) = (u64::from(all.calls()) * CALL, u64::from(all.failed.min(all.calls())) * CALL);
+        let kept = self.latest.0.min(SAMPLE.saturating_sub(calls));
+        self.latest = (calls + kept, failed + (self.latest.1 * kept).checked_div(self.latest.0).unwrap_or(0));
+    }
+
+    /// Whether more of the latest calls fail than the baseline, a margin and chance explain. One failure is always
+    /// chance.
+    pub(super) fn is_exceeded(self) -> bool {
         let rate = Rate::of(self.light.1, self.light.0).unwrap_or_default();
-        let calls = u64::from(all.calls());
+        let calls = self.latest.0 / CALL;
         // The standard deviations of these failures, and at most that of the learned rate, in millionths.
         let deviation = (calls * u64::from(rate.times(rate.rest()).ppm())).isqrt() * 1_000;
         let error = if self.light.1 == 0 { 0 } else { 500_000_000 / (self.light.0 * 1_000).isqrt().max(1) };
         let most = (u64::from(rate.ppm() + MARGIN.ppm()) + error) * calls + deviation;
-        u64::from(all.failed.saturating_sub(1)) * u64::from(Rate::ALL.ppm()) > most
+        self.latest.1.saturating_sub(CALL) * 1_000 > most
+    }
+
+    /// Whether the failure rate of the latest calls is close to the baseline.
+    pub(super) fn is_restored(self) -> bool {
+        let rate = |(calls, failed): (u64, u64)| Rate::of(failed, calls).unwrap_or_default().ppm();
+        rate(self.latest) <= rate(self.light) + MARGIN.ppm() / 3
     }
 
     /// Adds the pooled calls of a stage at a low share to the failure rate.
     pub(super) fn learn_failures(&mut self, all: Delays) {
         let quarters = if self.light.0 > LIGHT_MEMORY { 3 } else { 4 };
-        let faded = |sum: u64, more: u32| sum * quarters / 4 + u64::from(more) * 1_000;
+        let faded = |sum: u64, more: u32| sum * quarters / 4 + u64::from(more) * CALL;
         self.light = (faded(self.light.0, all.calls()), faded(self.light.1, all.failed));
     }
 
@@ -135,8 +152,14 @@ const FASTEST_OF_MANY: u32 = 18;
 /// Fewest local calls for their latency to count: one or two may be slow by chance.
 const OWN_MIN: u32 = 3;
 
-/// The calls at a low share, in thousandths, above which older ones fade.
-const LIGHT_MEMORY: u64 = 16_000;
+/// One call, in thousandths.
+const CALL: u64 = 1_000;
+
+/// Fewest calls whose failures are compared with the baseline.
+const SAMPLE: u64 = 12 * CALL;
+
+/// The calls at a low share above which older ones fade.
+const LIGHT_MEMORY: u64 = 16 * CALL;
 
 /// How far the failure rate may exceed the baseline.
 const MARGIN: Rate = Rate::percent(15);

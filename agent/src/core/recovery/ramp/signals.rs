@@ -18,6 +18,8 @@ pub struct RampStart {
     pub before: Duration,
     /// The failure rate before the trip, if it was below the threshold.
     pub failing: Rate,
+    /// The share that allows five calls a second on all hosts together.
+    pub harmless: Rate,
     /// How long a stage lasts at least on this host: [`super::DWELL`], give or take a tenth, so that hosts do not step together.
     pub dwell: Duration,
     /// The initial credit, in millionths of a call. It is random, so that hosts do not send their first calls together.
@@ -30,8 +32,12 @@ impl RampStart {
     /// if that demand is harmless: a service that is called a few times a second needs no ramp.
     pub fn first_share(away: Duration, demand: u64, steps: Option<&[Rate]>) -> Rate {
         let least = steps.and_then(<[Rate]>::first).copied().unwrap_or_else(|| after(away));
-        let harmless = u32::try_from(HARMLESS * 1_000_000 / demand.max(1)).ok().and_then(Rate::from_ppm);
-        least.max(harmless.unwrap_or(Rate::ALL))
+        least.max(Self::harmless_share(demand))
+    }
+
+    /// Returns the share of a total `demand`, in calls per 1,000 s, that cannot overload a service.
+    pub fn harmless_share(demand: u64) -> Rate {
+        Rate::of(HARMLESS, demand).unwrap_or(Rate::ALL)
     }
 
     /// Whether an outage of length `away` was too short to lower the first share, at a total `demand` that can overload a
@@ -61,9 +67,11 @@ impl RampStart {
         if self.steps.is_some() { Level::of(Rate::ALL) } else { Level::UNLIMITED }
     }
 
-    /// Returns the share up to which failures are taken not to depend on load.
-    pub(super) fn lightest(&self) -> Rate {
-        self.steps.as_deref().and_then(<[Rate]>::first).map_or(SHARE_LIGHT, |first| SHARE_LIGHT.max(*first))
+    /// Returns the share up to which failures are taken not to depend on load. A service that throttles says that they
+    /// do, so it takes a lower share to doubt that.
+    pub(super) fn lightest(&self, is_throttled: bool) -> Rate {
+        let first_step = self.steps.as_deref().and_then(<[Rate]>::first).copied().unwrap_or_default();
+        first_step.max(self.harmless).max(if is_throttled { SHARE_LIGHT_THROTTLED } else { SHARE_LIGHT })
     }
 }
 
@@ -71,6 +79,7 @@ impl RampStart {
 pub enum CallEnd {
     Success,
     Failure,
+    Throttled,
     /// An ignored answer. It shows that the service is up, but may have bypassed the queue.
     Answer,
     /// The call gives no evidence.
@@ -129,6 +138,7 @@ pub(super) const SHARE_COLD: Rate = Rate::percent(23);
 
 /// Just above the first share of a cold service.
 const SHARE_LIGHT: Rate = Rate::percent(25);
+const SHARE_LIGHT_THROTTLED: Rate = Rate::percent(5);
 
 /// Calls per 1,000 s that are safe for a service that has just answered probes at a higher rate.
 const HARMLESS: u64 = 5_000;

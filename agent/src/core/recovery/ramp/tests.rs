@@ -28,6 +28,7 @@ fn start(share: Rate) -> RampStart {
         usual: Duration::from_millis(20),
         before: Duration::ZERO,
         failing: Rate::default(),
+        harmless: Rate::default(),
         dwell: DWELL,
         credit: 0,
         guards: Guards::ON,
@@ -235,7 +236,7 @@ fn a_service_that_took_as_long_before_the_trouble_is_not_held_back() {
             }
         }
         let is_held_back = moves.iter().any(|step| matches!(step, RampStep::To { why: StepCause::Delay, .. }));
-        assert_eq!((!is_held_back, moves.contains(&RampStep::Done)), (expected, true), "{before}: {moves:?}");
+        assert_eq!(!is_held_back && moves.contains(&RampStep::Done), expected, "{before}: {moves:?}");
     }
 }
 
