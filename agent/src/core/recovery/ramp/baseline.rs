@@ -73,7 +73,8 @@ impl RampBaseline {
     /// Records the pooled calls of a stage.
     pub(super) fn see(&mut self, all: Delays) {
         let (calls, failed) = (u64::from(all.calls()) * CALL, u64::from(all.failed.min(all.calls())) * CALL);
-        let kept = self.latest.0.min(SAMPLE.saturating_sub(calls));
+        // Without calls the sample fades, so that old failures do not hold an idle ramp.
+        let kept = if calls == 0 { self.latest.0 * 3 / 4 } else { self.latest.0.min(SAMPLE.saturating_sub(calls)) };
         self.latest = (calls + kept, failed + (self.latest.1 * kept).checked_div(self.latest.0).unwrap_or(0));
     }
 
@@ -92,7 +93,7 @@ impl RampBaseline {
     /// Whether the failure rate of the latest calls is close to the baseline.
     pub(super) fn is_restored(self) -> bool {
         let rate = |(calls, failed): (u64, u64)| Rate::of(failed, calls).unwrap_or_default().ppm();
-        rate(self.latest) <= rate(self.light) + MARGIN.ppm() / 3
+        self.latest.0 < CALL || rate(self.latest) <= rate(self.light) + MARGIN.ppm() / 3
     }
 
     /// Adds the pooled calls of a stage at a low share to the failure rate.

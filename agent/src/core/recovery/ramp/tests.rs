@@ -316,6 +316,16 @@ fn failures_lower_the_share_until_they_stop_or_prove_not_to_depend_on_it() {
 }
 
 #[test]
+fn old_failures_do_not_hold_a_ramp_without_calls() {
+    let mut ramp = ramp(80);
+    fail(&mut ramp, 290, 0..20);
+    look(&mut ramp, 300..400, &[]);
+    assert!(ramp.share() < Rate::percent(80));
+    look(&mut ramp, 400..8_000, &[]);
+    assert_eq!(ramp.share(), Rate::ALL);
+}
+
+#[test]
 fn calls_that_never_come_back_are_late_while_they_are_under_way_unless_others_are_well() {
     for (peers, goes_back) in [(vec![], true), (vec![heard(0, 0)], false)] {
         let mut ramp = ramp(50);
