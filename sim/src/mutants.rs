@@ -82,8 +82,12 @@ const A_QUARTER_IS_SICK: &[(&str, &str)] = &[
 ];
 
 /// More than enough for an opening. The others reach the service, and call it often enough to know at any time.
-const MOST_ARE_CUT_OFF: &[(&str, &str)] =
-    &[("duration", "50s"), ("callers.0.rate", "100/s"), ("faults.0.one_way", "{from: 70%, to: [payments]}")];
+const MOST_ARE_CUT_OFF: &[(&str, &str)] = &[
+    ("duration", "50s"),
+    ("callers.0.rate", "100/s"),
+    ("faults.0.one_way", "{from: 70%, to: [payments]}"),
+    ("expect", "{needless_rejections: 2000}"),
+];
 
 /// A host that rarely calls a service recovers late, unless it opened and probed along with the others. Early probes
 /// would hide that.
