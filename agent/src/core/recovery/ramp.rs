@@ -5,7 +5,7 @@
 //! long as the callers' timeout before the first call fails. The timely signal is *delay*: latency above that of the
 //! fastest early calls, as a fraction of the tolerable delay. A call in flight counts with its delay so far.
 //!
-//! The ramp controls a [`Level`], which sets both the share and a limit on calls in flight. The limit clocks itself: a
+//! The ramp controls a *level*, which sets both the share and a limit on calls in flight. The limit clocks itself: a
 //! call starts when another ends, so an overloaded service gets what it can serve and the queue cannot grow. The share
 //! does that job for proxies, and for hosts with less than one call in flight.
 //!
