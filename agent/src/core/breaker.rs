@@ -360,7 +360,7 @@ impl Breaker {
             }
         }
         self.window.record(now, sample);
-        self.note_for_degraded_mode(now, sample);
+        self.note_outcome(now, sample);
         if sample.extends_streak() {
             if self.row(begun()) == 0 {
                 self.streak.end();
@@ -386,9 +386,7 @@ impl Breaker {
         if !self.is_parent && self.usual.as_ref().is_some_and(|usual| usual.is_known()) {
             reason = unusual.or(reason.filter(|reason| !reason.is_of_failures()));
         }
-        if self.failure_rate.is_some() {
-            reason = self.relax(now, reason);
-        }
+        reason = self.relax(now, reason);
         if let State::MetricsOnly { is_notified, .. } = &mut self.state {
             let was_notified = std::mem::replace(is_notified, reason.is_some());
             return reason.filter(|_| !was_notified).map(Notice::Exceeded);
@@ -436,7 +434,7 @@ impl Breaker {
             Verdict::Permits(_) => (false, None),
         };
         self.probed.record(!sample.is_failure());
-        self.note_for_degraded_mode(now, sample);
+        self.note_outcome(now, sample);
         let over = over || self.may_degrade() && self.probed.successes() >= self.policy.half_open.verdict.probes();
         let notice = match against {
             Some(reason) => self.fail_probes(now, reason, rng),

@@ -79,9 +79,9 @@ impl Breaker {
         self.failure_rate = self.may_degrade().then(|| Box::new(rate));
     }
 
-    /// Records a call or a probe.
+    /// Records a call or a probe in the latest failures, and in the failure rate if that is measured.
     #[inline]
-    pub(super) fn note_for_degraded_mode(&mut self, now: MonoTime, sample: Sample) {
+    pub(super) fn note_outcome(&mut self, now: MonoTime, sample: Sample) {
         if sample.is_failure() {
             self.failures.record(sample, self.before.latency);
         }
@@ -95,6 +95,7 @@ impl Breaker {
     }
 
     /// Applies the relaxed thresholds to the reason for a trip.
+    #[inline]
     pub(super) fn relax(&self, now: MonoTime, reason: Option<Reason>) -> Option<Reason> {
         let Some((rate, tolerance)) = self.measured(now).and_then(|rate| Some((rate, rate.tolerance()?))) else {
             return reason;

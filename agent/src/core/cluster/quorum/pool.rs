@@ -103,8 +103,7 @@ impl<'a> Witnesses<'a> {
 
     /// Whether our own calls in this span go well.
     pub(super) fn first_hand_good(&self, index: usize) -> bool {
-        let mut own = self.witnesses.iter().filter(|witness| witness.myself).map(|witness| self.hear(witness, index));
-        own.next().is_some_and(|own| {
+        self.own(index).is_some_and(|own| {
             let (calls, failed) = (own.calls / PARTS, own.failed / PARTS);
             calls >= FIRST_HAND_MIN && 2 * failed * 1_000_000 < u64::from(self.criteria.threshold.ppm()) * calls
         })
@@ -112,8 +111,12 @@ impl<'a> Witnesses<'a> {
 
     /// Whether this host has made several calls in this span, and none has failed.
     pub(super) fn has_only_successes(&self, index: usize) -> bool {
-        let mut own = self.witnesses.iter().filter(|witness| witness.myself).map(|witness| self.hear(witness, index));
-        own.next().is_some_and(|own| own.calls / PARTS >= FIRST_HAND_MIN && own.failed == 0)
+        self.own(index).is_some_and(|own| own.calls / PARTS >= FIRST_HAND_MIN && own.failed == 0)
+    }
+
+    /// This host's calls in a span, if it is a witness.
+    fn own(&self, index: usize) -> Option<SpanEvidence> {
+        self.witnesses.iter().find(|witness| witness.myself).map(|witness| self.hear(witness, index))
     }
 
     fn heard(&self, index: usize) -> impl Iterator<Item = (&'a Witness<'a>, SpanEvidence)> {
