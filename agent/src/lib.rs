@@ -6,6 +6,7 @@
 //! real daemon and for the simulator.
 
 pub mod advice;
+pub mod attempt;
 pub mod checks;
 pub mod clock;
 pub mod commands;
