@@ -60,7 +60,8 @@ proxies:
     # address, or off.
     stats: off
   nginx:
-    # The socket that the agent makes for nginx to log to: a path, or off.
+    # The socket that the agent creates for nginx to log to: a path, or off.
+    # nginx reads the decisions from the directory PATH.d.
     log: off
 
 # How agents hear each other. "gossip: off" leaves this agent alone: a full

@@ -167,14 +167,15 @@ pub async fn run<L: Listener>(
     let _tuning = spawn_owned(tune(shown.clone(), mailbox.clone(), stop.clone()));
     let web = http::Links {
         mailbox: mailbox.clone(),
-        happened,
+        happened: happened.clone(),
         config: shown.clone(),
         identity: identity.clone(),
         counters: counters.clone(),
     };
     let mut web = spawn_owned(http::run(http, web, stop.clone()));
     let _pinging = pinger.map(|pinger| spawn_owned(checks::run(pinger, pings, mailbox.clone(), stop.clone())));
-    let mut beside = spawn_owned(proxies::run(proxies, mailbox.clone(), counters.clone(), identity.uid, stop.clone()));
+    let mut beside =
+        spawn_owned(proxies::run(proxies, mailbox.clone(), happened, counters.clone(), identity.uid, stop.clone()));
     let _reading = reload.map(|reload| spawn_owned(reload_config(reload, shown, mailbox.clone(), stop.clone())));
     let mut memory = JoinSet::new();
     let drained = CancellationToken::new();

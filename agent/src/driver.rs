@@ -360,11 +360,7 @@ impl Driver {
             Mail::Save { part, answer } => drop(answer.send(self.saved(now, &part))),
             Mail::Saved { revision, result } => self.finish_save(now, revision, result),
             Mail::Pinged { service, ended } => self.health_checks.pinged(&mut self.engine, now, &service, &ended),
-            Mail::Guide { proxy, service, answer } => {
-                drop(answer.send(self.proxies.guide(&mut self.engine, now, proxy, &service)));
-            }
-            Mail::Proxied { proxy, calls } => self.take_proxied(now, proxy, calls),
-            Mail::Permitted { uid, call } => self.take_permitted(now, uid, &call),
+            Mail::Proxy(proxy, mail) => self.serve_proxy(now, proxy, mail),
             Mail::Gossip(news) => self.hear(now, news),
         }
         self.carry_out(now);
@@ -385,6 +381,7 @@ impl Driver {
             self.engine.registry.deadline(),
             self.health_checks.checks.deadline(),
             self.drills.deadline(),
+            self.proxies.deadline(),
             beat,
             rollout,
             self.acknowledgements.deadline(),
@@ -402,6 +399,7 @@ impl Driver {
 
     fn carry_out(&mut self, now: MonoTime) {
         self.continue_rollout(now);
+        self.settle_watched(now);
         self.health_checks.ping_due(&mut self.engine, now);
         self.flush_effects(now);
         if let Some(page) = &mut self.engine.outlets.page {

@@ -28,7 +28,10 @@ use crate::history::measures::MeasuresPage;
 use crate::seal::keyring::{KeyId, KeysWord, Ring};
 use crate::storage::saved::Saved;
 
-pub use self::proxies::{Guidance, PermittedCall, ProxiedCalls, ProxyId, ProxyKind, ProxyRefusal};
+pub use self::proxies::{
+    Gates, Guidance, PermittedCall, ProxiedCalls, ProxyId, ProxyKind, ProxyMail, ProxyRefusal, ProxyVerdict, Target,
+    WatchedCall,
+};
 
 /// One connection of a client, numbered by the server in order of arrival, never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -100,18 +103,8 @@ pub enum Mail {
         /// The error says why the ping failed.
         ended: Result<(), String>,
     },
-    /// A proxy asks what to do with calls to a service.
-    Guide {
-        proxy: ProxyId,
-        /// The service, or an instance of it.
-        service: String,
-        /// Receives `None` for an unknown service.
-        answer: oneshot::Sender<Option<Guidance>>,
-    },
-    /// The calls that a proxy has made since its last report. Sent at every poll, even if empty.
-    Proxied { proxy: ProxyId, calls: Vec<ProxiedCalls> },
-    /// A call has ended for which a proxy had a permit.
-    Permitted { uid: Option<u32>, call: PermittedCall },
+    /// A question or a report of a proxy.
+    Proxy(ProxyId, ProxyMail),
     /// News from the cluster.
     Gossip(GossipNews),
 }

@@ -1,7 +1,7 @@
 //! The edge towards proxies of this host: HAProxy, Envoy and nginx.
 //!
 //! HAProxy's agent checks are answered here. Outcomes are read from HAProxy's statistics and nginx's log, and sent to
-//! the driver. Envoy and nginx ask over HTTP (`http/proxies`), where Envoy also reports its outcomes.
+//! the driver. nginx reads the decisions from files. Envoy asks and reports over HTTP (`http/proxies`).
 //!
 //! It runs as a separate task: if it fails, the breakers keep working.
 
@@ -15,8 +15,8 @@ pub use nginx::read as nginx_line;
 
 use std::sync::Arc;
 
-use tokio::net::{TcpListener, UnixDatagram};
-use tokio::sync::mpsc;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::ProxyDoor;
@@ -24,6 +24,7 @@ use crate::counters::Counters;
 use crate::mail::{Mail, ProxyId, ProxyKind};
 
 pub(crate) use driver_handle::DriverHandle;
+pub use nginx::NginxEndpoints;
 
 /// The sockets shared with proxies.
 #[derive(Debug, Default)]
@@ -31,14 +32,14 @@ pub struct Doors {
     /// For HAProxy's agent checks.
     pub agent_check: Option<TcpListener>,
     pub haproxy: Option<ProxyDoor>,
-    /// What nginx logs to.
-    pub nginx: Option<UnixDatagram>,
+    pub nginx: Option<NginxEndpoints>,
 }
 
 /// Serves proxies until told to stop. `uid` is the agent's own user.
 pub async fn run(
     doors: Doors,
     mailbox: mpsc::Sender<Mail>,
+    happened: watch::Receiver<u64>,
     counters: Arc<Counters>,
     uid: Option<u32>,
     stop: CancellationToken,
@@ -51,7 +52,7 @@ pub async fn run(
         tokio::join!(
             if_some(agent_check, |listener| haproxy::answer_checks(listener, proxy, driver.clone())),
             if_some(haproxy, |door| haproxy::learn(door, proxy, driver.clone())),
-            if_some(nginx, |log| nginx::learn(log, driver.clone())),
+            if_some(nginx, |endpoints| nginx::serve(endpoints, happened, driver.clone())),
         )
     };
     stop.run_until_cancelled(all).await;

@@ -1,6 +1,6 @@
 //! Batches the call outcomes from Envoy's and nginx's logs for the driver.
 //!
-//! A call with a permit is reported at once, because it steers a recovery. Other calls are sent four times a second,
+//! A permitted or watched call is reported at once, because it steers a recovery. Other calls are sent four times a second,
 //! with equal ones merged, so a busy proxy costs the driver little. The driver may hold a batch until the next one,
 //! because an application may still report the same calls. So an empty batch follows the last one.
 
@@ -10,11 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{CallReport, Outcome};
+use hyper::HeaderMap;
+use hyper::header::{HeaderValue, RETRY_AFTER};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
+use crate::attempt::Attempt;
+use crate::core::name::ServiceName;
 use crate::counters::Counters;
-use crate::mail::{Mail, PermittedCall, ProxiedCalls, ProxyId, ProxyKind};
+use crate::mail::{Mail, PermittedCall, ProxiedCalls, ProxyId, ProxyKind, ProxyMail, WatchedCall};
 
 /// What is read from the logs of one kind of proxy.
 #[derive(Debug)]
@@ -30,13 +34,27 @@ pub struct ProxyLog {
     is_strange: bool,
 }
 
-/// One parsed log line.
+/// One thing that a log line reports. A line may have several, or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ProxyLogLine {
-    /// How a call went that had a permit.
+pub enum LogEntry {
+    /// An attempt without a permit.
+    Passed(ProxiedCalls),
+    /// The outcome of a call with a permit.
     Permitted(PermittedCall),
-    /// How calls without one went, each with its service or instance. One request may have made several, or none.
-    Passed(Vec<(String, CallReport)>),
+    /// nginx has read a gate, and refused a call to this service if there is one.
+    Gated(Option<ServiceName>),
+    Started(WatchedCall),
+    Ended(WatchedCall, Vec<ProxiedCalls>),
+}
+
+/// Returns the report of an attempt. `retry_after` is the value of that response header.
+pub fn report(attempt: Attempt, took: Option<Duration>, retry_after: Option<&str>) -> CallReport {
+    let header = retry_after.and_then(|value| HeaderValue::from_str(value).ok());
+    let call = match header {
+        Some(value) => attempt.report_with(&HeaderMap::from_iter([(RETRY_AFTER, value)])),
+        None => attempt.report(),
+    };
+    took.into_iter().fold(call, CallReport::took)
 }
 
 impl ProxyLog {
@@ -45,27 +63,40 @@ impl ProxyLog {
         Self { proxy, mailbox, counters, batches: BTreeMap::new(), due: None, is_strange: false }
     }
 
-    /// Handles a line that user `uid` sent; `line` is `None` if `text` could not be parsed.
-    pub async fn take(&mut self, uid: Option<u32>, text: &str, line: Option<ProxyLogLine>) {
-        match line {
-            Some(ProxyLogLine::Permitted(call)) => drop(self.mailbox.send(Mail::Permitted { uid, call }).await),
-            Some(ProxyLogLine::Passed(calls)) => {
-                while self.batches.len() >= SENDERS_MAX && !self.batches.contains_key(&uid) {
-                    self.tell().await;
+    /// Handles a line that user `uid` sent; `entries` is `None` if `text` could not be parsed.
+    pub async fn take(&mut self, uid: Option<u32>, text: &str, entries: Option<Vec<LogEntry>>) {
+        if entries.is_none() && !std::mem::replace(&mut self.is_strange, true) {
+            let line: String = text.chars().take(SHOWN_MAX).collect();
+            tracing::warn!(proxy = ?self.proxy, ?line, "a proxy's log has lines in another format than its page; they are left out");
+        }
+        for entry in entries.into_iter().flatten() {
+            match entry {
+                LogEntry::Passed(call) => {
+                    let is_added = self.batch(uid).await.add(call);
+                    self.counters.proxy_logs_dropped.add((!is_added).into());
                 }
-                self.due.get_or_insert_with(|| Instant::now() + FLUSH_EVERY);
-                let batch = self.batches.entry(uid).or_default();
-                for (service, call) in calls {
-                    self.counters.proxy_logs_dropped.add((!batch.add(service, call)).into());
-                }
-            }
-            None if self.is_strange => {}
-            None => {
-                self.is_strange = true;
-                let line: String = text.chars().take(SHOWN_MAX).collect();
-                tracing::warn!(proxy = ?self.proxy, ?line, "a proxy's log has lines in another format than its page; they are left out");
+                LogEntry::Gated(service) => self.batch(uid).await.add_gated(service),
+                LogEntry::Permitted(call) => self.send(uid, ProxyMail::Permitted(call)).await,
+                LogEntry::Started(call) => self.send(uid, ProxyMail::Started(call)).await,
+                LogEntry::Ended(call, attempts) => self.send(uid, ProxyMail::Ended(call, attempts)).await,
             }
         }
+    }
+
+    async fn batch(&mut self, uid: Option<u32>) -> &mut Gathered {
+        while self.batches.len() >= SENDERS_MAX && !self.batches.contains_key(&uid) {
+            self.tell().await;
+        }
+        self.due.get_or_insert_with(|| Instant::now() + FLUSH_EVERY);
+        self.batches.entry(uid).or_default()
+    }
+
+    async fn send(&self, uid: Option<u32>, mail: ProxyMail) {
+        self.mailbox.send(Mail::Proxy(ProxyId { kind: self.proxy, uid }, mail)).await.ok();
+    }
+
+    pub fn is_due(&self) -> bool {
+        self.due.is_some_and(|due| due <= Instant::now())
     }
 
     /// Waits until a batch is due.
@@ -78,11 +109,14 @@ impl ProxyLog {
 
     /// Sends all batches. A user is forgotten after an empty one.
     pub async fn tell(&mut self) {
-        for (uid, Gathered { calls, .. }) in std::mem::take(&mut self.batches) {
+        for (uid, Gathered { calls, gated, .. }) in std::mem::take(&mut self.batches) {
             if !calls.is_empty() {
                 self.batches.insert(uid, Gathered::default());
             }
-            self.mailbox.send(Mail::Proxied { proxy: ProxyId { kind: self.proxy, uid }, calls }).await.ok();
+            if let Some(refused) = gated {
+                self.send(uid, ProxyMail::Gated(refused)).await;
+            }
+            self.send(uid, ProxyMail::Calls(calls)).await;
         }
         self.due = (!self.batches.is_empty()).then(|| Instant::now() + FLUSH_EVERY);
     }
@@ -95,18 +129,22 @@ struct Gathered {
     calls: Vec<ProxiedCalls>,
     /// The index of the first call after the last failure.
     since_failure: usize,
+    /// Refused calls by service; `None` unless the proxy reads the gates.
+    gated: Option<BTreeMap<ServiceName, u32>>,
 }
 
 impl Gathered {
     /// Adds a call to a service or instance. Returns `false` if it was dropped because the batch is full.
-    fn add(&mut self, service: String, call: CallReport) -> bool {
-        let call = CallReport { duration_us: call.duration_us.map(rounded), ..call };
-        let is_failure = !matches!(call.outcome, Outcome::Success | Outcome::Ignored | Outcome::Cancelled);
-        let mut alike = self.calls[self.since_failure..].iter_mut();
-        if let Some(alike) = alike.find(|one| !is_failure && one.call == call && one.service == service) {
+    fn add(&mut self, mut new: ProxiedCalls) -> bool {
+        new.call.duration_us = new.call.duration_us.map(rounded);
+        let is_failure = !matches!(new.call.outcome, Outcome::Success | Outcome::Ignored | Outcome::Cancelled);
+        let is_alike = |one: &&mut ProxiedCalls| {
+            !is_failure && one.call == new.call && one.target == new.target && one.is_stream == new.is_stream
+        };
+        if let Some(alike) = self.calls[self.since_failure..].iter_mut().find(is_alike) {
             alike.calls = alike.calls.saturating_add(1);
         } else if self.calls.len() < DIFFERENT_MAX {
-            self.calls.push(ProxiedCalls { service, call, calls: 1 });
+            self.calls.push(new);
         } else {
             return false;
         }
@@ -114,6 +152,14 @@ impl Gathered {
             self.since_failure = self.calls.len();
         }
         true
+    }
+
+    fn add_gated(&mut self, refused: Option<ServiceName>) {
+        let gated = self.gated.get_or_insert_default();
+        if let Some(service) = refused.filter(|service| gated.len() < DIFFERENT_MAX || gated.contains_key(service)) {
+            let calls = gated.entry(service).or_default();
+            *calls = calls.saturating_add(1);
+        }
     }
 }
 
@@ -138,20 +184,25 @@ const DIFFERENT_MAX: usize = 4_096;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::mail::Target;
+
+    fn call_to(service: &str, call: CallReport) -> ProxiedCalls {
+        ProxiedCalls::one(Target::new(&ServiceName::parse(service).unwrap(), None), call)
+    }
 
     fn took(us: u64) -> CallReport {
         CallReport::success().took(Duration::from_micros(us))
     }
 
     fn told(gathered: &mut Gathered) -> Vec<(String, CallReport, u32)> {
-        gathered.calls.drain(..).map(|told| (told.service, told.call, told.calls)).collect()
+        gathered.calls.drain(..).map(|told| (told.target.name().to_string(), told.call, told.calls)).collect()
     }
 
     #[test]
     fn calls_that_are_alike_are_told_together() {
         let mut gathered = Gathered::default();
         for (service, us) in [("a", 1_000), ("b", 1_001), ("a", 1_001), ("a", 9_000)] {
-            gathered.add(service.to_owned(), took(us));
+            gathered.add(call_to(service, took(us)));
         }
         let [a, b] = ["a", "b"].map(str::to_owned);
         assert_eq!(told(&mut gathered), [(a.clone(), took(992), 2), (b, took(992), 1), (a, took(8_960), 1)]);
@@ -164,7 +215,7 @@ mod tests {
         let order = ["a", "a", "-a", "a", "-b", "-a", "-b", "a", "a"];
         for one in order {
             let call = if one.starts_with('-') { CallReport::failure("http_500") } else { CallReport::success() };
-            gathered.add(one.trim_start_matches('-').to_owned(), call);
+            gathered.add(call_to(one.trim_start_matches('-'), call));
         }
         let one = |(service, call, calls): (String, CallReport, u32)| {
             vec![if call.outcome == Outcome::Success { service } else { format!("-{service}") }; calls as usize]
@@ -183,14 +234,18 @@ mod tests {
     async fn a_flood_is_cut_off_and_counted_without_displacing_another_users_calls() {
         let (mailbox, mut mails) = mpsc::channel(8);
         let mut log = ProxyLog::new(ProxyKind::Envoy, mailbox, Arc::default());
-        let calls = |count| (0..count).map(|number| (format!("payments/{number}"), CallReport::success())).collect();
-        log.take(Some(1), "", Some(ProxyLogLine::Passed(calls(DIFFERENT_MAX + 5)))).await;
-        log.take(Some(2), "", Some(ProxyLogLine::Passed(calls(3)))).await;
+        let calls = |count| {
+            (0..count)
+                .map(|number| LogEntry::Passed(call_to(&format!("payments/{number}"), CallReport::success())))
+                .collect()
+        };
+        log.take(Some(1), "", Some(calls(DIFFERENT_MAX + 5))).await;
+        log.take(Some(2), "", Some(calls(3))).await;
         let mut batches = Vec::new();
         while tokio::time::timeout(Duration::from_secs(3_600), log.due()).await.is_ok() {
             log.tell().await;
         }
-        while let Ok(Mail::Proxied { proxy, calls }) = mails.try_recv() {
+        while let Ok(Mail::Proxy(proxy, ProxyMail::Calls(calls))) = mails.try_recv() {
             batches.push((proxy.uid.unwrap(), calls.len()));
         }
         assert_eq!(batches, [(1, DIFFERENT_MAX), (2, 3), (1, 0), (2, 0)], "an empty batch follows the last one");

@@ -2,18 +2,21 @@
 //!
 //! A server that dies mid-response has already sent a good status, and gRPC sends its status in the trailers. So a call
 //! that starts well ends when its body is read or breaks off. Dropping the body early is a success, unless the reader
-//! was waiting for more: then the call was abandoned. That does not apply where silence is normal, as in an event
-//! stream.
+//! was waiting for more: then the call was abandoned.
+//!
+//! A stream may never end, so it is a success once it is established: an upgrade or an event stream with its headers,
+//! and a gRPC call that is still open a second after its first message.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Response};
+use http::{HeaderMap, Response, StatusCode};
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
-use tokio::time::Instant;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, Sleep, sleep};
 
 use crate::classify::{grpc_answer, grpc_status, is_grpc};
 use crate::permit::HeldPermit;
@@ -40,6 +43,8 @@ struct StreamingCall {
     has_begun: bool,
     /// Since when the reader has been waiting for more.
     waiting: Option<Instant>,
+    /// Expires when a gRPC call counts as an established stream.
+    established: Option<Pin<Box<Sleep>>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,21 +53,19 @@ enum BodyKind {
     Plain,
     /// One or more messages, followed by the status.
     Grpc,
-    /// An open-ended stream of server-sent events.
-    Events,
 }
 
 /// Wraps a response so that its call is reported when the body ends. `said` is the outcome according to the headers.
 pub(crate) fn guard<B>(answer: Response<B>, said: CallReport, held: HeldPermit) -> Response<GuardedBody<B>> {
     let headers = answer.headers();
     // A failure is final, and so is a gRPC status in the headers.
-    let is_over = said.outcome != Outcome::Success || grpc_status(headers).is_some();
-    let content = BodyKind::of(headers);
+    let is_over = said.outcome != Outcome::Success || grpc_status(headers).is_some() || is_stream(&answer);
+    let content = if is_grpc(headers) { BodyKind::Grpc } else { BodyKind::Plain };
     let call = if is_over {
         held.report(said);
         None
     } else {
-        Some(StreamingCall { held: Some(held), content, has_begun: false, waiting: None })
+        Some(StreamingCall { held: Some(held), content, has_begun: false, waiting: None, established: None })
     };
     answer.map(|body| GuardedBody { body, call })
 }
@@ -108,6 +111,7 @@ impl<B: Body> Body for GuardedBody<B> {
         let said = match &frame {
             Poll::Pending => {
                 call.waiting.get_or_insert_with(Instant::now);
+                call.poll_established(context);
                 return frame;
             }
             Poll::Ready(None) => Some(call.at_end(None)),
@@ -135,15 +139,11 @@ impl<B: Body> Body for GuardedBody<B> {
     }
 }
 
-impl BodyKind {
-    fn of(headers: &HeaderMap) -> Self {
-        let is_events = |kind: &http::HeaderValue| kind.as_bytes().starts_with(b"text/event-stream");
-        match headers.get(CONTENT_TYPE) {
-            _ if is_grpc(headers) => Self::Grpc,
-            Some(kind) if is_events(kind) => Self::Events,
-            Some(_) | None => Self::Plain,
-        }
-    }
+/// Whether a response is an upgrade, or has a media type that is used for open-ended streams.
+fn is_stream<B>(answer: &Response<B>) -> bool {
+    let media_type = answer.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+    answer.status() == StatusCode::SWITCHING_PROTOCOLS
+        || media_type.is_some_and(|name| STREAM_TYPES.iter().any(|stream| name.trim().eq_ignore_ascii_case(stream)))
 }
 
 impl StreamingCall {
@@ -162,12 +162,21 @@ impl StreamingCall {
         }
     }
 
+    /// Reports a gRPC call as a success if it stays open after its first message.
+    fn poll_established(&mut self, context: &mut Context<'_>) {
+        if self.held.is_some() && self.content == BodyKind::Grpc && self.has_begun && Handle::try_current().is_ok() {
+            let timer = self.established.get_or_insert_with(|| Box::pin(sleep(ESTABLISHED_AFTER)));
+            if timer.as_mut().poll(context).is_ready() {
+                self.end(CallReport::success());
+            }
+        }
+    }
+
     /// Returns how long the reader has been waiting, if data was expected.
     fn hung_for(&self) -> Option<Duration> {
         let is_expected = match self.content {
             BodyKind::Plain => true,
             BodyKind::Grpc => !self.has_begun,
-            BodyKind::Events => false,
         };
         self.waiting.filter(|_| is_expected).map(|since| since.elapsed())
     }
@@ -181,6 +190,11 @@ impl Drop for StreamingCall {
         }
     }
 }
+
+const STREAM_TYPES: [&str; 3] = ["text/event-stream", "application/x-ndjson", "multipart/x-mixed-replace"];
+
+/// The status of a unary gRPC call follows its message at once.
+const ESTABLISHED_AFTER: Duration = Duration::from_secs(1);
 
 /// The failure kind of a truncated response.
 const BROKEN_OFF: &str = "connection_closed";

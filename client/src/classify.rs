@@ -123,6 +123,8 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 pub fn grpc_answer(code: u16) -> CallReport {
     match code {
         0 => CallReport::success(),
+        // CANCELLED
+        1 => CallReport::of(Outcome::Abandoned),
         // DEADLINE_EXCEEDED
         4 => CallReport::of(Outcome::Timeout),
         // RESOURCE_EXHAUSTED

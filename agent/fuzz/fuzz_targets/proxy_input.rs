@@ -15,14 +15,17 @@ async fn statistics(input: &[u8]) {
         let Ok(now) = haproxy_statistics(tokio::io::join(&answer[..], tokio::io::sink())).await else { return };
         readings.push(now);
     }
-    readings.windows(2).for_each(|pair| drop(pair[0].until(&pair[1])));
+    readings.into_iter().reduce(|before, mut now| {
+        before.until(&mut now);
+        now
+    });
 }
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     match input {
         [b'c', check @ ..] => drop(checked_service(check)),
         [b's', readings @ ..] => block_on(statistics(readings)),
-        [b'n', line @ ..] => drop(nginx_line(&String::from_utf8_lossy(line))),
+        [b'n', line @ ..] => drop(nginx_line(&String::from_utf8_lossy(line), |_, _| ())),
         [b'e', line @ ..] => drop(envoy_line(&String::from_utf8_lossy(line))),
         [b'o', message @ ..] => otlp_bodies(message).for_each(|line| drop(envoy_line(line))),
         _ => {}

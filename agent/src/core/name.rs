@@ -43,6 +43,22 @@ impl ServiceName {
         }
     }
 
+    /// Returns the service for a name that a proxy produces, or `None` if it is empty. A valid name is unchanged. Any
+    /// other becomes one segment, with `_` for each slash and each character that is not allowed. A long one ends with
+    /// `~` and a hash of the whole name, and leaves room for an instance.
+    pub fn fitted(text: &str) -> Option<Self> {
+        Self::parse(text).ok().or_else(|| {
+            let is_allowed = |c: char| Self::parse(c.encode_utf8(&mut [0; 4])).is_ok();
+            let mut name: String = text.chars().map(|c| if is_allowed(c) { c } else { '_' }).collect();
+            if name.len() > FITTED_MAX {
+                let hash = format!("~{:016x}", Fnv::of(text.as_bytes()).value());
+                name.truncate(name.floor_char_boundary(FITTED_MAX - hash.len()));
+                name.push_str(&hash);
+            }
+            Self::parse(&name).ok()
+        })
+    }
+
     /// Parses a name from a peer, allowing invisible characters. The peer's release may accept them, and its reports on
     /// other services must still get through.
     pub fn heard(text: &str) -> Result<Self, NameError> {
@@ -149,6 +165,9 @@ pub const HOST_NAME_MAX: usize = 253;
 
 /// Longest name in bytes: a digest that carries the name must stay within 300 bytes.
 pub const NAME_MAX: usize = 200;
+
+/// Longest fitted name in bytes. A slash, an IPv6 address and a port take 48 more.
+const FITTED_MAX: usize = NAME_MAX - 48;
 
 /// Deepest path: every level costs a breaker and a step on each call. Service, region, instance, and one to spare.
 pub const SEGMENTS_MAX: usize = 4;

@@ -43,11 +43,30 @@ pub struct Call {
     pub origin: Origin,
     /// How long the service has asked its callers to wait.
     pub retry_after: Option<Duration>,
+    pub sequence: Sequence,
+}
+
+/// Whether it is known that no success came between a failure and the one reported before it. Counters have no order,
+/// so failures derived from them are consecutive only where nothing succeeded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Sequence {
+    #[default]
+    Known,
+    /// Known for the called instance, but not for its ancestors.
+    KnownForInstance,
+    Unknown,
 }
 
 impl Call {
     pub fn of(outcome: Outcome) -> Self {
-        Self { outcome, duration: None, kind: None, origin: Origin::Service, retry_after: None }
+        Self {
+            outcome,
+            duration: None,
+            kind: None,
+            origin: Origin::Service,
+            retry_after: None,
+            sequence: Sequence::Known,
+        }
     }
 
     /// Returns the cause of a failed call: a timeout for every [`Outcome::Timeout`], otherwise the reported kind.

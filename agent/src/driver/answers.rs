@@ -159,7 +159,7 @@ pub fn call(report: &CallReport) -> Result<Call, Failure> {
         WireOrigin::Service => Origin::Service,
         WireOrigin::Host => Origin::Host,
     };
-    Ok(Call { outcome, duration, kind, origin, retry_after })
+    Ok(Call { duration, kind, origin, retry_after, ..Call::of(outcome) })
 }
 
 /// Parses a reported kind, and the class names that may follow it.

@@ -203,20 +203,33 @@ impl Driver {
         let read: Result<Vec<Call>, Failure> = entries.iter().map(|entry| self.read_entry(now, entry)).collect();
         let mut receipt = Receipt::default();
         for (entry, call) in entries.iter().zip(read?) {
-            if let Some(drill) = self.drills.ongoing() {
-                drill.unasked(&mut self.engine.turn_of(now, asker.caller()).1, &entry.service, &call, entry.repeat);
-            }
-            let told = self.report_unasked(now, asker, &entry.service, &call, entry.repeat).map_err(answers::failed)?;
-            let calls = u64::from(entry.repeat);
-            match told {
-                None => self.count(&mut receipt, ReportFate::Untracked, calls),
-                Some(counted) => {
-                    self.count(&mut receipt, ReportFate::Counted, counted.into());
-                    self.count(&mut receipt, ReportFate::Dropped, calls - u64::from(counted));
-                }
-            }
+            self.report_entry(now, asker, &entry.service, &call, entry.repeat, &mut receipt)
+                .map_err(answers::failed)?;
         }
         Ok(Response::Reported(receipt))
+    }
+
+    /// Records identical calls that had no permit, for the breakers, a drill and the counters.
+    pub(super) fn report_entry(
+        &mut self,
+        now: MonoTime,
+        asker: Asker<'_>,
+        service: &str,
+        call: &Call,
+        calls: u32,
+        receipt: &mut Receipt,
+    ) -> Result<(), Unserved> {
+        if let Some(drill) = self.drills.ongoing() {
+            drill.unasked(&mut self.engine.turn_of(now, asker.caller()).1, service, call, calls);
+        }
+        match self.report_unasked(now, asker, service, call, calls)? {
+            None => self.count(receipt, ReportFate::Untracked, calls.into()),
+            Some(counted) => {
+                self.count(receipt, ReportFate::Counted, counted.into());
+                self.count(receipt, ReportFate::Dropped, (calls - counted).into());
+            }
+        }
+        Ok(())
     }
 
     /// Records identical calls that had no permit. Returns how many counted; `None` if the service is not tracked.

@@ -45,9 +45,14 @@ struct Limit {
     waiting: Semaphore,
 }
 
+/// The path at which Envoy discovers runtime values. It cannot be configured there.
+pub(super) const ENVOY_RUNTIME: &str = "/v3/discovery:runtime";
+
 impl Class {
     pub(super) fn of<B>(request: &Request<B>) -> Self {
         match request.uri().path() {
+            // Envoy's request is held until the answer changes.
+            ENVOY_RUNTIME => Self::EventStream,
             "/v1/proxies/envoy/log" => Self::ProxyLog,
             "/v1/acquire" | "/v1/report" | "/-/healthy" | "/-/ready" => Self::Decision,
             path if path.starts_with("/v1/proxies/") => Self::Decision,

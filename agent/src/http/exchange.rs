@@ -28,7 +28,7 @@ use tokio_io_timeout::TimeoutStream;
 use tokio_util::sync::CancellationToken;
 use tower_service::Service;
 
-use super::admission::{Admission, Class, Ticket};
+use super::admission::{Admission, Class, ENVOY_RUNTIME, Ticket};
 use super::capacity::{Activity, Slot};
 use super::problem::Problem;
 use super::rights::Authenticator;
@@ -165,8 +165,9 @@ impl Server {
     async fn respond(&self, request: Request<Incoming>, uid: Option<u32>, progress: &SharedProgress) -> Response {
         let (head, body) = request.into_parts();
         // Reading the body first keeps a slow upload from holding a ticket.
-        let Ok(body) = to_bytes(Body::new(body), BODY_MAX).await else {
-            let detail = format!("the request body is incomplete or longer than {BODY_MAX} bytes");
+        let limit = if uid.is_some() && head.uri.path() == ENVOY_RUNTIME { DISCOVERY_BODY_MAX } else { BODY_MAX };
+        let Ok(body) = to_bytes(Body::new(body), limit).await else {
+            let detail = format!("the request body is incomplete or longer than {limit} bytes");
             let problem = Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "invalid_argument", detail);
             return ([(CONNECTION, HeaderValue::from_static("close"))], problem).into_response();
         };
@@ -328,3 +329,6 @@ const BUFFER_MAX: usize = 64 * 1024;
 
 /// Longest request body: the longest names, kinds and reasons are far below.
 const BODY_MAX: usize = 64 * 1024;
+
+/// Envoy lists all its extensions in a discovery request, which takes 77 KB in version 1.40.
+const DISCOVERY_BODY_MAX: usize = 256 * 1024;

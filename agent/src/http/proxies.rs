@@ -1,21 +1,19 @@
 //! The endpoints that proxies query before they forward a call.
 //!
-//! Envoy (`ext_authz`) and nginx (`auth_request`) ask for each call. For a healthy service the answer is a lookup.
-//! During probing and the ramp each call needs a permit, or every host would send all its traffic. The permit's id
-//! travels in a header and returns with the outcome in the proxy's log. A proxy without such a log gets no permits and
-//! is refused during probing, because an unreported probe counts as failed.
+//! Envoy (`ext_authz`) asks for each call while `envoy_runtime` tells it to. So does an nginx configured with
+//! `auth_request`. The id of a permit travels in a header and returns with the outcome in the proxy's log.
 //!
-//! Proxies treat any error other than a refusal as a broken agent and forward the call. So a bad request gets 503, and
-//! a refusal never does: Envoy gets 429, and nginx 403, the only one it understands.
+//! A proxy takes a server error for a broken agent: it forwards the call, and stops asking for a while. So a question
+//! that names no service is allowed. Envoy is refused with 429, and nginx with 403, the only refusal it understands.
 //!
 //! Envoy also checks each instance's health here, and reports outcomes (`envoy_log`).
 
 mod envoy_log;
+mod envoy_runtime;
 mod otlp;
 
 pub use {envoy_log::read as envoy_line, otlp::bodies as otlp_bodies};
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -23,7 +21,6 @@ use axum::extract::{Extension, Path, State};
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response as Answer};
-use breaker_client::wire::{Hold, Permit, Pick, Request, Response, State as ServiceState, WithPeers};
 use serde::Deserialize;
 
 use super::context::ApiContext;
@@ -31,10 +28,10 @@ use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
-use crate::core::policy::Rate;
-use crate::mail::{Guidance, ProxyId, ProxyKind};
+use crate::mail::{ProxyId, ProxyKind, ProxyMail, ProxyVerdict, Target};
 
 pub(super) use envoy_log::listen;
+pub(super) use envoy_runtime::runtime;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -78,18 +75,18 @@ pub(super) async fn health(
     Extension(asker): Extension<Asker>,
     headers: HeaderMap,
 ) -> Result<&'static str, Problem> {
-    let service = service(&context, asker, Proxy::Envoy, &headers)?;
+    let proxy = Proxy::Envoy.run_by(asker)?;
+    let named = named(&headers);
+    let (service, instance) = named.rsplit_once('/').map_or((&*named, None), |(service, last)| (service, Some(last)));
+    let Some(service) = ServiceName::fitted(service) else { return Ok(HEALTHY) };
+    let target = Target::new(&service, instance);
     // Asking for guidance counts as demand. Without it nobody would probe an instance that gets no calls.
-    let guidance = context.driver().guide(Proxy::Envoy.run_by(asker), service).await;
-    if guidance.map_err(|_stopped| Problem::busy())?.is_some_and(|guidance| guidance.refusal.is_some()) {
-        let one = Request::Status { service: Some(service.to_owned()), after: None, limit: 1, peers: WithPeers::No };
-        let page = context.status(asker, one).await?;
-        let state = page.services.first().map(|service| service.state);
-        if matches!(state, Some(ServiceState::Open | ServiceState::ForcedOpen)) {
-            return Err(unserved("calls to this instance are refused"));
-        }
-    }
-    Ok("ok\n")
+    let guidance = context.driver().guide(proxy, target.name()).await.ok().flatten();
+    let is_open = guidance.is_some_and(|guidance| {
+        guidance.refusal.is_some() && matches!(guidance.own_state, StateKind::Open | StateKind::ForcedOpen)
+    });
+    let is_meant = instance.is_some() == target.instance.is_some();
+    if is_open && is_meant { Err(unserved("calls to this instance are refused")) } else { Ok(HEALTHY) }
 }
 
 /// Receives Envoy's access log.
@@ -109,62 +106,22 @@ async fn admit(
     headers: &HeaderMap,
     outcomes: OutcomeReporting,
 ) -> Result<Answer, Problem> {
-    let service = service(context, asker, proxy, headers)?;
-    let guidance = context.driver().guide_nearest(proxy.run_by(asker), service).await;
-    let Some(Guidance { state, refusal, .. }) = guidance.map_err(|_stopped| Problem::busy())? else {
+    let id = proxy.run_by(asker)?;
+    // Envoy asks for routes without a cluster too.
+    let Some(service) = ServiceName::fitted(&named(headers)).filter(|service| service.as_str() != "-") else {
         return Ok(proxy.allows(None));
     };
-    match state {
-        StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly if refusal.is_none() => {
-            return Ok(proxy.allows(None));
-        }
-        // It would be a probe; or it goes whatever the state is, because the policy does not enforce that.
-        StateKind::Open | StateKind::HalfOpen if outcomes == OutcomeReporting::Unknown && refusal.is_none() => {
-            let policy = ServiceName::parse(service).map(|name| context.config.borrow().policy_of(&name));
-            let is_probe = policy.is_ok_and(|policy| policy.enforce == Rate::ALL);
-            return Ok(if is_probe { proxy.refuses(None) } else { proxy.allows(None) });
-        }
-        _ => {}
-    }
-    let (hold, pick) = (Hold::Detached, Pick::Agent);
-    let acquire = Request::Acquire { service: service.to_owned(), timeout_us: None, hold, pick };
-    match (context.ask(asker, acquire).await, outcomes) {
-        (Ok(Response::Granted(Permit { id, .. })), OutcomeReporting::Reported) => Ok(proxy.allows(id)),
-        (Ok(Response::Granted(Permit { id, .. })), OutcomeReporting::Unknown) => {
-            // The call has counted towards the ramp's share, and no outcome will follow.
-            if let Some(permit) = id {
-                context.ask(asker, Request::Cancel { permit }).await.ok();
-            }
-            Ok(proxy.allows(None))
-        }
-        (Ok(Response::Rejected(rejection)), _) => Ok(proxy.refuses(rejection.retry_after_ms)),
-        (Ok(_) | Err(_), _) => {
-            context.counters.unanswered(proxy.kind()).one();
-            Err(Problem::busy())
-        }
+    let is_logged = outcomes == OutcomeReporting::Reported;
+    match context.driver().ask(id, |answer| ProxyMail::Admit { service, is_logged, answer }).await {
+        Ok(ProxyVerdict::Allowed { permit }) => Ok(proxy.allows(permit)),
+        Ok(ProxyVerdict::Refused { retry_after }) => Ok(proxy.refuses(retry_after)),
+        Err(_stopped) => Err(Problem::busy()),
     }
 }
 
-/// The service that a proxy asks for.
-fn service<'a>(context: &ApiContext, asker: Asker, proxy: Proxy, headers: &'a HeaderMap) -> Result<&'a str, Problem> {
-    if asker.uid.is_none() {
-        // A permit requires write access.
-        return Err(unserved("proxies ask on the agent's socket, not at an address"));
-    }
-    let named = headers.get(SERVICE).and_then(|name| str::from_utf8(name.as_bytes()).ok());
-    let Some(named) = named else {
-        context.counters.unanswered(proxy.kind()).one();
-        return Err(unserved("the header x-breaker-service names the service that is to be called"));
-    };
-    if let Err(error) = ServiceName::parse(named) {
-        context.counters.unanswered(proxy.kind()).one();
-        // The proxy forwards the call without logging anything.
-        static IS_SAID: AtomicBool = AtomicBool::new(false);
-        if !IS_SAID.swap(true, Ordering::Relaxed) {
-            tracing::warn!(service = named, %error, "a proxy asks for what is no service; such calls go unguarded");
-        }
-    }
-    Ok(named)
+/// The name that a proxy asks for; empty if there is none.
+fn named(headers: &HeaderMap) -> std::borrow::Cow<'_, str> {
+    String::from_utf8_lossy(headers.get(SERVICE).map_or(&[], HeaderValue::as_bytes))
 }
 
 /// An error response, on which a proxy forwards the call.
@@ -180,8 +137,12 @@ impl Proxy {
         }
     }
 
-    fn run_by(self, asker: Asker) -> ProxyId {
-        ProxyId { kind: self.kind(), uid: asker.uid }
+    /// Identifies the proxy. A permit requires write access, so it must ask on the Unix socket.
+    fn run_by(self, asker: Asker) -> Result<ProxyId, Problem> {
+        match asker.uid {
+            None => Err(unserved("proxies ask on the agent's socket, not at an address")),
+            uid => Ok(ProxyId { kind: self.kind(), uid }),
+        }
     }
 
     fn allows(self, permit: Option<u64>) -> Answer {
@@ -194,18 +155,20 @@ impl Proxy {
     }
 
     /// Builds a refusal. It reveals nothing about the service, because the caller may be untrusted.
-    fn refuses(self, retry_after_ms: Option<u64>) -> Answer {
+    fn refuses(self, retry_after: Option<Duration>) -> Answer {
         let status = match self {
             Self::Envoy => StatusCode::TOO_MANY_REQUESTS,
             Self::Nginx => StatusCode::FORBIDDEN,
         };
-        let after = Duration::from_millis(retry_after_ms.unwrap_or_default()).as_secs_f64().ceil().max(RETRY_MIN);
+        let after = retry_after.unwrap_or_default().as_secs_f64().ceil().max(RETRY_MIN);
         let mut answer =
             Problem::new(status, "refused", "this service takes no calls now; try again later").into_response();
         answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from(after as u64));
         answer
     }
 }
+
+const HEALTHY: &str = "ok\n";
 
 /// Names the service that is to be called.
 const SERVICE: &str = "x-breaker-service";

@@ -20,6 +20,7 @@ use breaker_client::explain::explain;
 use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, Verdict, WithPeers};
 use tokio::time::timeout;
 
+use super::admission::ENVOY_RUNTIME;
 use super::context::ApiContext;
 use super::documents::{Acquire, ChangeKeys, Members, Operate, PastOf, Report, ServicesQuery, Settings, wall_clock};
 use super::payload::{body, json, off_thread, query};
@@ -52,6 +53,7 @@ pub(super) fn router(context: ApiContext) -> Router {
         .route("/v1/proxies/{proxy}/ask", any(proxies::ask))
         .route("/v1/proxies/envoy/health", get(proxies::health))
         .route("/v1/proxies/envoy/log", post(proxies::log))
+        .route(ENVOY_RUNTIME, post(proxies::runtime))
         .route("/metrics", get(metrics::metrics))
         .route("/-/healthy", get(healthy))
         .route("/-/ready", get(healthy))

@@ -1,13 +1,15 @@
 //! HAProxy: answers its agent checks, and reads from its statistics how calls went.
 //!
 //! `checks` accepts the connections, `weights` decides the share of calls, and `line` formats the reply. `statistics`
-//! reads HAProxy's counters once a second, and `counters` derives the calls between two readings.
+//! reads HAProxy's counters once a second, `counters` derives the calls between two readings, and `interleave`
+//! puts them in sequence.
 //!
 //! **Invariant:** the agent never says `ready`, `drain` or `maint`. Those words set what an operator sets at HAProxy's own
 //! socket, and each check would undo it.
 
 mod checks;
 mod counters;
+mod interleave;
 mod line;
 mod statistics;
 mod weights;

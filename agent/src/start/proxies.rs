@@ -4,7 +4,7 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
 
 use breaker_agent::config::ProxySettings;
-use breaker_agent::proxies::Doors;
+use breaker_agent::proxies::{Doors, NginxEndpoints};
 use rustix::net::sockopt::set_socket_passcred;
 use tokio::net::UnixDatagram;
 
@@ -18,8 +18,12 @@ pub(super) fn doors(settings: &ProxySettings) -> Result<Doors, String> {
     Ok(Doors {
         agent_check,
         haproxy: settings.haproxy_stats.value.clone(),
-        nginx: settings.nginx_log.value.as_deref().map(log).transpose()?,
+        nginx: settings.nginx_log.value.as_deref().map(nginx).transpose()?,
     })
+}
+
+fn nginx(path: &Path) -> Result<NginxEndpoints, String> {
+    Ok(NginxEndpoints { log: log(path)?, gates: path.with_added_extension("d") })
 }
 
 /// Binds the socket that nginx logs to. It is open to all users: nginx's workers may lack access to the agent's own

@@ -80,11 +80,10 @@ pub(crate) fn any_done() -> impl Strategy<Value = Done> {
 pub(crate) fn call_of(done: Done) -> Call {
     let kind = if done.special { "ConnectionException" } else { "other" };
     Call {
-        outcome: done.outcome,
         duration: done.ms.map(Duration::from_millis),
         kind: (done.outcome != Outcome::Success).then(|| Kind::parse(kind).expect("a kind")),
         origin: Origin::Service,
-        retry_after: None,
+        ..Call::of(done.outcome)
     }
 }
 

@@ -17,9 +17,10 @@ from contextlib import contextmanager
 from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any
 
-from .causes import wrapped
-from .outcomes import ABANDONED, GOOD, Outcome, grpc_code, of_answer, of_body_error, of_error, of_grpc
+from .causes import attribute, wrapped
+from .outcomes import ABANDONED, GOOD, Outcome, grpc_code, is_stream, of_answer, of_body_error, of_error, of_grpc
 from .permit import Permit, Reading, microseconds_since
+from .streams import watch_grpc_stream
 
 Follow = Callable[[Any, Permit], Any]
 
@@ -116,6 +117,8 @@ def _future(future: Any, permit: Permit) -> Any:
             permit._returned(future.result())
 
     future.add_done_callback(end)
+    if hasattr(future, "initial_metadata"):
+        watch_grpc_stream(future, permit)
     return future
 
 
@@ -224,6 +227,9 @@ class _StandIn:
             self._permit._leave()
             self._permit._fail(error)
             raise
+        status = attribute(self._entered, "status_code")
+        if isinstance(status, int) and is_stream(status, attribute(self._entered, "headers")):
+            self._permit._returned(self._entered)
 
     @contextmanager
     def _exiting(self, body_error: BaseException | None) -> Iterator[None]:

@@ -95,6 +95,13 @@ def of_status(status: int) -> Outcome:
     return (IGNORED, None, SERVICE) if status >= 400 else GOOD
 
 
+def is_stream(status: int, headers: object) -> bool:
+    """Whether a response is an upgrade, or has a media type that is used for open-ended streams."""
+    get = attribute(headers, "get")
+    media_type = get("content-type") if callable(get) else None
+    return status == 101 or (isinstance(media_type, str) and media_type.partition(";")[0].strip().lower() in STREAM_TYPES)
+
+
 def of_grpc(code: int, text: str = "") -> Outcome:
     """Classifies a gRPC status. `text` is the library's error message."""
     if code in GRPC_FAILURES:
@@ -206,6 +213,7 @@ NOT_MADE: Outcome = (CANCELLED, None, SERVICE)
 TIMED_OUT: Outcome = (TIMEOUT, None, SERVICE)
 FAILURES = (FAILURE, TIMEOUT, THROTTLED)
 SEVERITY = (*FAILURES, ABANDONED, IGNORED, SUCCESS, CANCELLED)  # The first of these decides for a group.
+STREAM_TYPES = ("text/event-stream", "application/x-ndjson", "multipart/x-mixed-replace")
 GRPC_FAILURES = (2, 13, 14, 15)  # UNKNOWN, INTERNAL, UNAVAILABLE, DATA_LOSS
 
 # Classes that libraries use for a connection that failed, without deriving them from `ConnectionError`: those of

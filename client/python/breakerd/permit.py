@@ -26,6 +26,7 @@ from .outcomes import (
     TIMEOUT,
     Outcome,
     classes_of,
+    is_stream,
     of_answer,
     of_error,
     of_status,
@@ -347,9 +348,9 @@ class Reading:
 
     @classmethod
     def of_status(cls, permit: Permit, status: int, headers: object) -> Reading:
-        """Tracks the body of an HTTP response. An error status is reported at once, regardless of the body."""
+        """Tracks the body of an HTTP response. An error status or a stream is reported at once."""
         outcome = of_status(status)
-        if outcome != GOOD:
+        if outcome != GOOD or is_stream(status, headers):
             permit.answered(status, headers)
         reading = cls(permit, outcome)
         reading._took_us = permit._took_us()

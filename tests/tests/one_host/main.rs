@@ -20,6 +20,7 @@ mod lifecycle;
 mod manager;
 mod memory;
 mod nested;
+mod outcomes;
 mod page;
 mod permits;
 mod prometheus;

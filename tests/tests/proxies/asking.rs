@@ -44,14 +44,14 @@ fn a_proxy_that_tells_nothing_is_given_no_permits() {
     assert_eq!(ask(&agent, "nginx/ask", "payments"), (200, none));
 }
 
-/// A proxy takes 503 for an agent that is broken, and lets the call go.
+/// A proxy takes 503 for a broken agent, and forwards the call.
 #[test]
 fn what_cannot_be_answered_refuses_no_call() {
     let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
     let agent = Plan::new("web-07", "unknown_services: refuse").flags(&flags).start();
     assert_eq!(ask(&agent, "envoy/acquire", "payments").0, 200);
     assert_eq!(ask(&agent, "envoy/acquire", "two words").0, 200);
-    assert_eq!(ask(&agent, "envoy/acquire", "").0, 503);
+    assert_eq!(ask(&agent, "envoy/acquire", "").0, 200, "a route without a cluster");
     let http = HttpClient::tcp(&agent.http());
     let over_an_address = |path: &str| http.get(&format!("/v1/proxies/{path}")).header(SERVICE, "payments").send();
     assert_eq!(over_an_address("nginx/acquire").status, 503, "there is only reading");

@@ -3,20 +3,24 @@
 use std::process::Command;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Ended, WebHealth, wait_for};
+use breaker_tests::stage::{Ended, WebHealth, free_address, wait_for};
 use rustix::process::Signal;
 
 use crate::ground::{
-    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, printed, without_an_agent_calls_go,
+    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, exchange, printed, without_an_agent_calls_go,
 };
 
 /// What a refused caller gets.
 const REFUSED: u16 = 429;
 
 pub(crate) fn envoy(places: &ProxyAddresses) -> Command {
+    envoy_with(places, &printed("envoy.md"))
+}
+
+pub(crate) fn envoy_with(places: &ProxyAddresses, config: &str) -> Command {
     let ProxyAddresses { address, instances: [one, other], http, folder, .. } = places;
     let with_port = |ip: String, port: u16| format!("address: {ip}, port_value: {port}");
-    let page = printed("envoy.md")
+    let page = config
         .replace("address: 127.0.0.1, port_value: 10000", &with_port(address.ip().to_string(), address.port()))
         .replace("address: 10.0.0.5, port_value: 8080", &with_port(one.ip().to_string(), one.port()))
         .replace("address: 10.0.0.6, port_value: 8080", &with_port(other.ip().to_string(), other.port()))
@@ -67,8 +71,13 @@ fn envoy_lets_calls_through_without_an_agent() {
             (0..6).for_each(|_| assert_eq!(ground.call().status, 200));
             (ground.answered()[0] == before).then_some(())
         });
+        ground.agent.ctl(&["reset", &ground.instance(0)]).well();
+        let before = ground.answered()[0];
+        wait_for("the instance to be back", || {
+            (ground.call().status == 200 && ground.answered()[0] > before).then_some(())
+        });
         ground.agent.ctl(&["force-open", "payments"]).well();
-        assert_eq!(ground.call().status, REFUSED, "the very next call is refused");
+        wait_for("calls to be refused", || (ground.call().status == REFUSED).then_some(()));
         ground.agent.signal(signal);
         without_an_agent_calls_go(&ground);
         if signal == Signal::KILL {
@@ -81,6 +90,22 @@ fn envoy_lets_calls_through_without_an_agent() {
         wait_for("the agent to be obeyed again", || (ground.call().status == REFUSED).then_some(()));
         ground.agent.ctl(&["reset", "payments"]).well();
     }
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn envoy_asks_only_while_a_service_is_restricted() {
+    let admin = free_address();
+    let address = format!("{{socket_address: {{address: {}, port_value: {}}}}}", admin.ip(), admin.port());
+    let ground =
+        Ground::start(|places| envoy_with(places, &format!("admin: {{address: {address}}}\n{}", printed("envoy.md"))));
+    wait_for("Envoy to forward a call without asking", || {
+        assert_eq!(ground.call().status, 200);
+        let skipped = exchange(admin, "GET /stats?usedonly&filter=breakerd.disabled", &[], "");
+        skipped.contains("ext_authz.breakerd.disabled: ").then_some(())
+    });
+    ground.agent.ctl(&["force-open", "payments"]).well();
+    wait_for("calls to be refused", || (ground.call().status == REFUSED).then_some(()));
 }
 
 #[test]

@@ -14,6 +14,8 @@ use breaker_tests::stage::{Agent, Folder, PATIENCE, Web, WebHealth, free_address
 use breaker_tests::tidy::root;
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::ground::ProxyAddresses;
+
 /// How often HAProxy asks, and as long again for a busy machine.
 const ONE_CHECK: Duration = Duration::from_secs(2 + 2);
 
@@ -145,6 +147,23 @@ impl Drop for Stage {
     }
 }
 
+/// Runs HAProxy with a configuration that has the addresses of its page.
+pub(crate) fn haproxy_with(places: &ProxyAddresses, config: &str) -> Command {
+    let ProxyAddresses { address, instances: [one, other], agent_check, folder, .. } = places;
+    let config = config
+        .replace("/run/haproxy/breakerd.sock", &folder.join("stats.sock").display().to_string())
+        .replace("127.0.0.1:8081", &address.to_string())
+        .replace("agent-addr 127.0.0.1", &format!("agent-addr {}", agent_check.ip()))
+        .replace("agent-port 7375", &format!("agent-port {}", agent_check.port()))
+        .replace("127.0.0.1:7375", &agent_check.to_string())
+        .replace("10.0.0.5:8080", &one.to_string())
+        .replace("10.0.0.6:8080", &other.to_string());
+    fs::write(folder.join("haproxy.cfg"), config).expect("the folder is writable");
+    let mut command = Command::new("haproxy");
+    command.args(["-db", "-f"]).arg(folder.join("haproxy.cfg"));
+    command
+}
+
 fn address(web: &Web) -> String {
     web.url().trim_start_matches("http://").trim_end_matches('/').to_owned()
 }
@@ -162,7 +181,10 @@ fn a_service_that_dies_is_refused_within_one_check_and_comes_back_by_growing_wei
         let open = services.iter().filter(|service| service.state == State::Open);
         (open.filter(|service| service.service.starts_with("payments/")).count() == 2).then_some(())
     });
-    stage.call_until(503, ONE_CHECK);
+    wait_for("the service to be marked down", || {
+        stage.call();
+        stage.shown_of_all("status").starts_with("DOWN").then_some(())
+    });
     let before = stage.requests();
     assert_eq!([(); 50].map(|()| stage.call()), [503; 50]);
     assert_eq!(stage.requests(), before, "the service is left alone");

@@ -6,3 +6,6 @@ mod ground;
 mod haproxy;
 mod mesh;
 mod nginx;
+mod released;
+mod sites;
+mod streams;

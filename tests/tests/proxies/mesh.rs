@@ -18,6 +18,7 @@ use breaker_client::{Connector, Options};
 use breaker_tests::stage::{Folder, Hosts, Web, WebHealth, wait_for};
 
 use crate::ground::{ProxyAddresses, end, printed};
+use crate::haproxy::haproxy_with;
 use crate::{envoy, nginx};
 
 /// A proxy on a host.
@@ -116,13 +117,14 @@ fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_bac
         instances: addresses,
         http: hosts.agents[3].plan().folder().join("a.http.sock"),
         log: folder.join("nginx.log"),
+        agent_check: door(7_375),
         folder: folder.join("."),
     };
     let start = |name, host, port, poll, command| Proxy::start(&hosts, &folder, name, host, port, poll, &command);
     let guarded = [
-        start("HAProxy", 2, 8_081, Duration::from_secs(2), haproxy(&places(8_081), &at("stats.sock"))),
+        start("HAProxy", 2, 8_081, Duration::from_secs(2), haproxy_with(&places(8_081), &printed("haproxy.md"))),
         start("Envoy", 3, 10_000, Duration::from_millis(500), envoy::envoy(&places(10_000))),
-        start("nginx", 3, 8_082, Duration::ZERO, nginx::nginx(&places(8_082))),
+        start("nginx", 3, 8_082, Duration::from_millis(500), nginx::nginx(&places(8_082))),
     ];
     let stop = AtomicBool::new(false);
     let with_agents = std::thread::scope(|scope| {
@@ -148,7 +150,7 @@ fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_bac
             hosts.agents.iter().take(2).all(is_closed).then_some(())
         });
         // Each host knows of the proxies of all.
-        let said = ["HAProxy obeys on c", "Envoy obeys on d", "nginx obeys on d"];
+        let said = ["HAProxy obeys on c", "nginx obeys on d"];
         wait_for("the proxies to be known", || {
             let status = hosts.agents[0].ctl(&["status"]).well().out;
             said.iter().all(|said| status.contains(said)).then_some(())
@@ -239,17 +241,6 @@ fn status(door: SocketAddr) -> Option<u16> {
 
 fn door(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
-}
-
-/// HAProxy as its page has it.
-fn haproxy(places: &ProxyAddresses, statistics: &str) -> Command {
-    let [one, other] = places.instances.map(|address| address.to_string());
-    let page = printed("haproxy.md").replace("/run/haproxy/breakerd.sock", statistics);
-    let config = places.folder.join("haproxy.cfg");
-    std::fs::write(&config, page.replace("10.0.0.5:8080", &one).replace("10.0.0.6:8080", &other)).expect("a folder");
-    let mut command = Command::new("haproxy");
-    command.args(["-db", "-f"]).arg(config);
-    command
 }
 
 /// A proxy with its own checks, allowed to leave out all instances.

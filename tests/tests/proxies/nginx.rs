@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use breaker_tests::stage::wait_for;
+use breaker_tests::stage::{WebHealth, wait_for};
 use rustix::process::Signal;
 
 use crate::ground::{
@@ -14,9 +14,14 @@ use crate::ground::{
 const REFUSED: u16 = 503;
 
 pub(crate) fn nginx(places: &ProxyAddresses) -> Command {
-    let ProxyAddresses { address, instances: [one, other], http, log, folder } = places;
+    nginx_with(places, &printed("nginx.md"))
+}
+
+/// Runs nginx with the contents of its `http` block.
+pub(crate) fn nginx_with(places: &ProxyAddresses, config: &str) -> Command {
+    let ProxyAddresses { address, instances: [one, other], http, log, folder, .. } = places;
     let folder = folder.display();
-    let page = printed("nginx.md")
+    let page = config
         .replace("listen 80;", &format!("listen {address};"))
         .replace("10.0.0.5:8080", &one.to_string())
         .replace("10.0.0.6:8080", &other.to_string())
@@ -39,7 +44,30 @@ pub(crate) fn nginx(places: &ProxyAddresses) -> Command {
 #[test]
 #[ignore = "needs nginx"]
 fn nginx_refuses_a_service_until_probes_succeed() {
-    a_service_is_refused_until_probes_succeed(&Ground::start(nginx), REFUSED);
+    // Without retries, each call reaches the service once.
+    let config = printed("nginx.md").replace(" http_500;", ";");
+    a_service_is_refused_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), REFUSED);
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_ejects_an_instance_that_answers_500() {
+    let ground = Ground::start(nginx);
+    ground.instances[0].be(WebHealth::Failing);
+    let before = ground.answered()[0];
+    assert_eq!([(); 20].map(|()| ground.call().status), [200; 20]);
+    assert_eq!(ground.answered()[0], before + 1);
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_is_shown_as_obeying_once_it_has_refused_a_call() {
+    let ground = Ground::start(nginx);
+    ground.wait_told();
+    let obeys = || ground.agent.ctl(&["status"]).well().out.contains("nginx obeys");
+    assert!(!obeys());
+    ground.agent.ctl(&["force-open", "payments"]).well();
+    wait_for("a refusal to be logged", || (ground.call().status == REFUSED && obeys()).then_some(()));
 }
 
 #[test]
@@ -47,7 +75,7 @@ fn nginx_refuses_a_service_until_probes_succeed() {
 fn nginx_lets_calls_through_without_an_agent() {
     let mut ground = Ground::start(nginx);
     ground.agent.ctl(&["force-open", "payments"]).well();
-    assert_eq!(ground.call().status, REFUSED, "the very next call is refused");
+    wait_for("calls to be refused", || (ground.call().status == REFUSED).then_some(()));
     ground.agent.signal(Signal::STOP);
     without_an_agent_calls_go(&ground);
     ground.agent.signal(Signal::CONT);

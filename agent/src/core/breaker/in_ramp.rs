@@ -27,7 +27,7 @@ impl Breaker {
     }
 
     /// The local demand in calls per 1,000 s. A short outage is not enough to measure it.
-    pub(super) fn wanted(&self, now: MonoTime) -> u32 {
+    pub fn wanted(&self, now: MonoTime) -> u32 {
         self.demand.rate(now).max(self.before.rate)
     }
 

@@ -114,6 +114,11 @@ impl Sample {
         Self { calls, ..self }
     }
 
+    /// Marks a call whose position among the others is unknown.
+    pub fn unordered(self) -> Self {
+        Self { flags: self.flags | UNORDERED, ..self }
+    }
+
     pub fn calls(self) -> u32 {
         self.calls.into()
     }
@@ -144,9 +149,9 @@ impl Sample {
         (self.duration_us != NO_DURATION).then(|| Duration::from_micros(self.duration_us.into()))
     }
 
-    /// Whether it extends a failure streak. A throttled call leaves the streak unchanged.
+    /// Whether it extends a failure streak. A throttled or unordered call leaves the streak unchanged.
     pub fn extends_streak(self) -> bool {
-        self.flags & (FAILED | SOFT) == FAILED
+        self.flags & (FAILED | SOFT | UNORDERED) == FAILED
     }
 
     fn has(self, flag: u8) -> bool {
@@ -265,6 +270,7 @@ const SOFT: u8 = 2;
 const SLOW: u8 = 4;
 const TIMED_OUT: u8 = 8;
 const HOST_FAULT: u8 = 16;
+const UNORDERED: u8 = 32;
 
 /// Most calls restored into a window after a restart. They are replayed one by one, and more hardly change the rates.
 const KEPT_MAX: u64 = 1_000;

@@ -89,3 +89,22 @@ fn a_long_host_name_becomes_a_distinct_id_that_is_its_own_id() {
     assert_eq!(HostId::new(one.as_str()), one);
     assert_eq!(HostId::new(&"ä".repeat(40)).as_str().len(), HOST_ID_MAX - 1);
 }
+
+#[test]
+fn every_name_of_a_proxy_is_fitted_to_a_service() {
+    let fitted = |text: &str| ServiceName::fitted(text).map(|name| name.to_string());
+    for (text, name) in [
+        ("outbound|80||pay.shop.svc", "outbound|80||pay.shop.svc"),
+        ("größe", "größe"),
+        ("shop/payments/80", "shop/payments/80"),
+        ("outbound|443||*.example.com", "outbound|443||_.example.com"),
+        ("httproute/shop/payments/rule/0", "httproute_shop_payments_rule_0"),
+        ("xdstp://shop/pay ments\u{200b}", "xdstp:__shop_pay_ments_"),
+    ] {
+        assert_eq!(fitted(text).as_deref(), Some(name));
+    }
+    assert_eq!(fitted(""), None);
+    let [one, other] = ["a", "b"].map(|end| fitted(&("ö".repeat(150) + end)).unwrap());
+    assert_ne!(one, other);
+    assert!(ServiceName::parse(&format!("{one}/[2001:0db8:1111:2222:3333:4444:5555:6666]:65535")).is_ok());
+}

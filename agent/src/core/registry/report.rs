@@ -7,7 +7,7 @@ use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::{State, StateKind};
 use crate::core::breaker::{Disposition, Grant, Settled};
 use crate::core::calls::counts::{Classified, Lineage, Sample};
-use crate::core::outcome::{Call, Outcome};
+use crate::core::outcome::{Call, Outcome, Sequence};
 use crate::core::policy::Policy;
 use crate::core::services::permits::{Holder, Permit, PermitId};
 use crate::core::services::users::Caller;
@@ -273,6 +273,11 @@ impl CompletedCalls<'_> {
             CallResult::Reported(call) => match Sample::judge(policy, call) {
                 Classified::Counts(mut sample) => {
                     sample.lineage = lineage;
+                    sample = match call.sequence {
+                        Sequence::Known => sample,
+                        Sequence::KnownForInstance if lineage == Lineage::default() => sample,
+                        Sequence::KnownForInstance | Sequence::Unknown => sample.unordered(),
+                    };
                     Classified::Counts(sample.times(self.calls))
                 }
                 judged => judged,

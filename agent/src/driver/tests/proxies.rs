@@ -5,15 +5,50 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::core::breaker::state::StateKind;
+use crate::core::outcome::Sequence;
 use crate::core::policy::Rate;
-use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyId, ProxyKind};
+use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyId, ProxyKind, ProxyMail, Target, WatchedCall};
 
 const HAPROXY: ProxyId = ProxyId { kind: ProxyKind::HaProxy, uid: Some(AGENT) };
 
+const NGINX: ProxyId = ProxyId { kind: ProxyKind::Nginx, uid: Some(AGENT) };
+
+/// One call to `service` or `service/instance`.
+fn call_to(path: &str, outcome: Outcome) -> ProxiedCalls {
+    let (service, instance) = path.split_once('/').map_or((path, None), |(service, last)| (service, Some(last)));
+    ProxiedCalls::one(Target::new(&ServiceName::parse(service).unwrap(), instance), CallReport::of(outcome))
+}
+
+fn watched(request: u32, is_stream: bool) -> WatchedCall {
+    WatchedCall { request: request.to_string().into(), service: ServiceName::parse(S).unwrap(), is_stream }
+}
+
 impl Stand {
+    fn mail_from(&mut self, proxy: ProxyId, mail: ProxyMail) {
+        self.driver.apply(self.now, Mail::Proxy(proxy, mail));
+    }
+
+    /// The share of nginx's calls that is allowed; `None` if the service is not restricted.
+    fn gate(&mut self) -> Option<Rate> {
+        let (answer, mut gates) = oneshot::channel();
+        self.mail_from(NGINX, ProxyMail::Gates { answer });
+        gates.try_recv().unwrap().get(S).copied()
+    }
+
+    /// Opens the service by nginx's calls, and waits for the first probe.
+    fn half_open_for_nginx() -> Self {
+        let mut stand = Self::with("circuit_breaker: {recovery_timeout: 5s, ramp: off, backoff: {jitter: none}}");
+        stand.mail_from(NGINX, ProxyMail::Gated(BTreeMap::new()));
+        assert_eq!(stand.gate(), None);
+        stand.pass_as(NGINX, S, &[(Outcome::Failure, 10)]);
+        assert_eq!(stand.gate(), Some(Rate::percent(0)));
+        stand.pass(Duration::from_secs(5));
+        stand
+    }
+
     fn guide(&mut self, service: &str) -> Option<Guidance> {
         let (answer, mut told) = oneshot::channel();
-        self.driver.apply(self.now, Mail::Guide { proxy: HAPROXY, service: service.to_owned(), answer });
+        self.mail_from(HAPROXY, ProxyMail::Guide { service: ServiceName::parse(service).unwrap(), answer });
         told.try_recv().unwrap()
     }
 
@@ -26,12 +61,8 @@ impl Stand {
     }
 
     fn pass_as(&mut self, proxy: ProxyId, service: &str, calls: &[(Outcome, u32)]) {
-        let calls = calls.iter().map(|(outcome, calls)| ProxiedCalls {
-            service: service.to_owned(),
-            call: CallReport::of(*outcome),
-            calls: *calls,
-        });
-        self.driver.apply(self.now, Mail::Proxied { proxy, calls: calls.collect() });
+        let calls = calls.iter().map(|(outcome, calls)| ProxiedCalls { calls: *calls, ..call_to(service, *outcome) });
+        self.mail_from(proxy, ProxyMail::Calls(calls.collect()));
     }
 
     /// A permit as a proxy gets it.
@@ -43,8 +74,8 @@ impl Stand {
     }
 
     fn come_home(&mut self, service: &str, permit: u64, outcome: Outcome) {
-        let told = PermittedCall { service: service.to_owned(), permit, call: CallReport::of(outcome) };
-        self.driver.apply(self.now, Mail::Permitted { uid: Some(AGENT), call: told });
+        let call = PermittedCall { permit, call: call_to(service, outcome), is_repeat: false };
+        self.mail_from(NGINX, ProxyMail::Permitted(call));
     }
 
     fn total(&mut self, client: &mut Client) -> (u64, u64) {
@@ -57,11 +88,11 @@ impl Stand {
 fn a_service_nobody_knows_has_no_guidance() {
     let mut stand = Stand::new();
     assert_eq!(stand.guide("payments"), None);
-    assert_eq!(stand.guide("not a name"), None);
     stand.pass_proxy("payments/web1", &[(Outcome::Success, 1)]);
+    let guidance_of_service = stand.guide("payments").unwrap();
     let guidance = stand.guide("payments/web1").unwrap();
     assert_eq!((guidance.state, guidance.share, guidance.refusal), (StateKind::Closed, Rate::ALL, None));
-    assert_eq!(stand.guide("payments/web2"), None);
+    assert_eq!(stand.guide("payments/web2"), Some(guidance_of_service), "an unknown instance follows its service");
 }
 
 #[test]
@@ -238,8 +269,8 @@ fn a_log_cannot_end_another_users_probe() {
     stand.pass_by(ProxyKind::Nginx, S, &[(Outcome::Failure, 10)]);
     stand.pass(Duration::from_secs(5));
     let permit = stand.permit_for_proxy(S).unwrap();
-    let call = PermittedCall { service: S.to_owned(), permit, call: CallReport::of(Outcome::Failure) };
-    stand.driver.apply(stand.now, Mail::Permitted { uid: Some(USER), call });
+    let call = PermittedCall { permit, call: call_to(S, Outcome::Failure), is_repeat: false };
+    stand.mail_from(ProxyId { uid: Some(USER), ..NGINX }, ProxyMail::Permitted(call));
     assert_eq!(stand.guide(S).unwrap().state, StateKind::HalfOpen);
 }
 
@@ -251,8 +282,93 @@ fn a_proxy_that_is_turned_away_does_not_count_as_obeying() {
         stand.guide(S);
         stand.driver.proxies.states(stand.now)[&ProxyKind::HaProxy]
     };
+    stand.mail_from(HAPROXY, ProxyMail::Applied);
     assert_eq!(state_after(&mut stand, 1), ProxyState::Obeys);
     stand.driver.engine.counters.haproxy_unanswered.one();
     assert_eq!(state_after(&mut stand, 2), ProxyState::OutOfTouch);
     assert_eq!(state_after(&mut stand, 10), ProxyState::Obeys);
+}
+
+#[test]
+fn failures_from_counters_are_consecutive_only_where_their_order_is_known() {
+    let policy = "circuit_breaker: {failure_threshold: 10, failure_criteria: {error_rate: off}}";
+    for (sequence, instance) in [(Sequence::Unknown, StateKind::Closed), (Sequence::KnownForInstance, StateKind::Open)]
+    {
+        let mut stand = Stand::with(policy);
+        let failures = |path: &str, calls| ProxiedCalls { calls, sequence, ..call_to(path, Outcome::Failure) };
+        let mut calls: Vec<_> = ["payments/a", "payments/b", "payments/c"].map(|path| failures(path, 9)).into();
+        calls.push(failures("payments/a", 1));
+        stand.mail_from(HAPROXY, ProxyMail::Calls(calls));
+        assert_eq!([S, "payments/a"].map(|name| stand.guide(name).unwrap().state), [StateKind::Closed, instance]);
+    }
+}
+
+#[test]
+fn a_backend_that_haproxy_does_not_ask_for_is_not_counted() {
+    let mut stand = Stand::with("proxies: {agent_check: {listen: 7375}}");
+    stand.pass_proxy("app/web1", &[(Outcome::Failure, 50)]);
+    assert_eq!(stand.guide("app/web1"), None);
+    stand.pass_proxy("app/web1", &[(Outcome::Failure, 50)]);
+    assert_eq!(stand.guide("app/web1").unwrap().state, StateKind::Open);
+}
+
+#[test]
+fn the_gate_closes_behind_the_probes_and_is_lifted_when_they_succeed() {
+    let mut stand = Stand::half_open_for_nginx();
+    for request in 0..3 {
+        assert_eq!(stand.gate(), Some(Rate::ALL));
+        stand.mail_from(NGINX, ProxyMail::Started(watched(request, false)));
+    }
+    assert_eq!(stand.gate(), Some(Rate::percent(0)));
+    stand.mail_from(NGINX, ProxyMail::Ended(watched(0, false), Vec::new()));
+    assert_eq!(stand.gate(), Some(Rate::ALL), "a cache hit is no probe");
+    stand.mail_from(NGINX, ProxyMail::Started(watched(3, false)));
+    for request in 1..4 {
+        stand.mail_from(NGINX, ProxyMail::Ended(watched(request, false), vec![call_to(S, Outcome::Success)]));
+    }
+    assert_eq!(stand.gate(), None);
+}
+
+#[test]
+fn a_silent_probe_succeeds_only_if_it_is_a_stream() {
+    for (is_stream, state) in [(true, StateKind::Closed), (false, StateKind::HalfOpen)] {
+        let mut stand = Stand::half_open_for_nginx();
+        (0..3).for_each(|request| stand.mail_from(NGINX, ProxyMail::Started(watched(request, is_stream))));
+        (0..31).for_each(|_| stand.pass(Duration::from_secs(1)));
+        assert_eq!(stand.guide(S).unwrap().state, state);
+    }
+}
+
+#[test]
+fn failed_handshakes_count_in_order_with_established_streams() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(None);
+    for request in 0..220 {
+        stand.mail_from(NGINX, ProxyMail::Started(watched(request, true)));
+        if request % 11 == 0 {
+            let attempts = vec![call_to("payments/10.0.0.5:80", Outcome::Failure)];
+            stand.mail_from(NGINX, ProxyMail::Ended(watched(request, true), attempts));
+        }
+    }
+    stand.pass(Duration::from_secs(1));
+    assert_eq!((stand.total(&mut client), stand.gate()), ((220, 20), None));
+    stand.mail_from(NGINX, ProxyMail::Ended(watched(1, true), vec![call_to(S, Outcome::Success)]));
+    assert_eq!(stand.total(&mut client), (220, 20), "a stream does not count again when it ends");
+}
+
+#[test]
+fn handshakes_that_hang_open_the_service() {
+    let mut stand = Stand::new();
+    let took = Duration::from_secs(20);
+    let timeout = ProxiedCalls { call: CallReport::of(Outcome::Timeout).took(took), ..call_to(S, Outcome::Timeout) };
+    for round in [0..20, 20..40] {
+        assert_eq!(stand.gate(), None);
+        round.clone().for_each(|request| stand.mail_from(NGINX, ProxyMail::Started(watched(request, true))));
+        stand.pass(took);
+        round.for_each(|request| {
+            stand.mail_from(NGINX, ProxyMail::Ended(watched(request, true), vec![timeout.clone()]));
+        });
+    }
+    stand.pass(Duration::from_secs(1));
+    assert_eq!(stand.guide(S).unwrap().state, StateKind::Open);
 }

@@ -4,21 +4,37 @@
 //! but not which, so a call that began before the trip and failed during probing would pass for a probe. Without an
 //! agent to read it, a log file would grow and a pipe would block Envoy; this log is just dropped.
 //!
-//! A call with a permit is logged at once, in one line for all attempts. Other calls get a line per attempt.
+//! The router's upstream log has a line for each attempt, and another every second while it lasts, which shows that a
+//! stream is established. It does not say why Envoy gave up on an attempt. The access log does, and it reports calls
+//! with a permit at once, in one line for all attempts.
 
+use std::str::FromStr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::http::{HeaderMap, StatusCode};
-use breaker_client::classify::{grpc_answer, http_answer};
-use breaker_client::wire::{CallReport, Outcome};
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
 use super::otlp;
+use crate::attempt::Attempt;
+use crate::core::name::ServiceName;
 use crate::counters::Counters;
-use crate::mail::{Mail, PermittedCall, ProxyKind};
-use crate::proxy_logs::{ProxyLog, ProxyLogLine};
+use crate::mail::{Mail, PermittedCall, ProxiedCalls, ProxyKind, Target};
+use crate::proxy_logs::{LogEntry, ProxyLog, report};
+
+/// The fields of a line, with `-` for those without a value.
+struct Record<'a> {
+    cluster: &'a str,
+    permit: &'a str,
+    host: &'a str,
+    status: &'a str,
+    grpc: &'a str,
+    flags: &'a str,
+    header_ms: &'a str,
+    total_ms: &'a str,
+    retry_after: &'a str,
+}
 
 /// Forwards Envoy's log records to the driver, as calls of the user that sent them.
 pub(in super::super) async fn listen(
@@ -43,102 +59,76 @@ pub(in super::super) async fn listen(
     }
 }
 
-/// Reads `service|permit|instance|status|gRPC status|flags|ms to the answer|ms in all`, with `-` for what there was not.
-pub fn read(line: &str) -> Option<ProxyLogLine> {
-    let fields: Vec<&str> = line.split('|').collect();
-    let [service, permit, instance, status, grpc, flags, answered, ended] = *fields.as_slice() else { return None };
-    let status = known(status)?.unwrap_or_default();
-    let grpc = known(grpc)?;
-    let call = call(status, grpc, flags);
-    let call =
-        CallReport { duration_us: known(answered)?.or(known(ended)?).map(|ms: u64| ms.saturating_mul(1_000)), ..call };
-    let is_made = instance != "-";
-    Some(match known(permit)? {
-        // Envoy has found no instance to call. That says nothing of the service, and gives the permit back.
-        Some(permit) => {
-            let call = if is_made { call } else { CallReport::of(Outcome::Cancelled) };
-            ProxyLogLine::Permitted(PermittedCall { service: service.to_owned(), permit, call })
-        }
-        None if is_made => ProxyLogLine::Passed(vec![(format!("{service}/{instance}"), call)]),
-        None => ProxyLogLine::Passed(Vec::new()),
-    })
+/// Parses a line in the format of `docs/envoy.md`, which has a field on each line.
+pub fn read(line: &str) -> Option<Vec<LogEntry>> {
+    let fields: Vec<&str> = line.split('\n').collect();
+    let [kind, cluster, permit, host, status, grpc, flags, details, header_ms, total_ms, retry_after] =
+        *fields.as_slice()
+    else {
+        return read_with_bars(line);
+    };
+    let record = Record { cluster, permit, host, status, grpc, flags, header_ms, total_ms, retry_after };
+    let (header_ms, total_ms): (Option<u64>, u64) = (number(header_ms)?, number(total_ms)?.unwrap_or_default());
+    let header_ms = header_ms.filter(|ms| *ms < PERIODIC_UNTIL_MS);
+    // Whether a periodic line has been written since the response header.
+    let was_reported = header_ms.is_some_and(|ms| total_ms / PERIOD_MS > ms / PERIOD_MS);
+    let has_permit = permit != "-";
+    let counts = match kind {
+        "UpstreamPeriodic" => header_ms.is_some_and(|ms| total_ms.saturating_sub(ms) < PERIOD_MS),
+        "UpstreamEnd" => !has_permit && !was_reported && (status, flags) != ("0", "-"),
+        "DownstreamEnd" => has_permit || record.header_ms == "-" && is_unlogged_upstream(details),
+        _ => false,
+    };
+    if !counts {
+        return Some(Vec::new());
+    }
+    let is_periodic = kind == "UpstreamPeriodic";
+    record.entries(is_periodic || was_reported, !is_periodic && was_reported)
 }
 
-/// Derives the outcome from the response status or Envoy's response flags.
-fn call(status: u16, grpc: Option<u16>, flags: &str) -> CallReport {
-    let has = |any: &[&str]| flags.split(',').any(|flag| any.contains(&flag));
-    if has(&TIMEOUTS) {
-        return CallReport::of(Outcome::Timeout);
-    }
-    if has(&NO_ANSWER) {
-        return CallReport::failure("connect");
-    }
-    match (grpc, StatusCode::from_u16(status)) {
-        (Some(code), _) => grpc_answer(code),
-        (None, Ok(status)) if !has(&["DC"]) => http_answer(status, &HeaderMap::new()),
-        // The caller or Envoy stopped waiting.
-        (None, _) => CallReport::of(Outcome::Abandoned),
+/// Whether these response code details mean that an attempt was cut short, which the upstream log does not explain.
+fn is_unlogged_upstream(details: &str) -> bool {
+    ["response_timeout", "stream_idle_timeout", "max_duration_timeout"].contains(&details)
+        || details.starts_with("downstream_")
+        || details.ends_with(".remote_reset")
+}
+
+/// Parses the format without periodic lines: `cluster|permit|host|status|gRPC status|flags|header ms|total ms`. The
+/// cluster may contain `|`, as Istio's do.
+fn read_with_bars(line: &str) -> Option<Vec<LogEntry>> {
+    let fields: Vec<&str> = line.rsplitn(8, '|').collect();
+    let [total_ms, header_ms, flags, grpc, status, host, permit, cluster] = *fields.as_slice() else { return None };
+    Record { cluster, permit, host, status, grpc, flags, header_ms, total_ms, retry_after: "-" }.entries(false, false)
+}
+
+impl Record<'_> {
+    fn entries(&self, is_stream: bool, is_repeat: bool) -> Option<Vec<LogEntry>> {
+        let service = ServiceName::fitted(self.cluster)?;
+        let host = Some(self.host).filter(|host| *host != "-");
+        let (status, grpc) = (number(self.status)?.unwrap_or_default(), self.grpc.trim_matches('-').parse().ok());
+        let attempt = host.map_or(Attempt::NotForwarded, |_| Attempt::of_envoy(status, grpc, self.flags));
+        let took = number(self.header_ms)?.or(number(self.total_ms)?).map(Duration::from_millis);
+        let call = report(attempt, took, Some(self.retry_after).filter(|value| *value != "-"));
+        let call = ProxiedCalls { is_stream, ..ProxiedCalls::one(Target::new(&service, host), call) };
+        // While Envoy does not ask, a caller can send the permit's header with any value.
+        Some(match self.permit.parse() {
+            Ok(permit) => vec![LogEntry::Permitted(PermittedCall { permit, call, is_repeat })],
+            Err(_) if host.is_none() || is_repeat => Vec::new(),
+            Err(_) => vec![LogEntry::Passed(call)],
+        })
     }
 }
 
-/// A number, or `-` for none.
-fn known<T: std::str::FromStr>(text: &str) -> Option<Option<T>> {
+/// Parses a number, or `-` for none.
+fn number<T: FromStr>(text: &str) -> Option<Option<T>> {
     if text == "-" { Some(None) } else { text.parse().ok().map(Some) }
 }
 
-/// Envoy's response flags for a request timeout and a stream idle timeout.
-const TIMEOUTS: [&str; 2] = ["UT", "SI"];
+/// The `upstream_log_flush_interval` of the printed configuration.
+const PERIOD_MS: u64 = 1_000;
 
-/// Envoy's response flags for a failed or reset connection, or a protocol error.
-const NO_ANSWER: [&str; 5] = ["UF", "UC", "UR", "LR", "UPE"];
+/// The printed configuration drops periodic lines soon after this time. A later response counts when it ends.
+const PERIODIC_UNTIL_MS: u64 = 10_000;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn passed(line: &str) -> CallReport {
-        match read(line) {
-            Some(ProxyLogLine::Passed(calls)) if calls.len() == 1 => {
-                assert_eq!(calls[0].0, "payments/10.0.0.5:8080");
-                calls[0].1.clone()
-            }
-            other => panic!("{line}: {other:?}"),
-        }
-    }
-
-    /// Lines as Envoy 1.40 writes them.
-    #[test]
-    fn an_attempt_is_told_of_its_instance() {
-        let after = |rest: &str| passed(&format!("payments|-|10.0.0.5:8080|{rest}"));
-        let ms = std::time::Duration::from_millis;
-        assert_eq!(after("200|-|-|12|14"), CallReport::success().took(ms(12)));
-        assert_eq!(after("503|-|-|3|3"), CallReport::failure("http_503").took(ms(3)));
-        assert_eq!(after("404|-|-|3|3").outcome, Outcome::Ignored);
-        assert_eq!(after("200|14|-|3|3"), CallReport::failure("grpc_14").took(ms(3)));
-        assert_eq!(after("0|-|UF|-|0"), CallReport::failure("connect").took(ms(0)));
-        assert_eq!(after("0|-|-|-|1002"), CallReport::of(Outcome::Abandoned).took(ms(1_002)));
-    }
-
-    #[test]
-    fn a_permit_comes_home_also_where_no_instance_was_called() {
-        let permitted = |line: &str| match read(line) {
-            Some(ProxyLogLine::Permitted(PermittedCall { permit: 4711, call, .. })) => (call.outcome, call.kind),
-            other => panic!("{line}: {other:?}"),
-        };
-        assert_eq!(permitted("payments|4711|10.0.0.5:8080|200|-|-|12|14").0, Outcome::Success);
-        assert_eq!(permitted("payments|4711|10.0.0.5:8080|504|-|UT|-|1003").0, Outcome::Timeout);
-        assert_eq!(permitted("payments|4711|10.0.0.5:8080|0|-|DC|-|300").0, Outcome::Abandoned);
-        let connect = (Outcome::Failure, Some("connect".to_owned()));
-        assert_eq!(permitted("payments|4711|10.0.0.5:8080|503|-|URX,UF|-|18"), connect);
-        assert_eq!(permitted("payments|4711|-|503|-|UH|-|0").0, Outcome::Cancelled);
-    }
-
-    #[test]
-    fn what_is_no_such_line_tells_nothing() {
-        let odd = ["", "|", "GET / HTTP/1.1", "payments|x|10.0.0.5:8080|200|-|-|1|1", "payments|-|-|99999|-|-|1|1"];
-        for line in odd {
-            assert_eq!(read(line), None, "{line}");
-        }
-        assert_eq!(read("payments|-|-|429|-|UAEX|-|0"), Some(ProxyLogLine::Passed(Vec::new())));
-    }
-}
+mod tests;

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::line::line;
 use super::weights::Weights;
+use crate::core::breaker::state::StateKind;
 use crate::core::name::{NAME_MAX, NameError, ServiceName};
 use crate::mail::ProxyId;
 use crate::proxies::driver_handle::{DriverHandle, Stopped};
@@ -60,6 +61,16 @@ struct Responder {
     complained: Mutex<Option<Instant>>,
 }
 
+/// How an instance is ejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckMode {
+    /// It is marked down while it or its service is refused.
+    Hard,
+    /// It keeps a weight of 1 % unless an operator has forced it open, and its service's state does not apply. So the
+    /// last replies of an agent that has died cannot leave a backend without servers.
+    Soft,
+}
+
 /// Why a question has no answer.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
@@ -78,8 +89,8 @@ impl Responder {
         let answered = timeout(CHECK_MAX, async {
             let Some(asked) = question(&mut stream).await else { return };
             match service(&asked) {
-                Ok(service) => {
-                    if let Ok(line) = self.line(&service).await {
+                Ok((service, mode)) => {
+                    if let Ok(line) = self.line(&service, mode).await {
                         // A client that has disconnected needs no answer.
                         stream.write_all(line.as_bytes()).await.ok();
                     }
@@ -93,11 +104,14 @@ impl Responder {
         self.driver.counters.haproxy_unanswered.add(answered.await.is_err().into());
     }
 
-    async fn line(&self, service: &ServiceName) -> Result<String, Stopped> {
-        let guidance = self.driver.guide_nearest(self.proxy, service.as_str()).await?;
+    async fn line(&self, service: &ServiceName, mode: CheckMode) -> Result<String, Stopped> {
+        let is_soft = mode == CheckMode::Soft;
+        let guidance = self.driver.guide(self.proxy, service).await?;
+        let guidance = guidance.filter(|guidance| !is_soft || guidance.own_state != StateKind::Closed);
         let mut weights = self.weights.lock().unwrap_or_else(PoisonError::into_inner);
         let weight = weights.next(Instant::now(), service.as_str(), guidance.as_ref());
-        Ok(line(weight, guidance.as_ref()))
+        let is_forced = guidance.as_ref().is_some_and(|guidance| guidance.own_state == StateKind::ForcedOpen);
+        Ok(line(weight.max(u32::from(is_soft && !is_forced)), guidance.as_ref()))
     }
 
     /// Closes a connection that is still open after [`GRACE`], so that silent clients cannot starve HAProxy.
@@ -134,21 +148,24 @@ async fn question(stream: &mut TcpStream) -> Option<Vec<u8>> {
     Some(asked)
 }
 
-/// The service that was asked for.
-pub fn service(asked: &[u8]) -> Result<ServiceName, CheckError> {
+/// Parses a question: a service, optionally followed by ` soft`.
+pub fn service(asked: &[u8]) -> Result<(ServiceName, CheckMode), CheckError> {
     let line = asked.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let line = line.strip_suffix(b"\r").unwrap_or(line);
+    let (line, mode) = line.strip_suffix(SOFT).map_or((line, CheckMode::Hard), |name| (name, CheckMode::Soft));
     if asked.is_empty() {
         return Err(CheckError::Silent);
     }
     if line.len() > NAME_MAX {
         return Err(CheckError::TooLong);
     }
-    Ok(ServiceName::parse(std::str::from_utf8(line)?)?)
+    Ok((ServiceName::parse(std::str::from_utf8(line)?)?, mode))
 }
 
-/// Most bytes of a question: the longest name, its newline, and one by which a longer one is known.
-const QUESTION_MAX: usize = NAME_MAX + 3;
+const SOFT: &[u8] = b" soft";
+
+/// Most bytes of a question: the longest name, its mode, its newline, and one by which a longer one is known.
+const QUESTION_MAX: usize = NAME_MAX + SOFT.len() + 3;
 
 /// How long a connection may say nothing. HAProxy sends the name as soon as it is connected.
 const SILENCE_MAX: Duration = Duration::from_secs(1);

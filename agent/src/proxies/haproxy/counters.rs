@@ -8,13 +8,13 @@
 //! | was answered | the class of its status (`hrsp_2xx` …), also if the answer broke off |
 //! | found no connection | `econ`, or `wredis` if another server was tried then |
 //! | was not answered, or not in time | `eresp`, but no more often than there were calls without an answer |
+//! | was upgraded | `hrsp_1xx`, but no more often than there were calls without a final status |
+//! | was abandoned | `cli_abrt`, likewise. It is a timeout if the server answered nothing and callers waited long |
 //!
-//! A retried call counts by its last attempt. In TCP mode only connection failures are visible, so every completed
-//! session counts as a success.
+//! A retried call counts by its last attempt. In TCP mode only connection failures are visible, so a session counts as
+//! a success when it ends or has lasted a few seconds.
 
-use breaker_client::wire::{CallReport, Outcome};
-
-use crate::mail::ProxiedCalls;
+use std::time::Duration;
 
 /// The counters of a server since HAProxy began, by the names of their columns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,13 +26,27 @@ pub(super) struct ServerCounters {
     pub(super) wretr: u64,
     pub(super) wredis: u64,
     pub(super) srv_abrt: u64,
+    pub(super) cli_abrt: u64,
+    /// The average response time of recent calls in milliseconds.
+    pub(super) rtime: u64,
     /// `None` for a server that speaks only TCP.
     pub(super) answers: Option<ResponseCounts>,
+    pub(super) open: OpenSessions,
 }
 
-/// Answers by the class of their status. Those of 1xx are followed by another.
+/// What earlier readings say about the sessions in `scur`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct OpenSessions {
+    /// Those that have been counted: streams, and established TCP connections.
+    counted: u64,
+    /// Readings since a TCP connection last failed, or open ones were last counted.
+    quiet_readings: u8,
+}
+
+/// Answers by the class of their status. Those of 1xx are upgrades, or are followed by another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ResponseCounts {
+    pub(super) hrsp_1xx: u64,
     pub(super) hrsp_2xx: u64,
     pub(super) hrsp_3xx: u64,
     pub(super) hrsp_4xx: u64,
@@ -48,25 +62,53 @@ pub(super) struct Passed {
     pub(super) unconnected: u64,
     pub(super) unanswered: u64,
     pub(super) server_errors: u64,
+    /// Abandoned by their callers while the server hung.
+    pub(super) hung: u64,
 }
 
 impl ServerCounters {
-    /// Returns the outcomes between this reading and `now`. A restart or reload of HAProxy resets the counters.
-    pub(super) fn until(self, now: Self) -> Passed {
+    /// Returns the outcomes between this reading and `now`, and updates the open sessions of `now`. A restart or reload
+    /// of HAProxy resets the counters.
+    pub(super) fn until(self, now: &mut Self, elapsed: Duration) -> Passed {
         let before = if now.is_anew_after(self) { Self::default() } else { self };
         let unconnected = more(before.econ, now.econ) + more(before.wredis, now.wredis);
-        let Some(answers) = now.answers else {
-            let ended = more(before.calls().saturating_sub(before.scur), now.calls().saturating_sub(now.scur));
-            return Passed { good: ended.saturating_sub(unconnected), unconnected, ..Passed::default() };
-        };
+        let (begun, waiting) = (more(before.calls(), now.calls()), before.scur.saturating_sub(before.open.counted));
+        let Some(answers) = now.answers else { return before.of_tcp(now, waiting + begun, unconnected) };
         let known = before.answers.unwrap_or_default();
         let good = more(known.hrsp_2xx, answers.hrsp_2xx) + more(known.hrsp_3xx, answers.hrsp_3xx);
         let ignored = more(known.hrsp_4xx, answers.hrsp_4xx);
         let server_errors = more(known.hrsp_5xx, answers.hrsp_5xx);
-        let errors = more(before.eresp, now.eresp).saturating_sub(more(before.srv_abrt, now.srv_abrt));
-        let begun = before.scur + more(before.calls(), now.calls());
-        let open = begun.saturating_sub(good + ignored + server_errors + unconnected);
-        Passed { good, ignored, unconnected, unanswered: errors.min(open), server_errors }
+        let responses = good + ignored + server_errors;
+        let mut left = (waiting + begun).saturating_sub(responses + unconnected);
+        let mut take = |events: u64| {
+            let calls = events.min(left);
+            left -= calls;
+            calls
+        };
+        let unanswered = take(more(before.eresp, now.eresp).saturating_sub(more(before.srv_abrt, now.srv_abrt)));
+        // An interim response is followed by a final one, so it is no upgrade if as many final ones were counted.
+        let upgraded = take(more(known.hrsp_1xx, answers.hrsp_1xx).min(begun.saturating_sub(responses + unconnected)));
+        let abandoned = take(more(before.cli_abrt, now.cli_abrt));
+        let still_waiting = left.min(now.scur);
+        now.open.counted = now.scur - still_waiting;
+        // By Little's law, callers wait as long as it takes for the waiting calls to be abandoned.
+        let waited_ms = (u128::from(waiting + still_waiting) * elapsed.as_millis() / 2).checked_div(abandoned.into());
+        let is_hung =
+            responses + upgraded == 0 && waited_ms >= Some((PATIENCE * now.rtime).max(PATIENCE_MIN_MS).into());
+        let hung = if is_hung { abandoned } else { 0 };
+        Passed { good: good + upgraded, ignored, unconnected, unanswered, server_errors, hung }
+    }
+
+    /// `uncounted` is the number of sessions in this interval that had not been counted before.
+    fn of_tcp(self, now: &mut Self, uncounted: u64, unconnected: u64) -> Passed {
+        let is_quiet = unconnected == 0 && now.wretr == self.wretr && now.scur > self.open.counted;
+        let quiet_readings = if is_quiet { self.open.quiet_readings + 1 } else { 0 };
+        now.open = match quiet_readings {
+            ESTABLISHED_AFTER.. => OpenSessions { counted: now.scur, quiet_readings: 0 },
+            _ => OpenSessions { counted: self.open.counted.min(now.scur), quiet_readings },
+        };
+        let good = uncounted.saturating_sub(now.scur - now.open.counted + unconnected);
+        Passed { good, unconnected, ..Passed::default() }
     }
 
     fn is_anew_after(self, before: Self) -> bool {
@@ -83,7 +125,7 @@ impl ServerCounters {
 impl Passed {
     /// Calls that count against the service.
     pub(super) fn failures(self) -> u64 {
-        self.unconnected + self.unanswered + self.server_errors
+        self.unconnected + self.unanswered + self.server_errors + self.hung
     }
 
     /// Divides each count by `part`, keeping nonzero counts above zero.
@@ -94,37 +136,8 @@ impl Passed {
             unconnected: self.unconnected.div_ceil(part),
             unanswered: self.unanswered.div_ceil(part),
             server_errors: self.server_errors.div_ceil(part),
+            hung: self.hung.div_ceil(part),
         }
-    }
-
-    /// Converts the counts into reports for the driver. Their order is unknown and consecutive failures can trip a
-    /// breaker, so the successes are spread evenly among the failures.
-    pub(super) fn reports_for(self, service: &str) -> Vec<ProxiedCalls> {
-        let failures = self.failures();
-        let run = failures.div_ceil(self.good + 1).max(1);
-        let runs = failures.div_ceil(run).max(1);
-        let mut told = Vec::new();
-        let mut tell = |call: CallReport, calls: u64| {
-            if calls > 0 {
-                let calls = u32::try_from(calls).unwrap_or(u32::MAX);
-                told.push(ProxiedCalls { service: service.to_owned(), call, calls });
-            }
-        };
-        let kinds = [("connect", self.unconnected), ("no_answer", self.unanswered), ("http_5xx", self.server_errors)];
-        for number in 0..runs {
-            // The range of failures in this run, across all kinds.
-            let (first, last) = (number * run, ((number + 1) * run).min(failures));
-            let mut begins = 0;
-            for (kind, count) in kinds {
-                let ends = begins + count;
-                tell(CallReport::failure(kind), last.min(ends).saturating_sub(first.max(begins)));
-                begins = ends;
-            }
-            let gone = |runs_before: u64| (self.good * runs_before).div_ceil(runs);
-            tell(CallReport::success(), gone(number + 1) - gone(number));
-        }
-        tell(CallReport::of(Outcome::Ignored), self.ignored);
-        told
     }
 }
 
@@ -132,6 +145,13 @@ impl Passed {
 fn more(before: u64, now: u64) -> u64 {
     now.saturating_sub(before)
 }
+
+/// An abandoned call is a timeout if it lasted this many average response times, as for a client.
+const PATIENCE: u64 = 3;
+const PATIENCE_MIN_MS: u64 = 100;
+
+/// Readings without a connection error after which open TCP sessions are established: above usual connect timeouts.
+const ESTABLISHED_AFTER: u8 = 6;
 
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,8 @@
 //! Reads HAProxy's statistics once a second, and tells the driver which calls have passed since.
 //!
 //! The answer to `show stat` has a line for each server. CSV is the shortest form that HAProxy has: the typed one has seven times
-//! as many bytes. A backend is a service, and its servers are the instances. A backend named `payments-unguarded` takes the calls
-//! of `payments` while no agent answers, and they count for `payments`.
+//! as many bytes. A backend is a service, and its servers are the instances. Calls of a backend named `payments-unguarded`
+//! count for `payments`.
 //!
 //! If HAProxy is down, silent or another program, that is logged once and retried every second. The response is read
 //! line by line, with limits on size and time.
@@ -16,10 +16,12 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::counters::{Passed, ResponseCounts, ServerCounters};
+use super::counters::{OpenSessions, Passed, ResponseCounts, ServerCounters};
+use super::interleave;
 use crate::config::ProxyDoor;
+use crate::core::name::ServiceName;
 use crate::core::services::SERVICES_MAX;
-use crate::mail::{ProxiedCalls, ProxyId};
+use crate::mail::{ProxiedCalls, ProxyId, ProxyMail, Target};
 use crate::proxies::driver_handle::DriverHandle;
 
 /// Polls HAProxy's statistics and reports the outcomes until it is dropped.
@@ -32,11 +34,14 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
         ticks.tick().await;
         let read = timeout(ANSWER_TIME_MAX, read(&door)).await.unwrap_or(Err(StatsError::Silent));
         let calls = match read {
-            Ok(now) => {
+            Ok(mut now) => {
                 if std::mem::take(&mut is_lost) {
                     tracing::info!("HAProxy's statistics can be read again");
                 }
-                let calls = before.as_ref().map(|before| before.until(&now)).unwrap_or_default();
+                let calls = before.as_ref().map(|before| before.until(&mut now)).unwrap_or_default();
+                if now.has_applied_replies {
+                    driver.tell(proxy, ProxyMail::Applied).await;
+                }
                 driver.counters.proxy_logs_dropped.add((now.servers.len() >= SERVICES_MAX).into());
                 before = Some(now);
                 calls
@@ -48,7 +53,7 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
                 Vec::new()
             }
         };
-        driver.tell(proxy, calls).await;
+        driver.tell(proxy, ProxyMail::Calls(calls)).await;
     }
 }
 
@@ -56,6 +61,8 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
 pub struct StatsSnapshot {
     at: Instant,
     servers: BTreeMap<String, ServerCounters>,
+    /// Whether the last agent check of any server succeeded.
+    has_applied_replies: bool,
 }
 
 /// Why there are no statistics.
@@ -71,13 +78,16 @@ pub enum StatsError {
 
 impl StatsSnapshot {
     /// The calls between two readings. After a long pause there are none: they would count as if they had been made now.
-    pub fn until(&self, now: &Self) -> Vec<ProxiedCalls> {
-        if now.at - self.at > PAUSE_MAX {
+    pub fn until(&self, now: &mut Self) -> Vec<ProxiedCalls> {
+        let elapsed = now.at - self.at;
+        if elapsed > PAUSE_MAX {
             return Vec::new();
         }
         // A server that is new here may have had calls long ago.
-        let known =
-            now.servers.iter().filter_map(|(server, now)| Some((server, self.servers.get(server)?.until(*now))));
+        let known = now
+            .servers
+            .iter_mut()
+            .filter_map(|(server, now)| Some((server, self.servers.get(server)?.until(now, elapsed))));
         let passed: Vec<(&String, Passed)> = known.filter(|(_, passed)| *passed != Passed::default()).collect();
         let failures: u64 = passed.iter().map(|(_, passed)| passed.failures()).sum();
         let part = failures.div_ceil(FAILURES_MAX).max(1);
@@ -88,7 +98,11 @@ impl StatsSnapshot {
                 left = left.saturating_sub(passed.failures());
                 left > 0
             });
-        told.flat_map(|(server, passed)| passed.reports_for(&service(server))).collect()
+        let mut services: BTreeMap<ServiceName, Vec<(Target, Passed)>> = BTreeMap::new();
+        for (target, passed) in told.filter_map(|(server, passed)| Some((target(server)?, passed))) {
+            services.entry(target.service.clone()).or_default().push((target, passed));
+        }
+        services.values().flat_map(|servers| interleave::reports(servers)).collect()
     }
 }
 
@@ -106,13 +120,15 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
     next_line(&mut lines, &mut line).await?;
     let columns =
         StatsColumns::find(&line).ok_or_else(|| StatsError::Strange(line.chars().take(SHOWN_MAX).collect()))?;
-    let mut servers = BTreeMap::new();
+    let (mut servers, mut has_applied_replies) = (BTreeMap::new(), false);
     while servers.len() < SERVICES_MAX && next_line(&mut lines, &mut line).await? {
-        if let Some((server, counters)) = columns.read(&line) {
+        let cells = cells(&line);
+        has_applied_replies |= columns.has_applied_reply(&cells);
+        if let Some((server, counters)) = columns.read(&cells) {
             servers.insert(server, counters);
         }
     }
-    Ok(StatsSnapshot { at: Instant::now(), servers })
+    Ok(StatsSnapshot { at: Instant::now(), servers, has_applied_replies })
 }
 
 /// Whether there was another line.
@@ -120,6 +136,16 @@ async fn next_line(lines: &mut (impl AsyncBufReadExt + Unpin), line: &mut String
     line.clear();
     lines.take(LINE_MAX).read_line(line).await?;
     Ok(!line.is_empty())
+}
+
+/// Splits a line at the commas outside quotes.
+fn cells(line: &str) -> Vec<&str> {
+    let mut is_quoted = false;
+    let is_separator = |c: char| {
+        is_quoted ^= c == '"';
+        c == ',' && !is_quoted
+    };
+    line.split(is_separator).collect()
 }
 
 /// The column index of each counter. Releases of HAProxy add columns.
@@ -136,32 +162,55 @@ impl StatsColumns {
         Some(Self(places))
     }
 
-    /// The server of a line, and its counters. All of them stand before the first text that may have a comma.
-    fn read(&self, line: &str) -> Option<(String, ServerCounters)> {
-        let cells: Vec<&str> = line.split(',').collect();
-        let [backend, server, counts @ ..] = self.0.map(|place| cells.get(place).copied().unwrap_or_default());
+    /// The server of a line, and its counters.
+    fn read(&self, cells: &[&str]) -> Option<(String, ServerCounters)> {
+        let [_agent_status, backend, server, counts @ ..] =
+            self.0.map(|place| cells.get(place).copied().unwrap_or_default());
         if server.is_empty() {
             return None;
         }
         // What does not apply to a server is empty.
         let speaks_http = counts.last().is_some_and(|count| !count.is_empty());
         let counts = counts.map(|count| count.parse().map_or(0, |count: u64| count.min(COUNT_MAX)));
-        let [scur, stot, econ, eresp, wretr, wredis, srv_abrt, hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx] = counts;
-        let answers = speaks_http.then_some(ResponseCounts { hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx });
-        let counters = ServerCounters { scur, stot, econ, eresp, wretr, wredis, srv_abrt, answers };
+        let [scur, stot, econ, eresp, wretr, wredis, srv_abrt, cli_abrt, rtime, statuses @ ..] = counts;
+        let [hrsp_1xx, hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx] = statuses;
+        let answers = speaks_http.then_some(ResponseCounts { hrsp_1xx, hrsp_2xx, hrsp_3xx, hrsp_4xx, hrsp_5xx });
+        let open = OpenSessions::default();
+        let counters =
+            ServerCounters { scur, stot, econ, eresp, wretr, wredis, srv_abrt, cli_abrt, rtime, answers, open };
         Some((format!("{backend}/{server}"), counters))
+    }
+
+    /// `agent_status` is `L7OK` after a reply of `up`, and `L7STS` after `down`.
+    fn has_applied_reply(&self, cells: &[&str]) -> bool {
+        cells.get(self.0[0]).is_some_and(|status| status.ends_with("L7OK") || status.ends_with("L7STS"))
     }
 }
 
-/// The service whose calls pass a server.
-fn service(server: &str) -> String {
-    let (backend, server) = server.split_once('/').unwrap_or((server, ""));
-    format!("{}/{server}", backend.strip_suffix(UNGUARDED).unwrap_or(backend))
+/// The service and the instance of `backend/server`.
+fn target(server: &str) -> Option<Target> {
+    let (backend, server) = server.split_once('/')?;
+    Some(Target::new(&ServiceName::fitted(backend.strip_suffix(UNGUARDED).unwrap_or(backend))?, Some(server)))
 }
 
-const NAMES: [&str; 13] = [
-    "pxname", "svname", "scur", "stot", "econ", "eresp", "wretr", "wredis", "srv_abrt", "hrsp_2xx", "hrsp_3xx",
-    "hrsp_4xx", "hrsp_5xx",
+const NAMES: [&str; 17] = [
+    "agent_status",
+    "pxname",
+    "svname",
+    "scur",
+    "stot",
+    "econ",
+    "eresp",
+    "wretr",
+    "wredis",
+    "srv_abrt",
+    "cli_abrt",
+    "rtime",
+    "hrsp_1xx",
+    "hrsp_2xx",
+    "hrsp_3xx",
+    "hrsp_4xx",
+    "hrsp_5xx",
 ];
 
 /// All servers, and nothing but servers. HAProxy closes after the answer.

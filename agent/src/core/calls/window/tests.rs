@@ -78,11 +78,10 @@ fn any_call() -> impl Strategy<Value = Call> {
     let kind = prop_oneof![Just(None), prop_oneof![Just("connect"), Just("timeout"), Just("other")].prop_map(Some)];
     let duration = prop_oneof![Just(None), (0_u64..300).prop_map(Some)];
     (outcome, kind, duration, any::<bool>()).prop_map(|(outcome, kind, ms, host)| Call {
-        outcome,
         duration: ms.map(Duration::from_millis),
         kind: kind.map(|word| Kind::parse(word).unwrap()),
         origin: if host { Origin::Host } else { Origin::Service },
-        retry_after: None,
+        ..Call::of(outcome)
     })
 }
 

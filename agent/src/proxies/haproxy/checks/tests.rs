@@ -3,24 +3,35 @@
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::core::breaker::state::StateKind;
 use crate::core::policy::Rate;
-use crate::mail::{Guidance, Mail, ProxyKind, ProxyRefusal};
+use crate::mail::{Guidance, Mail, ProxyKind, ProxyMail, ProxyRefusal};
 
 /// A port for agent checks, before a driver that knows `payments`, which is open, and `checkout`, which is closed.
 async fn port() -> std::net::SocketAddr {
     let (mailbox, mut mails) = mpsc::channel(8);
     tokio::spawn(async move {
         while let Some(mail) = mails.recv().await {
-            let Mail::Guide { service, answer, .. } = mail else { panic!("an agent check only asks: {mail:?}") };
+            let Mail::Proxy(_, ProxyMail::Guide { service, answer }) = mail else {
+                panic!("an agent check only asks: {mail:?}")
+            };
             let reason = ProxyRefusal { reason: "a probe failed".to_owned(), retry_after: None };
-            let guidance = match service.as_str() {
+            let guidance = match service.top() {
                 "payments" => Some((StateKind::Open, Rate::percent(0), Some(reason))),
                 "checkout" => Some((StateKind::Closed, Rate::ALL, None)),
                 _ => None,
             };
-            let guidance =
-                guidance.map(|(state, share, refusal)| Guidance { state, share, enforced: Rate::ALL, refusal });
+            let own_state = match service.as_str() {
+                "payments/failing" => StateKind::Open,
+                "payments/forced" => StateKind::ForcedOpen,
+                _ => StateKind::Closed,
+            };
+            let guidance = guidance.map(|(state, share, refusal)| Guidance {
+                state,
+                own_state,
+                share,
+                enforced: Rate::ALL,
+                refusal,
+            });
             answer.send(guidance).unwrap();
         }
     });
@@ -68,6 +79,9 @@ async fn one_port_answers_for_all_services_and_instances() {
         (b"checkout", "up 100%\n"),
         (b"payments\n", "down #open: a probe failed\n"),
         (b"payments/10.0.0.5:8080\n", "down #open: a probe failed\n"),
+        (b"payments/10.0.0.5:8080 soft\n", "up 100%\n"),
+        (b"payments/failing soft\n", "up 1%\n"),
+        (b"payments/forced soft\n", "down #open: a probe failed\n"),
         (b"never-heard-of\n", "up 100%\n"),
     ] {
         assert_eq!(ask(port, question).await, answer, "{question:?}");

@@ -6,7 +6,7 @@ use super::*;
 
 /// The first columns of HAProxy's, up to the last that is read.
 const HEAD: &str = "# pxname,svname,qcur,qmax,scur,smax,slim,stot,bin,bout,dreq,dresp,ereq,econ,eresp,wretr,wredis,status,\
-    hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,srv_abrt,last_agt,\n";
+    hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,srv_abrt,last_agt,cli_abrt,rtime,hrsp_1xx,agent_status,\n";
 
 async fn answered(answer: &str) -> Result<StatsSnapshot, StatsError> {
     let (ours, mut theirs) = duplex(64 * 1024);
@@ -19,11 +19,13 @@ async fn answered(answer: &str) -> Result<StatsSnapshot, StatsError> {
 
 fn server(backend: &str, name: &str, good: u64, failed: u64) -> String {
     let calls = good + failed;
-    format!("{backend},{name},0,0,0,1,,{calls},9,9,,0,,0,0,0,0,UP,{good},0,0,{failed},0,\"via agent : down (a, b)\",\n")
+    format!(
+        "{backend},{name},0,0,0,1,,{calls},9,9,,0,,0,0,0,0,UP,{good},0,0,{failed},0,\"via agent : down (a, b)\",0,0,0,L7STS,\n"
+    )
 }
 
 fn told(calls: &[ProxiedCalls]) -> Vec<(&str, bool, u32)> {
-    calls.iter().map(|told| (told.service.as_str(), told.call.kind.is_none(), told.calls)).collect()
+    calls.iter().map(|told| (told.target.name().as_str(), told.call.kind.is_none(), told.calls)).collect()
 }
 
 #[tokio::test]
@@ -46,26 +48,26 @@ async fn calls_between_two_readings_are_told_of_their_instances() {
         format!("{HEAD}{payments}{}{new}\n", server("payments-unguarded", "10.0.0.5:8080", unguarded.0, unguarded.1))
     };
     let first = answered(&lines([(1_000, 50), (7, 0), (0, 0)])).await.unwrap();
-    let second = answered(&lines([(1_002, 51), (9, 0), (500, 500)])).await.unwrap();
-    assert_eq!(told(&first.until(&first)), []);
+    let mut second = answered(&lines([(1_002, 51), (9, 0), (500, 500)])).await.unwrap();
+    assert!(first.has_applied_replies);
     let instance = "payments/10.0.0.5:8080";
-    assert_eq!(told(&first.until(&second)), [(instance, true, 2), (instance, false, 1), (instance, true, 2)]);
-    let late = StatsSnapshot { at: first.at + PAUSE_MAX * 2, ..second };
-    assert_eq!(told(&first.until(&late)), [], "what happened long ago is no news");
+    assert_eq!(told(&first.until(&mut second)), [(instance, true, 2), (instance, true, 2), (instance, false, 1)]);
+    let mut late = StatsSnapshot { at: first.at + PAUSE_MAX * 2, ..second };
+    assert_eq!(told(&first.until(&mut late)), [], "what happened long ago is no news");
 }
 
 #[tokio::test]
 async fn the_largest_counters_do_not_overflow() {
     let lines = |good| format!("{HEAD}{}\n", server("payments", "web1", good, 0));
-    let (first, second) = (answered(&lines(0)).await.unwrap(), answered(&lines(u64::MAX)).await.unwrap());
-    assert_eq!(told(&first.until(&second)), [("payments/web1", true, u32::MAX)]);
+    let (first, mut second) = (answered(&lines(0)).await.unwrap(), answered(&lines(u64::MAX)).await.unwrap());
+    assert_eq!(told(&first.until(&mut second)), [("payments/web1", true, u32::MAX)]);
 }
 
 #[tokio::test]
 async fn of_very_many_failures_a_part_is_told() {
     let lines = |good, failed| format!("{HEAD}{}\n", server("payments", "web1", good, failed));
-    let (first, second) = (answered(&lines(0, 0)).await.unwrap(), answered(&lines(10_000, 90_000)).await.unwrap());
-    let calls = first.until(&second);
+    let (first, mut second) = (answered(&lines(0, 0)).await.unwrap(), answered(&lines(10_000, 90_000)).await.unwrap());
+    let calls = first.until(&mut second);
     let failed: u64 = calls.iter().filter(|told| told.call.kind.is_some()).map(|told| u64::from(told.calls)).sum();
     let all: u64 = calls.iter().map(|told| u64::from(told.calls)).sum();
     assert!(failed <= FAILURES_MAX && (89..=91).contains(&(failed * 100 / all)), "{failed} of {all}");

@@ -21,7 +21,7 @@ impl Asking {
 }
 
 fn goes(state: StateKind, percent: u32) -> Guidance {
-    Guidance { state, share: Rate::percent(percent), enforced: Rate::ALL, refusal: None }
+    Guidance { state, own_state: state, share: Rate::percent(percent), enforced: Rate::ALL, refusal: None }
 }
 
 fn refused(state: StateKind, percent: u32) -> Guidance {

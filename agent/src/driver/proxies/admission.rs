@@ -1,0 +1,61 @@
+//! Decides on one call of a proxy that asks before it forwards.
+//!
+//! For a healthy service the decision is a lookup. During probing and the ramp each call needs a permit, or every host
+//! would send all its traffic. A proxy that logs no outcomes is refused during probing, because an unreported probe
+//! counts as failed.
+
+use std::time::Duration;
+
+use breaker_client::wire::{Hold, Permit, Pick, Response};
+
+use super::as_user;
+use crate::core::breaker::state::StateKind;
+use crate::core::name::ServiceName;
+use crate::core::outcome::{Call, Outcome};
+use crate::core::policy::Rate;
+use crate::core::time::MonoTime;
+use crate::driver::Driver;
+use crate::mail::{Guidance, ProxyId, ProxyVerdict};
+
+impl Driver {
+    pub(super) fn admit(
+        &mut self,
+        now: MonoTime,
+        proxy: ProxyId,
+        service: &ServiceName,
+        is_logged: bool,
+    ) -> ProxyVerdict {
+        let allowed = ProxyVerdict::Allowed { permit: None };
+        let Some(Guidance { state, refusal, enforced, .. }) = self.guide(now, proxy, service) else { return allowed };
+        match state {
+            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly if refusal.is_none() => return allowed,
+            // The call would be a probe, unless the policy does not enforce its refusal.
+            StateKind::Open | StateKind::HalfOpen if !is_logged && refusal.is_none() => {
+                return if enforced == Rate::ALL { ProxyVerdict::Refused { retry_after: None } } else { allowed };
+            }
+            _ => {}
+        }
+        match self.acquire(now, as_user(proxy), service.as_str(), None, Hold::Detached, Pick::Agent) {
+            Ok(Response::Granted(Permit { id: Some(permit), .. })) => {
+                if is_logged && !(state == StateKind::Ramping && self.proxies.has_streams(service)) {
+                    return ProxyVerdict::Allowed { permit: Some(permit) };
+                }
+                // The call has counted towards the ramp's share, which is all that applies to it.
+                self.release(now, proxy, permit);
+                allowed
+            }
+            Ok(Response::Rejected(rejection)) => {
+                if enforced == Rate::ALL && matches!(state, StateKind::Open | StateKind::ForcedOpen) {
+                    self.proxies.compliance(proxy).refused(now, service);
+                }
+                ProxyVerdict::Refused { retry_after: rejection.retry_after_ms.map(Duration::from_millis) }
+            }
+            Ok(_) | Err(_) => allowed,
+        }
+    }
+
+    /// Returns a permit without an outcome.
+    pub(super) fn release(&mut self, now: MonoTime, proxy: ProxyId, permit: u64) {
+        self.report(now, as_user(proxy), permit, &Call::of(Outcome::Cancelled)).ok();
+    }
+}

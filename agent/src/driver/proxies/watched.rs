@@ -1,0 +1,186 @@
+//! Follows the nginx calls whose start is reported: streams, and calls to a restricted service.
+//!
+//! A call to a restricted service takes a permit when it starts, so probes and the ramp's limit work as for a client.
+//!
+//! nginx logs a stream only when it ends, but a failed handshake at once. So a stream counts as established if nginx
+//! has not logged it within the handshake time. Failed handshakes are counted at that time too, or they would seem
+//! consecutive. A handshake that fails later has been counted already, and extends the time for its service.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use breaker_client::wire::{CallReport, Hold, Outcome, Permit, Pick, Response};
+
+use super::{as_user, top};
+use crate::core::breaker::state::StateKind;
+use crate::core::name::ServiceName;
+use crate::core::reason::Reason;
+use crate::core::time::MonoTime;
+use crate::driver::Driver;
+use crate::mail::{PermittedCall, ProxiedCalls, ProxyId, Target, WatchedCall};
+
+#[derive(Debug, Default)]
+pub(super) struct WatchedCalls {
+    calls: BTreeMap<CallKey, Watched>,
+    /// The calls by deadline and, among equal ones, in the order in which they started.
+    due: BTreeMap<(MonoTime, u64), CallKey>,
+    started: u64,
+    /// For each service, the duration of its last handshake that failed late, and when that was.
+    slow_failures: BTreeMap<ServiceName, (Duration, MonoTime)>,
+}
+
+type CallKey = (ProxyId, Box<str>, ServiceName);
+
+#[derive(Debug)]
+struct Watched {
+    due: (MonoTime, u64),
+    permit: Option<u64>,
+    /// Whether it counts as established at its deadline. Otherwise its permit is released then.
+    is_stream: bool,
+    /// The attempts of a stream that has ended before its deadline.
+    attempts: Option<Vec<ProxiedCalls>>,
+}
+
+impl WatchedCalls {
+    pub(super) fn deadline(&self) -> Option<MonoTime> {
+        self.due.keys().next().map(|(at, _)| *at)
+    }
+
+    fn insert(&mut self, key: CallKey, due: MonoTime, permit: Option<u64>, is_stream: bool) {
+        self.started += 1;
+        let due = (due, self.started);
+        self.due.insert(due, key.clone());
+        if let Some(earlier) = self.calls.insert(key, Watched { due, permit, is_stream, attempts: None }) {
+            self.due.remove(&earlier.due);
+        }
+    }
+
+    fn remove(&mut self, key: &CallKey) -> Option<Watched> {
+        self.calls.remove(key).inspect(|watched| drop(self.due.remove(&watched.due)))
+    }
+
+    /// Removes the next call that is due, or that exceeds the limit.
+    fn take_due(&mut self, now: MonoTime) -> Option<(CallKey, Watched)> {
+        let is_due = self.deadline()? <= now || self.calls.len() > WATCHED_MAX;
+        let (_, key) = is_due.then(|| self.due.pop_first())??;
+        self.calls.remove_entry(&key)
+    }
+}
+
+impl Driver {
+    pub(super) fn start_watched(&mut self, now: MonoTime, proxy: ProxyId, call: WatchedCall) {
+        let WatchedCall { request, service, is_stream } = call;
+        let state = self.guide(now, proxy, &service).map_or(StateKind::Closed, |guidance| guidance.state);
+        let has_streams = self.proxies.has_streams(&service);
+        let needs_permit = match state {
+            StateKind::Open | StateKind::HalfOpen => true,
+            StateKind::Ramping => !has_streams,
+            StateKind::Closed | StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => false,
+        };
+        let permit = needs_permit.then(|| self.permit_for_started(now, proxy, &service)).flatten();
+        let view = self.engine.services().view(service.as_str());
+        let lease = view.map_or(Duration::MAX, |view| view.breaker.policy().half_open.permit_lease);
+        let handshake = HANDSHAKE.min(lease / 2);
+        let (wait, is_stream) = match permit {
+            _ if is_stream && state == StateKind::Closed => {
+                let slow = self.proxies.watched.slow_failures.get(&service);
+                let slow = slow.filter(|(_, at)| now.since(*at) < SLOW_FAILURE_REMEMBERED_FOR);
+                (slow.map_or(HANDSHAKE, |(took, _)| (*took + HANDSHAKE).min(HANDSHAKE_MAX)), true)
+            }
+            _ if is_stream => (handshake, true),
+            Some(_) if has_streams => (UNMARKED_HANDSHAKE.min(lease / 2), true),
+            // Silence is no failure: nginx logs a call that hangs when its own timeout expires.
+            Some(_) => (lease - lease / 16, false),
+            None => return,
+        };
+        self.proxies.watched.insert((proxy, request, service), now + wait, permit, is_stream);
+    }
+
+    pub(super) fn end_watched(
+        &mut self,
+        now: MonoTime,
+        proxy: ProxyId,
+        call: WatchedCall,
+        attempts: Vec<ProxiedCalls>,
+    ) {
+        let WatchedCall { request, service, is_stream } = call;
+        let key = (proxy, request, service.clone());
+        let watched = &mut self.proxies.watched;
+        match watched.calls.get_mut(&key) {
+            Some(Watched { permit: Some(permit), .. }) => {
+                let permit = *permit;
+                watched.remove(&key);
+                // Only the last attempt counts, because that is what the caller got.
+                match attempts.into_iter().next_back() {
+                    Some(call) => self.take_permitted(now, proxy, PermittedCall { permit, call, is_repeat: false }),
+                    None => self.release(now, proxy, permit),
+                }
+            }
+            Some(waiting) => waiting.attempts = Some(attempts),
+            None if is_stream => {
+                let has_failed = attempts.last().is_some_and(|last| last.call.outcome != Outcome::Success);
+                let took = Duration::from_micros(attempts.iter().filter_map(|one| one.call.duration_us).sum());
+                if has_failed && took >= HANDSHAKE {
+                    self.engine.prune(&mut watched.slow_failures);
+                    watched.slow_failures.insert(service, (took, now));
+                }
+            }
+            None => self.take_attempts(now, proxy, &service, attempts),
+        }
+    }
+
+    /// Settles the watched calls whose deadline has passed.
+    pub(in crate::driver) fn settle_watched(&mut self, now: MonoTime) {
+        while let Some(((proxy, _, service), watched)) = self.proxies.watched.take_due(now) {
+            let established = ProxiedCalls::one(Target::new(&service, None), CallReport::success());
+            let call = ProxiedCalls { is_stream: true, ..established };
+            match watched.permit {
+                Some(permit) if watched.is_stream => {
+                    self.take_permitted(now, proxy, PermittedCall { permit, call, is_repeat: false });
+                }
+                Some(permit) => self.release(now, proxy, permit),
+                None => {
+                    let attempts = watched.attempts.unwrap_or_else(|| vec![call]);
+                    self.take_attempts(now, proxy, &service, attempts.into_iter().map(without_instance).collect());
+                }
+            }
+        }
+    }
+
+    fn take_attempts(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, attempts: Vec<ProxiedCalls>) {
+        attempts.iter().for_each(|attempt| self.observe_calls(now, proxy, attempt));
+        self.take_batch(now, proxy, &top(service.clone()), attempts);
+    }
+
+    /// Returns no permit if the call passed the gate just before it closed. It must not be counted as rejected.
+    fn permit_for_started(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName) -> Option<u64> {
+        let asker = as_user(proxy);
+        let verdict = self.engine.registry.query(now, asker.caller(), service.as_str(), &*self.engine.config).ok()?;
+        if verdict.is_err_and(|rejected| !matches!(rejected.refusal.reason, Reason::Ramping { .. })) {
+            return None;
+        }
+        match self.acquire(now, asker, service.as_str(), None, Hold::Detached, Pick::Client) {
+            Ok(Response::Granted(Permit { id, .. })) => id,
+            _ => None,
+        }
+    }
+}
+
+/// The instance of an established stream is unknown, so failed handshakes must not count against theirs either.
+fn without_instance(calls: ProxiedCalls) -> ProxiedCalls {
+    ProxiedCalls { target: Target::new(&calls.target.service, None), ..calls }
+}
+
+/// How long a handshake may take before its stream counts as established.
+const HANDSHAKE: Duration = Duration::from_secs(1);
+
+/// The same for a probe that does not ask for a stream, if its service serves many.
+const UNMARKED_HANDSHAKE: Duration = Duration::from_secs(5);
+
+/// The longest handshake time: just above nginx's default `proxy_read_timeout`.
+const HANDSHAKE_MAX: Duration = Duration::from_secs(65);
+
+const SLOW_FAILURE_REMEMBERED_FOR: Duration = Duration::from_secs(180);
+
+/// Most calls that are followed at once, about 15 MB. Beyond that, the next one due is settled early.
+const WATCHED_MAX: usize = 50_000;

@@ -1,0 +1,83 @@
+//! Lines as Envoy 1.40 writes them. Each request must count once, however many lines it has.
+
+use super::*;
+
+/// Describes what some lines count. Their fields are separated by spaces, and the cluster and the host are left out.
+fn counted(lines: &[&str]) -> Vec<String> {
+    let entries = lines.iter().flat_map(|line| {
+        let mut fields: Vec<&str> = line.split(' ').collect();
+        fields.insert(1, "outbound|80||pay");
+        fields.insert(3, "10.0.0.5:80");
+        read(&fields.join("\n")).unwrap()
+    });
+    entries.map(describe).collect()
+}
+
+fn describe(entry: LogEntry) -> String {
+    match entry {
+        LogEntry::Passed(one) => {
+            assert_eq!(one.target.name().as_str(), "outbound|80||pay/10.0.0.5:80");
+            format!("{:?}", one.call.outcome)
+        }
+        LogEntry::Permitted(PermittedCall { permit, call, is_repeat }) => {
+            format!("{permit} {:?}{}", call.call.outcome, if is_repeat { " again" } else { "" })
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_timeout_counts_once_whichever_limit_expired() {
+    let route = ["UpstreamEnd - 0 -- - - - 799 -", "DownstreamEnd - 504 -- UT response_timeout - 807 -"];
+    assert_eq!(counted(&route), ["Timeout"]);
+    let per_try = ["UpstreamEnd - 0 -- UT - - 301 -", "DownstreamEnd - 504 -- URX,UT upstream_per_try_timeout - 302 -"];
+    assert_eq!(counted(&per_try), ["Timeout"]);
+    let left = [
+        "UpstreamPeriodic - 0 -- - - - 1000 -",
+        "UpstreamEnd - 0 -- - - - 1489 -",
+        "DownstreamEnd - 0 -- DC downstream_remote_disconnect - 1494 -",
+    ];
+    assert_eq!(counted(&left), ["Abandoned"]);
+}
+
+#[test]
+fn a_stream_counts_once_when_it_is_established() {
+    let websocket = [
+        "UpstreamPeriodic - 101 -- - - 9 1000 -",
+        "UpstreamPeriodic - 101 -- - - 9 2000 -",
+        "UpstreamEnd - 101 -- UC - 9 2507 -",
+    ];
+    assert_eq!([counted(&websocket[..1]), counted(&websocket)], [["Success"], ["Success"]]);
+    let short = ["UpstreamEnd - 200 -- - - 3 493 -", "DownstreamEnd - 200 -- DC downstream_remote_disconnect 3 494 -"];
+    assert_eq!(counted(&short), ["Success"]);
+    let probe = ["UpstreamPeriodic 47 101 -- - - 9 1000 -", "DownstreamEnd 47 101 -- UC via_upstream 9 2514 -"];
+    assert_eq!(counted(&probe), ["47 Success", "47 Success again"]);
+}
+
+#[test]
+fn a_call_with_a_permit_counts_by_its_final_response() {
+    let retried = [
+        "UpstreamEnd 47 0 -- UF - - 1 -",
+        "UpstreamEnd 47 200 0- - - 3 3 -",
+        "DownstreamEnd 47 200 0- UF via_upstream 9 9 -",
+    ];
+    assert_eq!(counted(&retried), ["47 Success"]);
+    assert_eq!(
+        counted(&["UpstreamEnd x 503 -- - - 3 3 -", "DownstreamEnd x 503 -- - via_upstream 3 3 -"]),
+        ["Failure"]
+    );
+}
+
+#[test]
+fn the_format_with_bars_is_still_read() {
+    let counted =
+        |rest: &str| read(&format!("outbound|80||pay|{rest}")).unwrap().into_iter().map(describe).collect::<Vec<_>>();
+    assert_eq!(counted("-|10.0.0.5:80|200|14|-|3|3"), ["Failure"]);
+    assert_eq!(counted("-|10.0.0.5:80|0|-|-|-|1002"), ["Abandoned"]);
+    assert_eq!(counted("47|10.0.0.5:80|504|-|UT|-|1003"), ["47 Timeout"]);
+    assert_eq!(counted("47|-|503|-|UH|-|0"), ["47 Cancelled"]);
+    assert!(counted("-|-|429|-|UAEX|-|0").is_empty());
+    for line in ["", "|", "GET / HTTP/1.1", "payments|-|-|99999|-|-|1|1"] {
+        assert_eq!(read(line), None, "{line}");
+    }
+}

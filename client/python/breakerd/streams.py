@@ -1,0 +1,53 @@
+"""Notices when a gRPC stream is established, because it may never end."""
+
+from __future__ import annotations
+
+import sys
+import threading
+from contextlib import suppress
+from typing import Any
+
+from .outcomes import GOOD
+from .permit import Permit
+
+ESTABLISHED_AFTER = 1.0  # Seconds. The status of a unary call follows its headers at once.
+
+
+def watch_grpc_stream(call: Any, permit: Permit) -> None:
+    """Reports a success if a `grpc` or `grpc.aio` call is still open a second after its response headers."""
+    if hasattr(call, "__aiter__"):
+        _watch_in_task(call, permit)
+    elif hasattr(call, "__next__"):
+        _watch_in_thread(call, permit)
+
+
+def _watch_in_task(call: Any, permit: Permit) -> None:
+    asyncio = sys.modules["asyncio"]
+
+    async def watch() -> None:
+        with suppress(Exception):
+            await call.initial_metadata()
+            took_us = permit._took_us()
+            await asyncio.sleep(ESTABLISHED_AFTER)
+            if not call.done():
+                permit._end(*GOOD, took_us)
+
+    task = asyncio.ensure_future(watch())
+    call.add_done_callback(lambda _: task.cancel())
+
+
+def _watch_in_thread(call: Any, permit: Permit) -> None:
+    """The blocking API offers no callback for the headers."""
+    ended = threading.Event()
+    call.add_done_callback(lambda _: ended.set())
+
+    def watch() -> None:
+        with suppress(Exception):
+            call.initial_metadata()
+            took_us = permit._took_us()
+            if not ended.wait(ESTABLISHED_AFTER):
+                permit._end(*GOOD, took_us)
+
+    # At the limit of threads, the call is reported when it ends.
+    with suppress(RuntimeError):
+        threading.Thread(target=watch, name="breakerd-stream", daemon=True).start()
