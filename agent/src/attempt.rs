@@ -52,18 +52,17 @@ impl Attempt {
     /// Classifies Envoy's response code, gRPC status and comma-separated response flags.
     pub fn of_envoy(status: u16, grpc: Option<u16>, flags: &str) -> Self {
         let has = |any: &[&str]| flags.split(',').any(|flag| any.contains(&flag));
-        // Envoy's own replies have an error status, or 200 with a gRPC error.
-        let is_established = (100..400).contains(&status);
         let has_caller_left = has(&["DC", "DR", "DPE"]);
         // Envoy logs UNKNOWN for a gRPC stream that ended without a status.
         let grpc = grpc.filter(|code| *code != GRPC_UNKNOWN || !(has_caller_left || has(&["SI"])));
-        if is_established && grpc.is_none() {
-            Self::Http(status)
-        } else if has(&["UT", "SI", "UMSDR"]) {
+        // The flags of earlier attempts remain, so they decide only where Envoy may have made the status itself.
+        let may_be_local = grpc.map_or(matches!(status, 0 | 408 | 502..=504), |code| matches!(code, 4 | 13 | 14));
+        let is_error = grpc.map_or(!(100..400).contains(&status), |code| code != 0);
+        if may_be_local && has(&["UT", "SI", "DT", "UMSDR"]) {
             Self::TimedOut
-        } else if has(&["UF", "UC", "UR", "LR", "UPE"]) {
+        } else if may_be_local && has(&["UF", "UC", "UR", "LR", "UPE"]) {
             Self::ConnectFailed
-        } else if has(&["UAEX", "NR", "NC", "RL", "RLSE", "FI", "UO", "IH", "OM", "DO", "UDO"]) {
+        } else if is_error && has(&["UAEX", "NR", "NC", "RL", "RLSE", "FI", "UO", "IH", "OM", "DO", "UDO"]) {
             Self::NotForwarded
         } else if status == 0 {
             Self::CallerLeft

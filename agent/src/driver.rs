@@ -399,7 +399,7 @@ impl Driver {
 
     fn carry_out(&mut self, now: MonoTime) {
         self.continue_rollout(now);
-        self.settle_watched(now);
+        self.settle_proxied(now);
         self.health_checks.ping_due(&mut self.engine, now);
         self.flush_effects(now);
         if let Some(page) = &mut self.engine.outlets.page {

@@ -12,6 +12,7 @@ mod compliance;
 mod gates;
 mod guidance;
 mod reports;
+mod streams;
 mod watched;
 
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ use crate::mail::{ProxyId, ProxyKind, ProxyMail, ProxyVerdict};
 use balance::ServiceBalance;
 use compliance::Compliance;
 use gates::GateState;
+use streams::Streams;
 use watched::WatchedCalls;
 
 pub(super) use balance::reported_calls;
@@ -37,8 +39,7 @@ pub(super) use balance::reported_calls;
 pub(super) struct Proxies {
     /// By top-level service.
     balances: BTreeMap<ServiceName, ServiceBalance>,
-    /// The recent share of streams among each service's successful calls, from 0 to 1.
-    streams: BTreeMap<ServiceName, f32>,
+    streams: Streams,
     /// When HAProxy last asked for each top-level service or one of its instances.
     checked: BTreeMap<ServiceName, MonoTime>,
     gates: GateState,
@@ -65,6 +66,14 @@ impl Driver {
             ProxyMail::Started(call) => self.start_watched(now, proxy, call),
             ProxyMail::Ended(call, attempts) => self.end_watched(now, proxy, call, attempts),
             ProxyMail::Applied => self.proxies.compliance(proxy).obeyed(),
+        }
+    }
+
+    /// Counts the watched and deferred calls whose deadline has passed.
+    pub(super) fn settle_proxied(&mut self, now: MonoTime) {
+        self.settle_watched(now);
+        while let Some((proxy, calls)) = self.proxies.streams.take_due(now) {
+            self.take_batch(now, proxy, &top(calls.target.service.clone()), vec![calls]);
         }
     }
 }
@@ -100,19 +109,13 @@ impl Proxies {
         self.theirs.iter().flat_map(|(host, proxies)| proxies.iter().map(move |(proxy, state)| (host, *proxy, *state)))
     }
 
-    /// When the next watched call must be settled.
+    /// When the next watched or deferred call must be settled.
     pub(super) fn deadline(&self) -> Option<MonoTime> {
-        self.watched.deadline()
+        self.watched.deadline().into_iter().chain(self.streams.deadline()).min()
     }
 
     fn compliance(&mut self, proxy: ProxyId) -> &mut Compliance {
         self.compliance.entry(proxy.kind).or_default()
-    }
-
-    /// Whether many calls to a service are streams. A ramp must not hold permits for them: a proxy reports a stream
-    /// late, which would look like a queue at the service.
-    fn has_streams(&self, service: &ServiceName) -> bool {
-        self.streams.get(service).is_some_and(|share| *share >= STREAMS_MIN)
     }
 }
 
@@ -130,6 +133,3 @@ fn is_unaffected(now: MonoTime, caller: Caller, view: &Service) -> bool {
 fn top(name: ServiceName) -> ServiceName {
     std::iter::successors(Some(name.clone()), ServiceName::parent).last().unwrap_or(name)
 }
-
-/// The share of streams from which a service counts as streaming.
-const STREAMS_MIN: f32 = 0.05;

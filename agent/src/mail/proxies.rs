@@ -104,7 +104,7 @@ pub struct ProxiedCalls {
     pub call: CallReport,
     pub calls: u32,
     pub sequence: Sequence,
-    /// Whether they lasted well beyond their response header.
+    /// Whether they asked for a stream, or lasted well beyond their response header.
     pub is_stream: bool,
 }
 

@@ -56,7 +56,7 @@ fn by_nginx(status: &str, header_time: &str, grpc: &str) -> CallReport {
 }
 
 fn by_envoy(status: u16, flags: &str, grpc: &str) -> CallReport {
-    only_attempt(envoy_line(&format!("UpstreamEnd\npay\n-\n10.0.0.5:80\n{status}\n{grpc}-\n{flags}\n-\n10\n10\n-")))
+    only_attempt(envoy_line(&format!("UpstreamEnd\npay\n-\n10.0.0.5:80\n{status}\n{grpc}-\n{flags}\n-\n10\n10\n-\n--")))
 }
 
 #[test]

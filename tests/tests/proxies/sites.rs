@@ -42,7 +42,8 @@ fn an_nginx_site_is_unchanged() {
         location /either {{\n{guard}\n auth_request off; satisfy any; allow 192.0.2.1; deny all;
             auth_basic shop; auth_basic_user_file {root}/users; {proxy} }}
         location /denied {{\n{guard}\n deny all; {proxy} }}
-        location /cached {{\n{cached}\n proxy_cache site; proxy_cache_key $uri; proxy_cache_valid 200 10m; {proxy} }}
+        location /cached {{\n{cached}\n auth_request off;
+            proxy_cache site; proxy_cache_key $uri; proxy_cache_valid 200 10m; {proxy} }}
         location /upload {{\n{guard}\n client_max_body_size 50m; set $tenant uploads; {proxy} }}"
     );
     let config = changed(&changed(&page, "listen 80;", &site), "proxy_pass http://payments;", proxy);
@@ -52,9 +53,8 @@ fn an_nginx_site_is_unchanged() {
     let with_cache = |places: &ProxyAddresses, config: &str| {
         nginx_with(places, &format!("proxy_cache_path {}/cache keys_zone=site:1m;\n{config}", places.folder.display()))
     };
-    let ground = application.compare(with_cache, &plain, &config, 9);
+    let ground = application.compare(with_cache, &plain, &config, 8);
     assert_refused(&ground, "503", "sorry");
-    assert!(get(&ground, "/cached").starts_with("HTTP/1.1 200"), "the cache still serves");
     assert!(get(&ground, "/cached/new").starts_with("HTTP/1.1 502"));
 }
 
@@ -70,7 +70,7 @@ fn a_haproxy_site_is_unchanged() {
         default_backend payments";
     let backend = format!(
         "errorfile 503 {}
-        http-request auth realm shop unless {{ http_auth(users) }}
+        http-request auth realm shop unless {{ http_auth(users) }} or {{ path /cached }}
         http-request set-path /open if {{ path /download }}
         # After",
         sorry.display()
@@ -88,9 +88,8 @@ fn a_haproxy_site_is_unchanged() {
     let plain =
         plain.lines().filter(|line| !line.contains("txn.")).map(|line| line.split(" agent-").next().unwrap_or(line));
     let ground =
-        application.compare(haproxy_with, &plain.flat_map(|line| [line, "\n"]).collect::<String>(), &config, 9);
+        application.compare(haproxy_with, &plain.flat_map(|line| [line, "\n"]).collect::<String>(), &config, 8);
     assert_refused(&ground, "503", "sorry");
-    assert!(get(&ground, "/cached").starts_with("HTTP/1.1 200"), "the cache still serves");
     assert!(exchange(ground.address, "GET /", &[], "").starts_with("HTTP/1.1 401"), "the login comes first");
 }
 
@@ -100,11 +99,12 @@ fn an_envoy_site_is_unchanged() {
     let application = Application::start();
     let (ip, port, api) = (application.login.ip(), application.login.port(), "type.googleapis.com/envoy.extensions");
     let no_login = format!(
-        "typed_per_filter_config: {{envoy.filters.http.ext_authz: \
-         {{'@type': {api}.filters.http.ext_authz.v3.ExtAuthzPerRoute, disabled: true}}}}"
+        "envoy.filters.http.ext_authz: {{'@type': {api}.filters.http.ext_authz.v3.ExtAuthzPerRoute, disabled: true}}"
     );
+    let cache = "cache: {'@type': type.googleapis.com/envoy.config.route.v3.FilterConfig, config: {}}";
     let routes = format!(
-        "routes: [{{match: {{path: /charge}}, direct_response: {{status: 200}}, {no_login}}}, \
+        "routes: [{{match: {{path: /charge}}, direct_response: {{status: 200}}, typed_per_filter_config: {{{no_login}}}}}, \
+         {{match: {{prefix: /cached}}, route: {{cluster: payments}}, typed_per_filter_config: {{{no_login}, {cache}}}}}, \
          {{match: {{path: /healthz}}, direct_response: {{status: 200}}}}, \
          {{match: {{path: /denied}}, direct_response: {{status: 403}}}}, \
          {{match: {{path: /moved}}, route: {{cluster: payments, internal_redirect_policy: {{}}}}}}, "
@@ -118,6 +118,7 @@ fn an_envoy_site_is_unchanged() {
               '@type': {api}.filters.http.ext_authz.v3.ExtAuthz
               http_service: {{server_uri: {{uri: 'http://login', cluster: login, timeout: 5s}}, path_override: /login}}
           - name: cache
+            disabled: true
             typed_config:
               '@type': {api}.filters.http.cache.v3.CacheConfig
               typed_config: {{'@type': {api}.http.cache.simple_http_cache.v3.SimpleHttpCacheConfig}}"
@@ -143,9 +144,10 @@ fn an_envoy_site_is_unchanged() {
     ];
     let plain =
         additions.iter().fold(config.clone(), |plain, (from, to)| changed(&plain, between(&plain, from, to), ""));
-    let mut ground = application.compare(envoy_with, &plain, &config, 10);
+    let mut ground = application.compare(envoy_with, &plain, &config, 9);
     assert_refused(&ground, "429", "sorry");
     assert!(exchange(ground.address, "GET /", &[], "").starts_with("HTTP/1.1 401"), "the login comes first");
+    assert!(get(&ground, "/cached/new").starts_with("HTTP/1.1 429"));
     ground.agent.kill();
     let began = std::time::Instant::now();
     wait_for("several health checks to fail", || {
@@ -244,8 +246,8 @@ fn responses(proxy: SocketAddr) -> Vec<String> {
         ("GET /denied", &[LOGIN], ""),
         ("GET /healthz", &[LOGIN], ""),
         ("POST /upload", &[LOGIN], &upload),
-        ("GET /cached", &[LOGIN], ""),
-        ("GET /cached", &[LOGIN], ""),
+        ("GET /cached", &[], ""),
+        ("GET /cached", &[], ""),
         ("GET /download", &[LOGIN], ""),
         ("GET /moved", &[LOGIN], ""),
         ("GET /broken", &[LOGIN], ""),
@@ -266,6 +268,7 @@ fn assert_refused(ground: &Ground, status: &str, page: &str) {
     let refusal = wait_for("a refusal", || Some(get(ground, "/")).filter(|response| response[9..].starts_with(status)));
     assert!(refusal.contains(page), "{refusal}");
     (0..10).for_each(|_| assert!(get(ground, "/healthz").starts_with("HTTP/1.1 200")));
+    assert!(exchange(ground.address, "GET /cached", &[], "").starts_with("HTTP/1.1 200"), "the cache still serves");
     assert!(get(ground, "/")[9..].starts_with(status));
 }
 

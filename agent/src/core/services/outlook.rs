@@ -68,12 +68,12 @@ impl Services {
         let (mut share, mut needs_permit, mut purpose) = (Rate::ALL, false, PermitPurpose::Tracking);
         let mut least =
             Level { state: leaf.state(), share: Rate::ALL, needs_permit, purpose, until: None, may_retry: true };
-        let (mut enforced, mut by) = (Rate::ALL, &leaf.name);
+        let enforce_at = |depth| path.enforced_by(self, depth).map(|by| self.at(by).breaker.policy().enforce);
+        let (mut enforced, mut by) = (enforce_at(0).unwrap_or_default(), &leaf.name);
         // Top down, so that on a tie the highest level gives the reason.
         for (depth, place) in path.places().iter().enumerate().rev() {
             let service = self.at(*place);
-            let enforce = path.enforced_by(self, depth).map(|by| self.at(by).breaker.policy().enforce);
-            let enforce = enforce.unwrap_or_default();
+            let enforce = enforce_at(depth).unwrap_or_default();
             let level = level_of(service, enforce);
             needs_permit |= level.needs_permit;
             purpose = purpose.max(level.purpose);

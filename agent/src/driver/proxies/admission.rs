@@ -37,7 +37,7 @@ impl Driver {
         }
         match self.acquire(now, as_user(proxy), service.as_str(), None, Hold::Detached, Pick::Agent) {
             Ok(Response::Granted(Permit { id: Some(permit), .. })) => {
-                if is_logged && !(state == StateKind::Ramping && self.proxies.has_streams(service)) {
+                if is_logged && !(state == StateKind::Ramping && self.proxies.streams.are_frequent(service)) {
                     return ProxyVerdict::Allowed { permit: Some(permit) };
                 }
                 // The call has counted towards the ramp's share, which is all that applies to it.

@@ -32,7 +32,7 @@ impl Driver {
             let top = top(calls.target.service.clone());
             if self.is_guarded(now, proxy, &top) {
                 self.observe_calls(now, proxy, &calls);
-                by_top.entry(top).or_default().push(calls);
+                by_top.entry(top).or_default().extend(self.proxies.streams.unless_deferred(now, proxy, calls));
             }
         }
         for (top, calls) in by_top {
@@ -90,7 +90,7 @@ impl Driver {
             return;
         }
         let Ok(call) = answers::call(&calls.call) else { return };
-        self.note_streams(&calls);
+        self.proxies.streams.note(&self.engine, now, &calls);
         self.as_proxy(&top(service.clone()), |driver| drop(driver.report(now, as_user(proxy), permit, &call)));
     }
 
@@ -125,7 +125,7 @@ impl Driver {
         proxy.kind != ProxyKind::HaProxy
             && match state_of(&self.engine, now, service.as_str()) {
                 Some(StateKind::Open | StateKind::HalfOpen) => true,
-                Some(StateKind::Ramping) => !self.proxies.has_streams(service),
+                Some(StateKind::Ramping) => !self.proxies.streams.are_frequent(service),
                 _ => false,
             }
     }
@@ -146,7 +146,7 @@ impl Driver {
     /// Records what calls show about the proxy and about the service's traffic.
     pub(super) fn observe_calls(&mut self, now: MonoTime, proxy: ProxyId, calls: &ProxiedCalls) {
         let service = &calls.target.service;
-        self.note_streams(calls);
+        self.proxies.streams.note(&self.engine, now, calls);
         // A stream may have begun at any time, and a cancelled call was not forwarded.
         if calls.is_stream || calls.call.outcome == Outcome::Cancelled {
             return;
@@ -155,16 +155,6 @@ impl Driver {
         let is_bound = proxy.kind != ProxyKind::HaProxy || self.is_checked(now, &top(service.clone()));
         let is_refused = is_bound && was_long_refused(&self.engine, now, began, as_user(proxy).caller(), service);
         self.proxies.compliance(proxy).called(now, service, began, is_refused);
-    }
-
-    fn note_streams(&mut self, calls: &ProxiedCalls) {
-        let streams = &mut self.proxies.streams;
-        if calls.call.outcome == Outcome::Success && (calls.is_stream || streams.contains_key(&calls.target.service)) {
-            self.engine.prune(streams);
-            let share = streams.entry(calls.target.service.clone()).or_default();
-            let (new, kept) = (f32::from(u8::from(calls.is_stream)), STREAMS_KEPT.powf(calls.calls as f32));
-            *share = *share * kept + new * (1.0 - kept);
-        }
     }
 }
 
@@ -205,6 +195,3 @@ fn refuses(now: MonoTime, view: &Service) -> bool {
 
 /// A service that HAProxy has not asked for in this time is no longer guarded there.
 const CHECKED_FOR: Duration = Duration::from_secs(120);
-
-/// The weight that earlier calls keep in the share of streams with each new call.
-const STREAMS_KEPT: f32 = 0.9;

@@ -71,7 +71,7 @@ impl Driver {
     pub(super) fn start_watched(&mut self, now: MonoTime, proxy: ProxyId, call: WatchedCall) {
         let WatchedCall { request, service, is_stream } = call;
         let state = self.guide(now, proxy, &service).map_or(StateKind::Closed, |guidance| guidance.state);
-        let has_streams = self.proxies.has_streams(&service);
+        let has_streams = self.proxies.streams.are_frequent(&service);
         let needs_permit = match state {
             StateKind::Open | StateKind::HalfOpen => true,
             StateKind::Ramping => !has_streams,
@@ -130,7 +130,7 @@ impl Driver {
     }
 
     /// Settles the watched calls whose deadline has passed.
-    pub(in crate::driver) fn settle_watched(&mut self, now: MonoTime) {
+    pub(super) fn settle_watched(&mut self, now: MonoTime) {
         while let Some(((proxy, _, service), watched)) = self.proxies.watched.take_due(now) {
             let established = ProxiedCalls::one(Target::new(&service, None), CallReport::success());
             let call = ProxiedCalls { is_stream: true, ..established };

@@ -74,7 +74,7 @@ impl Stand {
     }
 
     fn come_home(&mut self, service: &str, permit: u64, outcome: Outcome) {
-        let call = PermittedCall { permit, call: call_to(service, outcome), is_repeat: false };
+        let call = PermittedCall { permit, call: call_to(service, outcome), is_repeat: true };
         self.mail_from(NGINX, ProxyMail::Permitted(call));
     }
 
@@ -371,4 +371,27 @@ fn handshakes_that_hang_open_the_service() {
     }
     stand.pass(Duration::from_secs(1));
     assert_eq!(stand.guide(S).unwrap().state, StateKind::Open);
+}
+
+#[test]
+fn a_gate_refuses_only_the_enforced_share() {
+    for enforce in [0, 25] {
+        let mut stand = Stand::with(&format!("circuit_breaker: {{enforce: {enforce}%}}"));
+        stand.mail_from(NGINX, ProxyMail::Gated(BTreeMap::new()));
+        stand.pass_as(NGINX, S, &[(Outcome::Failure, 10)]);
+        assert_eq!(stand.gate(), Some(Rate::percent(100 - enforce)));
+    }
+}
+
+#[test]
+fn envoys_failed_handshakes_wait_for_the_streams_that_started_with_them() {
+    for (established, state) in [(100, StateKind::Closed), (0, StateKind::Open)] {
+        let (mut stand, envoy) = (Stand::new(), ProxyId { kind: ProxyKind::Envoy, ..NGINX });
+        let stream = |outcome| ProxiedCalls { is_stream: true, ..call_to(S, outcome) };
+        stand.mail_from(envoy, ProxyMail::Calls(vec![stream(Outcome::Failure); 12]));
+        stand.pass(Duration::from_secs(1));
+        stand.mail_from(envoy, ProxyMail::Calls(vec![stream(Outcome::Success); established]));
+        stand.pass(Duration::from_secs(1));
+        assert_eq!(stand.guide(S).unwrap().state, state);
+    }
 }

@@ -62,7 +62,7 @@ pub(in super::super) async fn listen(
 /// Parses a line in the format of `docs/envoy.md`, which has a field on each line.
 pub fn read(line: &str) -> Option<Vec<LogEntry>> {
     let fields: Vec<&str> = line.split('\n').collect();
-    let [kind, cluster, permit, host, status, grpc, flags, details, header_ms, total_ms, retry_after] =
+    let [kind, cluster, permit, host, status, grpc, flags, details, header_ms, total_ms, retry_after, wanted] =
         *fields.as_slice()
     else {
         return read_with_bars(line);
@@ -83,7 +83,8 @@ pub fn read(line: &str) -> Option<Vec<LogEntry>> {
         return Some(Vec::new());
     }
     let is_periodic = kind == "UpstreamPeriodic";
-    record.entries(is_periodic || was_reported, !is_periodic && was_reported)
+    let wants_stream = ["websocket", "text/event-stream"].iter().any(|name| wanted.contains(name));
+    record.entries(is_periodic || was_reported || wants_stream, !is_periodic && was_reported)
 }
 
 /// Whether these response code details mean that an attempt was cut short, which the upstream log does not explain.

@@ -8,6 +8,7 @@ fn counted(lines: &[&str]) -> Vec<String> {
         let mut fields: Vec<&str> = line.split(' ').collect();
         fields.insert(1, "outbound|80||pay");
         fields.insert(3, "10.0.0.5:80");
+        fields.push("-*/*");
         read(&fields.join("\n")).unwrap()
     });
     entries.map(describe).collect()
