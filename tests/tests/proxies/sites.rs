@@ -223,7 +223,8 @@ impl Application {
         }
         let statuses: Vec<&str> = found.iter().map(|response| &response[9..12]).collect();
         assert_eq!(statuses[..7], ["401", "200", "401", "200", "403", "200", "200"]);
-        wait_for("the calls to be counted", || (counted().0 >= calls).then_some(()));
+        wait_for("the failed call to be counted", || (counted().1 > 0).then_some(()));
+        wait_for(&format!("{calls} calls to be counted: {:?}", counted()), || (counted().0 >= calls).then_some(()));
         assert_eq!(counted(), (calls, 1));
         with
     }

@@ -74,7 +74,10 @@ pub fn read(line: &str) -> Option<Vec<LogEntry>> {
     let was_reported = header_ms.is_some_and(|ms| total_ms / PERIOD_MS > ms / PERIOD_MS);
     let has_permit = permit != "-";
     let counts = match kind {
-        "UpstreamPeriodic" => header_ms.is_some_and(|ms| total_ms.saturating_sub(ms) < PERIOD_MS),
+        // Only the first line after the response header counts. Its time is off by a few milliseconds.
+        "UpstreamPeriodic" => {
+            header_ms.is_some_and(|ms| total_ms.saturating_add(PERIOD_MS / 2) / PERIOD_MS == ms / PERIOD_MS + 1)
+        }
         "UpstreamEnd" => !has_permit && !was_reported && (status, flags) != ("0", "-"),
         "DownstreamEnd" => has_permit || record.header_ms == "-" && is_unlogged_upstream(details),
         _ => false,

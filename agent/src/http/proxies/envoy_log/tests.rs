@@ -44,8 +44,8 @@ fn a_timeout_counts_once_whichever_limit_expired() {
 #[test]
 fn a_stream_counts_once_when_it_is_established() {
     let websocket = [
-        "UpstreamPeriodic - 101 -- - - 9 1000 -",
-        "UpstreamPeriodic - 101 -- - - 9 2000 -",
+        "UpstreamPeriodic - 101 -- - - 0 1002 -",
+        "UpstreamPeriodic - 101 -- - - 0 1999 -",
         "UpstreamEnd - 101 -- UC - 9 2507 -",
     ];
     assert_eq!([counted(&websocket[..1]), counted(&websocket)], [["Success"], ["Success"]]);
