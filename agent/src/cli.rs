@@ -12,6 +12,7 @@ use std::time::Duration;
 use breaker_agent::config::{Given, GivenBy, Overrides};
 use breaker_agent::core::name::ServiceName;
 use breaker_client::text::visible;
+use clap::builder::BoolishValueParser;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
@@ -29,6 +30,9 @@ pub(crate) struct Cli {
     /// How the log is written, to standard error
     #[arg(long, value_enum, env = "BREAKERD_LOG_FORMAT", default_value = "text")]
     pub(crate) log_format: LogFormat,
+    /// Reload when the configuration file or the token file changes
+    #[arg(long, env = "BREAKERD_WATCH_CONFIG", value_parser = BoolishValueParser::new())]
+    pub(crate) watch_config: bool,
     /// What to do instead of running the agent.
     #[command(subcommand)]
     pub(crate) command: Option<Command>,

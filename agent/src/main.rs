@@ -27,6 +27,7 @@ use rand::{SeedableRng, TryRng};
 use clap::CommandFactory;
 use clap_complete::Shell;
 use cli::{Cli, Command, ConfigCommand, LogFormat};
+use start::LoadedFiles;
 
 type BoxError = Box<dyn Error>;
 
@@ -81,18 +82,26 @@ fn main() -> ExitCode {
 }
 
 fn run_agent(cli: &Cli, overrides: &Overrides) -> Result<(), BoxError> {
-    let config = load_with_token(cli.flags.config.as_deref(), overrides)?;
+    let loaded = Arc::new(LoadedFiles::default());
+    let config = load_with_token(cli.flags.config.as_deref(), overrides, &loaded)?;
     let (log, filter) = start::logging(cli.log_format)?;
     let file = cli.flags.config.clone();
     let (again, overrides) = (file.clone(), overrides.clone());
-    let read = Arc::new(move || load_with_token(again.as_deref(), &overrides).map_err(|error| error.to_string()));
-    start::run(config, file.as_deref(), read, cli.log_format, log.writer(), filter)
+    let watched = cli.watch_config.then(|| Arc::clone(&loaded));
+    let read =
+        Arc::new(move || load_with_token(again.as_deref(), &overrides, &loaded).map_err(|error| error.to_string()));
+    start::run(config, file.as_deref(), read, watched, cli.log_format, log.writer(), filter)
 }
 
 /// Loads the configuration of a running agent, including the token in `http.token_file`.
-fn load_with_token(file: Option<&Path>, overrides: &Overrides) -> Result<Config, BoxError> {
+fn load_with_token(file: Option<&Path>, overrides: &Overrides, loaded: &LoadedFiles) -> Result<Config, BoxError> {
+    loaded.clear();
+    if let Some(file) = file {
+        loaded.record(file);
+    }
     let mut config = load_config(file, overrides)?;
     if let Some(path) = &config.http.token_file.value {
+        loaded.record(path);
         let bytes = read_config_file(path).map_err(|error| format!("http.token_file: {error}"))?;
         let token = Token::read(&String::from_utf8_lossy(&bytes));
         config.http.token = Some(token.map_err(|error| format!("http.token_file {}: {error}", path.display()))?);

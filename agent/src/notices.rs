@@ -18,6 +18,7 @@ pub struct Notices(Mutex<NoticeLog>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     Storage,
+    Configuration,
     Limits,
     Gossip,
     Overrides,

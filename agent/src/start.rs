@@ -3,11 +3,13 @@
 //! One thread runs everything, because the agent is a guest on the host. The steps are ordered so that a user's mistake
 //! is reported before anything is left behind on the host.
 
+mod activation;
 mod http;
 mod open_files;
 mod persistence;
 mod proxies;
 mod systemd;
+mod watch;
 
 use std::error::Error;
 use std::io::{IsTerminal, Write};
@@ -42,6 +44,8 @@ use tracing_subscriber::{EnvFilter, reload};
 
 use crate::cli::LogFormat;
 use crate::log::{Log, LogWriter};
+
+pub(crate) use watch::LoadedFiles;
 
 /// Starts logging to standard error, filtered by `RUST_LOG`. The returned function changes the filter later.
 pub(crate) fn logging(format: LogFormat) -> std::io::Result<(Log, LogFilter)> {
@@ -78,11 +82,12 @@ pub(crate) fn with_host(overrides: &Overrides) -> Overrides {
     overrides
 }
 
-/// Runs the agent until SIGTERM or SIGINT.
+/// Runs the agent until SIGTERM or SIGINT. It reloads on SIGHUP, and when one of the `watched` files changes.
 pub(crate) fn run(
     config: Config,
     file: Option<&Path>,
     read: Arc<dyn Fn() -> Result<Config, String> + Send + Sync>,
+    watched: Option<Arc<LoadedFiles>>,
     format: LogFormat,
     writer: LogWriter,
     filter: LogFilter,
@@ -95,7 +100,7 @@ pub(crate) fn run(
         let listener = listener(&config, access)?;
         let path = listener.path().to_path_buf();
         let operators = config.socket.operators.value.as_ref().map(accounts::members).transpose();
-        let http = http::doors(&config, &path, access)?;
+        let http = http::doors(&config, &listener, access)?;
         let proxies = proxies::doors(&config.proxies)?;
         let gossip = gossip_seam(&config, &path).await?;
         let mut seed = [0; 32];
@@ -115,6 +120,9 @@ pub(crate) fn run(
         let stopped = systemd::notify_stopping(stop_signal()?);
         let reload = Reload { read, wanted: Arc::new(Notify::new()), runner: Runner::Blocking };
         tokio::spawn(on_hangup(signal(SignalKind::hangup())?, Arc::clone(&reload.wanted)));
+        if let Some(files) = watched {
+            tokio::spawn(files.watch(Arc::clone(&reload.wanted)));
+        }
         announce(&config, file, &path, gossip.as_ref().map(|gossip| gossip.advertise), &http, format, writer);
         systemd::ready();
         daemon::run(
@@ -157,8 +165,8 @@ fn listener(config: &Config, access: Access) -> Result<UnixSocket, Box<dyn Error
         let is_said = [&socket.path.source, &socket.mode.source, &socket.owner.source];
         if is_said.into_iter().any(|source| *source != Source::Default) {
             tracing::warn!(
-                "the service manager made the agent's socket: socket.path, mode and owner do not hold for it; `systemctl edit \
-                 breakerd.socket` says who may connect"
+                "socket.path, mode and owner do not apply to the socket that the service manager created; set them \
+                 with `systemctl edit breakerd.socket`"
             );
         }
         return Ok(UnixSocket::inherited(listener)?);

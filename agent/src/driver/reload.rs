@@ -16,6 +16,7 @@ use crate::core::name::ServiceName;
 use crate::core::services::SERVICES_MAX;
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
+use crate::notices::{Source, notice};
 
 /// Where to send a deferred answer.
 #[derive(Debug)]
@@ -74,6 +75,11 @@ impl Driver {
     /// Applies the result of a reload and answers the requests that waited for it.
     pub(super) fn configure(&mut self, now: MonoTime, read: Result<Box<Update>, String>) {
         let waiting = std::mem::take(&mut self.reload_in_progress);
+        // Everybody can read notices, so this one does not quote the errors.
+        let text = "the last reload failed, so the previous configuration is in effect and a restart may fail; \
+                    the log has the errors";
+        let rejected = read.is_err().then(|| notice("config_rejected", text.to_owned()));
+        self.engine.notices.update(Source::Configuration, rejected.into_iter().collect(), now);
         match read {
             Ok(update) => self.reconfigure(now, *update, waiting),
             Err(text) => {

@@ -151,6 +151,11 @@ impl UnixSocket {
         &self.path
     }
 
+    /// Whether the service manager created the socket.
+    pub fn is_inherited(&self) -> bool {
+        self.own.is_none()
+    }
+
     /// Recreates the socket file if it is gone. If something else is at the path, it is left alone and the file is
     /// recreated once the path is free. Open connections are not affected.
     fn look_after_file(&mut self) {

@@ -15,15 +15,23 @@ use breaker_agent::socket::listener::{Access, UnixSocket};
 use breaker_agent::socket::path::SocketPlace;
 use tokio::net::{TcpListener, TcpSocket};
 
-/// Binds the configured listeners. `beside` is the agent's own socket.
-pub(super) fn doors(config: &Config, beside: &Path, access: Access) -> Result<Doors, Box<dyn Error>> {
+use super::activation;
+
+/// Binds the configured listeners. `main` is the agent's own socket.
+pub(super) fn doors(config: &Config, main: &UnixSocket, access: Access) -> Result<Doors, Box<dyn Error>> {
     let http = &config.http;
     let path = match &http.socket.value {
         HttpSocket::Off => None,
         HttpSocket::At(path) => Some(path.clone()),
-        HttpSocket::Beside => Some(path_beside(beside)),
+        HttpSocket::Beside => Some(path_beside(main.path())),
     };
-    let socket = match path.map(|path| UnixSocket::bind(&SocketPlace::given(path), access)).transpose() {
+    // If the inherited socket's file is gone, there are no permissions to copy.
+    let inherited = main.is_inherited().then(|| activation::access_of(main.path()).ok()).flatten();
+    let bind = |place| match inherited {
+        Some(inherited) => activation::bind(&place, inherited, access, &config.socket),
+        None => UnixSocket::bind(&place, access),
+    };
+    let socket = match path.map(SocketPlace::given).map(bind).transpose() {
         Err(error) if http.socket.source == Source::Default => {
             tracing::warn!(%error, "no socket for HTTP; `http: {{socket: PATH}}` puts it elsewhere, `http: off` goes without");
             None

@@ -1,12 +1,15 @@
 //! Integration with a service manager: socket activation and liveness notifications.
 
-use std::os::fd::AsRawFd;
+use std::fs::{self, File, Permissions};
+use std::os::fd::OwnedFd;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::net::{UnixDatagram, UnixListener};
-use std::process::{Child, Command, Stdio};
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Child, Command};
 
 use breaker_client::wire::Request;
-use breaker_tests::stage::{Folder, Frames, PATIENCE, binaries, wait_for};
-use rustix::io::{FdFlags, fcntl_setfd};
+use breaker_tests::stage::{Folder, Frames, PATIENCE, binaries, require_root, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Ends the agent on drop.
@@ -19,22 +22,72 @@ impl Drop for Running {
     }
 }
 
+/// Returns a command that passes the folder's `agent.sock` to the agent, as a service manager does.
+fn activated(breakerd: &Path, folder: &Folder) -> Command {
+    let listener = UnixListener::bind(folder.join("agent.sock")).expect("the path is free");
+    // The socket must be descriptor 3, and LISTEN_PID must name the agent's process.
+    let start = "exec 3<&0 </dev/null; export LISTEN_PID=$$ LISTEN_FDS=1; exec \"$0\" \"$@\"";
+    let mut agent = Command::new("sh");
+    agent.args(["-c", start]).arg(breakerd).args(["--gossip-listen", "off"]).stdin(OwnedFd::from(listener));
+    agent.stderr(File::create(folder.join("log")).expect("the folder is writable"));
+    agent
+}
+
+/// Runs the agent until it is ready. Returns the mode, user and group of its HTTP socket, and its log.
+fn http_socket_of(agent: &mut Command, folder: &Folder) -> ((u32, u32, u32), String) {
+    let _agent = Running(agent.spawn().expect("it starts"));
+    let log = || fs::read_to_string(folder.join("log")).ok().filter(|log| log.contains("is ready"));
+    let log = wait_for("the agent to be ready", log);
+    let file = fs::metadata(folder.join("http.sock")).expect("the agent has an HTTP socket");
+    ((file.mode() & 0o777, file.uid(), file.gid()), log)
+}
+
+#[test]
+fn the_http_socket_copies_the_inherited_mode_unless_one_is_configured() {
+    for (inherited, config, expected) in [(0o666, "", 0o666), (0o600, "", 0o600), (0o666, "socket: {mode: 660}", 0o660)]
+    {
+        let folder = Folder::new();
+        let mut agent = activated(&binaries().breakerd, &folder);
+        fs::set_permissions(folder.join("agent.sock"), Permissions::from_mode(inherited)).unwrap();
+        let ((mode, ..), log) = http_socket_of(agent.arg("--config").arg(folder.write("config", config)), &folder);
+        assert_eq!(mode, expected, "{inherited:o}, {config:?}:\n{log}");
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_http_socket_copies_the_inherited_owner_or_the_agent_warns() {
+    const AGENT: u32 = 64_321;
+    const APPS: u32 = 64_322;
+    require_root();
+    // The packaged socket unit sets the directory's setgid bit.
+    for (user, directory_mode, expected, warns) in
+        [(0, 0o755, (0, APPS), false), (AGENT, 0o2755, (AGENT, APPS), false), (AGENT, 0o755, (AGENT, AGENT), true)]
+    {
+        let folder = Folder::new();
+        // Other users may have no access to cargo's directory.
+        fs::copy(&binaries().breakerd, folder.join("breakerd")).unwrap();
+        let mut agent = activated(&folder.join("breakerd"), &folder);
+        for (path, owner, mode) in [(folder.path(), user, directory_mode), (&folder.join("agent.sock"), 0, 0o660)] {
+            chown(path, Some(owner), Some(APPS)).unwrap();
+            fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+        }
+        let (found, log) = http_socket_of(agent.uid(user).gid(user), &folder);
+        assert_eq!(found, (0o660, expected.0, expected.1), "{log}");
+        assert_eq!(log.contains("SupplementaryGroups"), warns, "{log}");
+    }
+}
+
 #[test]
 fn a_manager_gives_the_socket_and_hears_that_the_agent_is_ready_alive_and_stops() {
     let folder = Folder::new();
     let (socket, notices) = (folder.join("agent.sock"), folder.join("notify"));
-    let listener = UnixListener::bind(&socket).expect("the path is free");
-    fcntl_setfd(&listener, FdFlags::empty()).expect("it is ours");
     let manager = UnixDatagram::bind(&notices).expect("the path is free");
     manager.set_read_timeout(Some(PATIENCE)).expect("it takes one");
 
-    // The first file beyond the usual three is the socket, and the number of the process says for whom it is.
-    let start = format!("exec 3<&{}; export LISTEN_PID=$$ LISTEN_FDS=1; exec \"$0\" \"$@\"", listener.as_raw_fd());
-    let mut agent = Command::new("sh");
-    agent.args(["-c", &start]).arg(&binaries().breakerd).args(["--gossip-listen", "off"]);
+    let mut agent = activated(&binaries().breakerd, &folder);
     agent.env("NOTIFY_SOCKET", &notices).env("WATCHDOG_USEC", "200000").env_remove("WATCHDOG_PID");
-    let mut agent = Running(agent.stdin(Stdio::null()).stderr(Stdio::null()).spawn().expect("it starts"));
-    drop(listener);
+    let mut agent = Running(agent.spawn().expect("it starts"));
 
     let next = || {
         let mut text = [0; 256];

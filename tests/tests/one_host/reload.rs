@@ -2,9 +2,10 @@
 //! window and no state is lost.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, policy, wait_for};
+use breaker_tests::stage::{Agent, Folder, Plan, policy, wait_for};
 use rustix::process::Signal;
 
 fn write(agent: &Agent, config: &str) {
@@ -49,6 +50,43 @@ fn what_is_wrong_changes_nothing_and_is_said() {
     write(&agent, &policy("failure_threshold: 3"));
     agent.signal(Signal::HUP);
     wait_for("the signal to be followed", || agent.log().contains("failure_threshold: 2 -> 3").then_some(()));
+}
+
+/// Replaces the configuration as Kubernetes updates a ConfigMap: `config.yaml` links to `..data/config.yaml`, and the
+/// link `..data` is switched to a new directory.
+fn publish(agent: &Agent, version: &str, config: &str) {
+    let folder = agent.plan().folder();
+    fs::create_dir(folder.join(version)).expect("the version is new");
+    folder.write(&format!("{version}/config.yaml"), config);
+    let link = |name: &str, target: &str| {
+        symlink(target, folder.join("new")).expect("the folder is writable");
+        fs::rename(folder.join("new"), folder.join(name)).expect("the folder is writable");
+    };
+    link("..data", version);
+    if !folder.join("config.yaml").is_symlink() {
+        link("config.yaml", "..data/config.yaml");
+    }
+}
+
+#[test]
+fn a_watched_config_map_is_reloaded_and_an_invalid_one_raises_a_notice() {
+    let agent =
+        Plan::new("a", &policy("failure_threshold: 2")).flags(&["--gossip-listen", "off", "--watch-config"]).start();
+    let is_rejected = || agent.notices().iter().any(|notice| notice.code == "config_rejected");
+    publish(&agent, "1", &policy("failure_treshold: 3"));
+    wait_for("the notice", || is_rejected().then_some(()));
+    publish(&agent, "2", &policy("failure_threshold: 4"));
+    wait_for("the reload", || agent.log().contains("failure_threshold: 2 -> 4").then_some(()));
+    assert!(!is_rejected());
+}
+
+#[test]
+fn a_watched_token_file_is_reloaded() {
+    let secrets = Folder::new();
+    let config = format!("http: {{token_file: {}}}", secrets.write("token", "the-first-token-0001").display());
+    let agent = Plan::new("a", &config).flags(&["--gossip-listen", "off", "--watch-config"]).start();
+    secrets.write("token", "the-other-token-0002");
+    wait_for("the reload", || agent.log().contains("the token has changed").then_some(()));
 }
 
 #[test]
