@@ -1,7 +1,8 @@
 # One agent on each node. They find each other by the headless service; the keyring is a secret:
 #   breakerd keygen > keyring && kubectl create secret generic breakerd --from-file=keyring
-# A pod that is to ask the agent mounts the directory /run/breakerd of its node, as the volume `socket` below does, and runs
-# with the group 998. It mounts the directory, because the socket in it is another one after a restart.
+# An application's pod mounts the node's /run/breakerd, as the volume `socket` below does, and sets
+# `supplementalGroups: [65525]`. It must mount the directory, because a restart replaces the socket in it.
+# The namespace must allow hostPath volumes. 65525 is the image's user and group; no account on a node may have that id.
 apiVersion: v1
 kind: Service
 metadata:
@@ -38,21 +39,36 @@ spec:
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "7374"}
     spec:
       terminationGracePeriodSeconds: 10
+      automountServiceAccountToken: false
+      nodeSelector: {kubernetes.io/os: linux}
       tolerations: [{operator: Exists}]
-      securityContext: {runAsUser: 998, runAsGroup: 998, runAsNonRoot: true, fsGroup: 998}
+      securityContext:
+        runAsUser: 65525
+        runAsGroup: 65525
+        runAsNonRoot: true
+        fsGroup: 65525
+        seccompProfile: {type: RuntimeDefault}
       initContainers:
-        # A directory of the node belongs to root when it is new.
+        # A new directory on the node belongs to root, and an old one may hold files of another user.
         - name: directories
           image: breakerd:0.1.0
-          command: ["install", "-d", "-o", "998", "-g", "998", "/run/breakerd", "/var/lib/breakerd"]
-          securityContext: {runAsUser: 0, runAsNonRoot: false}
+          command: ["chown", "--recursive", "--no-dereference", "65525:65525", "/run/breakerd", "/var/lib/breakerd"]
+          resources:
+            requests: {cpu: 10m, memory: 32Mi}
+            limits: {memory: 128Mi}
+          securityContext:
+            runAsUser: 0
+            runAsNonRoot: false
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL], add: [CHOWN, DAC_OVERRIDE]}
           volumeMounts:
             - {name: socket, mountPath: /run/breakerd}
             - {name: state, mountPath: /var/lib/breakerd}
       containers:
         - name: breakerd
           image: breakerd:0.1.0
-          args: ["--config", "/etc/breakerd/breakerd.yaml", "--seed", "breakerd:7373"]
+          args: ["--config", "/etc/breakerd/breakerd.yaml", "--watch-config", "--seed", "breakerd:7373"]
           env:
             - name: ADDRESS
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
@@ -79,6 +95,7 @@ spec:
           volumeMounts:
             - {name: socket, mountPath: /run/breakerd}
             - {name: state, mountPath: /var/lib/breakerd}
+            # With subPath, Kubernetes would not update the file.
             - {name: config, mountPath: /etc/breakerd}
             - {name: keyring, mountPath: /etc/breakerd/secret}
       volumes:

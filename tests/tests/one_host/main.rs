@@ -8,6 +8,7 @@ mod answers;
 mod busy;
 mod checks;
 mod configuration;
+mod container;
 mod crowd;
 mod demo;
 mod holds;
