@@ -66,6 +66,11 @@ fn build(targets: &[&str]) -> PathBuf {
     let mut command = Command::new(cargo);
     command.args(["build", "--workspace", "--frozen", "--quiet", "--profile", profile]).args(targets);
     command.arg("--target-dir").arg(target).current_dir(root());
+    // Cargo sets these for the test. ring's build script watches them, so passing them on would rebuild it and the agent.
+    let is_of_test = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_of_test)) {
+        command.env_remove(name);
+    }
     let output = command.output().expect("cargo starts");
     assert!(output.status.success(), "cargo cannot build:\n{}", String::from_utf8_lossy(&output.stderr));
     folder.to_path_buf()
