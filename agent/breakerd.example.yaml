@@ -49,6 +49,9 @@ http:
   # The file with a token of 16 characters or more. Who sends it may do over the
   # address what the agent's user may. Without it there is only reading.
   #   token_file: /etc/breakerd/token
+  # Names that a reverse proxy may forward in the Host header to a loopback
+  # address. IP addresses and localhost are always allowed.
+  allowed_hosts: []
 
 # What proxies of this host are told, and where they tell how calls went.
 proxies:
@@ -283,11 +286,16 @@ defaults:
     # Once unhealthy_after pings have failed in a row, the service is refused,
     # unless real calls find it well. {instance} is the last part of a service's
     # name: one line under "payments/*" checks all instances that stand here.
+    # An http check passes on expected_statuses, by default [200-299]. Both http
+    # and grpc checks send headers, such as {Host: pay.example}. An https URL or
+    # "tls: on" uses TLS with the system's root certificates. Instead of "on",
+    # tls takes a map with ca_file and server_name.
     # off, or one of:
     #   health_check: {http: "http://{instance}/health"}
+    #   health_check: {http: "https://pay.example/", tls: {ca_file: /ca.pem}}
     #   health_check: {tcp: "10.0.0.5:5432", interval: 30s, timeout: 2s}
     #   health_check: {grpc: "10.0.0.5:9000", unhealthy_after: 3}
-    #   health_check: {command: [curl, -fsS, "https://pay.example/health"]}
+    #   health_check: {command: [pg_isready, -q, -h, db.example]}
     health_check: off
 
     # Whether the breaker's figures are published for Prometheus, and whether

@@ -30,7 +30,7 @@ pub use self::cluster::{ClusterSettings, RECOVERY_MAX, RECOVERY_MIN, Sustained};
 pub use self::error::{ConfigError, ConfigErrors, Position};
 pub use self::fallback::{Fallback, Monitoring};
 pub use self::gossip::{GossipSettings, INTERVAL_MAX, INTERVAL_MIN, SEEDS_MAX, Seed};
-pub use self::health_check::{HealthCheck, Ping};
+pub use self::health_check::{HealthCheck, Ping, RequestHead, Server, Statuses, Tls};
 pub use self::host::{NodeSettings, Owner, PlainName, Principal, SocketMode, SocketSettings};
 pub use self::http::{HttpSettings, HttpSocket};
 pub use self::proxies::{ProxyDoor, ProxySettings};

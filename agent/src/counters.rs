@@ -75,6 +75,8 @@ counters! {
     probes_claimed,
     health_checks,
     health_checks_failed,
+    /// Pings that this host could not send. They are not counted in `health_checks`.
+    health_checks_not_started,
     /// Pings postponed because too many were running.
     health_checks_delayed,
     warnings,

@@ -98,11 +98,7 @@ pub enum Mail {
         pages: Vec<PastAnswer>,
     },
     /// The result of a ping that the driver requested.
-    Pinged {
-        service: ServiceName,
-        /// The error says why the ping failed.
-        ended: Result<(), String>,
-    },
+    Pinged { service: ServiceName, ended: Result<(), PingError> },
     /// A question or a report of a proxy.
     Proxy(ProxyId, ProxyMail),
     /// News from the cluster.
@@ -165,6 +161,15 @@ impl PastAnswer {
 pub struct PingOrder {
     pub service: ServiceName,
     pub check: HealthCheck,
+}
+
+/// Why a ping did not pass. Anyone may read the text, so it holds no secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PingError {
+    /// The service is unhealthy or unreachable.
+    Failed(String),
+    /// This host could not send the ping, so nothing is known about the service.
+    CannotStart(String),
 }
 
 /// Which state to save.

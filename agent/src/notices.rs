@@ -22,6 +22,7 @@ pub enum Source {
     Limits,
     Gossip,
     Overrides,
+    HealthChecks,
 }
 
 #[derive(Debug, Default)]

@@ -137,7 +137,7 @@ pub(crate) fn run(
                 page: page(),
                 http,
                 proxies,
-                pinger: Some(checks::over_the_network()),
+                pinger: Some(checks::over_the_network()?),
                 reload: Some(reload),
                 log: Some(filter),
                 memory: Some(memory),

@@ -29,6 +29,7 @@ use breaker_agent::daemon::{self, GossipSeam, Persistence, Reload, Runner, Seams
 use breaker_agent::driver::Identity;
 use breaker_agent::gossip::{GivenPeer, Membership};
 use breaker_agent::http::Doors;
+use breaker_agent::mail::PingError;
 use breaker_agent::observe::Observer;
 use breaker_agent::seal::keyring::{Keyring, Ring};
 use breaker_agent::storage::MemoryDisk;
@@ -401,7 +402,7 @@ impl Host {
         let (number, around) = (self.number, self.around.clone());
         Arc::new(move |order| {
             let ended = around.world.ping(number, around.clock.now(), &order.service);
-            Box::pin(async move { ended })
+            Box::pin(async move { ended.map_err(PingError::Failed) })
         })
     }
 

@@ -3,29 +3,36 @@
 //!
 //! Anyone may read the error, so it quotes no part of the command.
 
-use std::process::Stdio;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitStatus, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::process::Command;
+use rustix::process::Signal;
 
-pub(super) async fn ping(words: &[String]) -> Result<(), String> {
-    let [program, arguments @ ..] = words else { return Err("no command".to_owned()) };
+use super::children::Child;
+use super::failed;
+use crate::mail::PingError;
+
+pub(super) async fn ping(words: &[String]) -> Result<(), PingError> {
+    let (program, arguments) = words.split_first().expect("a configured command has a program");
     let mut command = Command::new(program);
-    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
-    let mut child = command.kill_on_drop(true).spawn().map_err(|error| format!("cannot run the command: {error}"))?;
-    let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)).map(ProcessGroup);
-    let status = child.wait().await.map_err(|error| format!("cannot wait for the command: {error}"))?;
-    // The command has exited and its pid may be reused, so the group must not be killed.
-    std::mem::forget(group);
-    if status.success() { Ok(()) } else { Err(status.to_string()) }
-}
-
-/// The process group of a running command, killed on drop.
-struct ProcessGroup(Pid);
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        // This fails if all its processes have already exited.
-        kill_process_group(self.0, Signal::KILL).ok();
+    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    match Child::spawn(&mut command) {
+        Ok(child) => verdict(child.wait().await),
+        Err(error) => Err(PingError::CannotStart(format!("cannot run the command: {error}"))),
     }
 }
+
+/// Shells, `env`, `timeout` and the dynamic loader use 126 and 127 when they cannot run a program.
+fn verdict(status: ExitStatus) -> Result<(), PingError> {
+    let why = match status.code() {
+        Some(0) => return Ok(()),
+        Some(126) => "a program of the command is not executable",
+        Some(127) => "a program or library of the command was not found",
+        None if CRASHES.iter().any(|signal| status.signal() == Some(signal.as_raw())) => "the command crashed",
+        _ => return Err(failed(status)),
+    };
+    Err(PingError::CannotStart(format!("{why} ({status})")))
+}
+
+/// Signals that end a program which is broken, or which the agent's sandbox does not allow to run.
+const CRASHES: [Signal; 5] = [Signal::SEGV, Signal::BUS, Signal::ILL, Signal::TRAP, Signal::SYS];

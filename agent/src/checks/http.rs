@@ -1,31 +1,44 @@
-//! An HTTP health check, which passes on a status from 200 to 299. The body is not read.
+//! An HTTP health check, which passes on an expected status. The body is not read.
 
 use std::pin::pin;
 
 use axum::body::Body;
-use hyper::Request;
+use http::Request;
+use http::header::{HOST, USER_AGENT};
+use http::uri::PathAndQuery;
 use hyper::client::conn::http1;
-use hyper::header::{HOST, USER_AGENT};
 use hyper_util::rt::TokioIo;
 
-use super::{AGENT, connect};
+use super::connection::Connection;
+use super::{AGENT, exchange_failed, failed};
+use crate::config::{RequestHead, Statuses};
+use crate::mail::PingError;
 
-pub(super) async fn ping(address: &str, path: &str) -> Result<(), String> {
-    let stream = TokioIo::new(connect(address).await?);
+pub(super) async fn ping(
+    stream: Box<dyn Connection>,
+    head: &RequestHead,
+    path: &PathAndQuery,
+    expected: &Statuses,
+) -> Result<(), PingError> {
+    let request = Request::get(path.clone()).header(HOST, head.authority.as_str()).header(USER_AGENT, AGENT);
+    let mut request = request.body(Body::empty()).expect("an authority is a valid header value");
+    request.headers_mut().extend(head.headers.clone());
+    let status = send(stream, request).await.map_err(|error| exchange_failed(&error))?;
+    if expected.contains(status.as_u16()) { Ok(()) } else { Err(failed(format!("HTTP {status}"))) }
+}
+
+async fn send(stream: Box<dyn Connection>, request: Request<Body>) -> hyper::Result<http::StatusCode> {
     let mut builder = http1::Builder::new();
     builder.max_buf_size(HEAD_MAX);
-    let (mut sender, connection) = builder.handshake(stream).await.map_err(|error| error.to_string())?;
-    let request = Request::get(path).header(HOST, address).header(USER_AGENT, AGENT).body(Body::empty());
-    let request = request.map_err(|error| error.to_string())?;
-    let mut answer = pin!(sender.send_request(request));
-    let answer = tokio::select! {
+    let (mut sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
+    let mut response = pin!(sender.send_request(request));
+    let response = tokio::select! {
         biased;
-        answer = &mut answer => answer,
-        // A connection error also shows up in `answer`.
-        _ = connection => answer.await,
+        response = &mut response => response,
+        // A connection error also shows up in `response`.
+        _ = connection => response.await,
     };
-    let answer = answer.map_err(|error| error.to_string())?;
-    if answer.status().is_success() { Ok(()) } else { Err(format!("HTTP {}", answer.status())) }
+    Ok(response?.status())
 }
 
 /// Largest response head, in bytes.

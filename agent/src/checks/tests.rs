@@ -1,69 +1,109 @@
-//! Pings of services that answer well, badly, with too much, or not at all.
+//! Pings of real servers and commands that pass, fail, answer too much or nothing, or cannot start.
 
-use std::time::Duration;
+mod tls;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::config::HealthCheck;
-use crate::core::name::ServiceName;
+use crate::config::Config;
 
-/// Serves one connection with these bytes, and stays silent then.
-async fn server(answer: Vec<u8>) -> String {
+/// Returns the order to ping a service that has a check with these keys.
+fn order(keys: &str) -> PingOrder {
+    let yaml = format!("services: {{web: {{circuit_breaker: {{health_check: {{{keys}}}}}}}}}");
+    let config = Config::load(&yaml, "test.yaml").unwrap();
+    let (service, check) = config.health_checks().first_key_value().unwrap();
+    PingOrder { service: service.clone(), check: check.clone() }
+}
+
+/// Pings once, with a timeout that a busy machine keeps.
+async fn result(keys: &str) -> Result<(), PingError> {
+    over_the_network().unwrap()(order(&format!("{keys}, timeout: 20s"))).await
+}
+
+async fn assert_fails(keys: &str, expected: &str) {
+    let result = result(keys).await;
+    assert!(matches!(&result, Err(PingError::Failed(why)) if why.contains(expected)), "{keys}: {result:?}");
+}
+
+async fn assert_cannot_start(keys: &str, expected: &str) {
+    let result = result(keys).await;
+    assert!(matches!(&result, Err(PingError::CannotStart(why)) if why.contains(expected)), "{keys}: {result:?}");
+}
+
+/// Answers one connection with these bytes, and then stays silent.
+async fn server(response: &str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+    let (address, response) = (listener.local_addr().unwrap().to_string(), response.to_owned());
     tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
-        let mut asked = [0; 1_024];
-        let _ = stream.read(&mut asked).await;
-        let _ = stream.write_all(&answer).await;
+        let _ = stream.read(&mut [0; 1_024]).await;
+        let _ = stream.write_all(response.as_bytes()).await;
         std::future::pending::<()>().await;
     });
     address
 }
 
-async fn http(answer: &str) -> Result<(), String> {
-    let address = server(answer.as_bytes().to_vec()).await;
-    ping(Ping::Http { address, path: "/health?deep=1".to_owned() }).await
+async fn http(response: &str) -> String {
+    format!("http: 'http://{}/health?deep=1'", server(response).await)
 }
 
 #[tokio::test]
-async fn only_a_good_status_is_a_good_answer() {
+async fn by_default_only_a_status_from_200_to_299_passes() {
     let long = format!("HTTP/1.1 200 OK\r\nx: {}\r\n\r\n", "x".repeat(1 << 20));
-    for (answer, wrong) in [
+    for (response, expected) in [
         ("HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n", "503"),
         ("HTTP/1.1 302 Found\r\nlocation: http://elsewhere/\r\n\r\n", "302"),
         ("SSH-2.0-OpenSSH_9.2\r\n", "invalid HTTP"),
         (long.as_str(), "too large"),
     ] {
-        let said = http(answer).await.unwrap_err();
-        assert!(said.contains(wrong), "{said}");
+        assert_fails(&http(response).await, expected).await;
     }
-    http("HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+    result(&http("HTTP/1.1 204 No Content\r\n\r\n").await).await.unwrap();
     // A body without an end is not waited for.
-    http("HTTP/1.1 200 OK\r\ncontent-length: 99999999999\r\n\r\nx").await.unwrap();
+    result(&http("HTTP/1.1 200 OK\r\ncontent-length: 99999999999\r\n\r\nx").await).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_port_where_nobody_listens_is_a_bad_answer() {
+async fn expected_statuses_replace_the_default() {
+    for (status, passes) in
+        [(200, false), (204, true), (399, true), (400, false), (401, true), (403, true), (404, false)]
+    {
+        let check = http(&format!("HTTP/1.1 {status} So\r\n\r\n")).await;
+        assert_eq!(
+            result(&format!("{check}, expected_statuses: [204, 3xx, 401-403]")).await.is_ok(),
+            passes,
+            "{status}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_closed_port_or_another_protocol_fails() {
     // Binding keeps other tests from taking the port.
-    let silent = tokio::net::TcpSocket::new_v4().unwrap();
-    silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let address = silent.local_addr().unwrap().to_string();
-    assert!(ping(Ping::Tcp { address: address.clone() }).await.unwrap_err().contains("refused"));
-    assert!(ping(Ping::Grpc { address, service: String::new() }).await.unwrap_err().contains("refused"));
-    ping(Ping::Tcp { address: server(Vec::new()).await }).await.unwrap();
-    let no_grpc = server(b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec()).await;
-    assert!(ping(Ping::Grpc { address: no_grpc, service: "pay".to_owned() }).await.is_err());
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let port = closed.local_addr().unwrap().port();
+    assert_fails(&format!("tcp: 'localhost:{port}'"), "refused").await;
+    assert_fails(&format!("grpc: '127.0.0.1:{port}'"), "refused").await;
+    result(&format!("tcp: '{}'", server("").await)).await.unwrap();
+    assert_fails(&format!("grpc: '{}/pay'", server("HTTP/1.1 400 Bad Request\r\n\r\n").await), "error").await;
 }
 
 #[tokio::test]
-async fn a_command_says_by_its_exit_status_how_the_service_is() {
-    let run = |words: &[&str]| ping(Ping::Command { words: words.iter().map(|word| (*word).to_owned()).collect() });
-    run(&["true"]).await.unwrap();
-    assert!(run(&["sh", "-c", "exit 3"]).await.unwrap_err().contains('3'));
-    assert!(run(&["/no/such/program"]).await.unwrap_err().contains("No such file"));
+async fn a_command_that_ran_reports_by_its_exit_status() {
+    result("command: ['true']").await.unwrap();
+    assert_fails("command: [sh, -c, 'exit 3']", "exit status: 3").await;
+    assert_fails("command: [sh, -c, 'kill -TERM $$']", "SIGTERM").await;
+}
+
+#[tokio::test]
+async fn a_command_that_cannot_run_is_no_failure() {
+    assert_cannot_start("command: [/no/such/program]", "No such file").await;
+    assert_cannot_start("command: [/dev/null]", "Permission denied").await;
+    assert_cannot_start("command: [sh, -c, /no/such/program]", "not found").await;
+    assert_cannot_start("command: [sh, -c, /dev/null]", "not executable").await;
+    assert_cannot_start("command: [sh, -c, 'ulimit -c 0; kill -SYS $$']", "crashed").await;
 }
 
 /// The connection is open for as long as any of its processes lives.
@@ -71,23 +111,19 @@ async fn a_command_says_by_its_exit_status_how_the_service_is() {
 async fn a_command_that_takes_too_long_leaves_no_process_behind() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let script = format!("exec 3<>/dev/tcp/127.0.0.1/{}; sleep 1000; true", listener.local_addr().unwrap().port());
-    let words = ["bash", "-c", &script].map(str::to_owned).to_vec();
-    let pinged = tokio::spawn(ping(Ping::Command { words }));
+    let pinged = tokio::spawn(async move { result(&format!("command: [bash, -c, '{script}']")).await });
     let (mut lives, _) = listener.accept().await.unwrap();
     pinged.abort();
     assert_eq!(lives.read(&mut [0]).await.unwrap(), 0);
 }
 
 #[tokio::test]
-async fn a_service_that_says_nothing_takes_no_longer_than_its_time_limit() {
+async fn a_silent_service_fails_at_the_timeout() {
     let (orders, ordered) = mpsc::channel(1);
     let (mailbox, mut mail) = mpsc::channel(1);
-    tokio::spawn(run(over_the_network(), ordered, mailbox, CancellationToken::new()));
-    let service = ServiceName::parse("payments").unwrap();
-    let ping = Ping::Http { address: server(Vec::new()).await, path: "/".to_owned() };
-    let check =
-        HealthCheck { ping, interval: Duration::from_secs(1), timeout: Duration::from_millis(50), unhealthy_after: 3 };
-    orders.send(PingOrder { service: service.clone(), check }).await.unwrap();
-    let Some(Mail::Pinged { service: of, ended }) = mail.recv().await else { panic!("nothing was told") };
-    assert_eq!((of, ended), (service, Err("no answer within 50ms".to_owned())));
+    tokio::spawn(run(over_the_network().unwrap(), ordered, mailbox, CancellationToken::new()));
+    let order = order(&format!("{}, timeout: 100ms", http("").await));
+    orders.send(order.clone()).await.unwrap();
+    let Some(Mail::Pinged { service, ended }) = mail.recv().await else { panic!("no result was reported") };
+    assert_eq!((service, ended), (order.service, Err(failed("no answer within 100ms"))));
 }

@@ -1,22 +1,36 @@
 //! The health check settings of a policy.
 //!
-//! `{instance}` stands for the last part of a service's name, so one check under `payments/*` covers all instances. A
-//! check without it is not inherited, or ten instances would all ping the same address.
-//!
-//! TLS is not supported: use a command for HTTPS.
+//! A policy holds a [`CheckTemplate`], in which `{instance}` stands for the last part of a service's name, so one check
+//! under `payments/*` covers all instances. A check without it is not inherited, or ten instances would all ping the
+//! same address. Each named service gets a [`HealthCheck`] that is parsed completely when the file is loaded, so an
+//! invalid request is a configuration error and never a failed ping.
 
+mod headers;
+mod statuses;
+mod target;
+mod tls;
+
+use std::sync::Arc;
 use std::time::Duration;
 
+use http::HeaderMap;
+use http::header::HOST;
+use http::uri::{Authority, PathAndQuery};
 use serde_json::json;
 
 use crate::core::checks::{CheckPlan, NEEDED_MAX};
 use crate::core::name::ServiceName;
 
+use self::headers::Headers;
+pub use self::statuses::Statuses;
+use self::target::{Address, GrpcTarget, HostPort, Url};
+pub use self::tls::Tls;
+use self::tls::TlsTemplate;
 use super::error::Findings;
 use super::section::{Found, Section};
-use super::setting::{Count, ScalarSetting, Setting, Shown, Wrong, texts};
+use super::setting::{Count, Setting, Shown, texts};
 use super::spelling::duration_text;
-use super::tree::{Scalar, ScalarKind, Value, quoted};
+use super::tree::{ScalarKind, Value};
 use super::unit::{Between, millis};
 
 /// How a service is checked.
@@ -35,70 +49,133 @@ pub struct HealthCheck {
 /// What is asked of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ping {
-    /// A status from 200 to 299 by HTTP.
-    Http {
-        /// Host and port.
-        address: String,
-        /// The path, with its query.
-        path: String,
-    },
-    /// A connection.
-    Tcp {
-        /// Host and port.
-        address: String,
-    },
-    /// The answer `SERVING` of the standard gRPC health service.
-    Grpc {
-        /// Host and port.
-        address: String,
-        /// The gRPC service asked about; the whole server where empty.
-        service: String,
-    },
-    /// A command that exits with 0.
-    Command {
-        /// The program and its arguments.
-        words: Vec<String>,
-    },
+    /// An expected status in response to a GET request.
+    Http { server: Server, head: RequestHead, path: PathAndQuery, expected: Statuses },
+    /// A connection, with a completed handshake if it uses TLS.
+    Tcp { server: Server },
+    /// `SERVING` from the standard gRPC health service. An empty `service` asks about the whole server.
+    Grpc { server: Server, head: RequestHead, service: String },
+    /// A program with its arguments, which must exit with 0.
+    Command { words: Vec<String> },
+}
+
+/// Where a ping connects, and how.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Server {
+    /// A name or an IP address, without brackets.
+    pub host: String,
+    pub port: u16,
+    pub tls: Option<Tls>,
+}
+
+/// The headers of a ping's request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestHead {
+    /// The `Host` of HTTP/1.1, or the `:authority` of gRPC.
+    pub authority: Authority,
+    /// All other configured headers.
+    pub headers: HeaderMap,
+}
+
+/// A health check as it is written, before `{instance}` is substituted.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct CheckTemplate {
+    target: Target,
+    headers: Headers,
+    expected: Option<Statuses>,
+    tls: Option<TlsTemplate>,
+    interval: Duration,
+    timeout: Duration,
+    unhealthy_after: u32,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Target {
+    Http(Url),
+    Tcp(HostPort),
+    Grpc(GrpcTarget),
+    Command(Vec<String>),
 }
 
 impl HealthCheck {
-    /// Returns the check as it applies to a service, if it does. `own` is false for an inherited check.
-    pub(super) fn of(&self, service: &ServiceName, own: bool) -> Option<Self> {
-        let instance = service.as_str().rsplit('/').next().filter(|_| service.parent().is_some());
-        let is_for_instances = self.ping.words().iter().any(|word| word.contains(INSTANCE));
-        match instance {
-            Some(instance) if is_for_instances => {
-                let ping = match self.ping.map(|word| word.replace(INSTANCE, instance)) {
-                    Ping::Http { address, path } => Ping::Http { address: with_port(&address), path },
-                    other => other,
-                };
-                Some(Self { ping, ..self.clone() })
-            }
-            _ => (own && !is_for_instances).then(|| self.clone()),
-        }
-    }
-
     /// How often it is made, and what it takes to fail.
     pub fn plan(&self) -> CheckPlan {
         CheckPlan { interval: self.interval, unhealthy_after: self.unhealthy_after }
     }
+}
 
-    /// Validates the check after `{instance}` has been substituted.
-    pub(super) fn fault(&self, service: &ServiceName) -> Option<String> {
-        let (Ping::Http { address, .. } | Ping::Tcp { address } | Ping::Grpc { address, .. }) = &self.ping else {
-            return None;
+impl CheckTemplate {
+    /// Returns the check of a service, or why it is invalid for that service. Returns `None` if the template does not
+    /// apply to it. `own` is false for an inherited template.
+    pub(super) fn of(&self, service: &ServiceName, own: bool) -> Option<Result<HealthCheck, String>> {
+        let instance = service.as_str().rsplit('/').next().unwrap_or_default();
+        let applies = if self.names_instance() { service.parent().is_some() } else { own };
+        let Self { interval, timeout, unhealthy_after, .. } = *self;
+        applies.then(|| {
+            let ping = self.ping(instance).map_err(|fault| format!("for {service} {fault}"))?;
+            Ok(HealthCheck { ping, interval, timeout, unhealthy_after })
+        })
+    }
+
+    fn names_instance(&self) -> bool {
+        let target = match &self.target {
+            Target::Http(url) => url.text().contains(INSTANCE),
+            Target::Tcp(HostPort(text)) | Target::Grpc(GrpcTarget(text)) => text.contains(INSTANCE),
+            Target::Command(words) => words.iter().any(|word| word.contains(INSTANCE)),
         };
-        (!is_address(address)).then(|| format!("for {service} the address is {}, which has no port", quoted(address)))
+        target || self.headers.name_instance() || self.tls.as_ref().is_some_and(TlsTemplate::names_instance)
+    }
+
+    fn ping(&self, instance: &str) -> Result<Ping, String> {
+        Ok(match &self.target {
+            Target::Http(url) => {
+                let (server, head) = self.endpoint(url.address(instance)?, instance)?;
+                Ping::Http {
+                    server,
+                    head,
+                    path: url.path(instance)?,
+                    expected: self.expected.clone().unwrap_or_default(),
+                }
+            }
+            Target::Tcp(target) => Ping::Tcp { server: self.endpoint(target.address(instance)?, instance)?.0 },
+            Target::Grpc(target) => {
+                let (server, head) = self.endpoint(target.address(instance)?, instance)?;
+                Ping::Grpc { server, head, service: target.service(instance) }
+            }
+            Target::Command(words) => {
+                Ping::Command { words: words.iter().map(|word| word.replace(INSTANCE, instance)).collect() }
+            }
+        })
+    }
+
+    /// The `Host` header defaults to the address, and the TLS server name to the `Host` header.
+    fn endpoint(&self, address: Address, instance: &str) -> Result<(Server, RequestHead), String> {
+        let mut headers = self.headers.of(instance)?;
+        let authority = match headers.remove(HOST) {
+            Some(host) => target::authority(&String::from_utf8_lossy(host.as_bytes()))
+                .ok_or("the Host header is not a host with an optional port")?,
+            None => address.authority,
+        };
+        let tls = self.tls.as_ref().map(|tls| tls.of(instance, target::host(&authority))).transpose()?;
+        Ok((Server { host: address.host, port: address.port, tls }, RequestHead { authority, headers }))
     }
 
     fn json(&self) -> serde_json::Value {
-        let mut shown = match &self.ping {
-            Ping::Http { address, path } => json!({"http": format!("http://{address}{path}")}),
-            Ping::Tcp { address } => json!({"tcp": address}),
-            Ping::Grpc { address, service } if service.is_empty() => json!({"grpc": address}),
-            Ping::Grpc { address, service } => json!({"grpc": format!("{address}/{service}")}),
-            Ping::Command { words } => json!({"command": words}),
+        let mut shown = match &self.target {
+            Target::Http(url) => json!({"http": url.text()}),
+            Target::Tcp(HostPort(text)) => json!({"tcp": text}),
+            Target::Grpc(GrpcTarget(text)) => json!({"grpc": text}),
+            Target::Command(words) => json!({"command": words}),
         };
+        if self.headers != Headers::default() {
+            shown["headers"] = self.headers.json();
+        }
+        if let Some(expected) = &self.expected {
+            shown["expected_statuses"] = expected.json();
+        }
+        if let Some(tls) = &self.tls {
+            shown["tls"] = tls.json();
+        }
         shown["interval"] = json!(duration_text(self.interval));
         shown["timeout"] = json!(duration_text(self.timeout));
         shown["unhealthy_after"] = json!(self.unhealthy_after);
@@ -106,32 +183,12 @@ impl HealthCheck {
     }
 }
 
-impl Ping {
-    fn words(&self) -> Vec<&String> {
-        match self {
-            Self::Http { address, path } => vec![address, path],
-            Self::Tcp { address } => vec![address],
-            Self::Grpc { address, service } => vec![address, service],
-            Self::Command { words } => words.iter().collect(),
-        }
-    }
-
-    fn map(&self, change: impl Fn(&String) -> String) -> Self {
-        match self {
-            Self::Http { address, path } => Self::Http { address: change(address), path: change(path) },
-            Self::Tcp { address } => Self::Tcp { address: change(address) },
-            Self::Grpc { address, service } => Self::Grpc { address: change(address), service: change(service) },
-            Self::Command { words } => Self::Command { words: words.iter().map(change).collect() },
-        }
-    }
-}
-
 /// `off` overrides an inherited check.
-impl Setting for Option<HealthCheck> {
+impl Setting for Option<Arc<CheckTemplate>> {
     fn read(found: &Found<'_>, findings: &mut Findings) -> Option<Self> {
         match &found.node.value {
             Value::Scalar(scalar) if scalar.kind == ScalarKind::Bool(false) || scalar.text == "off" => Some(None),
-            Value::Map(_) => check(found, findings).map(Some),
+            Value::Map(_) => template(found, findings).map(|template| Some(Arc::new(template))),
             Value::Nothing | Value::Scalar(_) | Value::List(_) => {
                 found.refuse(findings, "a map with http, tcp, grpc or command, or off");
                 None
@@ -144,18 +201,21 @@ impl Setting for Option<HealthCheck> {
     }
 }
 
-fn check(found: &Found<'_>, findings: &mut Findings) -> Option<HealthCheck> {
+fn template(found: &Found<'_>, findings: &mut Findings) -> Option<CheckTemplate> {
     let section = found.section(KEYS, findings);
     let faults = findings.count();
-    let pings: Vec<Ping> = [
-        section.read("http", findings).map(|(Url { address, path }, _)| Ping::Http { address, path }),
-        section.read("tcp", findings).map(|(HostPort(address), _)| Ping::Tcp { address }),
-        section.read("grpc", findings).map(|(GrpcAddress { address, service }, _)| Ping::Grpc { address, service }),
+    let targets: Vec<Target> = [
+        section.read("http", findings).map(|(url, _)| Target::Http(url)),
+        section.read("tcp", findings).map(|(address, _)| Target::Tcp(address)),
+        section.read("grpc", findings).map(|(target, _)| Target::Grpc(target)),
         command(&section, findings),
     ]
     .into_iter()
     .flatten()
     .collect();
+    let headers = section.found("headers").map(|found| Headers::read(&found, findings)).unwrap_or_default();
+    let expected = section.found("expected_statuses").map(|found| Statuses::read(&found, findings));
+    let tls = section.found("tls").map(|found| TlsTemplate::read(&found, findings));
     let time = |key, default, findings: &mut Findings| {
         section.read::<Time>(key, findings).map_or(default, |(Between(time), _)| time)
     };
@@ -171,122 +231,67 @@ fn check(found: &Found<'_>, findings: &mut Findings) -> Option<HealthCheck> {
             .complain(findings, "a ping must end before the next one: the timeout has to be shorter than the interval");
         return None;
     }
-    match <[Ping; 1]>::try_from(pings) {
-        Ok([ping]) => Some(HealthCheck { ping, interval, timeout, unhealthy_after }),
-        Err(pings) => {
-            let many = if pings.is_empty() { "none" } else { "several" };
+    let target = match <[Target; 1]>::try_from(targets) {
+        Ok([target]) => target,
+        Err(targets) => {
+            let many = if targets.is_empty() { "none" } else { "several" };
             found.complain(findings, format!("expected one of http, tcp, grpc and command, got {many}"));
-            None
+            return None;
         }
+    };
+    let is_https = matches!(&target, Target::Http(url) if url.is_https());
+    let tls = tls.unwrap_or_else(|| is_https.then(TlsTemplate::default));
+    let template = CheckTemplate { target, headers, expected, tls, interval, timeout, unhealthy_after };
+    for (key, why) in misplaced(&template) {
+        section.found(key).inspect(|found| found.complain(findings, why));
+    }
+    (findings.count() == faults).then_some(template)
+}
+
+/// Returns the keys that this kind of check must not have, each with the reason.
+fn misplaced(template: &CheckTemplate) -> Vec<(&'static str, &'static str)> {
+    let headers = ("headers", "only http and grpc checks send headers");
+    let statuses = ("expected_statuses", "only http checks have expected statuses");
+    match &template.target {
+        Target::Http(url) if url.is_https() == template.tls.is_some() => Vec::new(),
+        Target::Http(url) if url.is_https() => vec![("tls", "an https:// URL always uses TLS")],
+        Target::Http(_) => vec![("tls", "to use TLS, begin the URL with https://")],
+        Target::Grpc(_) => vec![statuses],
+        Target::Tcp(_) => vec![headers, statuses],
+        Target::Command(_) => vec![headers, statuses, ("tls", "only http, grpc and tcp checks use TLS")],
     }
 }
 
-fn command(section: &Section<'_>, findings: &mut Findings) -> Option<Ping> {
+fn command(section: &Section<'_>, findings: &mut Findings) -> Option<Target> {
     let found = section.found("command")?;
-    let words = texts(&found, WORDS_MAX, "a list of a program and its arguments such as [curl, -fsS, URL]", findings)?;
+    let words = texts(&found, WORDS_MAX, "a list of a program and its arguments such as [pg_isready, -q]", findings)?;
     if words.first().is_none_or(|(_, program)| program.is_empty()) {
         found.complain(findings, "expected a program");
         return None;
     }
-    Some(Ping::Command { words: words.into_iter().map(|(_, word)| word.to_owned()).collect() })
-}
-
-/// Host and port.
-struct HostPort(String);
-
-/// Host, port and perhaps the name of a gRPC service.
-struct GrpcAddress {
-    address: String,
-    service: String,
-}
-
-struct Url {
-    address: String,
-    path: String,
+    Some(Target::Command(words.into_iter().map(|(_, word)| word.to_owned()).collect()))
 }
 
 type Time = Between<{ millis(TIME_MIN) }, { millis(TIME_MAX) }>;
 
-impl ScalarSetting for HostPort {
-    fn expected() -> String {
-        "a host and a port such as 10.0.0.5:8080, or {instance}".to_owned()
-    }
-
-    fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        if is_address(&scalar.text) { Ok(Self(scalar.text.clone())) } else { Err(Wrong::Else) }
-    }
-
-    fn shown(&self) -> Shown {
-        Shown::Text(self.0.clone())
-    }
-}
-
-impl ScalarSetting for GrpcAddress {
-    fn expected() -> String {
-        "a host and a port such as 10.0.0.5:8080, or {instance}, and perhaps /SERVICE".to_owned()
-    }
-
-    fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        let (address, service) = scalar.text.split_once('/').unwrap_or((&scalar.text, ""));
-        if !is_address(address) {
-            return Err(Wrong::Else);
-        }
-        Ok(Self { address: address.to_owned(), service: service.to_owned() })
-    }
-
-    fn shown(&self) -> Shown {
-        Shown::Text(format!("{}/{}", self.address, self.service))
-    }
-}
-
-impl ScalarSetting for Url {
-    fn expected() -> String {
-        "an address such as http://10.0.0.5:8080/health".to_owned()
-    }
-
-    fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        let text = scalar.text.as_str();
-        let Some((scheme, rest)) = text.split_once("://") else { return Err(Wrong::Else) };
-        match scheme.to_ascii_lowercase().as_str() {
-            "http" => {}
-            "https" => {
-                return Err(Wrong::Because(format!("the agent has no TLS; write command: [curl, -fsS, \"{text}\"]")));
-            }
-            _ => return Err(Wrong::Else),
-        }
-        let (address, path) = rest.find(['/', '?']).map_or((rest, ""), |end| rest.split_at(end));
-        let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-        let address = if address == INSTANCE { address.to_owned() } else { with_port(address) };
-        let is_plain = path.bytes().all(|b| b.is_ascii_graphic());
-        if is_address(&address) && is_plain { Ok(Self { address, path }) } else { Err(Wrong::Else) }
-    }
-
-    fn shown(&self) -> Shown {
-        Shown::Text(format!("http://{}{}", self.address, self.path))
-    }
-}
-
-/// The address of an HTTP server, whose port is 80 if none is written.
-fn with_port(address: &str) -> String {
-    let has_port = address.rsplit(']').next().is_some_and(|end| end.contains(':'));
-    if has_port { address.to_owned() } else { format!("{address}:80") }
-}
-
-/// Whether the text can be an address once `{instance}` is substituted.
-fn is_address(text: &str) -> bool {
-    let is_plain =
-        |host: &str| !host.is_empty() && host.bytes().all(|b| b.is_ascii_graphic() && !b"/?#@\"{}$".contains(&b));
-    match text.replace(INSTANCE, "i").rsplit_once(':') {
-        _ if text == INSTANCE => true,
-        Some((host, port)) => is_plain(host) && port.parse::<u16>().is_ok_and(|port| port > 0),
-        None => false,
-    }
-}
-
 /// Stands for the last part of a service's name.
 const INSTANCE: &str = "{instance}";
 
-const KEYS: &[&str] = &["http", "tcp", "grpc", "command", "interval", "timeout", "unhealthy_after"];
+/// Replaces `{instance}` to validate a template before any service is known.
+const SAMPLE_INSTANCE: &str = "instance";
+
+const KEYS: &[&str] = &[
+    "http",
+    "tcp",
+    "grpc",
+    "command",
+    "headers",
+    "expected_statuses",
+    "tls",
+    "interval",
+    "timeout",
+    "unhealthy_after",
+];
 
 /// As often as Consul, Kubernetes and load balancers look at most, with two hosts that do.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -304,3 +309,6 @@ const TIME_MAX: Duration = Duration::from_secs(3_600);
 
 /// Most words of a command: a longer one is a script of its own.
 const WORDS_MAX: usize = 64;
+
+#[cfg(test)]
+mod tests;

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use super::error::Findings;
 use super::host::SocketPath;
 use super::section::Found;
-use super::setting::{ScalarSetting, Shown, Wrong};
+use super::setting::{FilePath, ScalarSetting, Setting, Shown, Wrong, texts};
 use super::source::{Flag, Overrides, Source, Sourced};
 use super::token::Token;
 use super::tree::{Scalar, ScalarKind, Value};
@@ -24,6 +24,8 @@ pub struct HttpSettings {
     pub token_file: Sourced<Option<PathBuf>>,
     /// The content of `token_file`. The daemon fills it in, because this module reads no files.
     pub token: Option<Token>,
+    /// Names besides `localhost` that the `Host` header may have on a loopback address.
+    pub allowed_hosts: Sourced<Vec<String>>,
 }
 
 /// The socket for HTTP.
@@ -49,12 +51,14 @@ impl HttpSettings {
             }
             return settings;
         }
-        let section = found.section(&["socket", "listen", "token_file"], findings);
+        let section = found.section(&["socket", "listen", "token_file", "allowed_hosts"], findings);
         settings.socket = Sourced::read(&section, "socket", HttpSocket::Beside, findings, |socket| socket);
         settings.listen = Sourced::read(&section, "listen", None, findings, |address: Option<Address>| {
             address.map(|Address(address)| address)
         });
-        settings.token_file = Sourced::read(&section, "token_file", None, findings, |TokenFile(path)| Some(path));
+        settings.token_file = Sourced::read(&section, "token_file", None, findings, |FilePath(path)| Some(path));
+        settings.allowed_hosts =
+            Sourced::read(&section, "allowed_hosts", Vec::new(), findings, |HostNames(names)| names);
         settings
     }
 
@@ -72,6 +76,7 @@ impl Default for HttpSettings {
             listen: Sourced::default(None),
             token_file: Sourced::default(None),
             token: None,
+            allowed_hosts: Sourced::default(Vec::new()),
         }
     }
 }
@@ -113,19 +118,24 @@ impl ScalarSetting for Address {
     }
 }
 
-struct TokenFile(PathBuf);
+/// Host names without ports, in lower case.
+struct HostNames(Vec<String>);
 
-impl ScalarSetting for TokenFile {
-    fn expected() -> String {
-        "the path of a file".to_owned()
-    }
-
-    fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        let fits = !scalar.text.is_empty() && !scalar.text.contains('\0');
-        if fits && scalar.kind == ScalarKind::Text { Ok(Self(PathBuf::from(&scalar.text))) } else { Err(Wrong::Else) }
+impl Setting for HostNames {
+    fn read(found: &Found<'_>, findings: &mut Findings) -> Option<Self> {
+        let names = texts(found, ALLOWED_HOSTS_MAX, "a list of host names such as [breakerd.example]", findings)?;
+        for (item, name) in &names {
+            if name.is_empty() || !name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b)) {
+                item.refuse(findings, "a host name such as breakerd.example, without a scheme, a port or a wildcard");
+            }
+        }
+        Some(Self(names.iter().map(|(_, name)| name.to_ascii_lowercase()).collect()))
     }
 
     fn shown(&self) -> Shown {
-        Shown::Text(self.0.display().to_string())
+        Shown::List(self.0.clone())
     }
 }
+
+/// Most allowed hosts. Each request is compared with all of them.
+const ALLOWED_HOSTS_MAX: usize = 64;

@@ -8,6 +8,7 @@
 //! and buckets. `fallback` and `health_check` are each replaced as a whole, because their variants share no settings.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::core::name::invisible_in;
@@ -17,7 +18,7 @@ use crate::core::policy::{AfterMaxWait, BUCKETS_MAX, Jitter, LatencyLimit, RampP
 use super::error::{Findings, Position};
 use super::fallback::Fallback;
 use super::foreign::Elsewhere;
-use super::health_check::HealthCheck;
+use super::health_check::CheckTemplate;
 use super::policy_word::{WindowSize, WindowType};
 use super::section::{Found, Section};
 use super::setting::{Calls, Count, FewCalls, Setting, Shown};
@@ -113,7 +114,7 @@ layer! {
     ramp: RampPlan = ["ramp"];
     tune: Option<Tuning> = ["tune"];
     fallback: Option<Fallback> = ["fallback"];
-    health_check: Option<HealthCheck> = ["health_check"];
+    health_check: Option<Arc<CheckTemplate>> = ["health_check"];
     window_type: WindowType = ["sliding_window", "type"];
     window_size: WindowSize = ["sliding_window", "size"];
     buckets: Count<{ BUCKETS_MAX as u64 }> = ["sliding_window", "buckets"];

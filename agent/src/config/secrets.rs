@@ -1,6 +1,7 @@
 //! Which settings can hold secrets, and how they appear in the log and to readers who are not operators.
 //!
-//! These are a health check's command, the path and query of its URL, and a fallback's default value.
+//! These are a health check's command, the path and query of its URL, the values of its headers, and a fallback's
+//! default value.
 
 use serde_json::{Value, json};
 
@@ -11,9 +12,11 @@ pub(super) fn redacted(path: &[String], value: &Value) -> Option<Value> {
         // Even the first word may be a whole command line, written as one string by mistake.
         ("health_check", "command") => Some(json!([REDACTED])),
         ("health_check", "http") => {
-            let (address, path) = value.as_str()?.strip_prefix("http://")?.split_once('/')?;
-            (!path.is_empty()).then(|| json!(format!("http://{address}/{REDACTED}")))
+            let (scheme, rest) = value.as_str()?.split_once("://")?;
+            let (address, path) = rest.split_once('/')?;
+            (!path.is_empty()).then(|| json!(format!("{scheme}://{address}/{REDACTED}")))
         }
+        ("health_check", "headers") => Some(value.as_object()?.keys().map(|name| (name.as_str(), REDACTED)).collect()),
         ("fallback", "value") => Some(json!(REDACTED)),
         _ => None,
     }
@@ -49,6 +52,7 @@ services:
   db/*: {circuit_breaker: {health_check: {command: [ping-SECRET, '{instance}', --password, SECRET]}}}
   db/one: {}
   web: {circuit_breaker: {health_check: {http: 'http://web:8080/SECRET?key=SECRET', interval: 7s}}}
+  tls: {circuit_breaker: {health_check: {http: 'https://web#SECRET', headers: {X-Key: SECRET}}}}
   health_check: {circuit_breaker: {health_check: {http: 'http://web?key=SECRET'}}}";
         Config::load(&yaml.replace("SECRET", secret), "test.yaml").unwrap()
     }
@@ -56,7 +60,8 @@ services:
     #[test]
     fn a_redacted_listing_has_every_setting_and_no_secret() {
         let config = load("hunter2");
-        let services = ["db/one", "web", "health_check", "unlisted"].map(|name| ServiceName::parse(name).unwrap());
+        let services =
+            ["db/one", "web", "tls", "health_check", "unlisted"].map(|name| ServiceName::parse(name).unwrap());
         for listing in services.iter().map(|name| config.show_service(name)).chain([config.show()]) {
             assert!(listing.json().to_string().contains("hunter2"));
             assert!(!listing.redacted().json().to_string().contains("hunter2"));
@@ -69,7 +74,7 @@ services:
     #[test]
     fn a_changed_secret_is_listed_without_its_values() {
         let changes = load("hunter3").show().changes_since(&load("hunter2").show());
-        assert_eq!(changes.len(), 4, "{changes:?}");
+        assert_eq!(changes.len(), 6, "{changes:?}");
         assert_eq!(changes[0], "circuit_breaker.fallback.value: changed");
         let added = load("hunter2").show().changes_since(&Config::default().show());
         assert!(!changes.iter().chain(&added).any(|change| change.contains("hunter")), "{changes:?} {added:?}");
@@ -77,8 +82,13 @@ services:
 
     #[test]
     fn logged_errors_name_the_setting_but_not_its_secret() {
-        for check in ["{http: 'https://web/?k=hunter2'}", "{http: 'http://me:hunter2@web/'}", "{command: 'a hunter2'}"]
-        {
+        for check in [
+            "{http: 'ftp://web/?k=hunter2'}",
+            "{http: 'http://me:hunter2@web/'}",
+            "{command: 'a hunter2'}",
+            "{http: 'http://web/', headers: {X-Key:hunter2}}",
+            "{http: 'http://web/', headers: 'X-Key: hunter2'}",
+        ] {
             let yaml = format!("drills: maybe\nservices: {{web: {{circuit_breaker: {{health_check: {check}}}}}}}");
             let errors = Config::load(&yaml, "test.yaml").unwrap_err().to_string();
             let logged = redact_errors(&errors);

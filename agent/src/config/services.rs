@@ -162,11 +162,11 @@ impl Services {
 
     /// How a service that the file names is pinged, if it is.
     pub(super) fn health_check(&self, service: &ServiceName) -> Option<HealthCheck> {
-        self.written_check(service).map(|(check, _)| check)
+        self.written_check(service).and_then(|(check, _)| check.ok())
     }
 
-    /// Returns the health check with its origin.
-    fn written_check(&self, service: &ServiceName) -> Option<(HealthCheck, Origin)> {
+    /// Returns the health check, or why it is invalid, with its origin.
+    fn written_check(&self, service: &ServiceName) -> Option<(Result<HealthCheck, String>, Origin)> {
         let Written { value, origin } = self.merged(service).health_check?;
         let own = find(&self.names, service.as_str());
         let origin = origin?;
@@ -213,9 +213,8 @@ impl Services {
     fn complain_of_checks(&self, keys: &[String], findings: &mut Findings) {
         let mut complained_of = BTreeSet::new();
         for service in self.names.keys().filter_map(|name| ServiceName::parse(name).ok()) {
-            let Some((check, origin)) = self.written_check(&service) else { continue };
-            let fault = check.fault(&service);
-            if let Some(fault) = fault.filter(|_| complained_of.insert(origin)) {
+            let Some((Err(fault), origin)) = self.written_check(&service) else { continue };
+            if complained_of.insert(origin) {
                 let above = usize::try_from(origin.layer).ok().and_then(|layer| keys.get(layer));
                 findings.add(origin.place, &format!("{}.health_check", above.map_or("", String::as_str)), fault);
             }

@@ -6,6 +6,8 @@
 //! A number in quotes is a text, as everywhere in YAML. Durations and rates are in `unit`, words of policies in
 //! `policy_word`.
 
+use std::path::PathBuf;
+
 use crate::core::policy::COUNT_SIZE_MAX;
 
 use super::error::{Findings, Position};
@@ -166,6 +168,24 @@ impl ScalarSetting for bool {
 
     fn shown(&self) -> Shown {
         Shown::Flag(*self)
+    }
+}
+
+/// The path of a file.
+pub(super) struct FilePath(pub(super) PathBuf);
+
+impl ScalarSetting for FilePath {
+    fn expected() -> String {
+        "the path of a file".to_owned()
+    }
+
+    fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
+        let fits = !scalar.text.is_empty() && !scalar.text.contains('\0');
+        if fits && scalar.kind == ScalarKind::Text { Ok(Self(PathBuf::from(&scalar.text))) } else { Err(Wrong::Else) }
+    }
+
+    fn shown(&self) -> Shown {
+        Shown::Text(self.0.display().to_string())
     }
 }
 

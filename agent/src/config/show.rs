@@ -122,6 +122,9 @@ impl Config {
         page.push_setting(&["http", "socket"], &file, &self.http.socket, ScalarSetting::shown);
         page.push_setting(&["http", "listen"], &file, &self.http.listen, ScalarSetting::shown);
         page.push_setting(&["http", "token_file"], &file, &self.http.token_file, path);
+        page.push_setting(&["http", "allowed_hosts"], &file, &self.http.allowed_hosts, |names| {
+            Shown::List(names.clone())
+        });
         let proxies = &self.proxies;
         page.push_setting(&["proxies", "agent_check", "listen"], &file, &proxies.agent_check, ScalarSetting::shown);
         page.push_setting(&["proxies", "haproxy", "stats"], &file, &proxies.haproxy_stats, ScalarSetting::shown);

@@ -8,6 +8,9 @@
 //! because a success lets real calls probe at once. A service is unhealthy when all its pingers fail and their
 //! consecutive failures, in equal parts, reach the check's threshold.
 //!
+//! A host that cannot start a check withdraws its mark, so to its peers it is a host without that check, and the next in
+//! the ranking takes over. It retries once an interval, and publishes the mark again when a ping starts.
+//!
 //! The effect on calls is decided in `registry/health_checks`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,6 +65,8 @@ struct CheckState {
     /// Whether other hosts were the pingers at the last ranking.
     was_others: bool,
     is_out: bool,
+    /// Whether the last ping could not start on this host.
+    is_withdrawn: bool,
     number: u32,
     told: Option<Pings>,
 }
@@ -81,7 +86,8 @@ impl Checks {
         self.checked.retain(|service, _| plans.contains_key(service));
         for (service, plan) in plans {
             let next = settled + part_of(plan.interval / LOOKS, rng);
-            let new = CheckState { plan, next, was_others: false, is_out: false, number: 0, told: None };
+            let new =
+                CheckState { plan, next, was_others: false, is_out: false, is_withdrawn: false, number: 0, told: None };
             self.checked.entry(service).or_insert(new).plan = plan;
         }
         self.due = self.checked.iter().map(|(service, checked)| (checked.next, service.clone())).collect();
@@ -98,8 +104,9 @@ impl Checks {
             let is_mine = self.pingers(peers, &service).contains(&&self.me);
             let Some(checked) = self.checked.get_mut(&service) else { continue };
             let interval = checked.plan.interval;
-            let was_others = std::mem::replace(&mut checked.was_others, !is_mine);
-            checked.next = match (is_mine, was_others) {
+            let should_ping = is_mine || checked.is_withdrawn;
+            let was_others = std::mem::replace(&mut checked.was_others, !should_ping);
+            checked.next = match (should_ping, was_others) {
                 // The previous pinger may have pinged just now.
                 (true, true) => now + part_of(interval / 2, rng),
                 (true, false) if !checked.is_out => {
@@ -125,10 +132,28 @@ impl Checks {
         }
     }
 
+    /// Records that a ping could not start on this host. Its earlier failures no longer count.
+    pub fn withdraw(&mut self, service: &ServiceName) {
+        if let Some(checked) = self.checked.get_mut(service) {
+            (checked.is_out, checked.is_withdrawn, checked.told) = (false, true, None);
+        }
+    }
+
+    /// Returns the services whose checks cannot start on this host.
+    pub fn withdrawn(&self) -> impl Iterator<Item = &ServiceName> {
+        self.checked.iter().filter(|(_, checked)| checked.is_withdrawn).map(|(service, _)| service)
+    }
+
+    /// Whether this host has a current problem with a service: its pings fail or cannot start.
+    pub fn has_problem(&self, service: &ServiceName) -> bool {
+        let checked = self.checked.get(service);
+        checked.is_some_and(|checked| checked.is_withdrawn || checked.told.is_some_and(|told| told.failed > 0))
+    }
+
     /// Records the result of a ping. Successes are published only during an outage.
     pub fn ended(&mut self, service: &ServiceName, is_good: bool, is_in_trouble: bool) {
         let Some(checked) = self.checked.get_mut(service) else { return };
-        checked.is_out = false;
+        (checked.is_out, checked.is_withdrawn) = (false, false);
         checked.number = checked.number.wrapping_add(1);
         let CheckPlan { interval, unhealthy_after: needed } = checked.plan;
         let before = checked.told.map_or(0, |told| told.failed);
@@ -145,7 +170,7 @@ impl Checks {
     }
 
     pub fn marks(&self) -> BTreeSet<Mark> {
-        self.checked.keys().map(Mark::of).collect()
+        self.checked.iter().filter(|(_, checked)| !checked.is_withdrawn).map(|(service, _)| Mark::of(service)).collect()
     }
 
     /// Forgets former members. A silent member's reports are kept, because it will not send them again.
@@ -219,7 +244,7 @@ impl Checks {
     fn pingers<'a>(&'a self, peers: &'a Peers, service: &ServiceName) -> Vec<&'a HostId> {
         let mark = Mark::of(service);
         let others = peers.live().filter(|host| self.marks.get(*host).is_some_and(|marks| marks.contains(&mark)));
-        let me = self.checked.contains_key(service).then_some(&self.me);
+        let me = self.checked.get(service).is_some_and(|checked| !checked.is_withdrawn).then_some(&self.me);
         let rank = Fnv::of(&self.seed.to_le_bytes()).with(service.as_str().as_bytes());
         let mut first: Vec<(u64, &HostId)> =
             others.chain(me).map(|host| (rank.with(host.as_str().as_bytes()).mixed(), host)).collect();

@@ -13,15 +13,16 @@ use crate::core::breaker::state::StateKind;
 use crate::core::checks::{Checks, Pings};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
-use crate::mail::PingOrder;
+use crate::mail::{PingError, PingOrder};
+use crate::notices::{Source, notice};
 
 /// The health checks of this host.
 #[derive(Debug)]
 pub(super) struct HealthChecks {
     pub(super) checks: Checks,
     written: Arc<BTreeMap<ServiceName, HealthCheck>>,
-    /// The error of this host's last ping, for each service where it failed.
-    pub(super) wrong: BTreeMap<ServiceName, String>,
+    /// The error of this host's last ping, for each service where it failed or could not start.
+    wrong: BTreeMap<ServiceName, String>,
     /// Each service's count of successful calls when its pings started to fail.
     successes_before: BTreeMap<ServiceName, u64>,
 }
@@ -70,19 +71,15 @@ impl HealthChecks {
         engine: &mut Engine,
         now: MonoTime,
         service: &ServiceName,
-        ended: &Result<(), String>,
+        ended: &Result<(), PingError>,
     ) {
-        let is_in_trouble = is_in_trouble(engine, service);
-        match ended {
-            Ok(()) => drop(self.wrong.remove(service)),
-            Err(why) => {
-                let why: String = why.chars().take(WRONG_MAX).collect();
-                if self.wrong.get(service) != Some(&why) {
-                    tracing::info!(%service, why, "a health check fails");
-                    self.wrong.insert(service.clone(), why);
-                }
-            }
+        self.note_error(service, ended);
+        if let Err(PingError::CannotStart(_)) = ended {
+            engine.counters.health_checks_not_started.one();
+            self.checks.withdraw(service);
+            return engine.publish_soon();
         }
+        let is_in_trouble = is_in_trouble(engine, service);
         engine.counters.health_checks.one();
         engine.counters.health_checks_failed.add(u64::from(ended.is_err()));
         self.checks.ended(service, ended.is_ok(), is_in_trouble);
@@ -92,6 +89,45 @@ impl HealthChecks {
         }
         self.judge(engine, now);
         engine.publish_soon();
+    }
+
+    /// Keeps the error of a ping, and logs it if it is new.
+    fn note_error(&mut self, service: &ServiceName, ended: &Result<(), PingError>) {
+        let why: String = match ended {
+            Ok(()) => return drop(self.wrong.remove(service)),
+            Err(PingError::Failed(why) | PingError::CannotStart(why)) => why.chars().take(WRONG_MAX).collect(),
+        };
+        if self.wrong.get(service) == Some(&why) {
+            return;
+        }
+        if let Err(PingError::CannotStart(_)) = ended {
+            tracing::warn!(%service, why, "a health check cannot start on this host");
+        } else {
+            tracing::info!(%service, why, "a health check fails");
+        }
+        self.wrong.insert(service.clone(), why);
+    }
+
+    /// Returns why this host's pings of a service fail or cannot start, if they do.
+    pub(super) fn error(&self, service: &ServiceName) -> Option<&String> {
+        self.wrong.get(service).filter(|_| self.checks.has_problem(service))
+    }
+
+    /// Raises one notice for all checks that cannot start, or clears it.
+    pub(super) fn update_notice(&self, engine: &Engine, now: MonoTime) {
+        let mut withdrawn = self.checks.withdrawn();
+        let raised = withdrawn.next().map(|service| {
+            let why = self.error(service).map_or("", String::as_str);
+            let others = match withdrawn.count() {
+                0 => String::new(),
+                more => format!(" (and of {more} more, see the log)"),
+            };
+            let text = format!(
+                "the health check of {service}{others} cannot start on this host, so only other hosts can run it: {why}"
+            );
+            notice("health_check_cannot_start", text)
+        });
+        engine.notices.update(Source::HealthChecks, raised.into_iter().collect(), now);
     }
 
     /// Records a peer's ping results for a service.

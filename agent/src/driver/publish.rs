@@ -38,6 +38,7 @@ impl Driver {
         let keys = self.keys.as_mut().map(|keys| keys.published(now, &me, &live, self.engine.members.peers()));
         let host = self.engine.registry.cluster().status();
         self.health_checks.judge(&mut self.engine, now);
+        self.health_checks.update_notice(&self.engine, now);
         let (pings, checks) = (self.health_checks.checks.told(), self.health_checks.checks.marks());
         let (proxies, waits) = (self.proxies.states(now), self.warnings.waits(now));
         let (settings, drill) = (self.settings(), self.drills.status(&self.engine));

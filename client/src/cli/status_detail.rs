@@ -69,9 +69,9 @@ fn usual(usual: &ServiceUsual) -> Vec<(&'static str, String)> {
 fn check(check: &CheckedService) -> (&'static str, String) {
     let CheckedService { hosts, failing, wrong, .. } = check;
     let pinged = format!("pinged by {hosts} host{}", if *hosts == 1 { "" } else { "s" });
-    let why = wrong.as_ref().map(|wrong| format!(": {wrong}")).unwrap_or_default();
-    let said = if *failing == 0 { pinged } else { format!("{pinged}, in vain by {failing}{why}") };
-    ("checks", said)
+    let failing = if *failing == 0 { String::new() } else { format!(", failing from {failing}") };
+    let why = wrong.as_ref().map(|wrong| format!("; on this host: {wrong}")).unwrap_or_default();
+    ("checks", format!("{pinged}{failing}{why}"))
 }
 
 fn headline(service: &ServiceStatus) -> String {

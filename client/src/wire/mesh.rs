@@ -59,7 +59,7 @@ pub struct CheckedService {
     pub hosts: u32,
     /// Those whose last ping failed.
     pub failing: u32,
-    /// What was wrong with the answering host's last ping, if it pings and that failed.
+    /// What was wrong with the answering host's last ping, if it failed or could not start.
     pub wrong: Option<String>,
 }
 

@@ -72,6 +72,12 @@ impl Plan {
         Self { files_max: Some(files), ..self }
     }
 
+    /// With an environment variable.
+    pub fn variable(mut self, name: &str, value: &str) -> Self {
+        self.environment.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
     /// Of another release.
     pub fn run_by(self, breakerd: &Path) -> Self {
         Self { breakerd: Some(breakerd.to_owned()), ..self }

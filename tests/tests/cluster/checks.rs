@@ -33,3 +33,21 @@ fn all_hosts_refuse_what_two_of_them_ping_in_vain() {
     folder.write("is-well", "");
     wait_for("a call that goes", || (stranger.ctl(&["run", "reports", "--", "true"]).code == 0).then_some(()));
 }
+
+/// Four hosts lack the program. Whichever two rank first, the fifth has to end up as the only pinger.
+#[test]
+fn a_host_that_can_run_a_check_takes_over_from_those_that_cannot() {
+    let config = |program: &str| {
+        let check = format!("command: ['{program}'], interval: 300ms, timeout: 200ms");
+        format!("services: {{reports: {{circuit_breaker: {{health_check: {{{check}}}}}}}}}")
+    };
+    let cluster = Cluster::start(4, &config("/no/such/program"));
+    wait_for("all four to withdraw", || {
+        let has_notice =
+            |agent: &Agent| agent.notices().iter().any(|notice| notice.code == "health_check_cannot_start");
+        cluster.agents.iter().all(has_notice).then_some(())
+    });
+    assert!(!cluster.agents.iter().any(refuses));
+    let able = member("z", Some(&cluster.ring), &[cluster.agents[0].gossip_address()], &config("false")).start();
+    wait_for("all hosts to refuse it", || cluster.agents.iter().chain([&able]).all(refuses).then_some(()));
+}

@@ -3,7 +3,7 @@
 use std::fs;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Folder, Web, WebHealth, wait_for};
+use breaker_tests::stage::{Agent, Folder, Plan, Web, WebHealth, wait_for};
 use tonic_health::ServingStatus;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,4 +48,48 @@ async fn a_service_that_nobody_calls_is_known_dead_and_comes_back_by_real_calls(
         (0..2).for_each(|_| drop(agent.ctl(&["run", service, "--", "true"]).well()));
         assert_eq!(agent.service(service).state, State::Closed);
     }
+}
+
+fn checked(service: &str, check: &str) -> String {
+    format!("  {service}: {{circuit_breaker: {{health_check: {{{check}, interval: 200ms, timeout: 100ms}}}}}}\n")
+}
+
+#[test]
+fn checks_that_cannot_start_are_reported_and_open_nothing() {
+    let (web, folder) = (Web::start(), Folder::new());
+    let https = format!("http: '{}'", web.url().replace("http:", "https:"));
+    let cases = [
+        ("no-program", "command: [/no/such/program, hunter2]".to_owned(), "No such file"),
+        ("no-ca-file", format!("{https}, tls: {{ca_file: /no/such/file}}"), "cannot use the CA file"),
+        ("no-roots", https, "no root certificates"),
+    ];
+    let services: String = cases.iter().map(|(service, check, _)| checked(service, check)).collect();
+    let agent = Plan::new("alone", &format!("gossip: off\nservices:\n{services}"))
+        .variable("SSL_CERT_FILE", &folder.write("roots.pem", "").display().to_string())
+        .variable("SSL_CERT_DIR", &folder.path().display().to_string())
+        .start();
+    wait_for("attempts", || (agent.counter("health_checks_not_started") >= 15).then_some(()));
+    for (service, _, why) in cases {
+        agent.ctl(&["run", service, "--", "true"]).well();
+        let status = agent.ctl(&["--format", "json", "status", service]).json();
+        assert!(status["checks"][0]["wrong"].as_str().unwrap().contains(why), "{status}");
+        assert!(agent.log().contains(why));
+    }
+    wait_for("the notice", || agent.notices().into_iter().find(|notice| notice.code == "health_check_cannot_start"));
+    assert_eq!(agent.counter("health_checks_failed"), 0);
+    assert!(!agent.log().contains("hunter2"));
+}
+
+/// The orphan leaves its process group, and records its parent once the command has exited.
+#[test]
+fn the_agent_adopts_and_reaps_the_orphans_of_a_command() {
+    let folder = Folder::new();
+    let orphan = "while [ -e /proc/$1 ]; do :; done\nread -r pid _ _ parent _ </proc/$$/stat\necho $pid $parent >>$2\n";
+    let (orphan, record) = (folder.write("orphan", orphan), folder.join("record"));
+    let command = format!("command: [bash, -c, 'set -m; sh {} $$ {} &']", orphan.display(), record.display());
+    let agent = Agent::alone(&format!("services:\n{}", checked("db", &command)));
+    let line = wait_for("an orphan", || Some(fs::read_to_string(&record).ok()?.split_once('\n')?.0.to_owned()));
+    let (pid, parent) = line.split_once(' ').unwrap();
+    assert_eq!(parent, agent.pid().to_string());
+    wait_for("the orphan to be reaped", || (!fs::exists(format!("/proc/{pid}")).unwrap()).then_some(()));
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{faults, load, name, policy, policy_of};
 use crate::config::layer::PATHS;
-use crate::config::{Config, Fallback, HealthCheck, Monitoring, Overrides, Ping, UnknownServices};
+use crate::config::{Config, Fallback, HealthCheck, Monitoring, Overrides, Ping, RequestHead, Server, UnknownServices};
 use crate::core::calls::spans::span;
 use crate::core::cluster::Authority;
 use crate::core::outcome::Kind;
@@ -307,13 +307,17 @@ services:
         timeout: SECONDS(timeout),
         unhealthy_after,
     };
-    let address = |text: &str| text.to_owned();
-    let curl = ["curl", "-fsS", "https://cart.example/"].map(address).to_vec();
-    let grpc = Ping::Grpc { address: address("10.0.0.7:8080"), service: address("pay.v1.Pay") };
+    let curl = ["curl", "-fsS", "https://cart.example/"].map(str::to_owned).to_vec();
+    let server = |host: &str, port| Server { host: host.to_owned(), port, tls: None };
+    let head = |authority: &str| RequestHead { authority: authority.parse().unwrap(), headers: Default::default() };
+    let grpc =
+        Ping::Grpc { server: server("10.0.0.7", 8080), head: head("10.0.0.7:8080"), service: "pay.v1.Pay".into() };
+    let (path, expected) = ("/health?deep=1".parse().unwrap(), Default::default());
+    let http = Ping::Http { server: server("pay.example", 80), head: head("pay.example"), path, expected };
     let expected = [
         ("cart", of(Ping::Command { words: curl }, 30, 2, 3)),
-        ("payments", of(Ping::Http { address: address("pay.example:80"), path: address("/health?deep=1") }, 10, 1, 3)),
-        ("payments/10.0.0.5:8080", of(Ping::Tcp { address: address("10.0.0.5:8080") }, 30, 2, 1)),
+        ("payments", of(http, 10, 1, 3)),
+        ("payments/10.0.0.5:8080", of(Ping::Tcp { server: server("10.0.0.5", 8080) }, 30, 2, 1)),
         ("payments/10.0.0.7:8080", of(grpc, 30, 2, 3)),
     ];
     let expected = expected.map(|(service, check)| (name(service), check));

@@ -125,12 +125,6 @@ fn wrong_values_are_answered_with_what_to_write() {
         "expected a host and a port such as 10.0.0.5:8080, or {instance}, got 'a'",
     );
     expect(
-        "{health_check: {http: \"https://a/b\"}}",
-        "health_check.http",
-        "expected an address such as http://10.0.0.5:8080/health, got 'https://a/b' (the agent has no TLS; write command: \
-         [curl, -fsS, \"https://a/b\"])",
-    );
-    expect(
         "{health_check: {http: \"http://${instance}/\"}}",
         "health_check.http",
         "expected an address such as http://10.0.0.5:8080/health, got 'http://${instance}/'",

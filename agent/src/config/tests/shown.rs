@@ -81,6 +81,7 @@ http:
   # socket is not set                           # default
   listen: off                                   # default
   # token_file is not set                       # default
+  allowed_hosts: []                             # default
 proxies:
   agent_check:
     listen: off                                 # default

@@ -1,5 +1,7 @@
 //! Queries about the members, proxies and health checks of the whole cluster.
 
+use std::collections::BTreeSet;
+
 use breaker_client::wire::{CheckedService, FRAME_MAX, Failure, HostProxy, Member, Mesh, Presence, Response};
 
 use super::Queries;
@@ -9,7 +11,7 @@ use crate::driver::answers;
 use crate::driver::encoding::encoded_len;
 
 impl Queries<'_> {
-    /// The proxies of all hosts, and the health checks of one service or of all whose pings fail.
+    /// The proxies of all hosts, and the health checks of one service or of all whose pings fail or cannot start.
     pub(crate) fn mesh(&self, now: MonoTime, service: Option<&str>) -> Result<Response, Failure> {
         let node = &self.engine.identity.node;
         let own = self.proxies.states(now).into_iter().map(|(proxy, state)| (node.as_str(), proxy, state));
@@ -20,18 +22,23 @@ impl Queries<'_> {
         proxies.truncate(SHOWN_MAX);
         let checked: Vec<ServiceName> = match service {
             Some(service) => vec![answers::name(service)?],
-            None => self
-                .health_checks
-                .checks
-                .complained_of(self.engine.registry.peers())
-                .into_iter()
-                .take(SHOWN_MAX)
-                .collect(),
+            None => {
+                let checks = &self.health_checks.checks;
+                let failing = checks.complained_of(self.engine.registry.peers());
+                let withdrawn = checks.withdrawn().filter(|service| !failing.contains(*service));
+                let shown: BTreeSet<&ServiceName> = failing.iter().chain(withdrawn).take(SHOWN_MAX).collect();
+                shown.into_iter().cloned().collect()
+            }
         };
         let check = |service: ServiceName| {
             let (hosts, failing) = self.health_checks.checks.pinged_by(now, self.engine.registry.peers(), &service);
-            let wrong = self.health_checks.wrong.get(&service).cloned();
-            (hosts > 0).then(|| CheckedService { service: service.to_string(), hosts, failing, wrong })
+            let wrong = self.health_checks.error(&service).cloned();
+            (hosts > 0 || wrong.is_some()).then(|| CheckedService {
+                service: service.to_string(),
+                hosts,
+                failing,
+                wrong,
+            })
         };
         Ok(Response::Mesh(Mesh { proxies, checks: checked.into_iter().filter_map(check).collect() }))
     }

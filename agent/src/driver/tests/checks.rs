@@ -6,7 +6,7 @@ use super::*;
 use crate::core::checks::{Mark, Pings};
 use crate::core::digest::Liveness;
 use crate::core::name::HostId;
-use crate::mail::{GossipNews, MemberView};
+use crate::mail::{GossipNews, MemberView, PingError};
 
 const CHECKED: &str = "services: {payments: {circuit_breaker: {
     health_check: {tcp: \"10.0.0.5:1\", interval: 10s}, recovery_timeout: 30s, ramp: off, backoff: {jitter: none}}}}";
@@ -14,12 +14,16 @@ const CHECKED: &str = "services: {payments: {circuit_breaker: {
 impl Stand {
     /// Advances time, answering every ping with `is_good`.
     fn pinged(&mut self, time: Duration, is_good: bool) -> usize {
+        self.pings_end(time, &if is_good { Ok(()) } else { Err(PingError::Failed("refused".to_owned())) })
+    }
+
+    /// Advances time, and ends every ping with this result. Returns the number of pings.
+    fn pings_end(&mut self, time: Duration, ended: &Result<(), PingError>) -> usize {
         let (end, mut pings) = (self.now + time, 0);
         while self.now < end {
             self.pass(SECOND);
             while let Ok(order) = self.pings.try_recv() {
-                let ended = if is_good { Ok(()) } else { Err("refused".to_owned()) };
-                self.driver.apply(self.now, Mail::Pinged { service: order.service, ended });
+                self.driver.apply(self.now, Mail::Pinged { service: order.service, ended: ended.clone() });
                 pings += 1;
             }
         }
@@ -91,6 +95,26 @@ fn a_service_that_real_calls_find_well_is_not_refused_for_its_checks() {
     // After the calls stop, the earlier successes still keep it closed.
     stand.pinged(SECOND * 60, false);
     assert_eq!(stand.state(&mut client), State::Closed);
+}
+
+#[test]
+fn a_check_that_cannot_start_is_reported_and_retried_and_opens_nothing() {
+    let mut stand = Stand::with(CHECKED);
+    let mut client = stand.connect(None);
+    let reported =
+        |stand: &Stand| (stand.driver.engine.notices.list(), stand.driver.health_checks.checks.marks().len());
+    assert_eq!(stand.pinged(SECOND * 22, false), 2);
+    assert_eq!(stand.pings_end(SECOND * 60, &Err(PingError::CannotStart("no curl".to_owned()))), 6);
+    assert_eq!(stand.state(&mut client), State::Closed);
+    let (notices, marks) = reported(&stand);
+    assert_eq!((notices[0].code.as_str(), marks), ("health_check_cannot_start", 0));
+    assert!(notices[0].text.contains("payments") && notices[0].text.ends_with("no curl"), "{notices:?}");
+
+    // The two earlier failures are forgotten.
+    assert_eq!(stand.pinged(SECOND * 20, false), 2);
+    assert_eq!((stand.state(&mut client), reported(&stand)), (State::Closed, (Vec::new(), 1)));
+    stand.pinged(SECOND * 10, false);
+    assert_eq!(stand.state(&mut client), State::Open);
 }
 
 /// Two peers ping; this host has no check of the service and has never called it.
