@@ -50,7 +50,9 @@ pub(super) async fn events(
     }
     let missed = if after.is_some() { page.missed } else { 0 };
     let reader = EventStream { context, asker, service, upto: page.upto, waiting: page.events.into(), missed };
-    Ok(Sse::new(reader.lines()).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response())
+    let stream = Sse::new(reader.lines()).keep_alive(KeepAlive::new().interval(KEEP_ALIVE));
+    // Without this header, nginx holds events back until its buffer is full.
+    Ok(([("x-accel-buffering", "no")], stream).into_response())
 }
 
 /// The state of one event stream.

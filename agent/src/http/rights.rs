@@ -4,7 +4,7 @@
 //! anonymous and may only read, unless they have the token, which grants the rights of the agent's own user.
 //!
 //! A foreign web page can make a browser send requests to loopback, and read the responses through DNS rebinding. So
-//! the `Host` of a request over loopback must be an IP address or `localhost`.
+//! the `Host` of a request over loopback must be an IP address, `localhost` or one of `http.allowed_hosts`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -59,14 +59,13 @@ impl Authenticator {
         if self.door == ListenerKind::Socket {
             return Ok(uid);
         }
-        if self.door == ListenerKind::Loopback && !names_loopback(request) {
-            let detail = "ask by an address or by localhost: another name may be a trick of a page in your browser";
+        let config = self.config.borrow();
+        if self.door == ListenerKind::Loopback && !is_host_allowed(request, &config.http.allowed_hosts.value) {
+            let detail = "the Host header must be an IP address, localhost or a name in the agent's http.allowed_hosts";
             return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, "foreign_host", detail));
         }
-        let given = request.headers().get(AUTHORIZATION).map(|value| value.as_bytes());
-        let given = given.map(|value| value.strip_prefix(b"Bearer ").unwrap_or_default());
         let only_reads = matches!(*request.method(), Method::GET | Method::HEAD);
-        match (&self.config.borrow().http.token, given) {
+        match (&config.http.token, token_of(request)) {
             (Some(token), Some(given)) if token.is(given) => Ok(self.identity.uid),
             (Some(_), Some(_)) => Err(unauthorized("this is not the token of the agent's http.token_file")),
             (_, None) | (None, Some(_)) if only_reads => Ok(None),
@@ -84,14 +83,27 @@ fn unauthorized(detail: &str) -> Problem {
     Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", detail)
 }
 
-fn names_loopback<B>(request: &Request<B>) -> bool {
+/// Returns the token that a request presents. Other schemes than `Bearer` are logins at a reverse proxy, and are ignored.
+fn token_of<B>(request: &Request<B>) -> Option<&[u8]> {
+    if let Some(token) = request.headers().get(TOKEN_HEADER) {
+        return Some(token.as_bytes());
+    }
+    let mut words = request.headers().get(AUTHORIZATION)?.as_bytes().splitn(2, u8::is_ascii_whitespace);
+    words.next()?.eq_ignore_ascii_case(b"bearer").then(|| words.next().unwrap_or_default().trim_ascii())
+}
+
+fn is_host_allowed<B>(request: &Request<B>, allowed: &[String]) -> bool {
     let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let name = host.rsplit_once(':').map_or(host, |(name, _port)| name);
     host.is_empty()
         || name.eq_ignore_ascii_case("localhost")
+        || allowed.iter().any(|allowed| name.eq_ignore_ascii_case(allowed))
         || host.parse::<SocketAddr>().is_ok()
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
 }
+
+/// Carries the token where a reverse proxy uses `Authorization` for its own login.
+const TOKEN_HEADER: &str = "breakerd-token";
 
 #[cfg(test)]
 mod tests {
@@ -104,7 +116,7 @@ mod tests {
         method: &str,
         headers: &[(&str, &str)],
     ) -> Result<Option<u32>, u16> {
-        let mut config = Config::default();
+        let mut config = Config::load("http: {allowed_hosts: [Ops.Example]}", "test.yaml").unwrap();
         config.http.token = token.map(|token| Token::read(token).unwrap());
         let mut request = Request::builder().method(method);
         for (name, value) in headers {
@@ -138,11 +150,50 @@ mod tests {
     }
 
     #[test]
+    fn the_scheme_is_case_insensitive_and_a_proxys_login_is_no_token() {
+        let token = "0123456789abcdef";
+        let send = |method, headers: &[(&str, &str)]| admitted(ListenerKind::Loopback, Some(token), method, headers);
+        for scheme in ["bearer ", "BEARER  "] {
+            assert_eq!(send("POST", &[("authorization", &format!("{scheme}{token}"))]), Ok(Some(7)));
+        }
+        let login = ("authorization", "Basic 0123456789abcdef");
+        assert_eq!(send("GET", &[login]), Ok(None));
+        assert_eq!(send("POST", &[login]), Err(401));
+        assert_eq!(send("POST", &[login, (TOKEN_HEADER, token)]), Ok(Some(7)));
+        assert_eq!(send("POST", &[login, (TOKEN_HEADER, "0123456789abcdeg")]), Err(401));
+        assert_eq!(send("POST", &[("authorization", "Bearer")]), Err(401));
+    }
+
+    #[test]
+    fn an_allowed_host_is_a_bare_name_and_there_are_at_most_64() {
+        let loads = |hosts: &str| Config::load(&format!("http: {{allowed_hosts: [{hosts}]}}"), "test.yaml").is_ok();
+        assert!(loads(&"a,".repeat(64)));
+        for hosts in ["'*'", "'a:80'", "'http://a'", "''", &"a,".repeat(65)] {
+            assert!(!loads(hosts), "{hosts}");
+        }
+    }
+
+    #[test]
     fn over_loopback_a_name_that_may_be_anybodys_is_refused() {
-        for host in ["localhost", "LOCALHOST:7374", "127.0.0.1:7374", "127.0.0.1", "[::1]:7374", "[::1]"] {
+        for host in [
+            "localhost",
+            "LOCALHOST:7374",
+            "127.0.0.1:7374",
+            "127.0.0.1",
+            "[::1]:7374",
+            "[::1]",
+            "ops.example",
+            "OPS.example:443",
+        ] {
             assert_eq!(admitted(ListenerKind::Loopback, None, "GET", &[("host", host)]), Ok(None), "{host}");
         }
-        for host in ["evil.example:7374", "localhost.evil.example", "127.0.0.1.evil.example"] {
+        for host in [
+            "evil.example:7374",
+            "localhost.evil.example",
+            "127.0.0.1.evil.example",
+            "ops.example.evil",
+            "evil.ops.example",
+        ] {
             assert_eq!(admitted(ListenerKind::Loopback, None, "GET", &[("host", host)]), Err(421), "{host}");
             assert_eq!(admitted(ListenerKind::Network, None, "GET", &[("host", host)]), Ok(None), "{host}");
         }

@@ -52,6 +52,16 @@ impl Browser {
         browser
     }
 
+    /// Opens a page in a further window, which scripts then run in. The earlier windows stay visible.
+    ///
+    /// # Panics
+    /// If the page does not load.
+    pub fn open_window(&self, url: &str) {
+        let window = self.ask("window/new", &json!({"type": "window"}));
+        self.ask("window", &json!({"handle": window["handle"]}));
+        self.ask("url", &json!({"url": url}));
+    }
+
     /// What a piece of script returns in the page.
     ///
     /// # Panics

@@ -86,3 +86,20 @@ fn a_name_stays_text_and_an_override_asks_for_a_token() {
     wait_for("the override", || (agent.service(name).state == State::ForcedOpen).then_some(()));
     assert!(agent.service(name).operator.expect("it is an operator's").ends_in_ms.is_some(), "it ends by itself");
 }
+
+/// A browser has six connections for a server, so the windows cannot each hold an event stream.
+#[test]
+#[ignore = "needs Chromium, chromedriver and curl"]
+fn a_seventh_window_loads_and_receives_events() {
+    let agent = with_page("a", &[], "").start();
+    agent.ctl(&["run", "pay", "--", "true"]).well();
+    let browser = Browser::open(&agent.http());
+    for _ in 0..6 {
+        browser.open_window(&agent.http());
+        wait_for("the page to load", || row(&browser, "pay"));
+    }
+    // From now on, only an event can change the page.
+    browser.run("window.fetch = () => new Promise(() => {})");
+    agent.ctl(&["force-open", "pay"]).well();
+    wait_for("the event", || row(&browser, "pay").filter(|row| row.contains("forced-open")));
+}

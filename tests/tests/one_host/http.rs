@@ -186,6 +186,14 @@ fn a_reader_that_comes_back_is_told_what_it_missed() {
 }
 
 #[test]
+fn a_stream_asks_proxies_not_to_buffer_it() {
+    let agent = agent("");
+    let request = reqwest::blocking::Client::builder().no_proxy().build().unwrap().get(agent.http() + "/v1/events");
+    let response = request.header("Accept", "text/event-stream").send().unwrap();
+    assert_eq!(response.headers()["x-accel-buffering"], "no");
+}
+
+#[test]
 fn a_stream_ends_with_its_agent_and_does_not_keep_it() {
     let mut agent = agent(&policy("failure_threshold: 3"));
     let mut stream = Stream::begin(&agent, Some("1-1"));

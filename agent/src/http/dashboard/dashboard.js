@@ -134,8 +134,13 @@ function row(service) {
 
 async function ask(path) {
   const answer = await fetch(path);
-  if (!answer.ok) throw new Error((await answer.json()).detail);
+  if (!answer.ok) throw new Error(await problem(answer));
   return answer.json();
+}
+
+// A reverse proxy's own errors are not JSON.
+async function problem(answer) {
+  return (await answer.json().catch(() => null))?.detail ?? `HTTP ${answer.status}`;
 }
 
 async function read() {
@@ -291,12 +296,13 @@ $("yes").addEventListener("click", async (event) => {
   const form = $("confirm").querySelector("form"), action = $("confirm").dataset.action;
   const lasting = action === "force_close" ? "" : form.elements.for.value;
   const headers = { "content-type": "application/json" };
-  if (form.elements.token.value) headers.authorization = `Bearer ${form.elements.token.value}`;
+  // An Authorization header would replace the browser's login at a reverse proxy.
+  if (form.elements.token.value) headers["breakerd-token"] = form.elements.token.value;
   const cluster = form.elements.cluster.checked;
   const body = { service: selected, action, cluster, reason: form.elements.reason.value || null, for_ms: lasting ? Number(lasting) : null };
   const answer = await fetch("v1/operate", { method: "POST", headers, body: JSON.stringify(body) });
   if (!answer.ok) {
-    $("trouble").textContent = (await answer.json()).detail;
+    $("trouble").textContent = await problem(answer);
     return;
   }
   $("confirm").close();
@@ -304,17 +310,62 @@ $("yes").addEventListener("click", async (event) => {
 });
 
 // What happens is shown at once, and read in full a moment later.
-const events = new EventSource("v1/events");
-events.addEventListener("message", (message) => {
-  const { transition, share } = JSON.parse(message.data);
+function showEvent(data) {
+  const { transition, share } = JSON.parse(data);
   const changed = transition ?? share;
   const service = changed && seen.services.find((service) => service.service === changed.service);
   if (service && transition) Object.assign(service, { state: transition.to, next_ms: null });
   if (service && share) service.share_ppm = share.share_ppm;
   if (service) draw();
   soon ??= setTimeout(() => { soon = null; read(); }, 300);
+}
+
+// A browser opens at most six connections to a server, and a stream holds one. So only the tab that was shown last
+// keeps a stream, and it relays the events to the other tabs. A tab without events still reads every few seconds.
+const EVENTS = new URL("v1/events", location).href;
+const tabs = new BroadcastChannel("breakerd-events");
+let stream = null, claim = 0;
+
+function openStream() {
+  if (stream || document.hidden) return;
+  // The fraction breaks ties between tabs that open a stream in the same millisecond.
+  claim = Date.now() + Math.random();
+  tabs.postMessage({ claim });
+  const opened = stream = new EventSource(EVENTS);
+  opened.addEventListener("message", ({ data }) => {
+    tabs.postMessage({ source: EVENTS, data });
+    showEvent(data);
+  });
+  // The browser does not reconnect after an error status, such as a proxy's 502 while the agent restarts.
+  opened.addEventListener("error", () => {
+    if (opened.readyState !== EventSource.CLOSED) return;
+    closeStream();
+    setTimeout(openStream, 5000);
+  });
+}
+
+function closeStream() {
+  stream?.close();
+  stream = null;
+}
+
+function handOverStream() {
+  if (stream) tabs.postMessage({ isFree: true });
+  closeStream();
+}
+
+tabs.addEventListener("message", ({ data: message }) => {
+  if (message.claim > claim) closeStream();
+  if (message.isFree) openStream();
+  if (message.source === EVENTS && !document.hidden) showEvent(message.data);
 });
-document.addEventListener("visibilitychange", () => document.hidden || read());
+window.addEventListener("pagehide", handOverStream);
+document.addEventListener("visibilitychange", () => {
+  if (document.hidden) return handOverStream();
+  openStream();
+  read();
+});
+openStream();
 setInterval(() => {
   for (const line of document.querySelectorAll("#services tbody tr")) {
     const service = seen.services.find((service) => service.service === line.dataset.service);
