@@ -22,6 +22,24 @@ tests:
               summary: pay is refused on 2 hosts
               description: "`breakerctl explain pay` says why, since when and on whose evidence."
               runbook: "agent/docs/runbooks.md#servicerefused"
+  - name: a retired instance raises no alert, but a service whose rare calls are refused does
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_state{service="pay/old", state="open", instance="a"}', values: '1x20'}
+      - {series: 'breakerd_unused{service="pay/old", instance="a"}', values: '1x20'}
+      - {series: 'breakerd_not_permitted_calls_total{service="pay/old", evidence="own", instance="a"}', values: '2x20'}
+      - {series: 'breakerd_state{service="rare", state="open", instance="a"}', values: '1x20'}
+      - {series: 'breakerd_unused{service="rare", instance="a"}', values: '1x20'}
+      - {series: 'breakerd_not_permitted_calls_total{service="rare", evidence="own", instance="a"}', values: '0+1x20'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ServiceRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, service: rare}
+            exp_annotations:
+              summary: rare is refused on 1 hosts
+              description: "`breakerctl explain rare` says why, since when and on whose evidence."
+              runbook: "agent/docs/runbooks.md#servicerefused"
   - name: a service that is opened every other minute flaps, on however many hosts
     interval: 1m
     input_series:
@@ -97,7 +115,16 @@ tests:
       - {series: 'breakerd_notice{code="limit_slow_clients", instance="a"}', values: '_x9 1'}
       - {series: 'breakerd_notice{code="state_unsaved", instance="b"}', values: '1x10'}
       - {series: 'breakerd_notice{code="clock_skew", instance="c"}', values: '1x10'}
+      - {series: 'breakerd_notice{code="health_check_cannot_start", instance="c"}', values: '1x10'}
     alert_rule_test:
+      - eval_time: 10m
+        alertname: HealthCheckCannotStart
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: c, code: health_check_cannot_start}
+            exp_annotations:
+              summary: The agent of c cannot run a health check
+              description: "Only other hosts can check the service. `breakerctl status` on that host shows the error."
+              runbook: "agent/docs/runbooks.md#healthcheckcannotstart"
       - eval_time: 10m
         alertname: LimitReached
         exp_alerts:

@@ -3,11 +3,15 @@
 groups:
   - name: breakerd
     rules:
+      # An open breaker that nothing uses, such as that of a retired instance, refuses no calls.
       - alert: ServiceRefused
         expr: |
           count by (service) (
             max by (service, instance) (breakerd_state{state=~"open|half_open"}) == 1
             unless on (service, instance) breakerd_alerts_muted
+            unless on (service, instance) (
+              breakerd_unused unless on (service, instance) increase(breakerd_not_permitted_calls_total[5m]) > 0
+            )
           )
         for: 1m
         labels: {severity: warning}
@@ -92,6 +96,14 @@ groups:
           summary: "The agent of {{ $labels.instance }} cannot save or restore its state: {{ $labels.code }}"
           description: "Overrides, key changes and history are at risk. `breakerctl status` on that host shows the error."
           runbook: "agent/docs/runbooks.md#statenotsaved"
+      - alert: HealthCheckCannotStart
+        expr: breakerd_notice{code="health_check_cannot_start"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent of {{ $labels.instance }} cannot run a health check"
+          description: "Only other hosts can check the service. `breakerctl status` on that host shows the error."
+          runbook: "agent/docs/runbooks.md#healthcheckcannotstart"
       - alert: ClockSkew
         expr: breakerd_notice{code="clock_skew"} == 1
         for: 5m

@@ -24,6 +24,8 @@ pub struct Measures {
     /// The share of calls admitted while ramping.
     pub share_ppm: Option<u32>,
     pub is_degraded: bool,
+    /// Whether it is Open or HalfOpen, but has no calls, no proxy that asks and no failing health check.
+    pub is_unused: bool,
     /// The failed share of its window, where that is defined.
     pub failed_ppm: Option<u32>,
     /// The slow share of its window, where that is defined.

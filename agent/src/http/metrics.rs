@@ -126,6 +126,9 @@ impl Scrape {
         self.encode_gauges(to, "ramp_share", help, |service| service.share_ppm.map(ratio))?;
         let help = "1 while many calls fail but are allowed; absent otherwise.";
         self.encode_gauges(to, "degraded", help, |service| service.is_degraded.then_some(1.0))?;
+        let help =
+            "1 while the breaker is open or half-open and nothing has asked for the service lately; absent otherwise.";
+        self.encode_gauges(to, "unused", help, |service| service.is_unused.then_some(1.0))?;
         let help = "Failed calls in the breaker's window, of all; undefined below the minimum throughput.";
         self.encode_gauges(to, "failure_rate", help, |service| service.failed_ppm.map(ratio))?;
         let help = "Slow calls in the breaker's window, of all; undefined below the minimum throughput.";

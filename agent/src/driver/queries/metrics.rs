@@ -49,6 +49,7 @@ impl Queries<'_> {
             next: next.map(|next| next.since(now)),
             share_ppm: ramp.map(|ramp| ramp.allowed_share().ppm()),
             is_degraded: view.breaker.degradation(now).is_some(),
+            is_unused: view.is_unused(now),
             failed_ppm: window.failure_rate_ppm,
             slow_ppm: window.slow_rate_ppm,
             latency: latency.as_ref().and_then(|latency| latency.quantiles),

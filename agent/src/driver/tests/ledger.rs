@@ -130,3 +130,16 @@ fn accounts_of_evicted_instances_are_dropped_though_no_state_changes() {
         assert!((SERVICES_MAX - 1..=2 * SERVICES_MAX).contains(&accounts), "{accounts}, refused: {is_refused}");
     }
 }
+
+#[test]
+fn an_open_breaker_is_reported_as_unused_until_it_is_asked_again() {
+    let mut stand = Stand::with("circuit_breaker: {recovery_timeout: 1m}");
+    let mut client = stand.connect(Some(USER));
+    let is_unused = |stand: &Stand| stand.driver.queries().measures(stand.now, None).services[0].is_unused;
+    stand.trip(&mut client, S);
+    assert!(!is_unused(&stand));
+    stand.pass(10 * SECOND);
+    assert!(is_unused(&stand));
+    assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
+    assert!(!is_unused(&stand));
+}
