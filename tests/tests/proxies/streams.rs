@@ -51,7 +51,8 @@ fn counts_open_websockets(proxy: fn(&ProxyAddresses, &str) -> Command, config: &
     let mut open: Vec<TcpStream> = (0..110).filter_map(|_| connect(ground.address)).collect();
     let failed = 110 - open.len() as u64;
     assert!((8..=10).contains(&failed), "{failed}");
-    wait_for("the open ones to be counted", || (window().total >= 110).then_some(()));
+    let is_counted = || window().total >= 110 && window().failed >= failed;
+    wait_for("all handshakes to be counted", || is_counted().then_some(()));
     assert_eq!((window().failed, ground.state()), (failed, State::Closed));
 
     open.clear();
