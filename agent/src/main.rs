@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use breaker_agent::config::{self, Config, ConfigErrors, FILE_BYTES_MAX, Overrides, Token};
 use breaker_agent::seal::keyring::Keyring;
+use breaker_client::encoding::decode;
 use breaker_client::text::{visible, visible_json};
 use rand::rngs::{StdRng, SysRng};
 use rand::{SeedableRng, TryRng};
@@ -94,7 +95,7 @@ fn load_with_token(file: Option<&Path>, overrides: &Overrides) -> Result<Config,
     let mut config = load_config(file, overrides)?;
     if let Some(path) = &config.http.token_file.value {
         let bytes = read_config_file(path).map_err(|error| format!("http.token_file: {error}"))?;
-        let token = Token::read(&String::from_utf8_lossy(&bytes));
+        let token = decode(&bytes).map_err(|error| error.to_string()).and_then(|text| Token::read(&text));
         config.http.token = Some(token.map_err(|error| format!("http.token_file {}: {error}", path.display()))?);
     }
     Ok(config)

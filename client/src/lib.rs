@@ -45,6 +45,7 @@ mod cold_box;
 pub mod deadline;
 pub mod documents;
 pub mod duration;
+pub mod encoding;
 mod entry;
 mod error;
 pub mod explain;

@@ -18,6 +18,7 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use breaker_client::encoding::decode;
 use rand_core::CryptoRng;
 
 /// The keys of one file, at least one, in its order.
@@ -137,9 +138,13 @@ impl Keyring {
     pub fn read(path: &Path) -> Result<KeyringFile, KeyringFileError> {
         let file = std::fs::File::open(path)?;
         let exposure = Exposure::of(&file.metadata()?);
-        let mut text = String::new();
+        let mut bytes = Vec::new();
         // One byte past the limit tells a file that is too long from one that just fits.
-        file.take(FILE_MAX as u64 + 1).read_to_string(&mut text)?;
+        file.take(FILE_MAX as u64 + 1).read_to_end(&mut bytes)?;
+        if bytes.len() > FILE_MAX {
+            return Err(KeyringError::TooLong.into());
+        }
+        let text = decode(&bytes).map_err(io::Error::from)?;
         Ok(KeyringFile { keyring: Self::parse(&text)?, exposure })
     }
 
@@ -193,6 +198,8 @@ impl Key {
 
     /// Reads one line; `None` if it holds nothing but blanks and a comment.
     fn parse(content: &str, line: usize) -> Result<Option<Self>, KeyringError> {
+        // Joining two files leaves a byte order mark at the start of a line.
+        let content = content.trim_start_matches('\u{feff}');
         let mut words = content.split('#').next().unwrap_or_default().split_whitespace();
         match (words.next(), words.next(), words.next()) {
             (None, ..) => Ok(None),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use breaker_client::Client;
 use breaker_client::documents::{ChangedKeysDocument, unsaved};
+use breaker_client::encoding::decode;
 use breaker_client::wire::{KeyChange, KeyText, KeysPage};
 use tokio::time::{Instant, sleep};
 
@@ -96,11 +97,11 @@ fn read(file: &Path) -> Result<String, CliError> {
     } else {
         File::open(file).map(|file| Box::new(file) as Box<dyn Read>)
     };
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     // The agent says what is wrong with one that is too long.
-    let read = input.and_then(|input| input.take(BYTES_MAX).read_to_string(&mut text));
-    read.map_err(|error| CliError::new(Exit::Other, format!("cannot read {}: {error}", file.display())))?;
-    Ok(text)
+    let read = input.and_then(|input| input.take(BYTES_MAX).read_to_end(&mut bytes));
+    let text = read.and_then(|_| Ok(decode(&bytes)?.into_owned()));
+    text.map_err(|error| CliError::new(Exit::Other, format!("cannot read {}: {error}", file.display())))
 }
 
 /// How long to wait for all hosts: a change reaches each within a second or two.
@@ -108,5 +109,5 @@ const FOLLOWED_WITHIN: Duration = Duration::from_secs(10);
 
 const LOOKED_EVERY: Duration = Duration::from_millis(100);
 
-/// A little more than an agent takes.
-const BYTES_MAX: u64 = 20_000;
+/// A little more than an agent takes, even in UTF-16.
+const BYTES_MAX: u64 = 40_000;

@@ -79,6 +79,22 @@ fn a_file_others_can_read_is_told_apart() {
     assert!(matches!(Keyring::read(&path), Err(KeyringFileError::Io(_))));
 }
 
+#[test]
+fn a_file_is_read_however_it_was_saved() {
+    let path = std::env::temp_dir().join(format!("breakerd-keyring-saved-{}", std::process::id()));
+    let windows = format!("\u{feff}{}", keys(2).replace('\n', "\r\n"));
+    let joined = windows.replacen('\n', "\n\u{feff}", 1);
+    for bytes in
+        [windows.encode_utf16().flat_map(u16::to_le_bytes).collect(), windows.into_bytes(), joined.into_bytes()]
+    {
+        fs::write(&path, bytes).unwrap();
+        assert_eq!(Keyring::read(&path).unwrap().keyring, Keyring::parse(&keys(2)).unwrap());
+    }
+    fs::write(&path, b"# new\n# caf\xe9\n").unwrap();
+    assert!(Keyring::read(&path).unwrap_err().to_string().starts_with("line 2: expected UTF-8"));
+    fs::remove_file(&path).unwrap();
+}
+
 proptest! {
     #[test]
     fn no_text_makes_it_panic(text in "\\PC*") {
