@@ -16,6 +16,7 @@ mod documents;
 mod events;
 mod exchange;
 mod metrics;
+mod millis;
 mod openapi;
 mod overview;
 mod payload;

@@ -6,6 +6,8 @@ use breaker_client::wire::{Action, KeyChange, Member, Origin, Outcome};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::millis::Millis;
+
 /// Which services are wanted.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -62,8 +64,8 @@ pub(super) struct Acquire {
     #[schemars(length(min = 1, max = 200))]
     pub(super) service: String,
     /// How long the call may take at most, in milliseconds, if that is known.
-    #[schemars(range(min = 1, max = 86400000))]
-    pub(super) timeout_ms: Option<u64>,
+    #[schemars(with = "Option<f64>", range(min = 0.001, max = 86400000))]
+    pub(super) timeout_ms: Option<Millis>,
 }
 
 /// How a call went. Either with a permit, or with the service that was called without one.
@@ -80,13 +82,14 @@ pub(super) struct Report {
     /// How it ended.
     pub(super) outcome: Outcome,
     /// How long it took, in milliseconds.
-    #[schemars(range(max = 86400000))]
-    pub(super) duration_ms: Option<u64>,
+    #[schemars(with = "Option<f64>", range(min = 0, max = 86400000))]
+    pub(super) duration_ms: Option<Millis>,
     /// The kind of failure in a word, such as connect or http_503.
     #[schemars(length(max = 64))]
     pub(super) kind: Option<String>,
     /// How long the service asked its callers to wait (Retry-After), in milliseconds.
-    pub(super) retry_after_ms: Option<u64>,
+    #[schemars(with = "Option<f64>", range(min = 0))]
+    pub(super) retry_after_ms: Option<Millis>,
     /// Whose fault a failure was.
     #[serde(default)]
     pub(super) origin: Origin,
@@ -105,8 +108,8 @@ pub(super) struct Operate {
     #[serde(default)]
     pub(super) cluster: bool,
     /// How long it holds, in milliseconds; left out, until another action. Not for the actions that are over at once.
-    #[schemars(range(min = 1))]
-    pub(super) for_ms: Option<u64>,
+    #[schemars(with = "Option<f64>", range(min = 1))]
+    pub(super) for_ms: Option<Millis>,
     /// Why, for whoever looks later.
     pub(super) reason: Option<String>,
 }

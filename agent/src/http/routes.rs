@@ -22,6 +22,7 @@ use tokio::time::timeout;
 
 use super::context::ApiContext;
 use super::documents::{Acquire, ChangeKeys, Members, Operate, PastOf, Report, ServicesQuery, Settings, wall_clock};
+use super::millis::Millis;
 use super::payload::{body, json, off_thread, query};
 use super::problem::Problem;
 use super::rights::Asker;
@@ -119,7 +120,7 @@ async fn acquire(
     let Acquire { service, timeout_ms } = body(asked)?;
     let details = context.details_of(asker, &service).await?;
     let details = details.services.first();
-    let timeout_us = timeout_ms.map(|ms| ms.saturating_mul(1_000));
+    let timeout_us = timeout_ms.map(Millis::micros);
     // A request has no connection of its own that could hold the permit.
     let (hold, pick) = (Hold::Detached, Pick::Agent);
     match context.ask(asker, Request::Acquire { service: service.clone(), timeout_us, hold, pick }).await? {
@@ -137,9 +138,10 @@ async fn report(
     let Report { permit, service, caller, outcome, duration_ms, kind, retry_after_ms, origin } = body(report)?;
     let caller =
         caller.as_deref().map(ServiceName::parse).transpose().map_err(|wrong| Problem::invalid(wrong.to_string()))?;
-    let duration_us = duration_ms.map(|ms| ms.saturating_mul(1_000));
+    let duration_us = duration_ms.map(Millis::micros);
     let call = CallReport { outcome, duration_us, kind, origin };
-    let call = retry_after_ms.map(Duration::from_millis).into_iter().fold(call, CallReport::retry_after);
+    let call =
+        retry_after_ms.map(Millis::whole).map(Duration::from_millis).into_iter().fold(call, CallReport::retry_after);
     let request = match (permit, service) {
         (Some(permit), None) => {
             let permit = permit
@@ -164,6 +166,7 @@ async fn operate(
     wanted: Result<Json<Operate>, JsonRejection>,
 ) -> Result<Answer, Problem> {
     let Operate { service, action, cluster, for_ms, reason } = body(wanted)?;
+    let for_ms = for_ms.map(Millis::whole);
     let details = context.details_of(asker, &service).await?;
     let (named, why) = (service.clone(), reason.clone());
     let request = if cluster {
