@@ -28,7 +28,7 @@ impl ScalarSetting for WindowSize {
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        if scalar.kind == ScalarKind::Number {
+        if scalar.kind == ScalarKind::Number || scalar.text.bytes().all(|byte| byte.is_ascii_digit()) {
             return FewCalls::parse(scalar).map(Self::Calls);
         }
         match Duration::parse(scalar).map_err(|_why| Wrong::Else)? {

@@ -3,7 +3,7 @@
 //! Every kind of value is a type with one `expected` text, so that each wrong value is answered with what to write.
 //! What is shown can be read back: `config show` prints a file that loads to the same values.
 //!
-//! A number in quotes is a text, as everywhere in YAML. Durations and rates are in `unit`, words of policies in
+//! Numbers and switches may be quoted, because templates quote every value. Durations and rates are in `unit`, words of policies in
 //! `policy_word`.
 
 use crate::core::policy::COUNT_SIZE_MAX;
@@ -137,12 +137,9 @@ impl<const MAX: u64> ScalarSetting for Count<MAX> {
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        if scalar.kind == ScalarKind::Text && scalar.text.parse::<u64>().is_ok() {
-            return Err(Wrong::Because("without quotes".to_owned()));
-        }
         let plain = scalar.text.bytes().all(|b| b.is_ascii_digit()) && !scalar.text.starts_with('0');
         match scalar.text.parse() {
-            Ok(number) if plain && scalar.kind == ScalarKind::Number && number <= MAX => Ok(Self(number)),
+            Ok(number) if plain && number <= MAX => Ok(Self(number)),
             _ => Err(Wrong::Else),
         }
     }
@@ -158,9 +155,11 @@ impl ScalarSetting for bool {
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
-        match scalar.kind {
-            ScalarKind::Bool(flag) => Ok(flag),
-            ScalarKind::Number | ScalarKind::Text => Err(Wrong::Else),
+        match (scalar.kind, scalar.text.as_str()) {
+            (ScalarKind::Bool(flag), _) => Ok(flag),
+            (_, "true" | "on") => Ok(true),
+            (_, "false" | "off") => Ok(false),
+            _ => Err(Wrong::Else),
         }
     }
 

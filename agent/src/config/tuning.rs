@@ -79,12 +79,7 @@ impl<T: ScalarSetting + Copy + PartialOrd> ScalarSetting for Range<T> {
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
         let (least, most) = scalar.text.split_once("..").ok_or(Wrong::Else)?;
-        let part = |text: &str| {
-            let text = text.trim().to_owned();
-            let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-            let kind = if is_number { ScalarKind::Number } else { ScalarKind::Text };
-            T::parse(&Scalar { text, kind, ..scalar.clone() })
-        };
+        let part = |text: &str| T::parse(&Scalar { text: text.trim().to_owned(), ..scalar.clone() });
         let (least, most) = (part(least)?, part(most)?);
         if least <= most { Ok(Self(least, most)) } else { Err(Wrong::Because("the smaller one goes first".to_owned())) }
     }

@@ -73,7 +73,7 @@ impl ScalarSetting for Rate {
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
         let text = scalar.text.as_str();
-        if scalar.kind == ScalarKind::Number {
+        if scalar.kind == ScalarKind::Number || decimal(text, 4).is_some() {
             // 0.5 is ambiguous: 50% in most programs, or 0.5% without its sign.
             let part = as_percentage(text).filter(|part| text.contains('.') || part == "100%");
             return Err(Wrong::Because(match part {
@@ -106,7 +106,7 @@ impl ScalarSetting for Multiplier {
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
         let milli = decimal(&scalar.text, 3).and_then(|milli| u32::try_from(milli).ok());
         match milli {
-            Some(milli) if scalar.kind == ScalarKind::Number && (1_000..=100_000).contains(&milli) => Ok(Self(milli)),
+            Some(milli) if (1_000..=100_000).contains(&milli) => Ok(Self(milli)),
             _ => Err(Wrong::Else),
         }
     }

@@ -25,7 +25,7 @@ fn faults_of_all_sorts_are_listed_together_in_the_order_of_the_file() {
   recovry_timeout: 3s
   error_rate: 50%
   failure_threshold: 0
-  success_threshold: '3'
+  success_threshold: 3.5
   failure_threshold: 2
   sliding_window: {size: 10, minimum_throughput: 20}
 unknown_services: maybe
@@ -36,7 +36,7 @@ nodes: {}
         "breakerd.yaml:3:3: circuit_breaker.recovry_timeout: unknown key, did you mean recovery_timeout?",
         "breakerd.yaml:4:3: circuit_breaker.error_rate: unknown key, did you mean failure_criteria.error_rate?",
         "breakerd.yaml:5:22: circuit_breaker.failure_threshold: expected a whole number from 1 to 1000000000 or off, got '0'",
-        "breakerd.yaml:6:22: circuit_breaker.success_threshold: expected a whole number from 1 to 10000, got '3' (without quotes)",
+        "breakerd.yaml:6:22: circuit_breaker.success_threshold: expected a whole number from 1 to 10000, got '3.5'",
         "breakerd.yaml:7:3: circuit_breaker.failure_threshold: written twice (first in line 5)",
         "breakerd.yaml:8:50: circuit_breaker.sliding_window.minimum_throughput: 20 can never be reached in a window of the last 10 calls (line 8)",
         "breakerd.yaml:9:19: unknown_services: expected admit or refuse, got 'maybe'",
@@ -441,4 +441,14 @@ fn keys_of_other_breakers_are_answered_with_ours() {
             "breakerd.yaml:1:16: services.a.failure_threshold: unknown key, did you mean circuit_breaker.failure_threshold?"
         ]
     );
+}
+
+#[test]
+fn quoted_numbers_and_switches_mean_the_same_as_plain_ones() {
+    let quoted = r#"failure_threshold: "7", success_threshold: '2', max_concurrent: "9", degraded_mode: "true",
+        backoff: {multiplier: "1.5"}, sliding_window: {size: "30"}, detection: {deploy_failures: "1"}"#;
+    let policy = |keys: &str| super::policy(&super::load(&format!("circuit_breaker: {{{keys}}}")), "pay");
+    assert_eq!(policy(quoted), policy(&quoted.replace(['"', '\''], "")));
+    assert_eq!(policy(quoted).backoff.multiplier_milli, 1_500);
+    assert!(policy_faults("{enforce: '50'}")[0].contains("it needs its sign: 50%"));
 }

@@ -26,7 +26,8 @@ use crate::plan::{Callers, Service, Shape, Warmup};
 pub(super) fn names<'a>(found: &Found<'a>, zones: &[&str], findings: &mut Findings) -> BTreeMap<String, Found<'a>> {
     let mut services = BTreeMap::new();
     for (key, below) in found.entries(findings) {
-        for name in expanded(&key.text) {
+        let names = expanded(&key.text).inspect_err(|wrong| findings.add(key.place, &below.key, wrong));
+        for name in names.unwrap_or_default() {
             let wrong = match ServiceName::parse(&name) {
                 Err(error) => Some(error.to_string()),
                 Ok(_) if host_number(&name).is_some() || name == REST || zones.contains(&name.as_str()) => {
@@ -48,7 +49,7 @@ pub(super) fn names<'a>(found: &Found<'a>, zones: &[&str], findings: &mut Findin
 }
 
 /// `backend-1..backend-3` is three names, and `web-01..web-12` twelve of two digits; any other name is itself.
-pub(super) fn expanded(text: &str) -> Vec<String> {
+fn expanded(text: &str) -> Result<Vec<String>, String> {
     let numbered = |name: &str| {
         let digits = name.len() - name.trim_end_matches(|c: char| c.is_ascii_digit()).len();
         let (stem, number) = name.split_at(name.len() - digits);
@@ -57,12 +58,15 @@ pub(super) fn expanded(text: &str) -> Vec<String> {
     };
     let range = text.split_once("..").and_then(|(first, last)| Some((numbered(first)?, numbered(last)?)));
     match range {
-        // Stop one past the limit, so that the caller notices the excess.
-        Some(((stem, width, first), (same, of_last, last))) if stem == same && first <= last => {
+        Some(((stem, width, first), (same, of_last, last))) if stem == same => {
+            if first > last {
+                return Err(format!("expected the lower number first, got {}", quoted(text)));
+            }
             let width = width.max(of_last);
-            (first..=last).take(SERVICES_MAX + 1).map(|number| format!("{stem}{number:0width$}")).collect()
+            // Stop one past the limit, so that the caller notices the excess.
+            Ok((first..=last).take(SERVICES_MAX + 1).map(|number| format!("{stem}{number:0width$}")).collect())
         }
-        _ => vec![text.to_owned()],
+        _ => Ok(vec![text.to_owned()]),
     }
 }
 
@@ -225,6 +229,7 @@ fn callers_of(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) ->
 /// The services a word names: one, or a range.
 pub(super) fn service_named(found: &Found<'_>, places: &Endpoints, findings: &mut Findings) -> Option<Vec<String>> {
     let names = expanded(text(found, findings, "the name of a service")?);
+    let names = names.inspect_err(|wrong| found.complain(findings, wrong)).ok()?;
     let known = places.service_names();
     if let Some(missing) = names.iter().find(|name| !known.contains(&name.as_str())) {
         unknown(found, findings, "service", missing, &known);

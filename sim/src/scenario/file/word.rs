@@ -101,7 +101,7 @@ pub(super) fn count(found: &Found<'_>, findings: &mut Findings, range: &RangeInc
 
 pub(super) fn count_of(scalar: &Scalar) -> Option<usize> {
     let digits = scalar.text.bytes().all(|b| b.is_ascii_digit());
-    (digits && scalar.kind == ScalarKind::Number).then(|| scalar.text.parse().ok()).flatten()
+    digits.then(|| scalar.text.parse().ok()).flatten()
 }
 
 /// A number that is not negative: digits with at most one dot, nothing else that Rust would take for a number.

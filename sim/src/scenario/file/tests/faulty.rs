@@ -52,6 +52,14 @@ fn what_must_be_written_is_asked_for() {
 }
 
 #[test]
+fn a_reversed_range_of_services_is_a_fault_wherever_it_is_written() {
+    let text = "name: a\nduration: 9s\nhosts: '1'\nservices: {s3..s1: {capacity: 9/s}}\ncallers: [{service: s3..s1, rate: 1/s}]";
+    let expected = ["services.s3..s1", "callers.0.service"]
+        .map(|key| format!("{key}: expected the lower number first, got 's3..s1'"));
+    assert_eq!(faults_of(text), expected);
+}
+
+#[test]
 fn services_say_what_they_need() {
     let of = |service: &str| faults_of(&format!("name: a\nduration: 1s\nhosts: 1\nservices: {{{service}}}\n"));
     assert_eq!(of("pay: {}"), ["services.pay: expected the key capacity"]);
