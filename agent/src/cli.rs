@@ -146,13 +146,13 @@ pub(crate) struct Advise {
     /// The service
     #[arg(value_parser = service)]
     pub(crate) service: ServiceName,
-    /// The configuration, YAML
+    /// The configuration to improve, YAML; without it, the running agent's policy
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// The agent's socket; by default where the libraries look for it
     #[arg(long, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Write the best policy into the configuration, and leave all else there as it is
+    /// Write a clearly better policy into the configuration, preserving the rest of the file
     #[arg(long)]
     pub(crate) write: bool,
     /// How to print it

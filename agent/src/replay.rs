@@ -9,6 +9,7 @@ mod error;
 mod limits;
 mod lines;
 mod step;
+mod trials;
 mod warned;
 
 use std::collections::BTreeMap;
@@ -24,13 +25,14 @@ use crate::core::breaker::state::{Action, Hold, StateKind};
 use crate::core::cluster::ClusterSettings;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Kind, Outcome};
-use crate::core::policy::Rate;
+use crate::core::policy::{Rate, Rulings};
 use crate::core::registry::{Answer, Ask, Effects, PERMITS_MAX, Registry, Settings};
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::services::{OpenEnds, SERVICES_MAX, Turn};
 use crate::core::time::MonoTime;
 use step::{Op, Step, TraceLine};
+use trials::Enforced;
 
 pub use calls::{Calls, CallsError};
 pub use error::ReplayError;
@@ -57,6 +59,8 @@ pub struct Outcomes {
 /// A breaker in virtual time.
 pub struct Replay<'a> {
     config: &'a Config,
+    /// Whether the policy's `enforce` is overridden.
+    enforces_all: bool,
     service: ServiceName,
     registry: Registry,
     rng: StdRng,
@@ -71,6 +75,10 @@ impl<'a> Replay<'a> {
         if !config.admits(service) {
             return Err(ReplayError::Unknown(service.to_string()));
         }
+        Ok(Self::start(config, service, seed))
+    }
+
+    fn start(config: &'a Config, service: &ServiceName, seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let settings = Settings {
             services_max: SERVICES_MAX,
@@ -79,20 +87,22 @@ impl<'a> Replay<'a> {
             index_seed: rng.next_u64(),
             cluster: ClusterSettings::alone(),
         };
-        Ok(Self {
+        Self {
             config,
+            enforces_all: false,
             service: service.clone(),
             registry: Registry::new(settings),
             rng,
             now: MonoTime::START,
             tokens: BTreeMap::new(),
-        })
+        }
     }
 
     /// Acquires at `now`, which must not go backwards. Returns `None` if refused, otherwise the call's permit, if any.
     pub(crate) fn begin(&mut self, now: MonoTime) -> Option<Option<PermitId>> {
         self.now = now;
-        let (allowed, permit) = self.ask();
+        // A connection keeps its permit beyond the lease, so that a call that hangs for a minute still counts.
+        let (allowed, permit) = self.ask(Holder::Connection(0));
         allowed.then_some(permit)
     }
 
@@ -197,14 +207,14 @@ impl<'a> Replay<'a> {
         match action {
             StepAction::Nothing => None,
             StepAction::Ask(token) => {
-                let (allowed, permit) = self.ask();
+                let (allowed, permit) = self.ask(Holder::User(0));
                 if let Some(token) = token {
                     self.tokens.insert(token.clone(), permit);
                 }
                 Some(allowed)
             }
             StepAction::AskAndReport(call) => {
-                let (allowed, permit) = self.ask();
+                let (allowed, permit) = self.ask(Holder::User(0));
                 self.report(permit, call);
                 Some(allowed)
             }
@@ -224,10 +234,10 @@ impl<'a> Replay<'a> {
     }
 
     /// Whether the call may go ahead, and its permit; at the agent's limit it may without one.
-    fn ask(&mut self) -> (bool, Option<PermitId>) {
+    fn ask(&mut self, holder: Holder) -> (bool, Option<PermitId>) {
         let service = self.service.clone();
         self.with_turn(|registry, turn| {
-            let ask = Ask { service: service.as_str(), holder: Holder::User(0), timeout: None, is_picked: false };
+            let ask = Ask { service: service.as_str(), holder, timeout: None, is_picked: false };
             match registry.acquire(turn, ask) {
                 Ok(Answer::Granted(granted)) => (true, Some(granted.permit)),
                 Ok(Answer::Untracked) => (true, None),
@@ -245,7 +255,9 @@ impl<'a> Replay<'a> {
 
     fn with_turn<T>(&mut self, act: impl FnOnce(&mut Registry, &mut Turn<'_>) -> T) -> T {
         let (now, caller) = (self.now, Caller::User(0));
-        let done = act(&mut self.registry, &mut Turn { now, caller, rng: &mut self.rng, rulings: self.config });
+        let enforced = Enforced(self.config);
+        let rulings: &dyn Rulings = if self.enforces_all { &enforced } else { self.config };
+        let done = act(&mut self.registry, &mut Turn { now, caller, rng: &mut self.rng, rulings });
         // A replay discards the effects.
         *self.registry.effects() = Effects::default();
         done

@@ -3,7 +3,7 @@
 //! One thread runs everything, because the agent is a guest on the host. The steps are ordered so that a user's mistake
 //! is reported before anything is left behind on the host.
 
-mod http;
+pub(crate) mod http;
 mod open_files;
 mod persistence;
 mod proxies;

@@ -1,5 +1,6 @@
 //! The files that the agent keeps across restarts.
 
+pub mod edit;
 mod first_format;
 pub mod incarnation;
 mod records;

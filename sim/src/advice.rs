@@ -8,7 +8,7 @@ use std::fmt;
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 
-use breaker_agent::advice::{POLICIES, ServiceCalls, best};
+use breaker_agent::advice::{Advice, Candidate, POLICIES, ScoredCalls, ServiceCalls};
 use breaker_agent::config::Config;
 use breaker_agent::core::name::ServiceName;
 
@@ -41,7 +41,10 @@ pub struct AdviceResults {
 pub fn advice(Remembered { service, past, incidents }: &Remembered) -> Option<&'static str> {
     let calls = ServiceCalls::remembered(service, past, &incidents.incidents, &[])?;
     let name = ServiceName::parse(service).ok()?;
-    best(&Config::default(), &name, &calls, |_| true).map(|(_, policy)| policy)
+    let config = Config::default();
+    let calls = ScoredCalls::new(&name, &calls, &config);
+    let advice = Advice::of(&calls, &Candidate::layered(&config, &name), &mut |_| {});
+    Some(advice.change().unwrap_or(advice.present))
 }
 
 impl AdviceResults {

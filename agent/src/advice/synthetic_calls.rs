@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use breaker_client::wire::{DrillHost, DrillReport, Figures, IncidentReport, PastPage};
+use breaker_client::wire::{DrillHost, DrillReport, Figures, IncidentReport, PastPage, Stretch};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -30,33 +30,28 @@ impl ServiceCalls {
         drills: &[DrillReport],
     ) -> Option<Self> {
         let week = past.stretches.iter().filter(|stretch| stretch.lasting_ms == DAY_MS);
-        let days = week.clone().count().max(1) as u64;
+        let days = week.clone().count() as u64;
         let week = week.fold(Figures::default(), |sum, day| sum.and(day.figures));
         let failed: u64 = incidents.iter().map(|report| report.cost.failed).sum();
         let usually = TrafficPeriod {
             lasts_ms: AROUND_MS,
-            rate: (week.calls * 1_000_000 / (days * DAY_MS)).clamp(RATE_MIN, RATE_MAX),
+            rate: rate(week.calls, days * DAY_MS).clamp(RATE_MIN, RATE_MAX),
             failing: (week.failed.saturating_sub(failed) * MILLION).checked_div(week.calls).unwrap_or(0),
         };
         let took = Duration::from_micros(week.took_us.checked_div(week.timed).unwrap_or(0));
         let mut calls = SyntheticCalls { made: Vec::new(), now_ms: 0, took, rng: StdRng::seed_from_u64(1) };
-        for IncidentReport { incident, cost, .. } in incidents.iter().rev() {
-            // At first calls failed, perhaps many in a moment, and then they were refused.
-            let noticed = TrafficPeriod::of(incident.noticed_ms.unwrap_or(0), cost.failed, usually.rate);
-            let refused = TrafficPeriod::of(incident.lasted_ms.unwrap_or(incident.ago_ms), cost.refused, usually.rate);
-            // The outage was shorter than the opening, by the share of refused calls that would have succeeded.
-            let failing = cost.spared_ppm.checked_div(cost.refused).unwrap_or(MILLION).clamp(FAILING_MIN, MILLION);
-            let refused = TrafficPeriod { lasts_ms: (refused.lasts_ms * failing / MILLION).max(1), ..refused };
-            let around = TrafficPeriod { rate: refused.rate, ..usually };
-            [around, noticed, refused, around].into_iter().for_each(|stretch| calls.make(stretch));
+        for report in incidents.iter().rev() {
+            let outage = TrafficPeriod::of_incident(report, past);
+            let around = TrafficPeriod { rate: outage.rate, ..usually };
+            [around, outage, around].into_iter().for_each(|stretch| calls.make(stretch));
         }
         for DrillReport { faults, hosts, .. } in drills.iter().rev().filter(|drill| drill.service == service) {
             let wanted = |host: &DrillHost| (host.calls + host.refused, faults.for_ms + host.back_ms.unwrap_or(0));
-            for (wanted, ms) in hosts.iter().filter(|host| host.is_drilled).map(wanted) {
-                let rate = TrafficPeriod::of(ms, wanted, usually.rate).rate;
+            for (wanted, ms) in hosts.iter().filter(|host| host.is_drilled).take(DRILL_HOSTS_MAX).map(wanted) {
+                let rate = rate(wanted, ms).clamp(usually.rate, RATE_MAX);
                 let around = TrafficPeriod { rate, ..usually };
                 let failing = faults.fail_ppm.into();
-                let drill = TrafficPeriod { lasts_ms: faults.for_ms, rate, failing };
+                let drill = TrafficPeriod { lasts_ms: faults.for_ms.min(OUTAGE_MS), rate, failing };
                 [around, drill, around].into_iter().for_each(|stretch| calls.make(stretch));
             }
         }
@@ -65,12 +60,34 @@ impl ServiceCalls {
 }
 
 impl TrafficPeriod {
-    /// A period in which all calls fail, at no less than the usual rate.
-    fn of(lasts_ms: u64, calls: u64, usual_rate: u64) -> Self {
-        let lasts_ms = lasts_ms.clamp(1, OUTAGE_MS);
-        let rate = (calls * 1_000_000).div_ceil(lasts_ms).clamp(usual_rate, RATE_MAX.max(usual_rate));
-        Self { lasts_ms, rate, failing: MILLION }
+    /// Estimates the outage behind an incident, as a period in which all calls fail.
+    fn of_incident(IncidentReport { incident, cost, .. }: &IncidentReport, past: &PastPage) -> Self {
+        let incident_ms = incident.noticed_ms.unwrap_or(0) + incident.lasted_ms.unwrap_or(incident.ago_ms);
+        let calls = cost.failed + cost.refused;
+        // An incident's successes are not recorded. In shadow mode they can be most of its calls, which the usual rate shows.
+        let rate = rate(calls, incident_ms).max(rate_at(past, incident.ago_ms)).max(RATE_MIN);
+        let failing = (cost.failed + cost.spared_ppm / MILLION).max(calls * FAILING_MIN / MILLION);
+        // Without any failure, as after slow calls in shadow mode, only the incident's length is known.
+        let outage_ms = if failing == 0 { incident_ms } else { failing.saturating_mul(MILLION).div_ceil(rate) };
+        // A burst of failures is stretched rather than thinned out, so that it still trips a breaker.
+        let burst_ms = failing.min(BURST_CALLS) * MILLION / RATE_MAX;
+        Self { lasts_ms: outage_ms.clamp(burst_ms, OUTAGE_MS), rate: rate.min(RATE_MAX), failing: MILLION }
     }
+}
+
+/// Calls per thousand seconds.
+fn rate(calls: u64, ms: u64) -> u64 {
+    calls.saturating_mul(MILLION).div_ceil(ms.max(1))
+}
+
+/// The call rate `ago_ms` ago. A stretch may have had calls for only a part of its time, so the busiest one counts.
+fn rate_at(past: &PastPage, ago_ms: u64) -> u64 {
+    // Stretches are aligned to the clock, so that time lies in one of two.
+    let is_near = |stretch: &&Stretch| {
+        stretch.ago.checked_sub(ago_ms / stretch.lasting_ms.max(1)).is_some_and(|later| later <= 1)
+    };
+    let rate = |stretch: &Stretch| rate(stretch.figures.calls + stretch.figures.refused, stretch.lasting_ms);
+    past.stretches.iter().filter(is_near).map(rate).max().unwrap_or(0)
 }
 
 struct SyntheticCalls {
@@ -109,19 +126,22 @@ const RATE_MAX: u64 = 200_000;
 /// It was opened, so it failed for a part of the time.
 const FAILING_MIN: u64 = 200_000;
 
+/// More failures than any candidate needs to trip.
+const BURST_CALLS: u64 = 100;
+
+/// Drilled hosts see much the same, and each one adds ten minutes of calls.
+const DRILL_HOSTS_MAX: usize = 3;
+
 #[cfg(test)]
 mod tests {
-    use breaker_client::wire::{Cost, Incident, Stretch as Told};
+    use breaker_client::wire::{Cost, Incident};
 
     use super::*;
-    use crate::advice::Verdict;
-    use crate::config::Config;
-    use crate::core::name::ServiceName;
 
-    #[test]
-    fn policies_do_to_remembered_calls_what_they_would_have_done() {
+    /// The calls of a service with ten calls a second, of which 1 % fail, and one incident that lasted a minute.
+    fn remembered(cost: Cost) -> Option<ServiceCalls> {
         let figures = Figures { calls: 864_000, failed: 8_740, timed: 10, took_us: 200_000, ..Figures::default() };
-        let stretches = vec![Told { lasting_ms: DAY_MS, ago: 0, figures }];
+        let stretches = vec![Stretch { lasting_ms: DAY_MS, ago: 0, figures }];
         let past = PastPage { hosts: 1, answered: 1, stretches, incidents: Vec::new() };
         let incident = Incident {
             service: "pay".to_owned(),
@@ -132,23 +152,25 @@ mod tests {
             recovered: true,
             hosts: 1,
         };
-        let cost = Cost { failed: 100, refused: 500, spared_ppm: 500 * MILLION };
-        let reports = vec![IncidentReport { incident, first_cause: None, cost }; 2];
-        assert!(ServiceCalls::remembered("pay", &past, &[], &[]).is_none());
-        let calls = ServiceCalls::remembered("pay", &past, &reports, &[]).unwrap();
-        assert_eq!(calls.calls.len(), 2 * (10 * 600 + 100 + 590), "ten a second, and a hundred at first");
-        assert!(
-            (1_450..1_550).contains(&calls.failed),
-            "the first hundred, a minute, and 1 % of the others: {}",
-            calls.failed
-        );
-        let played = |policy: &str| {
-            let config = Config::load(&format!("circuit_breaker: {policy}"), "test.yaml").unwrap();
-            Verdict::of(&config, &ServiceName::parse("pay").unwrap(), &calls).unwrap()
-        };
-        let (usual, adaptive) =
-            (played("{recovery_mode: fixed}"), played("{detection: adaptive, recovery_timeout: 5s}"));
-        assert_eq!((usual.trips, adaptive.false_trips), (2, 0));
-        assert!(adaptive.cost() < usual.cost(), "{adaptive:?} {usual:?}");
+        ServiceCalls::remembered("pay", &past, &[IncidentReport { incident, first_cause: None, cost }], &[])
+    }
+
+    #[test]
+    fn no_incident_gives_no_calls() {
+        assert!(ServiceCalls::remembered("pay", &PastPage::default(), &[], &[]).is_none());
+    }
+
+    #[test]
+    fn an_outage_has_the_same_length_whether_calls_were_refused_or_not() {
+        let enforced = Cost { failed: 10, refused: 590, spared_ppm: 290 * MILLION };
+        let shadow = Cost { failed: 300, refused: 0, spared_ppm: 0 };
+        let tenth_enforced = Cost { failed: 271, refused: 59, spared_ppm: 29 * MILLION };
+        for cost in [enforced, shadow, tenth_enforced] {
+            let calls = remembered(cost).unwrap();
+            let outage = calls.calls.split(|call| !call.has_failed()).map(<[_]>::len).max().unwrap();
+            assert!((295..=310).contains(&outage), "30 s at ten calls a second, not {outage} calls: {cost:?}");
+            assert!((6_295..=6_310).contains(&calls.calls.len()), "{}", calls.calls.len());
+            assert!((40..80).contains(&(calls.failed - outage)), "1 % of the others fail: {}", calls.failed);
+        }
     }
 }

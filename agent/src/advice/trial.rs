@@ -1,145 +1,214 @@
-//! One policy, played against the calls of a service.
+//! Plays one policy against the calls of a service, averaged over several draws.
+//!
+//! Draws differ in their jitter, and in which calls become early probes. Those come at every eleventh call, so the exact
+//! length of an outage would otherwise decide between policies. Neither matters while the service is closed. So one run
+//! plays all calls, and the other draws branch from it when it trips and rejoin it when all have closed. A long log with
+//! a few outages then takes little more than one run.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::ops::{AddAssign, Range};
 
 use serde::Serialize;
 
-use super::access::ServiceCalls;
+use super::score::{Score, ScoredCalls};
 use crate::config::Config;
+use crate::core::breaker::REFUSALS_PER_PROBE;
 use crate::core::breaker::state::StateKind;
-use crate::core::name::ServiceName;
 use crate::core::services::permits::PermitId;
 use crate::core::time::MonoTime;
-use crate::replay::{Replay, ReplayError};
+use crate::replay::Replay;
 
-/// What a policy would have done.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+/// What a policy would have done, on average.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Verdict {
-    /// Failed calls that would have gone all the same.
+    /// Bad calls that would still have been made.
     pub failed: u64,
-    /// Failed calls that would have been refused instead.
+    /// Bad calls that would have been refused.
     pub spared: u64,
-    /// Calls that would have been refused though they went well.
+    /// Good calls that would have been refused.
     pub lost: u64,
     /// How often the breaker would have tripped.
     pub trips: u64,
-    /// Trips in which most of the refused calls would have succeeded.
+    /// Trips that refused more good calls than bad ones.
     pub false_trips: u64,
+    /// The failed calls plus twice the lost ones.
+    pub cost: f64,
+    /// The standard error of `cost`.
+    pub cost_error: f64,
+    /// The number of draws that were averaged.
+    pub draws: usize,
 }
 
-/// Refused calls since the breaker was last closed.
+/// The counts of one draw.
 #[derive(Clone, Copy, Debug, Default)]
-struct RefusedCalls {
-    good: u64,
-    bad: u64,
+struct Tally {
+    spared: u64,
+    lost: u64,
+    trips: u64,
+    false_trips: u64,
+}
+
+/// A breaker at some point in the calls.
+struct Run<'a> {
+    breaker: Replay<'a>,
+    /// How many calls sooner the first early probe of each trip comes.
+    probe_shift: u32,
+    /// Each call's end time, index and permit.
+    in_flight: BinaryHeap<Reverse<(u64, usize, PermitId)>>,
+    /// The calls refused since the trip; `None` while the breaker is closed.
+    trip: Option<Tally>,
 }
 
 impl Verdict {
-    /// Plays the calls against what the configuration says of their service.
-    ///
-    /// # Errors
-    /// [`ReplayError::Unknown`] if the configuration does not admit it.
-    pub fn of(config: &Config, service: &ServiceName, calls: &ServiceCalls) -> Result<Self, ReplayError> {
-        let mut breaker = Replay::new(config, service, 0)?;
-        let mut verdict = Self::default();
-        let mut away: Option<RefusedCalls> = None;
-        let mut under_way: BinaryHeap<Reverse<(u64, usize, PermitId)>> = BinaryHeap::new();
-        let first = calls.calls.first().map_or(0, |call| call.began_ms);
-        let at = |ms: u64| MonoTime::from_millis(ms - first);
-        for (place, call) in calls.calls.iter().enumerate() {
-            while let Some(Reverse((ends, place, permit))) = under_way.peek().copied()
-                && ends <= call.began_ms
-            {
-                under_way.pop();
-                breaker.end(at(ends), permit, &calls.calls[place].call());
-                verdict.look(&mut away, breaker.state());
+    /// Plays the calls against their service's policy in `config`. `progress` receives the number played so far.
+    pub fn of(config: &Config, calls: &ScoredCalls<'_>, progress: &mut dyn FnMut(usize)) -> Self {
+        let breaker = Replay::enforcing(config, &calls.service);
+        let mut main = Run { breaker, probe_shift: 0, in_flight: BinaryHeap::new(), trip: None };
+        let mut tallies = vec![Tally::default(); DRAWS_MAX];
+        let (mut branches, mut branched_calls) = (Vec::<Run<'_>>::new(), 0);
+        for start in (0..calls.scores.len()).step_by(STEP) {
+            let step = start..calls.scores.len().min(start + STEP);
+            let before = branches.is_empty().then(|| main.branch(0, start));
+            let tally = main.play(calls, step.clone());
+            if let Some(before) = before.filter(|_| tally.trips > 0) {
+                branches = (1..tallies.len()).map(|draw| before.branch(draw, start)).collect();
             }
-            let has_failed = call.has_failed();
-            match breaker.begin(at(call.began_ms)) {
+            tallies[0] += tally;
+            for (draw, sum) in tallies.iter_mut().enumerate().skip(1) {
+                let branch = branches.get_mut(draw - 1);
+                *sum += branch.map_or(tally, |branch| branch.play(calls, step.clone()));
+            }
+            if !branches.is_empty() {
+                branched_calls += step.len();
+                tallies.truncate((BRANCH_BUDGET / branched_calls).max(DRAWS_MIN));
+                branches.truncate(tallies.len() - 1);
+            }
+            if branches.iter().chain([&main]).all(|run| run.trip.is_none()) {
+                branches.clear();
+            }
+            progress(step.end);
+        }
+        Self::mean(&tallies, calls.bad.total())
+    }
+
+    /// The verdict of having no breaker.
+    pub(super) fn unguarded(calls: &ScoredCalls<'_>) -> Self {
+        Self { failed: calls.bad.total(), cost: calls.bad.total() as f64, ..Self::default() }
+    }
+
+    fn mean(tallies: &[Tally], bad: u64) -> Self {
+        let draws = tallies.len() as f64;
+        let mean = |count: fn(&Tally) -> u64| (tallies.iter().map(count).sum::<u64>() as f64 / draws).round() as u64;
+        let costs = tallies.iter().map(|tally| (bad - tally.spared + LOST_WEIGHT * tally.lost) as f64);
+        let cost = costs.clone().sum::<f64>() / draws;
+        let variance = costs.map(|one| (one - cost).powi(2)).sum::<f64>() / (draws - 1.0);
+        let spared = mean(|tally| tally.spared);
+        let to_tenths = |number: f64| (number * 10.0).round() / 10.0;
+        Self {
+            failed: bad - spared,
+            spared,
+            lost: mean(|tally| tally.lost),
+            trips: mean(|tally| tally.trips),
+            false_trips: mean(|tally| tally.false_trips),
+            cost: to_tenths(cost),
+            cost_error: to_tenths((variance / draws).sqrt()),
+            draws: tallies.len(),
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Returns the copy that plays a draw from the call at `start`.
+    fn branch(&self, draw: usize, start: usize) -> Self {
+        let breaker = self.breaker.fork((start * DRAWS_MAX + draw) as u64);
+        Self { breaker, probe_shift: (draw % PROBE_SHIFTS) as u32, in_flight: self.in_flight.clone(), trip: self.trip }
+    }
+
+    /// Plays the next calls, and returns their counts.
+    fn play(&mut self, scored: &ScoredCalls<'_>, step: Range<usize>) -> Tally {
+        let calls = &scored.calls.calls;
+        let at = |ms: u64| MonoTime::from_millis(ms - calls[0].began_ms);
+        let mut tally = Tally::default();
+        for index in step.clone() {
+            let call = &calls[index];
+            let answer = self.breaker.begin(at(call.began_ms));
+            self.follow_state(&mut tally);
+            match answer {
                 Some(permit) => {
-                    verdict.failed += u64::from(has_failed);
-                    let ends = call.began_ms + u64::from(call.took_ms);
-                    under_way.extend(permit.map(|permit| Reverse((ends, place, permit))));
+                    let ended_ms = call.began_ms + u64::from(call.took_ms);
+                    self.in_flight.extend(permit.map(|permit| Reverse((ended_ms, index, permit))));
                 }
                 None => {
-                    let refused = away.get_or_insert_default();
-                    if has_failed {
-                        (refused.bad, verdict.spared) = (refused.bad + 1, verdict.spared + 1);
-                    } else {
-                        (refused.good, verdict.lost) = (refused.good + 1, verdict.lost + 1);
-                    }
+                    let refused = Tally::refused(scored.scores[index]);
+                    tally += refused;
+                    self.trip.iter_mut().for_each(|trip| *trip += refused);
                 }
             }
+            let next_ms = calls.get(index + 1).map_or(u64::MAX, |next| next.began_ms);
+            while let Some(&Reverse((ended_ms, ended, permit))) = self.in_flight.peek()
+                && ended_ms <= next_ms
+            {
+                self.in_flight.pop();
+                self.breaker.end(at(ended_ms), permit, &calls[ended].call());
+                self.follow_state(&mut tally);
+            }
         }
-        verdict.look(&mut away, StateKind::Closed);
-        Ok(verdict)
+        if step.end == calls.len() {
+            self.end_trip(&mut tally);
+        }
+        tally
     }
 
-    /// What it costs: each call that fails its caller.
-    pub fn cost(&self) -> u64 {
-        self.failed + self.lost
+    fn follow_state(&mut self, tally: &mut Tally) {
+        if self.breaker.state() == StateKind::Closed {
+            self.end_trip(tally);
+        } else if self.trip.is_none() {
+            tally.trips += 1;
+            self.trip = Some(Tally::default());
+            self.breaker.add_refused(self.probe_shift);
+        }
     }
 
-    /// Notes whether the breaker has left Closed, or is back.
-    fn look(&mut self, away: &mut Option<RefusedCalls>, state: StateKind) {
-        match (&away, state) {
-            (None, StateKind::Open) => {
-                self.trips += 1;
-                *away = Some(RefusedCalls::default());
-            }
-            (Some(RefusedCalls { good, bad }), StateKind::Closed) => {
-                self.false_trips += u64::from(good > bad);
-                *away = None;
-            }
-            _ => {}
+    fn end_trip(&mut self, tally: &mut Tally) {
+        tally.false_trips += u64::from(self.trip.take().is_some_and(|trip| trip.lost > trip.spared));
+    }
+}
+
+impl Tally {
+    fn refused(score: Score) -> Self {
+        match score {
+            Score::Good => Self { lost: 1, ..Self::default() },
+            Score::Bad(_) => Self { spared: 1, ..Self::default() },
+            Score::Neutral => Self::default(),
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::advice::{Access, POLICIES};
-
-    /// Ten calls a second for ten minutes, of which those in this span of seconds fail.
-    fn log(fail: std::ops::Range<u64>) -> ServiceCalls {
-        let line = |call: u64| {
-            let status = if fail.contains(&(call / 10)) { 503 } else { 200 };
-            let at = 1_776_852_000.0 + call as f64 / 10.0;
-            format!("{{\"msec\":{at},\"status\":{status},\"duration\":20}}\n")
-        };
-        let text: String = (0..6_000).map(line).collect();
-        Access::read(text.as_bytes()).unwrap().services.remove(0)
-    }
-
-    fn played(policy: &str, calls: &ServiceCalls) -> Verdict {
-        let config = Config::load(&format!("circuit_breaker: {policy}"), "test.yaml").unwrap();
-        Verdict::of(&config, &ServiceName::parse("pay").unwrap(), calls).unwrap()
-    }
-
-    #[test]
-    fn every_call_is_in_the_verdict_once() {
-        let calls = log(300..400);
-        assert_eq!((calls.calls.len(), calls.failed), (6_000, 1_000));
-        for policy in POLICIES {
-            let Verdict { failed, spared, lost, trips, false_trips } = played(policy, &calls);
-            assert_eq!(failed + spared, 1_000, "{policy}");
-            assert!(
-                trips > 0 && false_trips == 0 && spared > 850 && lost < 1_500,
-                "{policy}: {lost} lost, {trips} trips"
-            );
-        }
-        assert!(played("{detection: adaptive}", &calls).failed < played("{}", &calls).failed);
-    }
-
-    #[test]
-    fn a_policy_that_never_trips_spares_nothing_and_one_that_trips_for_nothing_says_so() {
-        let calls = log(300..302);
-        let never = played("{failure_threshold: off, failure_criteria: {error_rate: off}}", &calls);
-        assert_eq!(never, Verdict { failed: 20, ..Verdict::default() });
-        let hasty = played("{failure_threshold: 1, recovery_timeout: 1m}", &calls);
-        assert_eq!((hasty.trips, hasty.false_trips), (1, 1));
-        assert!(hasty.lost > 200 && hasty.cost() > never.cost());
+impl AddAssign for Tally {
+    fn add_assign(&mut self, other: Self) {
+        self.spared += other.spared;
+        self.lost += other.lost;
+        self.trips += other.trips;
+        self.false_trips += other.false_trips;
     }
 }
+
+/// A lost call is an error that the breaker itself causes, so it costs more than a failed one. With two, refusing pays
+/// once two thirds of the calls fail, which agrees with degraded mode.
+const LOST_WEIGHT: u64 = 2;
+
+/// The calls from one early probe to the next.
+const PROBE_SHIFTS: usize = REFUSALS_PER_PROBE as usize + 1;
+
+/// Each shift twice, which resolves a difference of a tenth after a single short outage.
+const DRAWS_MAX: usize = 2 * PROBE_SHIFTS;
+
+/// Fewest draws that still give a usable standard error.
+const DRAWS_MIN: usize = 4;
+
+/// Draws times branched calls, beyond which draws are dropped. It takes about a second for each policy.
+const BRANCH_BUDGET: usize = 2_000_000;
+
+/// Calls between two points at which draws can branch or rejoin. Each point costs a copy of the breaker.
+const STEP: usize = 128;

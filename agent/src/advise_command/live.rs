@@ -1,97 +1,120 @@
 //! `breakerd advise`: fetches a service's history from the agent and finds the policy that would have done best.
 
-use std::path::Path;
+use std::io::Write;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use breaker_agent::advice::{POLICIES, ServiceCalls};
-use breaker_agent::config::{Config, amended};
+use breaker_agent::advice::{Candidate, ScoredCalls, ServiceCalls};
+use breaker_agent::config::{Config, amended_file};
 use breaker_agent::core::name::ServiceName;
-use breaker_agent::storage::replace::replace_alike;
+use breaker_agent::storage::edit::{EditError, edit};
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
 use breaker_client::wire::{DrillReport, DrillState, IncidentsPage, PastPage};
 use breaker_client::{AskError, Client, Connector, Options, Reach};
-use serde_json::json;
 
-use super::{YOURS, document, table};
-use crate::cli::{Advise, LogFormat};
+use super::report::Report;
+use super::running;
+use crate::cli::Advise;
 use crate::{BoxError, read_config_file, say};
 
-/// A policy applied to the service.
-struct Candidate {
-    policy: &'static str,
+/// A configuration file, as it was read.
+struct ConfigFile<'a> {
+    path: &'a Path,
+    bytes: Vec<u8>,
     config: Config,
-    /// The configuration file with this policy added; `None` if the file cannot be edited safely.
-    text: Option<String>,
 }
 
-/// Prints what each policy would have done. With `--write`, saves the best one in the configuration.
-pub(crate) fn live(asked: &Advise, file: Option<&Path>, socket: Option<&Path>) -> Result<(), BoxError> {
+/// Prints what each policy would have done. With `--write`, saves a clearly better one in the configuration.
+///
+/// The policy to beat is that of the file that was named or is to be written, and otherwise that of the running agent.
+pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) -> Result<(), BoxError> {
     let packaged = Some(Path::new(PACKAGED)).filter(|packaged| packaged.exists());
-    let file = file.or(packaged);
-    if asked.write && file.is_none() {
-        return Err("say with --config where the configuration is".into());
+    if asked.write && named.or(packaged).is_none() {
+        return Err("--write needs --config FILE".into());
     }
-    let (service, name) = (&asked.service, visible(asked.service.as_str()));
-    let (past, page, drills) = ask(service, asked.socket.as_deref().or(socket))?;
-    let is_text = matches!(asked.format, LogFormat::Text);
+    let (service, socket) = (&asked.service, asked.socket.as_deref().or(socket));
+    let (past, page, drills) = ask(service, socket)?;
     let Some(calls) = ServiceCalls::remembered(service.as_str(), &past, &page.incidents, &drills) else {
-        let text =
-            format!("No calls to {name} were refused here, as far as is known. There is nothing to learn from.\n");
-        let none = json!({ "service": service.as_str(), "calls": 0, "failed": 0, "seconds": 0, "policies": [] });
-        return say(&if is_text { text } else { format!("{none}\n") });
+        return Report::print_none(service, asked.format);
     };
-    let bytes = file.map(read_config_file).transpose()?.unwrap_or_default();
-    let shown = file.map_or_else(|| "the defaults".to_owned(), |file| file.display().to_string());
-    let today = Config::load_bytes(&bytes, &shown)?;
-    let text = std::str::from_utf8(&bytes).ok();
-    let candidates = POLICIES.into_iter().filter(|policy| *policy != "{}");
-    let candidates = candidates.map(|policy| Candidate::of(policy, service, &today, text));
-    let candidates: Vec<Candidate> = candidates.collect::<Result<_, BoxError>>()?;
-    let mut policies: Vec<(&str, Config)> = vec![(YOURS, today)];
-    policies.extend(candidates.iter().map(|candidate| (candidate.policy, candidate.config.clone())));
-    if !is_text {
-        return document(service, &calls, &policies);
-    }
-    let (all, failed, incidents) = (calls.calls.len(), calls.failed, page.incidents.len());
+    let file = named.or(packaged.filter(|_| asked.write)).map(ConfigFile::read).transpose()?;
+    // Not every user may read the packaged file.
+    let packaged = packaged.filter(|_| file.is_none()).and_then(|path| ConfigFile::read(path).ok());
+    let fallback = file.as_ref().or(packaged.as_ref());
+    let running = running::policy(service, &agent_socket(socket), fallback.map(|file| &file.config));
+    let running = running.inspect_err(|why| warn_not_running(why, fallback)).ok();
+
+    let default = Config::default();
+    let present = file.as_ref().map(|file| &file.config).or(running.as_ref());
+    let present = present.or(packaged.as_ref().map(|file| &file.config)).unwrap_or(&default);
+    let scored = ScoredCalls::new(service, &calls, present);
+    let others = Candidate::layered(present, service).into_iter().filter(|candidate| candidate.name != "{}");
+    let others =
+        others.map(|candidate| file.iter().fold(candidate, |candidate, file| file.as_written(service, candidate)));
+    let candidates: Vec<Candidate> = [Candidate::yours(present)].into_iter().chain(others).collect();
+
     let drills = drills.iter().filter(|drill| drill.service == service.as_str()).count();
     let drills = if drills == 0 { String::new() } else { format!(" and drills ({drills})") };
-    say(&format!(
-        "{name}: {all} calls, made up after its last incidents here ({incidents}){drills}; {failed} of them fail\n"
-    ))?;
-    let best = table(service, &calls, &policies)?;
-    let Some(file) = file.filter(|_| asked.write) else { return Ok(()) };
-    let Some(best) = candidates.into_iter().find(|candidate| Some(candidate.policy) == best) else {
-        return say("There is nothing to change.\n");
-    };
-    let Some(text) = best.text else {
-        return Err(format!("{shown} is written in a way that this does not change: write it there yourself").into());
-    };
-    if read_config_file(file)? != bytes {
-        return Err(format!("{shown} has changed meanwhile: try again").into());
+    let source = format!("synthesized from recent incidents on this host ({}){drills}", page.incidents.len());
+    let mut report = Report::new(&scored, &candidates);
+    if let Some(running) = running.as_ref().filter(|running| running.policy_of(service) != present.policy_of(service)) {
+        report = report.with_running(running);
     }
-    replace_alike(file, &text).map_err(|error| format!("cannot write {shown}: {error}"))?;
-    say(&format!("wrote it into {}; `breakerctl reload` has the agent read it\n", visible(&shown)))
+    report.print(asked.format, &source)?;
+    match (file.filter(|_| asked.write), report.advice.change()) {
+        (None, _) => Ok(()),
+        (Some(_), None) => say("There is nothing to change.\n"),
+        (Some(file), Some(policy)) => file.write(service, policy),
+    }
 }
 
-impl Candidate {
-    fn of(policy: &'static str, service: &ServiceName, today: &Config, text: Option<&str>) -> Result<Self, BoxError> {
-        let (before, own) = (today.show(), format!("services.{service}.circuit_breaker"));
-        // The edit must not remove anything except an empty `circuit_breaker: {}`.
-        let is_fine = |change: &String| {
-            let is_lost = change.ends_with("-> not set") && !change.starts_with(&format!("{own}: {{}}"));
-            change.starts_with(&own) && !is_lost
-        };
-        let text = text.and_then(|text| amended(text, service, policy));
-        let loaded = text.and_then(|text| Some((Config::load(&text, "the new configuration").ok()?, text)));
-        Ok(match loaded.filter(|(config, _)| config.show().changes_since(&before).iter().all(is_fine)) {
-            Some((config, text)) => Self { policy, config, text: Some(text) },
-            None => {
-                let config = Config::load(&format!("circuit_breaker: {policy}"), "a policy")?;
-                Self { policy, config, text: None }
-            }
-        })
+impl<'a> ConfigFile<'a> {
+    fn read(path: &'a Path) -> Result<Self, BoxError> {
+        let bytes = read_config_file(path)?;
+        Ok(Self { path, config: Config::load_bytes(&bytes, &path.display().to_string())?, bytes })
     }
+
+    /// Returns the candidate as `--write` would leave it. Its keys then share a map with the service's own, which can
+    /// give other defaults than a layer above them.
+    fn as_written(&self, service: &ServiceName, candidate: Candidate) -> Candidate {
+        match amended_file(&self.bytes, &self.config, service, candidate.name) {
+            Some((_, config)) => Candidate { config, ..candidate },
+            None => candidate,
+        }
+    }
+
+    fn write(&self, service: &ServiceName, policy: &str) -> Result<(), BoxError> {
+        let shown = self.path.display().to_string();
+        let Some((bytes, _)) = amended_file(&self.bytes, &self.config, service, policy) else {
+            let why = "it uses an anchor, an alias or braces over several lines there, or a setting would be lost";
+            return Err(
+                format!("cannot edit {shown} safely: {why}; add the policy under services.{service} by hand").into()
+            );
+        };
+        match edit(self.path, &self.bytes, &bytes) {
+            Ok(()) => say(&format!("wrote it into {}; run `breakerctl reload` to apply it\n", visible(&shown))),
+            Err(EditError::Changed) => Err(format!("{shown} has changed meanwhile: try again").into()),
+            Err(EditError::Io(error)) => Err(format!("cannot write {shown}: {error}").into()),
+        }
+    }
+}
+
+fn warn_not_running(why: &str, fallback: Option<&ConfigFile<'_>>) {
+    let instead = fallback.map_or_else(|| "the defaults".to_owned(), |file| file.path.display().to_string());
+    let text = format!("cannot read the running agent's policy: {why}; comparing with {instead}");
+    // If standard error is closed, there is nowhere else to report to.
+    writeln!(std::io::stderr(), "breakerd: {}", visible(&text)).ok();
+}
+
+/// The path of the socket on which the agent has answered.
+fn agent_socket(given: Option<&Path>) -> PathBuf {
+    let listening = || {
+        let locations = Environment::of_process().candidates();
+        locations.iter().map(|location| location.path().to_owned()).find(|path| UnixStream::connect(path).is_ok())
+    };
+    given.map(Path::to_owned).or_else(listening).unwrap_or_default()
 }
 
 /// Fetches the service's history on this host only, because each host has its own breaker.

@@ -1,23 +1,41 @@
 //! Edits one service's settings in a configuration file, preserving comments, order and layout.
 //!
-//! It works on lines and supports block style and single-line braces. It leaves anything else alone, so the caller must
-//! load the result and check what changed.
+//! It works on lines and supports block style and single-line braces. It does not parse all of YAML, so the result
+//! is loaded and compared with the original before it is accepted.
 
 use std::borrow::Cow;
 
+use breaker_client::encoding::Encoding;
+
+use super::Config;
 use crate::core::name::ServiceName;
 
-/// Returns `text` with `policy`, a map in braces, merged into the service's `circuit_breaker`. Returns `None` if the
-/// file's style is unsupported.
-pub fn amended(text: &str, service: &ServiceName, policy: &str) -> Option<String> {
-    let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
+/// Returns a file with `policy`, a map in braces, merged into the service's `circuit_breaker`, and what it loads to.
+/// `config` is what `bytes` load to. Returns `None` if the edit would change or remove any other setting.
+pub fn amended_file(bytes: &[u8], config: &Config, service: &ServiceName, policy: &str) -> Option<(Vec<u8>, Config)> {
+    let encoding = Encoding::of(bytes);
+    let bytes = encoding.encode(&amended(&encoding.decode(bytes).ok()?, service, policy)?);
+    let new = Config::load_bytes(&bytes, &config.file).ok()?;
+    let own = format!("services.{service}.circuit_breaker");
+    // Only an empty `circuit_breaker: {}` may disappear.
+    let is_intended = |change: &String| {
+        let is_lost = change.ends_with("-> not set") && !change.starts_with(&format!("{own}: {{}}"));
+        change.starts_with(&own) && !is_lost
+    };
+    new.show().changes_since(&config.show()).iter().all(is_intended).then_some((bytes, new))
+}
+
+/// Edits the text. Returns `None` if its style is unsupported.
+fn amended(text: &str, service: &ServiceName, policy: &str) -> Option<String> {
+    let separator = if text.contains('\r') && !text.contains('\n') { "\r" } else { "\n" };
+    let mut lines: Vec<String> = text.split(separator).map(str::to_owned).collect();
     let mut settings = Vec::new();
     flatten(policy, &["services", service.as_str(), "circuit_breaker"], &mut settings)?;
     for (path, value) in &settings {
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
         amend(&mut lines, None, &path, value)?;
     }
-    Some(lines.join("\n"))
+    Some(lines.join(separator))
 }
 
 /// Each setting between braces, with the keys that lead to it.
@@ -38,24 +56,30 @@ fn flatten(policy: &str, path: &[&str], settings: &mut Vec<(Vec<String>, String)
 fn amend(lines: &mut Vec<String>, above: Option<usize>, path: &[&str], value: &str) -> Option<()> {
     let (key, rest) = path.split_first()?;
     let Some(at) = child(lines, above, key) else {
-        let end = lines.iter().rposition(|line| !line.trim().is_empty()).map_or(0, |last| last + 1);
+        let end = lines.iter().position(|line| line.trim_end() == DOCUMENT_END).unwrap_or(lines.len());
+        let end = lines[..end].iter().rposition(|line| !line.trim().is_empty()).map_or(0, |last| last + 1);
         let at = above.map_or(end, |above| block(lines, above).end);
         let inner = above.map_or(String::new(), |above| inner_indent(lines, above));
         let is_section = above.is_none() && !rest.is_empty();
         let text = if is_section { format!("{}:", quoted(key)) } else { nested(path, value) };
         // Keep the file's line endings.
         let line_end = if lines.first().is_some_and(|line| line.ends_with('\r')) { "\r" } else { "" };
-        lines.insert(at, format!("{inner}{text}{line_end}"));
-        if at + 1 == lines.len() {
+        if at == lines.len() {
+            lines[at - 1].push_str(line_end);
             lines.push(String::new());
         }
+        lines.insert(at, format!("{inner}{text}{line_end}"));
         return if is_section { amend(lines, Some(at), rest, value) } else { Some(()) };
     };
     let (head, now, tail) = split(&lines[at])?;
     let (head, now, tail) = (head.to_owned(), now.to_owned(), tail.to_owned());
     if rest.is_empty() {
-        let gone = block(lines, at);
-        lines.splice(gone, [format!("{head} {value}{tail}")]);
+        if now.starts_with('&') {
+            return None;
+        }
+        let old = block(lines, at);
+        let comments: Vec<String> = lines[old.clone()].iter().skip(1).filter_map(|line| without_value(line)).collect();
+        lines.splice(old, [format!("{head} {value}{tail}")].into_iter().chain(comments));
         Some(())
     } else if now.is_empty() {
         amend(lines, Some(at), rest, value)
@@ -63,6 +87,14 @@ fn amend(lines: &mut Vec<String>, above: Option<usize>, path: &[&str], value: &s
         lines[at] = format!("{head} {}{tail}", merged(&now, rest, value)?);
         Some(())
     }
+}
+
+/// Reduces a line to its comment. Returns `None` if it has only a value.
+fn without_value(line: &str) -> Option<String> {
+    if !is_content(line) {
+        return Some(line.to_owned());
+    }
+    Some(format!("{}{}", &line[..indent(line)], &line[comment_start(line)?..]))
 }
 
 /// Returns a map in braces with the value merged in.
@@ -142,8 +174,14 @@ fn inner_indent(lines: &[String], key: usize) -> String {
 /// A line as its key with the colon, its value, and what follows: spaces, a comment, the end of the line.
 fn split(line: &str) -> Option<(&str, &str, &str)> {
     let (_, rest) = key_of(line)?;
+    let value = rest[..comment_start(rest).unwrap_or(rest.len())].trim_end();
+    let from = line.len() - rest.len();
+    Some((line[..from].trim_end(), value.trim_start(), &rest[value.len()..]))
+}
+
+fn comment_start(text: &str) -> Option<usize> {
     let (mut quote, mut before) = (None, ' ');
-    let comment = rest.char_indices().find(|(_, c)| {
+    let comment = text.char_indices().find(|(_, c)| {
         let is_comment = quote.is_none() && *c == '#' && before.is_whitespace();
         before = *c;
         quote = match quote {
@@ -153,9 +191,7 @@ fn split(line: &str) -> Option<(&str, &str, &str)> {
         };
         is_comment
     });
-    let value = rest[..comment.map_or(rest.len(), |(at, _)| at)].trim_end();
-    let from = line.len() - rest.len();
-    Some((line[..from].trim_end(), value.trim_start(), &rest[value.len()..]))
+    comment.map(|(at, _)| at)
 }
 
 /// A line's key, without its quotes, and what follows its colon.
@@ -199,68 +235,7 @@ fn quoted(name: &str) -> String {
     }
 }
 
+const DOCUMENT_END: &str = "...";
+
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::Config;
-
-    const ADAPTIVE: &str = "{detection: adaptive, failure_criteria: {error_rate: 20%}}";
-
-    /// The text with this policy for a service, and what that changes.
-    fn changed(text: &str, name: &str) -> Option<(String, Vec<String>)> {
-        let service = ServiceName::parse(name).unwrap();
-        let text_now = amended(text, &service, ADAPTIVE)?;
-        let load =
-            |text: &str| Config::load(text, "test.yaml").unwrap_or_else(|error| panic!("{error}\n{text}")).show();
-        let changes = load(&text_now).changes_since(&load(text));
-        Some((text_now, changes))
-    }
-
-    #[test]
-    fn the_settings_change_and_nothing_else_however_the_file_is_written() {
-        let files = [
-            "",
-            "# mine\nhttp: {listen: 7374}",
-            "services:\n  # others\n  a: {circuit_breaker: {timeout: 1s}}\n\n# the end\nhttp: {listen: 7374}\n",
-            "services: {pay: {circuit_breaker: {timeout: 1s}}} # short\n",
-            "services:\n  pay: # nothing yet\n",
-            "services:\n    pay: {circuit_breaker: {timeout: 1s, fallback: {strategy: default_value, value: '}#'}}}\t# why\n",
-            "services:\n  pay:\n    circuit_breaker: {failure_criteria: {error_rate: 60%, timeout_rate: 50%}}\n  b: {circuit_breaker: {timeout: 2s}}\n",
-            "services:\r\n  \"pay\" :\r\n    circuit_breaker:\r\n      timeout: 1s  # slow\r\n      detection: fixed # old\r\n",
-            "services:\n  pay:\n    circuit_breaker:\n      failure_criteria:\n        error_rate: 50%  # half\n        timeout_rate: 80%  # p99\n      timeout: 1s\n      # its end\n",
-        ];
-        for text in files {
-            let (now, changes) = changed(text, "pay").unwrap();
-            let of_pay = |change: &&String| {
-                ["detection", "failure_criteria.error_rate"]
-                    .iter()
-                    .any(|key| change.starts_with(&format!("services.pay.circuit_breaker.{key}:")))
-            };
-            let others = changes.iter().filter(|change| !of_pay(change));
-            assert!(
-                changes.len() >= 2 && others.clone().all(|change| change.contains("{} -> not set")),
-                "{changes:?} by\n{now}"
-            );
-            let marks = |text: &str| (text.matches('#').count(), text.matches('\r').count() > 0);
-            assert_eq!(marks(text), marks(&now), "{now}");
-            assert_eq!(changed(&now, "pay").unwrap(), (now, Vec::new()), "again it changes nothing");
-        }
-    }
-
-    #[test]
-    fn what_it_does_not_know_it_leaves_alone() {
-        let service = ServiceName::parse("pay").unwrap();
-        for text in ["services:\n  pay: *other\n", "services: !odd {pay: {}}\n", "services: {pay:\n  {}}\n"] {
-            assert_eq!(amended(text, &service, ADAPTIVE), None, "{text}");
-        }
-    }
-
-    #[test]
-    fn names_that_mean_something_are_quoted_and_found_again() {
-        for name in ["pay/10.0.0.5:8080", "it's", "7"] {
-            let (text, changes) = changed("", name).unwrap();
-            assert_eq!(changes.len(), 2, "{text}");
-            assert_eq!(changed(&text, name).unwrap(), (text, Vec::new()));
-        }
-    }
-}
+mod tests;

@@ -23,20 +23,28 @@ use super::normalization::find;
 use super::section::Found;
 use super::tree::{Value, quoted};
 
-/// All layers, and what holds for which service.
+/// All layers, and what holds for which service. The large tables are shared, because the driver makes a copy for each
+/// tuned service.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Services {
     /// The layer of `defaults` first, then those of `services` in the order of the file.
-    layers: Vec<NamedLayer>,
+    layers: Arc<[NamedLayer]>,
     /// Layers of single services.
-    names: BTreeMap<Box<str>, u32>,
+    names: Arc<BTreeMap<Box<str>, u32>>,
     /// Layers of patterns, keyed by the prefix before `/*`. The key for `*` is empty.
-    patterns: BTreeMap<Box<str>, u32>,
-    exact: BTreeMap<Box<str>, Arc<Effective>>,
-    below: BTreeMap<Box<str>, Arc<Effective>>,
+    patterns: Arc<BTreeMap<Box<str>, u32>>,
+    exact: Arc<BTreeMap<Box<str>, Arc<Effective>>>,
+    below: Arc<BTreeMap<Box<str>, Arc<Effective>>>,
     top: Arc<Effective>,
-    /// Settings changed by automatic tuning.
-    tuned: BTreeMap<Box<str>, Arc<Effective>>,
+    tuned: BTreeMap<Box<str>, Arc<Tuned>>,
+}
+
+/// The settings of a service that automatic tuning has changed.
+#[derive(Debug, PartialEq)]
+struct Tuned {
+    /// The tuned keys, merged over those of the file.
+    layer: Layer,
+    effective: Effective,
 }
 
 /// One layer as it stands in the file.
@@ -111,11 +119,11 @@ impl Services {
         }
         let top = Arc::new(Effective::of(&Layer::default()));
         let mut services = Self {
-            layers,
-            names,
-            patterns,
-            exact: BTreeMap::new(),
-            below: BTreeMap::new(),
+            layers: layers.into(),
+            names: Arc::new(names),
+            patterns: Arc::new(patterns),
+            exact: Arc::default(),
+            below: Arc::default(),
             top,
             tuned: BTreeMap::new(),
         };
@@ -125,7 +133,10 @@ impl Services {
 
     /// Returns a service's effective settings.
     pub(super) fn effective(&self, service: &ServiceName) -> &Effective {
-        let own = find(&self.tuned, service.as_str()).or_else(|| find(&self.exact, service.as_str()));
+        if let Some(tuned) = find(&self.tuned, service.as_str()) {
+            return &tuned.effective;
+        }
+        let own = find(&self.exact, service.as_str());
         own.or_else(|| above(service.as_str()).find_map(|path| find(&self.below, path))).unwrap_or(&self.top)
     }
 
@@ -138,12 +149,11 @@ impl Services {
     /// Returns a copy with `policy` layered over a service's settings, or `None` if they contradict each other.
     pub(super) fn tuned(&self, service: &ServiceName, policy: &Found<'_>) -> Option<Self> {
         let mut findings = Findings::default();
-        let layer = Layer::read(policy, 0, &mut findings).over(self.merged(service));
+        let layer = Layer::read(policy, TUNED_LAYER, &mut findings).over(self.merged(service));
         let effective = Effective::of(&layer);
-        let keys: Vec<String> = self.layers.iter().map(|layer| layer.name.clone()).collect();
-        Check { layer: &layer, policy: &effective.policy, keys: &keys }.run(&mut findings);
+        Check { layer: &layer, policy: &effective.policy, keys: &[] }.run(&mut findings);
         let mut tuned = self.clone();
-        tuned.tuned.insert(service.as_str().into(), Arc::new(effective));
+        tuned.tuned.insert(service.as_str().into(), Arc::new(Tuned { layer, effective }));
         (findings.count() == 0).then_some(tuned)
     }
 
@@ -155,7 +165,12 @@ impl Services {
             || above(name).any(|path| find(&self.below, path).is_some())
     }
 
-    /// The merged layer of a service.
+    /// The merged layer of a service, including automatic tuning.
+    pub(super) fn in_effect(&self, service: &ServiceName) -> Layer {
+        find(&self.tuned, service.as_str()).map_or_else(|| self.merged(service), |tuned| tuned.layer.clone())
+    }
+
+    /// The merged layer of a service, as the file has it.
     pub(super) fn merged(&self, service: &ServiceName) -> Layer {
         self.merge(self.layers_of(Some(service.as_str()), above(service.as_str())))
     }
@@ -205,7 +220,7 @@ impl Services {
             let from_base = std::iter::once(&**base).chain(above(base));
             below.insert(base.clone(), share(self, self.layers_of(None, from_base)));
         }
-        (self.top, self.exact, self.below) = (top, exact, below);
+        (self.top, self.exact, self.below) = (top, Arc::new(exact), Arc::new(below));
         self.complain_of_checks(keys, findings);
     }
 
@@ -288,6 +303,9 @@ impl Interner {
         Arc::clone(self.all.entry(key).or_insert_with(|| Arc::new(effective)))
     }
 }
+
+/// The layer number of tuned keys. No layer of a file has it.
+pub(super) const TUNED_LAYER: u32 = u32::MAX;
 
 /// Most keys and values of all services: forty for each of ten thousand, of which a page of `config show` has as many.
 pub(super) const VALUES_MAX: usize = 400_000;

@@ -17,7 +17,7 @@ use crate::core::name::ServiceName;
 use super::Config;
 use super::layer::{Layer, Origin, Row};
 use super::secrets::redacted;
-use super::services::NamedLayer;
+use super::services::{NamedLayer, TUNED_LAYER};
 use super::setting::{ScalarSetting, Setting, Shown};
 use super::source::{Source, Sourced};
 
@@ -73,10 +73,20 @@ impl Config {
             notes.push("not admitted: it is not listed, and unknown_services is refuse".to_owned());
         }
         let mut page = Listing { notes, lines: Vec::new() };
-        let complete = self.services.merged(service).completed_by(self.services.effective(service).layer());
+        let complete = self.services.in_effect(service).completed_by(self.services.effective(service).layer());
         self.push_layer(&mut page, &["circuit_breaker"], &complete);
         page.only_say(&[LEASE]);
         page
+    }
+
+    /// Rebuilds a policy from the JSON of [`Config::show_service`], as the defaults of a new configuration. Returns
+    /// `None` if this release cannot read it.
+    pub fn of_shown_policy(shown: &serde_json::Value) -> Option<Self> {
+        let mut policy = shown.get("circuit_breaker")?.as_object()?.clone();
+        // These may be redacted, and do not affect when the breaker trips.
+        policy.retain(|key, _| !["fallback", "health_check"].contains(&key.as_str()));
+        let policy = written(&policy.into()).unwrap_or_else(|| json!({}));
+        Self::load(&json!({ "circuit_breaker": policy }).to_string(), "the agent's policy").ok()
     }
 
     /// Everything: the host's settings, the policy of services that are not listed, and what each layer writes.
@@ -150,7 +160,7 @@ impl Config {
     fn push_layer(&self, page: &mut Listing, above: &[&str], layer: &Layer) {
         for Row { path, shown, origin } in layer.rows() {
             let path: Vec<String> = above.iter().map(|&step| step.to_owned()).chain(path).collect();
-            let (source, layer) = (self.source(origin).described(&self.file_name()), self.layer_name(origin));
+            let (source, layer) = (self.source(origin), self.layer_name(origin));
             // The settings of a fallback and of a health check are lines of their own.
             if let Shown::Json(serde_json::Value::Object(settings)) = shown {
                 for (key, value) in settings {
@@ -169,8 +179,12 @@ impl Config {
         }
     }
 
-    fn source(&self, origin: Option<Origin>) -> Source {
-        origin.map_or(Source::Default, |origin| Source::File(origin.place))
+    fn source(&self, origin: Option<Origin>) -> String {
+        match origin {
+            None => Source::Default.described(&self.file_name()),
+            Some(Origin { layer: TUNED_LAYER, .. }) => "tune".to_owned(),
+            Some(Origin { place, .. }) => Source::File(place).described(&self.file_name()),
+        }
     }
 
     fn layer_name(&self, origin: Option<Origin>) -> Option<String> {
@@ -245,6 +259,16 @@ impl Shown {
             Self::Json(value) => value.clone(),
         }
     }
+}
+
+/// Returns the values of a JSON listing that are not defaults. A default must stay unwritten, because writing a key can
+/// change the defaults of others.
+fn written(shown: &serde_json::Value) -> Option<serde_json::Value> {
+    if let Some(source) = shown["source"].as_str() {
+        return (source != Source::Default.described("")).then(|| shown["value"].clone());
+    }
+    let entries = shown.as_object()?.iter().filter_map(|(key, below)| Some((key.clone(), written(below)?)));
+    Some(entries.collect::<serde_json::Map<_, _>>()).filter(|entries| !entries.is_empty()).map(Into::into)
 }
 
 /// Settings whose default follows others, or is checked against them: the window's size, `recovery_timeout`, `timeout`.

@@ -43,6 +43,7 @@ use backoff::Backoff;
 use conditions::{Subset, SustainedTimers};
 use degraded::FailureRate;
 use early_probes::EarlyProbes;
+pub use early_probes::REFUSALS as REFUSALS_PER_PROBE;
 use latest_failures::LatestFailures;
 use notice::Notice;
 use state::{Hold, Pace, State, StateKind};

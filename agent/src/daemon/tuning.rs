@@ -1,8 +1,8 @@
 //! Tunes policies from recorded incidents, where the configuration allows it (`tune`).
 //!
 //! After an incident, the service's recent incidents are replayed against the policies that `breakerctl advise` shows.
-//! That takes seconds, so it runs on its own thread. The result applies until another incident favours a different
-//! policy. After a restart it is derived again from the saved incidents.
+//! That takes seconds, so it runs on its own thread. The result applies until another policy is clearly
+//! better. After a restart it is derived again from the saved incidents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::upkeep::ask;
-use crate::advice::{self, ServiceCalls, Verdict};
+use crate::advice::{Advice, Candidate, ScoredCalls, ServiceCalls};
 use crate::config::Config;
 use crate::core::name::ServiceName;
 use crate::mail::Mail;
@@ -56,12 +56,13 @@ pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Se
     }
 }
 
-/// Returns the best policy for these calls within the configured bounds, if it cuts the cost by over 10 %.
+/// Returns a policy within the configured bounds that is clearly better than the one in effect.
 fn best(config: &Config, service: &ServiceName, calls: &ServiceCalls) -> Option<&'static str> {
     let bounds = config.tuning_for(service)?;
-    let now = Verdict::of(config, service, calls).ok()?.cost();
-    let (least, policy) = advice::best(config, service, calls, |policy| bounds.allows(policy))?;
-    (least * 10 < now * 9).then_some(policy)
+    let mut candidates = Candidate::layered(config, service);
+    candidates.retain(|candidate| bounds.allows(&candidate.config.policy_of(service)));
+    candidates.push(Candidate::yours(config));
+    Advice::of(&ScoredCalls::new(service, calls, config), &candidates, &mut |_| {}).change()
 }
 
 /// Whether both lists hold the same incidents, ignoring their ages.
@@ -95,30 +96,35 @@ const CHECK_EVERY: Duration = Duration::from_secs(300);
 mod tests {
     use super::*;
 
-    /// Ten calls a second, of which all fail for half a minute.
-    fn calls() -> ServiceCalls {
-        let call = |call: u64| (call * 100, Duration::from_millis(20), (600..900).contains(&call));
-        ServiceCalls::made("pay", (0..3_000).map(call))
+    fn service() -> ServiceName {
+        ServiceName::parse("pay").unwrap()
+    }
+
+    /// The choice after an outage of four seconds, at ten calls a second.
+    fn chosen(config: &Config) -> Option<&'static str> {
+        let call = |call: u64| (call * 100, Duration::from_millis(20), (600..640).contains(&call));
+        best(config, &service(), &ServiceCalls::made("pay", (0..1_200).map(call)))
+    }
+
+    fn config(keys: &str) -> Config {
+        Config::load(&format!("circuit_breaker: {{{keys}}}"), "test.yaml").unwrap()
     }
 
     #[test]
-    fn the_best_policy_is_one_within_the_bounds() {
-        let service = ServiceName::parse("pay").unwrap();
-        let best = |tune: &str| {
-            let yaml = format!("circuit_breaker: {{tune: {tune}}}");
-            best(&Config::load(&yaml, "test.yaml").unwrap(), &service, &calls())
-        };
-        assert_eq!(best("auto"), Some("{detection: adaptive}"), "early probes beat every fixed wait");
-        let free = best("auto, recovery_mode: fixed").unwrap();
-        assert!(free.contains("5s"), "a short trouble needs a short time: {free}");
-        let bound = best("{recovery_timeout: 10s..1m}").unwrap();
+    fn the_chosen_policy_is_within_the_bounds() {
+        let bound = chosen(&config("tune: {recovery_timeout: 10s..1m}")).unwrap();
         assert!(bound.contains("recovery_timeout: 10s"), "{bound}");
-        assert_eq!(
-            best("{failure_threshold: 10..10, recovery_timeout: 30s..30s}"),
-            None,
-            "nothing is better by a tenth"
-        );
-        assert_eq!(best("off"), None);
-        assert_eq!(best("{failure_threshold: 100..200}"), None, "no policy is within these");
+        assert_eq!(chosen(&config("tune: {failure_threshold: 10..10, recovery_timeout: 30s..30s}")), None);
+        assert_eq!(chosen(&config("tune: {failure_threshold: 100..200}")), None, "no policy is within these");
+        assert_eq!(chosen(&config("tune: off")), None);
+    }
+
+    #[test]
+    fn tuning_works_in_shadow_mode_and_then_keeps_its_choice() {
+        let shadow = config("tune: auto, enforce: 0%");
+        assert_eq!(chosen(&shadow), Some("{detection: adaptive}"));
+        let tuned = shadow.tuned(&service(), "{detection: adaptive}").unwrap();
+        assert_eq!(tuned.policy_of(&service()).enforce.ppm(), 0);
+        assert_eq!(chosen(&tuned), None);
     }
 }

@@ -31,7 +31,7 @@ impl Driver {
         let notices = std::mem::take(&mut self.engine.registry.effects().notices);
         for (service, notice) in &notices {
             self.engine.observe(now, Observed::Service(service, notice));
-            self.ledger.record(&self.engine, &self.failures, &self.warnings, service, notice);
+            self.ledger.record(&self.engine, &self.failures, &self.warnings, now, service, notice);
             self.engine.log_service_notice(service, notice);
         }
         let events: Vec<Event> = notices.iter().map(|(service, notice)| event(service, notice)).collect();

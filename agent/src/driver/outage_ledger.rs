@@ -11,7 +11,7 @@ use super::engine::Engine;
 use super::evidence;
 use super::failures::{Failures, levels};
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
-use crate::core::breaker::state::StateKind;
+use crate::core::breaker::state::{State, StateKind};
 use crate::core::name::ServiceName;
 use crate::core::reason::Reason;
 use crate::core::services::Service;
@@ -54,7 +54,7 @@ struct UnconfirmedSpared {
     since: Option<Moment>,
 }
 
-/// A period in which calls were refused.
+/// A period in which calls were refused, or would have been outside shadow mode.
 #[derive(Debug)]
 struct IncidentRecord {
     at: Moment,
@@ -168,18 +168,15 @@ impl Ledger {
         engine: &Engine,
         failures: &Failures,
         warnings: &Warnings,
+        now: MonoTime,
         service: &ServiceName,
         notice: &Notice,
     ) {
-        let (first, first_cause) = match notice {
-            Notice::Changed(change) if change.to == StateKind::Open => {
-                let first_cause = warnings.cause(change.at, service.as_str()).map(str::to_owned);
-                (failures.first(engine, change.at, service), first_cause)
-            }
-            _ => (None, None),
-        };
+        let origin =
+            |at| (failures.first(engine, at, service), warnings.cause(at, service.as_str()).map(str::to_owned));
         match notice {
             Notice::Changed(change) => {
+                let (first, first_cause) = if change.to == StateKind::Open { origin(change.at) } else { (None, None) };
                 let account = self.account(engine, service);
                 if change.to == StateKind::Open && account.since.is_none() {
                     let ended = engine.services().view(service.as_str()).map_or(0, |view| view.totals.ended.all());
@@ -190,7 +187,20 @@ impl Ledger {
             Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
                 self.account(engine, service).failed_ppm = share(judged.failed, judged.calls);
             }
-            Notice::Cluster(_) | Notice::Share { .. } | Notice::Exceeded(_) => {}
+            Notice::Exceeded(_) => {
+                let (first, first_cause) = origin(now);
+                self.account(engine, service).begin(now, first, first_cause);
+            }
+            Notice::Cluster(_) | Notice::Share { .. } => {}
+        }
+    }
+
+    /// Ends the incident of a metrics-only service once no condition holds. No transition announces that.
+    pub(super) fn review(&mut self, now: MonoTime, view: &Service, failures: &Failures) {
+        if matches!(view.breaker.state(), State::MetricsOnly { is_notified: false, .. })
+            && let Some(account) = self.accounts.get_mut(&view.name)
+        {
+            account.over(now, true, failures.in_outage(&view.name));
         }
     }
 
@@ -281,6 +291,18 @@ impl Account {
         }
     }
 
+    /// Starts an incident, unless one is in progress.
+    fn begin(&mut self, now: MonoTime, first: Option<FirstFailure>, first_cause: Option<String>) {
+        if self.since.is_some() {
+            return;
+        }
+        let at = Moment::before(now, Duration::ZERO);
+        self.since = Some(at);
+        let noticed = first.map(|first| (first.node, Duration::from_millis(first.ago_ms)));
+        self.refused.failed = 0;
+        self.open(IncidentRecord { at, noticed, lasted: None, recovered: false, first_cause, cost: self.refused });
+    }
+
     fn open(&mut self, opened: IncidentRecord) {
         if self.incidents.len() == INCIDENTS_KEPT {
             self.incidents.pop_front();
@@ -294,15 +316,8 @@ impl Account {
         }
         match change.to {
             StateKind::Open => {
-                if self.since.is_none() {
-                    let at = Moment::before(change.at, Duration::ZERO);
-                    self.since = Some(at);
-                    self.troubles.trips += 1;
-                    let noticed = first.map(|first| (first.node, Duration::from_millis(first.ago_ms)));
-                    self.refused.failed = 0;
-                    let cost = self.refused;
-                    self.open(IncidentRecord { at, noticed, lasted: None, recovered: false, first_cause, cost });
-                }
+                self.troubles.trips += u64::from(self.since.is_none());
+                self.begin(change.at, first, first_cause);
                 match &change.reason {
                     Reason::Rate { part, total, .. } => self.failed_ppm = share(*part, *total),
                     Reason::ConsecutiveFailures { .. } => self.failed_ppm = 1_000_000,
@@ -312,7 +327,7 @@ impl Account {
             }
             StateKind::HalfOpen | StateKind::Ramping => {}
             StateKind::Closed => {
-                let by_itself = !matches!(change.reason, Reason::Operator(_));
+                let by_itself = change.from != StateKind::MetricsOnly && !matches!(change.reason, Reason::Operator(_));
                 if let Some(lasted) = self.over(change.at, by_itself, failed)
                     && by_itself
                 {

@@ -48,13 +48,14 @@ impl Driver {
             self.gathered(number, vec![silent]);
         }
         let clock = self.engine.unix_ms(now);
-        let Self { engine, ledger, histories, .. } = self;
+        let Self { engine, ledger, histories, failures, .. } = self;
         engine.prune(&mut histories.of);
         let after = histories.last_sampled.take();
         for (place, view) in engine.services().views_after(after.as_ref()).enumerate() {
             if place == SAMPLED_MAX {
                 return;
             }
+            ledger.review(now, view, failures);
             histories.note(clock, view, ledger.troubles_of(&view.name));
             histories.last_sampled = Some(view.name.clone());
         }

@@ -111,7 +111,7 @@ impl Driver {
             return;
         }
         self.apply_config(now, config, Vec::new());
-        tracing::warn!(%service, policy, "tuned: its last incidents would have cost less so");
+        tracing::warn!(%service, policy, "tuned: this policy would have done clearly better in recent incidents");
         self.tuned.insert(service, policy);
     }
 

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 /// Atomically replaces a file, and syncs it and its directory. The new one has the permissions `mode`, less the umask.
@@ -38,34 +38,9 @@ pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 /// Makes a rename to `path` survive a power loss.
-fn sync_directory(path: &Path) -> io::Result<()> {
+pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
-}
-
-/// Atomically replaces a file, keeping its owner and permissions.
-///
-/// # Errors
-/// Any I/O error. The file is then unchanged.
-pub fn replace_alike(path: &Path, text: &str) -> io::Result<()> {
-    // Replace a symlink's target, not the link.
-    let path = path.canonicalize()?;
-    let found = path.metadata()?;
-    let mut beside = path.clone().into_os_string();
-    // People keep their own files in this folder, so a plain `.new` may be taken.
-    beside.push(format!(".new-{}", std::process::id()));
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(PRIVATE).open(&beside)?;
-    let written = file
-        .write_all(text.as_bytes())
-        .and_then(|()| fchown(&file, Some(found.uid()), Some(found.gid())))
-        .and_then(|()| file.set_permissions(found.permissions()))
-        .and_then(|()| file.sync_all())
-        .and_then(|()| fs::rename(&beside, &path))
-        .and_then(|()| sync_directory(&path));
-    if written.is_err() {
-        fs::remove_file(&beside).ok();
-    }
-    written
 }
 
 /// For the agent's own user only.

@@ -1,53 +1,71 @@
-//! `breakerctl advise`: the policy that would have served best, found in what the agent remembers, and written down.
+//! `breakerctl advise`: finds the best policy in the agent's records, and writes it to the configuration.
 
-use std::time::{Duration, Instant};
-
-use breaker_client::{Client, Connector, Options};
+use breaker_client::wire::{BatchEntry, CallReport, Request};
 use breaker_tests::stage::{Agent, Folder};
-use tokio::time::sleep;
+use serde_json::Value;
 
 const CONFIG: &str = "services:
   pay:
     # it is patient
     circuit_breaker:
+      enforce: 0%
       failure_threshold: 40
       failure_criteria: {error_rate: off}
-      recovery_timeout: 1s
+      recovery_timeout: 1m  # agreed with the shop team,
+                            # ask them first
       ramp: off
-      backoff: {jitter: none, max: 1s}
 ";
 
-#[tokio::test]
-async fn the_best_policy_is_found_in_what_has_happened_and_written_into_the_configuration() {
-    let (agent, folder) = (Agent::alone(CONFIG), Folder::new());
-    let file = folder.write("breakerd.yaml", CONFIG);
-    let advise = |flags: &[&str]| {
-        let words = [&["advise", "pay", "--config", file.to_str().unwrap()], flags].concat();
-        agent.ctl(&words).well().out
-    };
-    assert!(advise(&[]).contains("There is nothing to learn from."));
+/// Reports enough failures to trip the breaker, and ends the incident.
+fn incident(agent: &Agent) {
+    let entries = vec![BatchEntry { service: "pay".to_owned(), call: CallReport::failure("http_503"), repeat: 40 }];
+    agent.connect().ask(Request::ReportBatch { entries });
+    agent.ctl(&["force-close", "pay"]).well();
+}
 
-    let client = Client::connect_with(
-        Connector::path(&agent.socket()),
-        &Options { use_page: false, ..Options::with_deadline(Duration::from_secs(5)) },
-    );
-    let outage = Instant::now();
-    // Callers come on, and find it back after ten seconds.
-    let mut good = 0;
-    while good < 3 {
-        match client.acquire("pay").await {
-            Ok(permit) if outage.elapsed() < Duration::from_secs(10) => permit.failure("http_503"),
-            Ok(permit) => {
-                permit.success();
-                good += 1;
-            }
-            Err(_refused) => sleep(Duration::from_millis(5)).await,
-        }
-    }
-    let told = advise(&["--write"]);
+fn verdict<'a>(document: &'a Value, policy: &str) -> Option<&'a Value> {
+    document["policies"].as_array()?.iter().find(|row| row["policy"] == policy).map(|row| &row["verdict"])
+}
+
+#[test]
+fn a_better_policy_is_written_once_and_the_running_one_is_shown_until_a_reload() {
+    let agent = Agent::alone(CONFIG);
+    let file = agent.plan().folder().join("config.yaml");
+    let advise =
+        |flags: &[&str]| agent.ctl(&[&["advise", "pay", "--config", file.to_str().unwrap()], flags].concat()).well();
+    assert!(advise(&[]).out.contains("There is nothing to learn from."));
+
+    incident(&agent);
+    let told = advise(&["--write"]).out;
     assert!(told.contains("\nbest: circuit_breaker: {") && told.contains("wrote it into"), "{told}");
+    assert!(told.contains("  yours\n") && !told.contains("running"), "{told}");
     let written = std::fs::read_to_string(&file).unwrap();
-    assert!(written.contains("    # it is patient\n") && written.contains("ramp: off"), "{written}");
-    assert!(written != CONFIG && told.contains("  yours\n"), "{written}");
-    assert_ne!(advise(&[]), told, "it is judged by the new one");
+    for kept in ["    # it is patient\n", "# ask them first\n", "ramp: off", "enforce: 0%"] {
+        assert!(written != CONFIG && written.contains(kept), "{written}");
+    }
+
+    let again = advise(&["--write"]).out;
+    assert!(again.contains("\nbest: yours\n") && again.contains("  running\n"), "{again}");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), written);
+}
+
+#[test]
+fn without_a_file_the_running_policy_is_yours() {
+    let (agent, folder) = (Agent::alone(CONFIG), Folder::new());
+    incident(&agent);
+    let running = agent.ctl(&["--format", "json", "advise", "pay"]).well().json();
+    let empty = folder.write("empty.yaml", "");
+    let both = agent.ctl(&["--format", "json", "advise", "pay", "--config", empty.to_str().unwrap()]).well().json();
+    assert!(verdict(&running, "yours").is_some() && verdict(&running, "running").is_none(), "{running}");
+    assert_eq!(verdict(&running, "yours"), verdict(&both, "running"));
+    assert_ne!(verdict(&running, "yours"), verdict(&both, "yours"));
+}
+
+#[test]
+fn without_the_http_socket_a_warning_says_what_was_compared() {
+    let agent = Agent::alone("http: off");
+    incident(&agent);
+    let ended = agent.ctl(&["advise", "pay"]);
+    assert!(ended.code == 0 && ended.out.contains("\nbest: "), "{ended:?}");
+    assert!(ended.err.contains("cannot read the running agent's policy"), "{ended:?}");
 }

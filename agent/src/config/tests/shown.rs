@@ -230,3 +230,36 @@ fn for_yaml(value: &serde_json::Value) -> String {
     };
     value.to_string().chars().map(escape).collect()
 }
+
+#[test]
+fn a_policy_is_rebuilt_from_its_listing_with_tuning() {
+    let yaml = "
+circuit_breaker: {recovery_mode: adaptive, failure_threshold: 40, fallback: {strategy: default_value, value: 1}}
+services:
+  plain: {}
+  pay:
+    circuit_breaker:
+      backoff: {multiplier: 1.5, jitter: full}
+      sliding_window: {size: 50}
+      ignore: [throttled]
+      enforce: 0%
+      timeout: 40s
+      ramp: {steps: [10%, 50%]}
+      latency: {critical: {p99: 2s}}
+      detection: {false_trip_every: 90d}
+      tune: {failure_threshold: 3..50}
+      health_check: {command: [secret]}
+      failure_criteria: {error_rate: off, kinds: {source: {count: 3}}}";
+    let file = load(yaml);
+    let tuned = file.tuned(&name("pay"), "{failure_threshold: 5}").unwrap();
+    let threshold = &tuned.show_service(&name("pay")).json()["circuit_breaker"]["failure_threshold"];
+    assert_eq!(*threshold, serde_json::json!({"value": 5, "source": "tune", "layer": null}));
+    for (config, service) in [(&file, "pay"), (&file, "plain"), (&tuned, "pay"), (&Config::default(), "pay")] {
+        let rebuilt = Config::of_shown_policy(&config.show_service(&name(service)).redacted().json()).unwrap();
+        assert_eq!(policy(&rebuilt, service), policy(config, service));
+    }
+    assert_eq!(
+        Config::of_shown_policy(&serde_json::json!({"circuit_breaker": {"new": {"value": 1, "source": "a"}}})),
+        None
+    );
+}

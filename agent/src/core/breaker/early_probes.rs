@@ -51,7 +51,7 @@ impl EarlyProbes {
 
 /// Refused calls that earn a probe. So a dead service gets less than a tenth of the calls, and a script that checks the
 /// refusal after a trip still sees it.
-const REFUSALS: u32 = 10;
+pub const REFUSALS: u32 = 10;
 
 /// The first pause is that of a cluster's opening. The longest is above a cluster's, because every host probes.
 const PAUSE_FIRST: Duration = Duration::from_millis(100);

@@ -1,0 +1,116 @@
+//! Edits of files in every style.
+
+use super::*;
+
+const ADAPTIVE: &str = "{detection: adaptive, failure_criteria: {error_rate: 20%}}";
+
+/// The text with this policy for a service, and what that changes.
+fn changed(text: &str, name: &str) -> Option<(String, Vec<String>)> {
+    let service = ServiceName::parse(name).unwrap();
+    let text_now = amended(text, &service, ADAPTIVE)?;
+    let load = |text: &str| Config::load(text, "test.yaml").unwrap_or_else(|error| panic!("{error}\n{text}")).show();
+    let changes = load(&text_now).changes_since(&load(text));
+    Some((text_now, changes))
+}
+
+#[test]
+fn the_settings_change_and_nothing_else_however_the_file_is_written() {
+    let files = [
+        "",
+        "# mine\nhttp: {listen: 7374}",
+        "services:\n  # others\n  a: {circuit_breaker: {timeout: 1s}}\n\n# the end\nhttp: {listen: 7374}\n",
+        "services: {pay: {circuit_breaker: {timeout: 1s}}} # short\n",
+        "services:\n  pay: # nothing yet\n",
+        "services:\n    pay: {circuit_breaker: {timeout: 1s, fallback: {strategy: default_value, value: '}#'}}}\t# why\n",
+        "services:\n  pay:\n    circuit_breaker: {failure_criteria: {error_rate: 60%, timeout_rate: 50%}}\n  b: {circuit_breaker: {timeout: 2s}}\n",
+        "services:\r\n  \"pay\" :\r\n    circuit_breaker:\r\n      timeout: 1s  # slow\r\n      detection: fixed # old\r\n",
+        "services:\n  pay:\n    circuit_breaker:\n      failure_criteria:\n        error_rate: 50%  # half\n        timeout_rate: 80%  # p99\n      timeout: 1s\n      # its end\n",
+    ];
+    for text in files {
+        let (now, changes) = changed(text, "pay").unwrap();
+        let of_pay = |change: &&String| {
+            ["detection", "failure_criteria.error_rate"]
+                .iter()
+                .any(|key| change.starts_with(&format!("services.pay.circuit_breaker.{key}:")))
+        };
+        let others = changes.iter().filter(|change| !of_pay(change));
+        assert!(
+            changes.len() >= 2 && others.clone().all(|change| change.contains("{} -> not set")),
+            "{changes:?} by\n{now}"
+        );
+        let marks = |text: &str| (text.matches('#').count(), text.matches('\r').count() > 0);
+        assert_eq!(marks(text), marks(&now), "{now}");
+        assert_eq!(changed(&now, "pay").unwrap(), (now, Vec::new()), "again it changes nothing");
+    }
+}
+
+#[test]
+fn what_it_does_not_know_it_leaves_alone() {
+    let service = ServiceName::parse("pay").unwrap();
+    for text in ["services:\n  pay: *other\n", "services: !odd {pay: {}}\n", "services: {pay:\n  {}}\n"] {
+        assert_eq!(amended(text, &service, ADAPTIVE), None, "{text}");
+    }
+}
+
+#[test]
+fn names_that_mean_something_are_quoted_and_found_again() {
+    for name in ["pay/10.0.0.5:8080", "it's", "7"] {
+        let (text, changes) = changed("", name).unwrap();
+        assert_eq!(changes.len(), 2, "{text}");
+        assert_eq!(changed(&text, name).unwrap(), (text, Vec::new()));
+    }
+}
+
+fn edited(bytes: &[u8], policy: &str) -> Option<Vec<u8>> {
+    let config = Config::load_bytes(bytes, "test.yaml").unwrap();
+    amended_file(bytes, &config, &ServiceName::parse("pay").unwrap(), policy).map(|(bytes, _)| bytes)
+}
+
+const PAY: &str = "services:\n  pay:\n    circuit_breaker:\n";
+
+#[test]
+fn comments_below_a_replaced_value_stay() {
+    let cases = [
+        (" 60s  # agreed,\n           # ask first\n", " 5s  # agreed,\n           # ask first\n"),
+        (
+            "\n        # why\n\n        60s # so long\n        # more\n",
+            " 5s\n        # why\n\n        # so long\n        # more\n",
+        ),
+        ("\n        60s\n", " 5s\n"),
+    ];
+    let file = |rest: &str| format!("{PAY}      recovery_timeout:{rest}      timeout: 1s\n");
+    for (before, after) in cases {
+        let bytes = edited(file(before).as_bytes(), "{recovery_timeout: 5s}").unwrap();
+        assert_eq!(String::from_utf8(bytes).unwrap(), file(after));
+    }
+}
+
+#[test]
+fn encoding_and_line_endings_stay() {
+    let before = format!("{PAY}      timeout: 1s # größe");
+    let after = format!("{before}\n      detection: adaptive\n");
+    let encoders: [fn(&str) -> Vec<u8>; 3] = [
+        |text| text.into(),
+        |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    ];
+    for encode in encoders {
+        for (mark, ending) in [("", "\n"), ("", "\r"), ("\u{feff}", "\n"), ("\u{feff}", "\r\n")] {
+            let saved = |text: &str| encode(&format!("{mark}{}", text.replace('\n', ending)));
+            assert_eq!(edited(&saved(&before), "{detection: adaptive}"), Some(saved(&after)), "{mark:?} {ending:?}");
+        }
+    }
+}
+
+#[test]
+fn a_new_section_goes_before_the_end_of_the_document() {
+    let bytes = edited(b"---\ndrills: off\n...\n", "{failure_threshold: 5}").unwrap();
+    assert_eq!(bytes, b"---\ndrills: off\nservices:\n  pay: {circuit_breaker: {failure_threshold: 5}}\n...\n");
+}
+
+#[test]
+fn an_edit_that_would_lose_something_is_refused() {
+    for own in ["detection: {false_trip_every: 90d}", "detection: &shared fixed"] {
+        assert_eq!(edited(format!("{PAY}      {own}\n").as_bytes(), "{detection: adaptive}"), None, "{own}");
+    }
+}
