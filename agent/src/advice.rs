@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::core::name::ServiceName;
 use crate::core::policy::Policy;
 
-pub use access::{Access, AccessError, ServiceCalls};
+pub use access::{Access, AccessError, AccessFormat, AccessReader, FormatError, ServiceCalls, Summary, Trouble};
 pub use trial::Verdict;
 
 /// Returns the best allowed policy to layer over the service's settings, and its cost.

@@ -2,61 +2,48 @@
 //! that the agent has recorded (`breakerd advise`).
 
 mod live;
+mod selection;
 
 use std::io::{self, Write};
-use std::path::Path;
 
-use breaker_agent::advice::{Access, POLICIES, ServiceCalls, Verdict};
+use breaker_agent::advice::{POLICIES, ServiceCalls, Verdict};
 use breaker_agent::config::Config;
 use breaker_agent::core::name::ServiceName;
-use breaker_client::text::{brief, visible, visible_json};
+use breaker_client::text::{visible, visible_json};
 use serde_json::json;
 
 use crate::cli::{LogFormat, Replay};
-use crate::replay_command::open_input;
+use crate::replay_command::access_logs;
 use crate::{BoxError, say};
 
 pub(crate) use live::live;
+use selection::{Selected, Selection, heading};
 
-/// Reads a log, and prints for each service what policies would have done; `config` is tried too, if there is one.
-pub(crate) fn advise(file: &Path, asked: &Replay, config: Option<&Config>) -> Result<(), BoxError> {
-    let log = Access::read(open_input(file)?).map_err(|error| format!("{}: {error}", file.display()))?;
+/// Reads the logs, and prints for each service what policies would have done; `config` is tried too, if there is one.
+pub(crate) fn advise(asked: &Replay, config: Option<&Config>) -> Result<(), BoxError> {
+    let log = access_logs(asked)?;
     let mut policies = Vec::new();
     for policy in POLICIES {
         policies.push((policy, Config::load(&format!("circuit_breaker: {policy}"), "a policy")?));
     }
     policies.extend(config.map(|config| (YOURS, config.clone())));
-    let is_text = matches!(asked.format, LogFormat::Text);
-    let failing = log.services.iter().filter(|service| service.failed > 0);
-    let wanted = failing.clone().take(if is_text { SHOWN } else { usize::MAX });
-    for calls in wanted {
-        // A log without service names covers a single service, which may have its own policy.
-        let named = ServiceName::parse(&calls.service).ok().or_else(|| asked.service.clone());
-        let service = named.map_or_else(|| ServiceName::parse("service"), Ok)?;
-        if is_text {
-            let span = brief(u64::try_from(calls.span().as_millis()).unwrap_or(u64::MAX));
-            let (all, failed) = (calls.calls.len(), calls.failed);
-            say(&format!("{}: {all} calls in {span}, {failed} failed\n", visible(service.as_str())))?;
-            table(&service, calls, &policies)?;
-            say("\n")?;
-        } else {
-            document(&service, calls, &policies)?;
+    let selection = Selection::of(&log, asked, config.unwrap_or(&Config::default()))?;
+    for Selected { service, calls, trouble } in selection.shown() {
+        match asked.format {
+            LogFormat::Text => {
+                say(&heading(service, calls, trouble))?;
+                table(service, calls, &policies)?;
+                say("\n")?;
+            }
+            LogFormat::Json => document(service, calls, &policies)?,
         }
     }
-    if !is_text {
-        return Ok(());
+    let summary = format!("{}{selection}", log.summary);
+    let summary: String = summary.lines().map(|line| format!("{}\n", visible(line))).collect();
+    match asked.format {
+        LogFormat::Text => say(&summary),
+        LogFormat::Json => Ok(io::stderr().write_all(summary.as_bytes())?),
     }
-    let calls: usize = log.services.iter().map(|service| service.calls.len()).sum();
-    let all_well = log.services.len() - failing.clone().count();
-    let more = failing.count().saturating_sub(SHOWN);
-    let mut notes = vec![match log.services.len() {
-        1 => format!("{calls} calls to one service"),
-        services => format!("{calls} calls to {services} services"),
-    }];
-    notes.extend((all_well > 0).then(|| format!("{all_well} never failed")));
-    notes.extend((more > 0).then(|| format!("{more} more failed less often (--format json has them)")));
-    notes.extend((log.unread > 0).then(|| format!("{} lines are no calls", log.unread)));
-    say(&format!("{}\n", notes.join("; ")))
 }
 
 /// Prints row by row, because a long log takes a while. Returns the best policy, if it beats having no breaker.
@@ -109,6 +96,3 @@ fn document(service: &ServiceName, calls: &ServiceCalls, policies: &[(&str, Conf
 
 /// The label of the user's own policy.
 const YOURS: &str = "yours";
-
-/// Text output shows only this many services, those with the most failures.
-const SHOWN: usize = 10;

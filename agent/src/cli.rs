@@ -9,6 +9,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use breaker_agent::advice::AccessFormat;
 use breaker_agent::config::{Given, GivenBy, Overrides};
 use breaker_agent::core::name::ServiceName;
 use breaker_client::text::visible;
@@ -120,7 +121,7 @@ pub(crate) struct Replay {
     /// The configuration, YAML; without it, defaults
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// The service whose policy to play
+    /// The service whose policy to play; with --access-log, the only service to show
     #[arg(long, value_name = "NAME", value_parser = service, required_unless_present_any = ["calls", "access_log"])]
     pub(crate) service: Option<ServiceName>,
     /// What jitter is drawn from
@@ -129,9 +130,16 @@ pub(crate) struct Replay {
     /// Recorded calls, CSV, also gzipped; prints which warnings there would have been
     #[arg(long, value_name = "FILE", conflicts_with_all = ["service", "trace"])]
     pub(crate) calls: Option<PathBuf>,
-    /// An access log of nginx, Apache, Envoy or HAProxy, or JSON, also gzipped; prints what several policies would have done
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["calls", "trace"])]
-    pub(crate) access_log: Option<PathBuf>,
+    /// Access logs of proxies or web servers, also gzipped; prints what several policies would have done
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["calls", "trace"])]
+    pub(crate) access_log: Vec<PathBuf>,
+    /// The format of the access logs, if it is not detected
+    ///
+    /// A name: nginx, ingress-nginx, apache, haproxy, haproxy-http, haproxy-tcp, envoy, istio, traefik, caddy, alb or
+    /// json. Or the format string from the configuration of nginx, Apache, Envoy or HAProxy, in single quotes. Or JSON
+    /// keys, such as time=ts,status=code,duration_ms=took,service=upstream.name
+    #[arg(long, value_name = "FORMAT", value_parser = access_format, requires = "access_log")]
+    pub(crate) log_format: Option<Box<AccessFormat>>,
     /// How to print what policies would have done
     #[arg(long, value_enum, default_value = "text", requires = "access_log")]
     pub(crate) format: LogFormat,
@@ -224,6 +232,10 @@ impl Flags {
                 .collect(),
         }
     }
+}
+
+fn access_format(text: &str) -> Result<Box<AccessFormat>, String> {
+    AccessFormat::parse(text).map(Box::new).map_err(|error| error.to_string())
 }
 
 fn service(text: &str) -> Result<ServiceName, String> {

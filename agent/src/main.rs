@@ -8,6 +8,7 @@ mod advise_command;
 mod cli;
 mod demo;
 mod log;
+mod progress;
 mod replay_command;
 mod start;
 
@@ -57,13 +58,13 @@ fn main() -> ExitCode {
         }
         Some(Command::Replay(asked)) => {
             let file = asked.config.as_deref().or(cli.flags.config.as_deref());
-            match (&asked.calls, &asked.access_log) {
+            match (&asked.calls, asked.access_log.as_slice()) {
                 (Some(calls), _) => replay_command::calls(calls),
-                (None, Some(log)) => file
+                (None, [_, ..]) => file
                     .map(|file| load_without_overrides(Some(file)))
                     .transpose()
-                    .and_then(|config| advise_command::advise(log, asked, config.as_ref())),
-                (None, None) => load_without_overrides(file).and_then(|config| replay_command::trace(asked, &config)),
+                    .and_then(|config| advise_command::advise(asked, config.as_ref())),
+                (None, []) => load_without_overrides(file).and_then(|config| replay_command::trace(asked, &config)),
             }
         }
     };

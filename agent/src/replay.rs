@@ -4,6 +4,7 @@
 //! comes from the trace. And Open becomes HalfOpen only on an acquire, so that the trace alone decides what happens.
 //! Leases, `max_wait` and overrides expire at their own time, before the next line.
 
+mod attempts;
 mod calls;
 mod error;
 mod limits;
@@ -34,7 +35,7 @@ use step::{Op, Step, TraceLine};
 
 pub use calls::{Calls, CallsError};
 pub use error::ReplayError;
-pub use lines::{Lines, unzipped};
+pub use lines::{LINE_BYTES_MAX, Lines, unzipped};
 pub use warned::{Warned, warned};
 
 /// The result of one line of a trace.

@@ -1,14 +1,17 @@
 //! `breakerd replay`: replays a trace or recorded calls, and prints the results line by line.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use breaker_agent::advice::{Access, AccessReader};
 use breaker_agent::config::Config;
 use breaker_agent::replay::{Calls, Lines, Replay, warned};
 use breaker_client::text::visible_json;
 use serde::Serialize;
 
+use crate::progress::Progress;
 use crate::{BoxError, cli};
 
 /// Plays a trace through the policy of a service.
@@ -36,13 +39,28 @@ pub(crate) fn trace(asked: &cli::Replay, config: &Config) -> Result<(), BoxError
 
 /// Replays recorded calls and prints the warnings they would have caused.
 pub(crate) fn calls(file: &Path) -> Result<(), BoxError> {
-    let calls = Calls::read(open_input(file)?).map_err(|error| format!("{}: {error}", file.display()))?;
+    let calls = Calls::read(Progress::of(&[file]).counting(open_input(file)?));
+    let calls = calls.map_err(|error| format!("{}: {error}", file.display()))?;
     let mut out = BufWriter::new(io::stdout().lock());
     warned(&calls).try_for_each(|warned| print(&mut out, &warned))?;
     Ok(out.flush()?)
 }
 
-pub(crate) fn open_input(file: &Path) -> Result<Box<dyn Read>, String> {
+/// Reads the access logs. A file that is named twice, as by overlapping patterns, is read once.
+pub(crate) fn access_logs(asked: &cli::Replay) -> Result<Access, BoxError> {
+    let mut seen = BTreeSet::new();
+    let is_new = |file: &&Path| seen.insert(file.canonicalize().unwrap_or_else(|_unresolved| file.to_path_buf()));
+    let files: Vec<&Path> = asked.access_log.iter().map(PathBuf::as_path).filter(is_new).collect();
+    let format = asked.log_format.clone().unwrap_or_default();
+    let (mut reader, mut progress) = (AccessReader::new(&format), Progress::of(&files));
+    for file in files {
+        let name = file.display().to_string();
+        reader.read(&name, progress.counting(open_input(file)?)).map_err(|error| format!("{name}: {error}"))?;
+    }
+    Ok(reader.finish()?)
+}
+
+fn open_input(file: &Path) -> Result<Box<dyn Read>, String> {
     if file == Path::new("-") {
         return Ok(Box::new(io::stdin()));
     }

@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use breaker_agent::advice::Access;
+use breaker_agent::advice::{Access, AccessFormat, AccessReader};
 use breaker_agent::config::Config;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::replay::{Calls, Lines, Replay, warned};
@@ -24,6 +24,17 @@ fn trace(input: &[u8]) {
     }
 }
 
+/// The first line is the value of `--log-format`, and the rest is the log.
+fn with_format(input: &[u8]) {
+    let text = String::from_utf8_lossy(input);
+    let Some((format, log)) = text.split_once('\n') else { return };
+    let Ok(format) = AccessFormat::parse(format) else { return };
+    let mut reader = AccessReader::new(&format);
+    if let Ok(access) = reader.read("log", log.as_bytes()).and_then(|()| reader.finish()) {
+        drop(access.summary.to_string());
+    }
+}
+
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     match input {
         [b'a', log @ ..] => match Access::read(log) {
@@ -34,6 +45,7 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
             Ok(calls) => warned(&calls).take(100).for_each(drop),
             Err(error) => drop(error.to_string()),
         },
+        [b'f', format_and_log @ ..] => with_format(format_and_log),
         [b't', lines @ ..] => trace(lines),
         _ => {}
     }

@@ -52,7 +52,7 @@ impl Verdict {
                 && ends <= call.began_ms
             {
                 under_way.pop();
-                breaker.end(at(ends), permit, &calls.calls[place].call());
+                calls.end(&calls.calls[place], &mut breaker, at(ends), permit);
                 verdict.look(&mut away, breaker.state());
             }
             let has_failed = call.has_failed();

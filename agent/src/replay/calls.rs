@@ -10,7 +10,7 @@ use std::time::Duration;
 use csv::{ErrorKind, Position, ReaderBuilder, StringRecord, Trim};
 
 use super::limits::AT_MS_MAX;
-use super::lines::{unzipped, utf8};
+use super::lines::{LINE_BYTES_MAX, unzipped, utf8};
 use crate::config::tree::quoted;
 
 /// Calls in the order in which they ended.
@@ -49,6 +49,12 @@ pub enum CallsError {
     /// A line in another encoding.
     #[error("line {0}: expected UTF-8; save the file as UTF-8")]
     NotUtf8(u64),
+    /// A quoted value continues into the following rows.
+    #[error("line {0}: a quote is not closed")]
+    UnclosedQuote(u64),
+    /// A row exceeds the limit.
+    #[error("line {0} is too long, or a quote in it is not closed; a line has at most {LINE_BYTES_MAX} bytes")]
+    TooLong(u64),
     /// A value is not what its column says.
     #[error("line {line}: {column} is {}, expected {expected}", quoted(.value))]
     Value {
@@ -80,13 +86,30 @@ impl Calls {
             .delimiter(separator)
             .trim(Trim::All)
             .flexible(true)
-            .from_reader(io::Cursor::new(first).chain(text));
+            .from_reader(io::Cursor::new(first).chain(text).take(ROW_READ_MAX));
         let columns = Columns::of(lines.headers()?).ok_or_else(|| CallsError::NoColumns(String::new()))?;
         let (mut ids, mut calls) = (NameTable::default(), Vec::new());
         let mut line = StringRecord::new();
-        while lines.read_record(&mut line)? {
-            let number = line.position().map_or(0, Position::line);
+        loop {
+            // The CSV reader has no limit of its own, so each row gets an allowance of bytes.
+            lines.get_mut().set_limit(ROW_READ_MAX);
+            let before = lines.position().line();
+            let read = lines.read_record(&mut line);
+            let number = line.position().map_or(before, Position::line);
+            if lines.get_ref().limit() == 0 {
+                return Err(CallsError::TooLong(number));
+            }
+            if !read? {
+                break;
+            }
             let row = CsvRow { line: &line, number, separator };
+            if row.has_swallowed_rows(columns.needed[0]) {
+                return Err(CallsError::UnclosedQuote(number));
+            }
+            // Spreadsheets save empty rows, and joined files repeat their header.
+            if line.iter().all(str::is_empty) || plain_name(row.text(columns.needed[0])) == NEEDED[0] {
+                continue;
+            }
             if calls.len() == CALLS_MAX {
                 return Err(CallsError::TooMany { line: number, most: CALLS_MAX, what: "calls" });
             }
@@ -167,14 +190,17 @@ impl Columns {
     }
 
     fn of(names: &StringRecord) -> Option<Self> {
-        let plain = |name: &str| name.trim_matches([' ', '"']).to_lowercase().replace([' ', '-'], "_");
-        let place = |wanted: &str| names.iter().position(|name| plain(name) == wanted);
+        let place = |wanted: &str| names.iter().position(|name| plain_name(name) == wanted);
         let mut needed = [0; 4];
         for (column, name) in needed.iter_mut().zip(NEEDED) {
             *column = place(name)?;
         }
         Some(Self { needed, failed: place(FAILED) })
     }
+}
+
+fn plain_name(name: &str) -> String {
+    name.trim_matches([' ', '"', '\u{feff}']).to_lowercase().replace([' ', '-'], "_")
 }
 
 struct CsvRow<'a> {
@@ -194,14 +220,35 @@ impl<'a> CsvRow<'a> {
     }
 
     fn time(&self, column: usize) -> Result<u64, CallsError> {
-        let time = self.text(column).parse().ok().filter(|ms| *ms <= AT_MS_MAX);
+        let time = self.millis_since_1970(self.text(column));
         time.ok_or_else(|| self.wrong(column, NEEDED[0], "whole milliseconds since 1970, such as 1661140339210"))
     }
 
-    fn duration(&self, column: usize) -> Result<u32, CallsError> {
-        let text = self.text(column);
+    /// Reads a time, which may have a fraction. An exponent is accepted only if no digit was rounded away.
+    fn millis_since_1970(&self, text: &str) -> Option<u64> {
+        let ms = self.number(text).filter(|ms| *ms <= AT_MS_MAX as f64)? as u64;
+        let digits = text.split(['e', 'E']).next()?.bytes().filter(u8::is_ascii_digit).count();
+        (digits > ms.checked_ilog10().unwrap_or(0) as usize).then_some(ms)
+    }
+
+    /// Reads a number that is not negative. It may have a decimal comma, unless commas separate the columns.
+    fn number(&self, text: &str) -> Option<f64> {
         let text = if self.separator == b',' { text.to_owned() } else { text.replace(',', ".") };
-        let ms = text.parse::<f64>().ok().filter(|ms| ms.is_finite() && *ms >= 0.0);
+        text.parse::<f64>().ok().filter(|number| number.is_finite() && *number >= 0.0)
+    }
+
+    /// Whether a value continues over lines that are rows themselves. A note may span lines, but it has no times.
+    fn has_swallowed_rows(&self, time_column: usize) -> bool {
+        let mut later_lines = self.line.iter().flat_map(|value| value.split(['\n', '\r']).skip(1));
+        later_lines.any(|line| {
+            let values: Vec<&str> = line.split(char::from(self.separator)).collect();
+            let time = values.get(time_column).filter(|_| values.len() >= NEEDED.len());
+            time.is_some_and(|time| self.millis_since_1970(time.trim_matches([' ', '"'])).is_some())
+        })
+    }
+
+    fn duration(&self, column: usize) -> Result<u32, CallsError> {
+        let ms = self.number(self.text(column));
         // The cast saturates at a little over an hour.
         ms.map(|ms| (ms * 1_000.0) as u32).ok_or_else(|| self.wrong(column, NEEDED[3], "milliseconds, such as 12.5"))
     }
@@ -229,6 +276,9 @@ const SEPARATORS: &[u8] = b",;\t|";
 
 /// Bytes that are read to find the names of columns.
 const HEADER_MAX: u64 = 64 * 1024;
+
+/// Bytes that may be read for one row: the longest line, and what the CSV reader buffers beyond it.
+const ROW_READ_MAX: u64 = LINE_BYTES_MAX as u64 + 16 * 1024;
 
 /// Most calls of one file: an hour of 13,000 a second, and 1.2 GB of memory.
 const CALLS_MAX: usize = 50_000_000;

@@ -3,6 +3,7 @@
 //!
 //! Every test starts an agent of its own, in a directory of its own.
 
+mod access_logs;
 mod advice;
 mod answers;
 mod busy;

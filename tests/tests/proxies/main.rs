@@ -6,3 +6,4 @@ mod ground;
 mod haproxy;
 mod mesh;
 mod nginx;
+mod replay;

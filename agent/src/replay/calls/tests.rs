@@ -84,3 +84,34 @@ fn more_services_than_an_agent_keeps_are_refused() {
     let error = wrong(&format!("unix_ms,caller,service,duration_ms\n{lines}"));
     assert_eq!(error, "line 10001: more than 10000 names of services; split the file");
 }
+
+#[test]
+fn empty_rows_repeated_headers_and_times_with_fractions_change_nothing() {
+    let plain = read(b"unix_ms,caller,service,duration_ms\n1661140339210,a,b,1\n");
+    for rows in [
+        "1661140339210,a,b,1\n,,,,\n",
+        "unix_ms,caller,service,duration_ms\n1661140339210,a,b,1\n",
+        "1661140339210.0,a,b,1\n",
+        "1.661140339210e+12,a,b,1\n",
+        "1661140339210,a,b,1,\"a note\nof two lines\"\n",
+    ] {
+        assert_eq!(read(format!("unix_ms,caller,service,duration_ms\n{rows}").as_bytes()), plain, "{rows}");
+    }
+}
+
+#[test]
+fn an_unclosed_quote_is_refused_instead_of_hiding_rows() {
+    for later in ["2,a,b,1,\n3,a,b,1,\n", "2,a,b,1,\n3,a,b,1,closed\"\n4,a,b,1,\n"] {
+        let error = wrong(&format!("unix_ms,caller,service,duration_ms,note\n1,a,b,1,\"cut off\n{later}"));
+        assert_eq!(error, "line 2: a quote is not closed");
+    }
+}
+
+#[test]
+fn a_line_has_a_limit() {
+    let header = "unix_ms,caller,service,duration_ms\n";
+    let longest = format!("{header}1,a,b,1,{}\n2,a,b,1\n", "x".repeat(LINE_BYTES_MAX - 8));
+    assert_eq!(read(longest.as_bytes()).len(), 2);
+    let endless = Calls::read(header.as_bytes().chain(io::repeat(b'a'))).unwrap_err();
+    assert!(endless.to_string().starts_with("line 2 is too long"), "{endless}");
+}
