@@ -42,7 +42,11 @@ pub(crate) fn calls(file: &Path) -> Result<(), BoxError> {
     let calls = Calls::read(Progress::of(&[file]).counting(open_input(file)?));
     let calls = calls.map_err(|error| format!("{}: {error}", file.display()))?;
     let mut out = BufWriter::new(io::stdout().lock());
-    warned(&calls).try_for_each(|warned| print(&mut out, &warned))?;
+    let mut warnings = warned(&calls).peekable();
+    if warnings.peek().is_none() {
+        writeln!(io::stderr(), "no warnings in {} calls", calls.count())?;
+    }
+    warnings.try_for_each(|warned| print(&mut out, &warned))?;
     Ok(out.flush()?)
 }
 

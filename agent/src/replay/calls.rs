@@ -125,6 +125,11 @@ impl Calls {
         Ok(Self { names: ids.names, calls })
     }
 
+    /// The number of calls.
+    pub fn count(&self) -> usize {
+        self.calls.len()
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Call> {
         self.calls.iter()
     }

@@ -165,6 +165,10 @@ fn recorded_calls_bring_a_warning_that_names_the_first_cause() {
         printed(&ended).into_iter().map(|line| (line["service"].clone(), line["first_cause"].clone())).collect();
     assert_eq!(told, [(json!("stock"), json!("stock")), (json!("cart"), json!("stock"))]);
 
+    let quiet = folder.write("quiet.csv", lines[..3].join("\n"));
+    let ended = Ended::of(Command::new(&binaries().breakerd).env_clear().args(["replay", "--calls"]).arg(&quiet));
+    assert_eq!((ended.code, ended.out.as_str(), ended.err.as_str()), (0, "", "no warnings in 2 calls\n"));
+
     let wrong = folder.write("wrong.csv", "time,service\n1,a\n");
     let ended = Ended::of(Command::new(&binaries().breakerd).env_clear().args(["replay", "--calls"]).arg(&wrong));
     assert_eq!(ended.code, 1, "{ended:?}");

@@ -131,7 +131,7 @@ fn of_envoy(record: &Record<'_>, status: u16) -> Result<Attempt, Skip> {
         };
     }
     // Without a healthy instance, the service is down. Any other call without an instance never left Envoy.
-    if has_no_instance && record.value(Role::HeaderTime).is_none() && (flags.is_empty() || flags == "DC") {
+    if has_no_instance && record.value(Role::HeaderTime).is_none() && matches!(flags, "" | "DC" | "DPE") {
         return Ok(Attempt::NotForwarded);
     }
     Ok(Attempt::of_envoy(status, grpc(record), flags))

@@ -134,6 +134,7 @@ fn envoy_and_istio_are_read_by_their_flags() {
     check(&line("0 DC 0 0 300 -", host), name, 310, 300, CallerLeft);
     check(&line("503 UH 0 19 0 -", r#""-""#), "pay.example", 310, 0, Http(503));
     check_skipped(&line("503 - 0 0 0 -", r#""-""#), "answered by the proxy");
+    check_skipped(&line("400 DPE 0 11 0 -", r#""-""#), "answered by the proxy");
     check_skipped(&line("429 UAEX 0 0 0 -", r#""-""#), "answered by the proxy");
 
     let end = format!("{host} outbound|80||pay.shop.svc - 10.0.0.1:80 10.0.0.9:4000 - default");
