@@ -13,7 +13,7 @@ mod trial;
 use crate::config::Config;
 use crate::core::name::ServiceName;
 
-pub use access::{Access, AccessError, ServiceCalls};
+pub use access::{Access, AccessError, AccessFormat, AccessReader, FormatError, ServiceCalls, Summary};
 pub use score::{BadCalls, ScoredCalls};
 pub use trial::Verdict;
 

@@ -150,7 +150,7 @@ impl Run<'_> {
                 && ended_ms <= next_ms
             {
                 self.in_flight.pop();
-                self.breaker.end(at(ended_ms), permit, &calls[ended].call());
+                scored.calls.end(&calls[ended], &mut self.breaker, at(ended_ms), permit);
                 self.follow_state(&mut tally);
             }
         }
