@@ -23,7 +23,7 @@ fn nginx_traffic_trips_alike_live_and_in_replay() {
 #[test]
 #[ignore = "needs HAProxy"]
 fn haproxy_traffic_trips_alike_live_and_in_replay() {
-    trips_alike(Proxy::HaProxy);
+    trips_alike(Proxy::Haproxy);
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn trips_alike(proxy: Proxy) {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Proxy {
     Nginx,
-    HaProxy,
+    Haproxy,
     Envoy,
 }
 
@@ -78,7 +78,7 @@ impl Site {
         let path = |name: &str| folder.join(name).display().to_string();
         let proxies = match proxy {
             Proxy::Nginx => format!("proxies: {{nginx: {{log: {}}}}}", path("nginx.sock")),
-            Proxy::HaProxy => {
+            Proxy::Haproxy => {
                 format!(
                     "proxies: {{agent_check: {{listen: \"{agent_check}\"}}, haproxy: {{stats: {}}}}}",
                     path("stats.sock")
@@ -105,7 +105,7 @@ impl Site {
             ("address: 10.0.0.6, port_value: 8080", in_envoy(other)),
         ];
         let config = replacements.iter().fold(proxy.printed(), |config, (printed, here)| config.replace(printed, here));
-        if proxy == Proxy::HaProxy {
+        if proxy == Proxy::Haproxy {
             wait_for("the agent to miss HAProxy", || agent.log().contains("cannot be read").then_some(()));
         }
         let mut command = proxy.command(&config, &folder);
@@ -114,7 +114,7 @@ impl Site {
         let process =
             command.spawn().unwrap_or_else(|error| panic!("{proxy:?}: {error}; tests/second-tier installs it"));
         let site = Self { proxy, process, address: listener, agent, instances, failed: 0, folder };
-        if proxy == Proxy::HaProxy {
+        if proxy == Proxy::Haproxy {
             // Calls before the first reading of the counters would not count.
             wait_for("the agent to read the counters", || site.agent.log().contains("can be read again").then_some(()));
         }
@@ -207,7 +207,7 @@ impl Proxy {
                 let config = format!("{main}\nhttp {{\n{paths}{NGINX_FORMAT}\n{site}}}\n");
                 command.args(["-e", "stderr", "-c"]).arg(folder.write("nginx.conf", config));
             }
-            Self::HaProxy => {
+            Self::Haproxy => {
                 let config = config.replacen("mode http", "log stdout local0\n    option httplog\n    mode http", 1);
                 command.args(["-db", "-f"]).arg(folder.write("haproxy.cfg", config));
                 command.stdout(File::create(log).expect("the folder is writable"));
