@@ -8,6 +8,7 @@ mod advise_command;
 mod cli;
 mod demo;
 mod log;
+mod progress;
 mod replay_command;
 mod start;
 
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 use breaker_agent::config::{self, Config, ConfigErrors, FILE_BYTES_MAX, Overrides, Token};
 use breaker_agent::seal::keyring::Keyring;
+use breaker_client::encoding::decode;
 use breaker_client::text::{visible, visible_json};
 use rand::rngs::{StdRng, SysRng};
 use rand::{SeedableRng, TryRng};
@@ -58,13 +60,13 @@ fn main() -> ExitCode {
         }
         Some(Command::Replay(asked)) => {
             let file = asked.config.as_deref().or(cli.flags.config.as_deref());
-            match (&asked.calls, &asked.access_log) {
+            match (&asked.calls, asked.access_log.as_slice()) {
                 (Some(calls), _) => replay_command::calls(calls),
-                (None, Some(log)) => file
+                (None, [_, ..]) => file
                     .map(|file| load_without_overrides(Some(file)))
                     .transpose()
-                    .and_then(|config| advise_command::advise(log, asked, config.as_ref())),
-                (None, None) => load_without_overrides(file).and_then(|config| replay_command::trace(asked, &config)),
+                    .and_then(|config| advise_command::advise(asked, config.as_ref())),
+                (None, []) => load_without_overrides(file).and_then(|config| replay_command::trace(asked, &config)),
             }
         }
     };
@@ -103,7 +105,7 @@ fn load_with_token(file: Option<&Path>, overrides: &Overrides, loaded: &LoadedFi
     if let Some(path) = &config.http.token_file.value {
         loaded.record(path);
         let bytes = read_config_file(path).map_err(|error| format!("http.token_file: {error}"))?;
-        let token = Token::read(&String::from_utf8_lossy(&bytes));
+        let token = decode(&bytes).map_err(|error| error.to_string()).and_then(|text| Token::read(&text));
         config.http.token = Some(token.map_err(|error| format!("http.token_file {}: {error}", path.display()))?);
     }
     Ok(config)

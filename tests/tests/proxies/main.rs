@@ -7,5 +7,6 @@ mod haproxy;
 mod mesh;
 mod nginx;
 mod released;
+mod replay;
 mod sites;
 mod streams;
