@@ -199,6 +199,8 @@ impl Proxy {
         match self {
             Self::Nginx => {
                 let site = config.replace("/var/log/nginx/access.log;", &format!("{} timed;", log.display()));
+                // Without retries, the callers see every failure.
+                let site = site.replace(" http_500;", ";");
                 let kinds = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
                 let paths = kinds.map(|kind| format!("{kind}_temp_path {folder_name}/{kind};\n")).concat();
                 // The agent admits only its own user.

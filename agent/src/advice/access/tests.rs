@@ -51,6 +51,32 @@ fn check_skipped(line: &str, why: &str) {
 }
 
 #[test]
+fn every_case_of_the_shared_table_counts_as_it_does_live() {
+    let table: serde_json::Value = serde_json::from_str(include_str!("../../../../tests/data/outcomes.json")).unwrap();
+    let nginx = |status: &serde_json::Value| COMBINED.replace("503", &status.to_string());
+    let statuses = table["http"].as_array().unwrap().iter().map(|case| (case, nginx(&case["status"])));
+    let endings = table["proxies"].as_array().unwrap().iter().flat_map(|case| {
+        let (envoy, haproxy) = (&case["envoy"], &case["haproxy"]);
+        let envoy = format!(
+            r#"[2026-04-22T10:00:00.000Z] "GET / HTTP/1.1" {} {} 0 0 9 - "-" "curl" "id" "pay" "10.0.0.5:80""#,
+            envoy[0],
+            envoy[1].as_str().unwrap()
+        );
+        let haproxy = format!(
+            r#"10.0.0.9:4 [22/Apr/2026:10:00:00.000] in pay/a 0/0/0/9/9 {} 0 - - {}-- 1/1/0/0/0 0/0 "GET / HTTP/1.1""#,
+            haproxy[0],
+            haproxy[1].as_str().unwrap()
+        );
+        [(case, envoy), (case, haproxy)]
+    });
+    for (case, line) in statuses.chain(endings) {
+        let report = only_call(&read(&line)).3.report();
+        assert_eq!(serde_json::to_value(report.outcome).unwrap(), case["outcome"], "{line}");
+        assert_eq!(report.kind.as_deref(), case["kind"].as_str(), "{line}");
+    }
+}
+
+#[test]
 fn web_servers_log_the_end_and_perhaps_the_virtual_host() {
     check(COMBINED, "", 0, 0, Http(503));
     check(r#"::1 - John Doe [22/Apr/2026:10:00:00 +0000] "GET / HTTP/1.0" 304 -"#, "", 0, 0, Http(304));
