@@ -81,7 +81,7 @@ impl Verdict {
             }
             if !branches.is_empty() {
                 branched_calls += step.len();
-                tallies.truncate((BRANCH_BUDGET / branched_calls).max(DRAWS_MIN));
+                tallies.truncate(draws_for(branched_calls));
                 branches.truncate(tallies.len() - 1);
             }
             if branches.iter().chain([&main]).all(|run| run.trip.is_none()) {
@@ -194,6 +194,15 @@ impl AddAssign for Tally {
     }
 }
 
+/// The number of draws, given the calls that each branch has played.
+fn draws_for(branched_calls: usize) -> usize {
+    if branched_calls <= FEW_CALLS {
+        DRAWS_MAX
+    } else {
+        (BRANCH_BUDGET / branched_calls).clamp(DRAWS_MIN, DRAWS_MAX / 2)
+    }
+}
+
 /// A lost call is an error that the breaker itself causes, so it costs more than a failed one. With two, refusing pays
 /// once two thirds of the calls fail, which agrees with degraded mode.
 const LOST_WEIGHT: u64 = 2;
@@ -201,8 +210,11 @@ const LOST_WEIGHT: u64 = 2;
 /// The calls from one early probe to the next.
 const PROBE_SHIFTS: usize = REFUSALS_PER_PROBE as usize + 1;
 
-/// Each shift twice, which resolves a difference of a tenth after a single short outage.
-const DRAWS_MAX: usize = 2 * PROBE_SHIFTS;
+/// Each shift four times, which resolves a difference of a tenth after a single short outage.
+const DRAWS_MAX: usize = 4 * PROBE_SHIFTS;
+
+/// With more branched calls, chance is a smaller part of the cost, and half of the draws are enough.
+const FEW_CALLS: usize = 5 * STEP;
 
 /// Fewest draws that still give a usable standard error.
 const DRAWS_MIN: usize = 4;
