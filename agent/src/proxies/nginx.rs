@@ -6,14 +6,14 @@
 mod gates;
 mod line;
 
-use std::io::{self, IoSliceMut};
+use std::io::{self, ErrorKind, IoSliceMut};
 use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, UnixCredentials, recvmsg};
 use tokio::io::Interest;
-use tokio::net::UnixDatagram;
 use tokio::sync::watch;
 use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
@@ -29,45 +29,72 @@ pub use line::read;
 /// What the agent shares with nginx.
 #[derive(Debug)]
 pub struct NginxEndpoints {
-    /// The socket that nginx logs to. It must have `SO_PASSCRED` set, or all senders are anonymous.
+    /// The socket that nginx logs to. It must be nonblocking, and have `SO_PASSCRED` set to name senders.
     pub log: UnixDatagram,
+    /// Whether the socket queues enough lines for them to be read in batches.
+    pub has_long_queue: bool,
     /// The directory of the gates.
     pub gates: PathBuf,
 }
 
 /// Serves nginx until it is dropped. `happened` changes with every event of a service.
 pub(super) async fn serve(endpoints: NginxEndpoints, happened: watch::Receiver<u64>, driver: DriverHandle) {
-    let gates = GatePublisher::new(endpoints.gates);
-    tokio::join!(gates.run(happened, driver.clone()), read_log(endpoints.log, &gates, driver));
+    let gates = GatePublisher::new(endpoints.gates.clone());
+    tokio::join!(gates.run(happened, driver.clone()), read_log(&endpoints, &gates, driver));
 }
 
-async fn read_log(socket: UnixDatagram, gates: &GatePublisher, driver: DriverHandle) {
+async fn read_log(endpoints: &NginxEndpoints, gates: &GatePublisher, driver: DriverHandle) {
     let mut log = ProxyLog::new(ProxyKind::Nginx, driver.mailbox, driver.counters);
     let users = UidMap::known();
     let mut datagram = vec![0; DATAGRAM_MAX];
+    let (mut has_read, mut registered) = (false, None);
     loop {
-        tokio::select! {
-            biased;
-            read = socket.async_io(Interest::READABLE, || receive(&socket, &mut datagram)), if !log.is_due() => match read {
-                Ok((len, uid)) => {
-                    let text = String::from_utf8_lossy(&datagram[..len]);
-                    let entries = line::read(&text, |written, service| gates.add_alias(written, service));
-                    let is_watched = |entry: &LogEntry| matches!(entry, LogEntry::Started(_) | LogEntry::Ended(..));
-                    let affects_gates = entries.iter().flatten().any(is_watched);
-                    log.take(uid.and_then(|uid| users.name(uid)), &text, entries).await;
-                    if affects_gates {
-                        gates.refresh();
-                    }
-                    consume_budget().await;
+        if log.is_due() {
+            log.tell().await;
+        }
+        let result = match receive(&endpoints.log, &mut datagram) {
+            Ok((len, uid)) => {
+                let text = String::from_utf8_lossy(&datagram[..len]);
+                let entries = read(&text, |written, service| gates.add_alias(written, service));
+                let is_watched = |entry: &LogEntry| matches!(entry, LogEntry::Started(_) | LogEntry::Ended(..));
+                let affects_gates = entries.iter().flatten().any(is_watched);
+                log.take(uid.and_then(|uid| users.name(uid)), &text, entries).await;
+                if affects_gates {
+                    gates.refresh();
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot read what nginx logs; trying again");
-                    sleep(PAUSE).await;
-                }
+                has_read = true;
+                consume_budget().await;
+                continue;
+            }
+            Err(error) if error.kind() != ErrorKind::WouldBlock => Err(error),
+            // Waking the agent for each line costs both sides more than the line. Only a gate needs them at once.
+            Err(_) if std::mem::take(&mut has_read) && endpoints.has_long_queue && gates.is_empty() => {
+                registered = None;
+                sleep(BATCH_FOR).await;
+                continue;
+            }
+            Err(_) => tokio::select! {
+                result = readable(&endpoints.log, &mut registered) => result,
+                () = log.due() => continue,
             },
-            () = log.due() => log.tell().await,
+        };
+        if let Err(error) = result {
+            tracing::warn!(%error, "cannot read what nginx logs; trying again");
+            sleep(PAUSE).await;
         }
     }
+}
+
+/// Waits for a datagram. `registered` is a copy of the socket, which wakes the thread for as long as it exists.
+async fn readable(socket: &UnixDatagram, registered: &mut Option<tokio::net::UnixDatagram>) -> io::Result<()> {
+    let copy = match registered {
+        Some(copy) => copy,
+        None => registered.insert(tokio::net::UnixDatagram::from_std(socket.try_clone()?)?),
+    };
+    copy.readable().await?;
+    // Clears the readiness. The caller reads until the socket is empty.
+    copy.try_io(Interest::READABLE, || Err::<(), _>(ErrorKind::WouldBlock.into())).ok();
+    Ok(())
 }
 
 /// Receives one datagram. Returns its length and the sender's uid.
@@ -85,6 +112,9 @@ fn receive(socket: &UnixDatagram, datagram: &mut [u8]) -> io::Result<(usize, Opt
 
 /// nginx cuts a syslog message at 4 KiB or less. Ours have a few hundred bytes.
 const DATAGRAM_MAX: usize = 4_096;
+
+/// With a queue of 512, this suffices for more lines than the agent can parse.
+const BATCH_FOR: Duration = Duration::from_millis(1);
 
 /// Between a failed attempt to read and the next.
 const PAUSE: Duration = Duration::from_secs(1);

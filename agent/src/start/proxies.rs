@@ -1,12 +1,12 @@
 //! Binds the listeners for this host's proxies. Each configured one must work, or the agent does not start.
 
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
 use breaker_agent::config::ProxySettings;
 use breaker_agent::proxies::{Doors, NginxEndpoints};
 use rustix::net::sockopt::set_socket_passcred;
-use tokio::net::UnixDatagram;
 
 pub(super) fn doors(settings: &ProxySettings) -> Result<Doors, String> {
     let agent_check = match settings.agent_check.value {
@@ -23,7 +23,15 @@ pub(super) fn doors(settings: &ProxySettings) -> Result<Doors, String> {
 }
 
 fn nginx(path: &Path) -> Result<NginxEndpoints, String> {
-    Ok(NginxEndpoints { log: log(path)?, gates: path.with_added_extension("d") })
+    let waiting = std::fs::read_to_string(QUEUE).ok().and_then(|lines| lines.trim().parse::<u32>().ok());
+    if let Some(lines) = waiting.filter(|lines| *lines < LINES_MIN) {
+        tracing::warn!(
+            "the system keeps only {lines} of nginx's lines for the agent, and a busy nginx loses some: `sysctl -w \
+             net.unix.max_dgram_qlen=512`, and start the agent again"
+        );
+    }
+    let has_long_queue = waiting >= Some(LONG_QUEUE);
+    Ok(NginxEndpoints { log: log(path)?, has_long_queue, gates: path.with_added_extension("d") })
 }
 
 /// Binds the socket that nginx logs to. It is open to all users: nginx's workers may lack access to the agent's own
@@ -32,19 +40,13 @@ fn log(path: &Path) -> Result<UnixDatagram, String> {
     let wrong = |error: std::io::Error| format!("proxies.nginx.log {}: {error}", path.display());
     // Remove a dead socket left by an earlier run.
     let is_socket = std::fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
-    if is_socket && std::os::unix::net::UnixDatagram::unbound().and_then(|socket| socket.connect(path)).is_err() {
+    if is_socket && UnixDatagram::unbound().and_then(|socket| socket.connect(path)).is_err() {
         std::fs::remove_file(path).map_err(wrong)?;
     }
     let socket = UnixDatagram::bind(path).map_err(wrong)?;
+    socket.set_nonblocking(true).map_err(wrong)?;
     set_socket_passcred(&socket, true).map_err(|error| wrong(error.into()))?;
     std::fs::set_permissions(path, PermissionsExt::from_mode(0o666)).map_err(wrong)?;
-    let waiting = std::fs::read_to_string(QUEUE).ok().and_then(|lines| lines.trim().parse::<u32>().ok());
-    if let Some(lines) = waiting.filter(|lines| *lines < LINES_MIN) {
-        tracing::warn!(
-            "the system keeps only {lines} of nginx's lines for the agent, and a busy nginx loses some: `sysctl -w \
-             net.unix.max_dgram_qlen=512`, and start the agent again"
-        );
-    }
     Ok(socket)
 }
 
@@ -54,3 +56,6 @@ const QUEUE: &str = "/proc/sys/net/unix/max_dgram_qlen";
 /// How many lines nginx must be able to queue before the agent reads them. With the kernel's default of 10 and fifty
 /// calls in flight, a fifth of the lines were lost. With systemd's 512, none were.
 const LINES_MIN: u32 = 128;
+
+/// systemd's value, with which the agent reads lines in batches.
+const LONG_QUEUE: u32 = 512;

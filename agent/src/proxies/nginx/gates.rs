@@ -6,10 +6,14 @@
 //!
 //! nginx reaches the files through a link named after the current second. The agent creates these links just ahead of
 //! time, so the gates of an agent that has died or hangs expire by themselves.
+//!
+//! The path begins with `active`, which is a link to the directory itself while there are gates, and otherwise an empty
+//! file. A lookup fails at that file several times faster than at a missing name, which tmpfs does not cache.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use std::{fs, os};
@@ -28,6 +32,7 @@ use crate::proxies::driver_handle::DriverHandle;
 pub(super) struct GatePublisher {
     directory: PathBuf,
     refresh: Notify,
+    has_gates: AtomicBool,
     /// The names in nginx's configuration that are not valid service names, with their services.
     aliases: Mutex<BTreeMap<String, ServiceName>>,
 }
@@ -42,7 +47,11 @@ struct Contents {
 
 impl GatePublisher {
     pub(super) fn new(directory: PathBuf) -> Self {
-        Self { directory, refresh: Notify::new(), aliases: Mutex::default() }
+        Self { directory, refresh: Notify::new(), has_gates: AtomicBool::new(false), aliases: Mutex::default() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        !self.has_gates.load(Ordering::Relaxed)
     }
 
     /// Has the gates updated now, because a call has started or ended.
@@ -64,6 +73,7 @@ impl GatePublisher {
         loop {
             let began = Instant::now();
             let Ok(gates) = driver.gates(ProxyId { kind: ProxyKind::Nginx, uid: None }).await else { return };
+            self.has_gates.store(!gates.is_empty(), Ordering::Relaxed);
             #[expect(clippy::disallowed_methods, reason = "the links must match the wall clock that nginx reads")]
             let wanted = self.contents(&gates, SystemTime::now());
             if written.as_ref() != Some(&wanted) {
@@ -120,6 +130,7 @@ impl Contents {
             }
             unless(ErrorKind::NotFound, fs::remove_dir_all(&services))?;
             create_directory(&services)?;
+            set_active(directory, false)?;
             return self.write(directory, Some(&Self::default()));
         };
         for name in self.refused.keys().chain(before.refused.keys().filter(|name| !self.refused.contains_key(*name))) {
@@ -138,8 +149,17 @@ impl Contents {
         self.links
             .difference(&before.links)
             .try_for_each(|name| os::unix::fs::symlink(SERVICES, directory.join(name)))?;
+        if self.refused.is_empty() != before.refused.is_empty() {
+            set_active(directory, !self.refused.is_empty())?;
+        }
         before.links.difference(&self.links).try_for_each(|name| fs::remove_file(directory.join(name)))
     }
+}
+
+fn set_active(directory: &Path, is_active: bool) -> io::Result<()> {
+    let path = directory.join("active");
+    unless(ErrorKind::NotFound, fs::remove_file(&path))?;
+    if is_active { os::unix::fs::symlink(".", path) } else { fs::write(path, "") }
 }
 
 /// Creates a directory that nginx's workers can enter, whatever the umask.

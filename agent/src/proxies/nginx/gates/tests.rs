@@ -21,8 +21,9 @@ fn gates_are_reachable_for_two_seconds_and_are_removed_when_lifted() {
     let publisher = GatePublisher::new(directory.clone());
     publisher.add_alias("*.shop", &ServiceName::parse("_.shop").unwrap());
     let now = SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777);
-    let exists =
-        |second: u32, file: &str| directory.join(format!("Sunday, 06-Nov-1994 08:49:{second} GMT/{file}")).exists();
+    let exists = |second: u32, file: &str| {
+        directory.join(format!("active/Sunday, 06-Nov-1994 08:49:{second} GMT/{file}")).exists()
+    };
 
     let first = publisher.contents(&gates(&[("pay", 0), ("shop/cart", 75), ("_.shop", 0), ("../x", 0)]), now);
     assert_eq!(first.refused.keys().collect::<Vec<_>>(), ["*.shop", "_.shop", "pay", "shop/cart"]);
@@ -37,5 +38,7 @@ fn gates_are_reachable_for_two_seconds_and_are_removed_when_lifted() {
     // A new agent does not know what the last one has left.
     publisher.contents(&gates(&[("pay", 0)]), now).write(&directory, None).unwrap();
     assert_eq!([exists(38, "pay 1"), exists(38, "shop/cart 1"), exists(39, "pay 1")], [true, false, false]);
+    publisher.contents(&gates(&[]), now).write(&directory, None).unwrap();
+    assert!(!exists(38, "pay 1") && directory.join("active").is_file());
     fs::remove_dir_all(&directory).unwrap();
 }
