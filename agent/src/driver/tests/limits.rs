@@ -51,7 +51,7 @@ fn a_table_full_of_open_services_says_that_calls_go_untracked() {
 #[test]
 fn health_checks_beyond_the_limit_have_a_notice() {
     for (checks, expected) in [(CHECKS_MAX, 0), (CHECKS_MAX + 1, 1)] {
-        let instances: String = (0..checks).map(|number| format!("  db/{number}: {{}}\n")).collect();
+        let instances: String = (0..checks).map(|number| format!("  db/host{number}: {{}}\n")).collect();
         let pattern = "db/*: {circuit_breaker: {health_check: {tcp: '{instance}:1'}}}";
         let mut stand = Stand::with(&format!("services:\n  {pattern}\n{instances}"));
         stand.pass(SECOND);
