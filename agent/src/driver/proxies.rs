@@ -62,6 +62,7 @@ impl Driver {
             ProxyMail::Gates { answer } => drop(answer.send(self.gates(now, proxy))),
             ProxyMail::Calls(calls) => self.take_proxied(now, proxy, calls),
             ProxyMail::Gated(refused) => self.take_gated(now, proxy, &refused),
+            ProxyMail::Refused(errors) => self.take_backend_errors(now, proxy, &errors),
             ProxyMail::Permitted(call) => self.take_permitted(now, proxy, call),
             ProxyMail::Started(call) => self.start_watched(now, proxy, call),
             ProxyMail::Ended(call, attempts) => self.end_watched(now, proxy, call, attempts),

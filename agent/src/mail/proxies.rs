@@ -33,6 +33,8 @@ pub enum ProxyMail {
     Calls(Vec<ProxiedCalls>),
     /// How many calls nginx has refused at the gates since the last report.
     Gated(BTreeMap<ServiceName, u32>),
+    /// How many errors each of HAProxy's backends has answered by itself. While it is restricted, these are refusals.
+    Refused(BTreeMap<ServiceName, u32>),
     /// A call with a permit has ended.
     Permitted(PermittedCall),
     /// nginx is forwarding a stream, or a call to a restricted service.

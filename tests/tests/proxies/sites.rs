@@ -23,8 +23,9 @@ fn an_nginx_site_is_unchanged() {
     folder.write("50x.html", "sorry");
     let page = printed("nginx.md");
     let guard = between(&page, "        set $breaker_service payments;", "\n\n");
-    let refusal = between(guard, "            add_header", "        }");
-    let cached = changed(guard, refusal, "proxy_pass http://breakerd_refused; #b\n");
+    // The page says to delete this line if the site has error pages.
+    let refusal = between(guard, "            error_page 502 =503", "\n");
+    let (page, guard) = (changed(&page, refusal, ""), changed(guard, refusal, ""));
     let proxy = "proxy_pass https://payments;";
     let site = format!(
         "listen 80;
@@ -41,21 +42,22 @@ fn an_nginx_site_is_unchanged() {
         location /files {{ internal; proxy_pass http://{login}/open; }}
         location /either {{\n{guard}\n auth_request off; satisfy any; allow 192.0.2.1; deny all;
             auth_basic shop; auth_basic_user_file {root}/users; {proxy} }}
+        location /fallback {{\n{guard}\n error_page 502 503 = @standby; {proxy} }}
+        location @standby {{ auth_request off; proxy_pass http://{login}; rewrite ^ /open break; }}
         location /denied {{\n{guard}\n deny all; {proxy} }}
-        location /cached {{\n{cached}\n auth_request off;
+        location /cached {{\n{guard}\n auth_request off;
             proxy_cache site; proxy_cache_key $uri; proxy_cache_valid 200 10m; {proxy} }}
         location /upload {{\n{guard}\n client_max_body_size 50m; set $tenant uploads; {proxy} }}"
     );
     let config = changed(&changed(&page, "listen 80;", &site), "proxy_pass http://payments;", proxy);
     let config = changed(&config, between(&config, "    server 10.0.0.6", "}"), "server 10.0.0.6:8080 backup;\n");
-    let config = format!("upstream breakerd_refused {{ server 127.0.0.1:1 down; }} #b\n{config}");
     let plain: String = config.lines().filter(|line| !line.ends_with("#b")).flat_map(|line| [line, "\n"]).collect();
     let with_cache = |places: &ProxyAddresses, config: &str| {
         nginx_with(places, &format!("proxy_cache_path {}/cache keys_zone=site:1m;\n{config}", places.folder.display()))
     };
     let ground = application.compare(with_cache, &plain, &config, 8);
-    assert_refused(&ground, "503", "sorry");
-    assert!(get(&ground, "/cached/new").starts_with("HTTP/1.1 502"));
+    assert_refused(&ground, "502", "sorry");
+    assert!(get(&ground, "/fallback").ends_with("open"), "the standby serves a refused call");
 }
 
 #[test]
@@ -90,7 +92,6 @@ fn a_haproxy_site_is_unchanged() {
     let ground =
         application.compare(haproxy_with, &plain.flat_map(|line| [line, "\n"]).collect::<String>(), &config, 8);
     assert_refused(&ground, "503", "sorry");
-    assert!(exchange(ground.address, "GET /", &[], "").starts_with("HTTP/1.1 401"), "the login comes first");
 }
 
 #[test]
@@ -147,7 +148,6 @@ fn an_envoy_site_is_unchanged() {
     // Both requests of the internal redirect count. The cache filter's own request does not pass the router.
     let mut ground = application.compare(envoy_with, &plain, &config, 8);
     assert_refused(&ground, "429", "sorry");
-    assert!(exchange(ground.address, "GET /", &[], "").starts_with("HTTP/1.1 401"), "the login comes first");
     ground.agent.kill();
     let began = std::time::Instant::now();
     wait_for("several health checks to fail", || {
@@ -270,6 +270,9 @@ fn assert_refused(ground: &Ground, status: &str, page: &str) {
     assert!(refusal.contains(page), "{refusal}");
     (0..10).for_each(|_| assert!(get(ground, "/healthz").starts_with("HTTP/1.1 200")));
     assert!(exchange(ground.address, "GET /cached", &[], "").starts_with("HTTP/1.1 200"), "the cache still serves");
+    for request in ["GET /", "GET /either", "GET /fallback"] {
+        assert!(exchange(ground.address, request, &[], "").starts_with("HTTP/1.1 401"), "the login comes first");
+    }
     assert!(get(ground, "/")[9..].starts_with(status));
 }
 

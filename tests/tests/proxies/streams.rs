@@ -19,8 +19,8 @@ use crate::nginx::nginx_with;
 #[ignore = "needs nginx"]
 fn nginx_counts_open_websockets() {
     let upgrade = "proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; \
-                   proxy_set_header Connection $http_connection; proxy_pass";
-    counts_open_websockets(nginx_with, &changed(&printed("nginx.md"), "proxy_pass", upgrade));
+                   proxy_set_header Connection $http_connection; proxy_pass http://payments";
+    counts_open_websockets(nginx_with, &changed(&printed("nginx.md"), "proxy_pass http://payments", upgrade));
 }
 
 #[test]

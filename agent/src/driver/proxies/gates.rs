@@ -53,7 +53,7 @@ impl Driver {
         gates
     }
 
-    /// Records the calls that nginx has refused. They are the demand that earns probes and sizes the ramp.
+    /// Records the calls that nginx has refused.
     pub(super) fn take_gated(&mut self, now: MonoTime, proxy: ProxyId, refused: &BTreeMap<ServiceName, u32>) {
         let users = &mut self.proxies.gates.users;
         if users.len() < USERS_MAX || users.contains_key(&proxy) {
@@ -62,11 +62,25 @@ impl Driver {
         self.proxies.compliance(proxy).asked(now);
         for (service, calls) in refused {
             self.proxies.compliance(proxy).obeyed();
-            let (registry, mut turn) = self.engine.turn_of(now, as_user(proxy).caller());
-            if registry.used(&mut turn, service.as_str(), 0, *calls).is_ok() {
-                self.ledger.record_refused(&self.engine, &self.failures, now, service.as_str(), *calls);
-                self.engine.counters.calls_rejected.add((*calls).into());
+            self.take_refused(now, proxy, service, *calls);
+        }
+    }
+
+    /// Records the errors that HAProxy has answered by itself as refusals, for the services that are restricted.
+    pub(super) fn take_backend_errors(&mut self, now: MonoTime, proxy: ProxyId, errors: &BTreeMap<ServiceName, u32>) {
+        for (service, calls) in errors {
+            if self.engine.services().view(service.as_str()).is_some_and(is_tripped) {
+                self.take_refused(now, proxy, service, *calls);
             }
+        }
+    }
+
+    /// Refused calls are the demand that earns probes and sizes the ramp.
+    fn take_refused(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, calls: u32) {
+        let (registry, mut turn) = self.engine.turn_of(now, as_user(proxy).caller());
+        if registry.used(&mut turn, service.as_str(), 0, calls).is_ok() {
+            self.ledger.record_refused(&self.engine, &self.failures, now, service.as_str(), calls);
+            self.engine.counters.calls_rejected.add(calls.into());
         }
     }
 }

@@ -50,9 +50,7 @@ impl WatchedCalls {
         self.started += 1;
         let due = (due, self.started);
         self.due.insert(due, key.clone());
-        if let Some(earlier) = self.calls.insert(key, Watched { due, permit, is_stream, attempts: None }) {
-            self.due.remove(&earlier.due);
-        }
+        self.calls.insert(key, Watched { due, permit, is_stream, attempts: None });
     }
 
     fn remove(&mut self, key: &CallKey) -> Option<Watched> {
@@ -70,6 +68,10 @@ impl WatchedCalls {
 impl Driver {
     pub(super) fn start_watched(&mut self, now: MonoTime, proxy: ProxyId, call: WatchedCall) {
         let WatchedCall { request, service, is_stream } = call;
+        let key = (proxy, request, service.clone());
+        if self.proxies.watched.calls.contains_key(&key) {
+            return;
+        }
         let state = self.guide(now, proxy, &service).map_or(StateKind::Closed, |guidance| guidance.state);
         let has_streams = self.proxies.streams.are_frequent(&service);
         let needs_permit = match state {
@@ -80,20 +82,19 @@ impl Driver {
         let permit = needs_permit.then(|| self.permit_for_started(now, proxy, &service)).flatten();
         let view = self.engine.services().view(service.as_str());
         let lease = view.map_or(Duration::MAX, |view| view.breaker.policy().half_open.permit_lease);
-        let handshake = HANDSHAKE.min(lease / 2);
+        let patience = view.map_or(Duration::ZERO, |view| view.answer_times.patience());
+        let slow = self.proxies.watched.slow_failures.get(&service);
+        let slow = slow.filter(|(_, at)| now.since(*at) < SLOW_FAILURE_REMEMBERED_FOR);
+        let handshake = slow.map_or(HANDSHAKE, |(took, _)| (*took + HANDSHAKE).min(HANDSHAKE_MAX));
         let (wait, is_stream) = match permit {
-            _ if is_stream && state == StateKind::Closed => {
-                let slow = self.proxies.watched.slow_failures.get(&service);
-                let slow = slow.filter(|(_, at)| now.since(*at) < SLOW_FAILURE_REMEMBERED_FOR);
-                (slow.map_or(HANDSHAKE, |(took, _)| (*took + HANDSHAKE).min(HANDSHAKE_MAX)), true)
-            }
-            _ if is_stream => (handshake, true),
-            Some(_) if has_streams => (UNMARKED_HANDSHAKE.min(lease / 2), true),
-            // Silence is no failure: nginx logs a call that hangs when its own timeout expires.
-            Some(_) => (lease - lease / 16, false),
+            _ if is_stream && state == StateKind::Closed => (handshake, true),
+            _ if is_stream => (handshake.min(lease / 2), true),
+            Some(_) if has_streams => (handshake.max(UNMARKED_HANDSHAKE).min(lease / 2), true),
+            // Silence is no failure: the line may be lost, and nginx logs a call that hangs when its timeout expires.
+            Some(_) => (patience.max(SILENCE).min(lease / 2), false),
             None => return,
         };
-        self.proxies.watched.insert((proxy, request, service), now + wait, permit, is_stream);
+        self.proxies.watched.insert(key, now + wait, permit, is_stream);
     }
 
     pub(super) fn end_watched(
@@ -106,6 +107,12 @@ impl Driver {
         let WatchedCall { request, service, is_stream } = call;
         let key = (proxy, request, service.clone());
         let watched = &mut self.proxies.watched;
+        let has_failed = attempts.last().is_some_and(|last| last.call.outcome != Outcome::Success);
+        let took = Duration::from_micros(attempts.iter().filter_map(|one| one.call.duration_us).sum());
+        if has_failed && took >= HANDSHAKE && (is_stream || self.proxies.streams.are_frequent(&service)) {
+            self.engine.prune(&mut watched.slow_failures);
+            watched.slow_failures.insert(service.clone(), (took, now));
+        }
         match watched.calls.get_mut(&key) {
             Some(Watched { permit: Some(permit), .. }) => {
                 let permit = *permit;
@@ -117,15 +124,12 @@ impl Driver {
                 }
             }
             Some(waiting) => waiting.attempts = Some(attempts),
-            None if is_stream => {
-                let has_failed = attempts.last().is_some_and(|last| last.call.outcome != Outcome::Success);
-                let took = Duration::from_micros(attempts.iter().filter_map(|one| one.call.duration_us).sum());
-                if has_failed && took >= HANDSHAKE {
-                    self.engine.prune(&mut watched.slow_failures);
-                    watched.slow_failures.insert(service, (took, now));
+            None if is_stream => {}
+            None => {
+                if !attempts.last().is_some_and(|last| self.take_late_probe(now, proxy, last)) {
+                    self.take_attempts(now, proxy, &service, attempts);
                 }
             }
-            None => self.take_attempts(now, proxy, &service, attempts),
         }
     }
 
@@ -176,6 +180,9 @@ const HANDSHAKE: Duration = Duration::from_secs(1);
 
 /// The same for a probe that does not ask for a stream, if its service serves many.
 const UNMARKED_HANDSHAKE: Duration = Duration::from_secs(5);
+
+/// How long any other call holds its permit without a log line, unless the service is known to be slower.
+const SILENCE: Duration = Duration::from_secs(3);
 
 /// The longest handshake time: just above nginx's default `proxy_read_timeout`.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(65);

@@ -395,3 +395,39 @@ fn envoys_failed_handshakes_wait_for_the_streams_that_started_with_them() {
         assert_eq!(stand.guide(S).unwrap().state, state);
     }
 }
+
+#[test]
+fn a_probe_without_a_log_line_makes_room_for_another_and_still_counts_late() {
+    let mut stand = Stand::half_open_for_nginx();
+    (0..3).for_each(|request| stand.mail_from(NGINX, ProxyMail::Started(watched(request, false))));
+    stand.pass(Duration::from_secs(3));
+    assert_eq!(stand.gate(), Some(Rate::ALL));
+    for request in 0..3 {
+        stand.mail_from(NGINX, ProxyMail::Ended(watched(request, false), vec![call_to(S, Outcome::Success)]));
+    }
+    assert_eq!(stand.gate(), None);
+}
+
+#[test]
+fn a_stream_probe_waits_as_long_as_handshakes_have_hung() {
+    let mut stand = Stand::half_open_for_nginx();
+    let took = Duration::from_secs(2);
+    let left = ProxiedCalls { call: CallReport::of(Outcome::Abandoned).took(took), ..call_to(S, Outcome::Abandoned) };
+    stand.mail_from(NGINX, ProxyMail::Ended(watched(9, true), vec![left.clone()]));
+    (0..3).for_each(|request| stand.mail_from(NGINX, ProxyMail::Started(watched(request, true))));
+    stand.pass(took);
+    stand.mail_from(NGINX, ProxyMail::Ended(watched(0, true), vec![left]));
+    assert_eq!(stand.guide(S).unwrap().state, StateKind::Open);
+}
+
+#[test]
+fn haproxys_refusals_earn_early_probes() {
+    let mut stand = Stand::new();
+    let refused = || ProxyMail::Refused(BTreeMap::from([(ServiceName::parse(S).unwrap(), 50)]));
+    stand.guide(S);
+    stand.pass_proxy(S, &[(Outcome::Failure, 10)]);
+    stand.pass(Duration::from_secs(1));
+    assert!(stand.guide(S).unwrap().refusal.is_some());
+    stand.mail_from(HAPROXY, refused());
+    assert_eq!(stand.guide(S).unwrap().refusal, None);
+}

@@ -109,7 +109,8 @@ impl Responder {
         let guidance = self.driver.guide(self.proxy, service).await?;
         let guidance = guidance.filter(|guidance| !is_soft || guidance.own_state != StateKind::Closed);
         let mut weights = self.weights.lock().unwrap_or_else(PoisonError::into_inner);
-        let weight = weights.next(Instant::now(), service.as_str(), guidance.as_ref());
+        let next = if is_soft { Weights::next_soft } else { Weights::next };
+        let weight = next(&mut weights, Instant::now(), service.as_str(), guidance.as_ref());
         let is_forced = guidance.as_ref().is_some_and(|guidance| guidance.own_state == StateKind::ForcedOpen);
         Ok(line(weight.max(u32::from(is_soft && !is_forced)), guidance.as_ref()))
     }

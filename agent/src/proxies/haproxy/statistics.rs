@@ -7,7 +7,7 @@
 //! If HAProxy is down, silent or another program, that is logged once and retried every second. The response is read
 //! line by line, with limits on size and time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
@@ -42,6 +42,9 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
                 if now.has_applied_replies {
                     driver.tell(proxy, ProxyMail::Applied).await;
                 }
+                if !now.own_errors.is_empty() {
+                    driver.tell(proxy, ProxyMail::Refused(std::mem::take(&mut now.own_errors))).await;
+                }
                 driver.counters.proxy_logs_dropped.add((now.servers.len() >= SERVICES_MAX).into());
                 before = Some(now);
                 calls
@@ -57,12 +60,18 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
     }
 }
 
-/// The counters of all servers, by backend and server.
+/// The counters of all servers by `backend/server`, and of all backends by `backend/BACKEND`.
 pub struct StatsSnapshot {
     at: Instant,
     servers: BTreeMap<String, ServerCounters>,
     /// Whether the last agent check of any server succeeded.
     has_applied_replies: bool,
+    /// The active servers with a health check of HAProxy's own.
+    checked: BTreeSet<String>,
+    /// The backends with a backup server that is up.
+    with_standby: BTreeSet<String>,
+    /// The 5xx responses since the last reading that came from no server, by service.
+    own_errors: BTreeMap<ServiceName, u32>,
 }
 
 /// Why there are no statistics.
@@ -88,7 +97,22 @@ impl StatsSnapshot {
             .servers
             .iter_mut()
             .filter_map(|(server, now)| Some((server, self.servers.get(server)?.until(now, elapsed))));
-        let passed: Vec<(&String, Passed)> = known.filter(|(_, passed)| *passed != Passed::default()).collect();
+        let (backends, mut passed): (Vec<_>, Vec<(&String, Passed)>) =
+            known.filter(|(_, passed)| *passed != Passed::default()).partition(|(server, _)| server.ends_with(BACKEND));
+        let mut errors: BTreeMap<&str, u64> =
+            backends.iter().map(|(backend, passed)| (backend_of(backend), passed.server_errors)).collect();
+        for (server, passed) in &mut passed {
+            let backend = backend_of(server);
+            errors.entry(backend).and_modify(|errors| *errors = errors.saturating_sub(passed.failures() - passed.hung));
+            // HAProxy fails over by itself, and a trip would refuse the calls that the standby can serve.
+            if now.checked.contains(*server) && now.with_standby.contains(backend) {
+                passed.unconnected = 0;
+            }
+        }
+        let errors = errors.into_iter().filter(|(_, errors)| *errors > 0);
+        now.own_errors = errors
+            .filter_map(|(backend, errors)| Some((ServiceName::fitted(backend)?, u32::try_from(errors).ok()?)))
+            .collect();
         let failures: u64 = passed.iter().map(|(_, passed)| passed.failures()).sum();
         let part = failures.div_ceil(FAILURES_MAX).max(1);
         // Small counts are rounded up to one, so many servers together could exceed the limit.
@@ -121,14 +145,29 @@ pub async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Stat
     let columns =
         StatsColumns::find(&line).ok_or_else(|| StatsError::Strange(line.chars().take(SHOWN_MAX).collect()))?;
     let (mut servers, mut has_applied_replies) = (BTreeMap::new(), false);
+    let (mut checked, mut with_standby) = (BTreeSet::new(), BTreeSet::new());
     while servers.len() < SERVICES_MAX && next_line(&mut lines, &mut line).await? {
         let cells = cells(&line);
         has_applied_replies |= columns.has_applied_reply(&cells);
         if let Some((server, counters)) = columns.read(&cells) {
+            match columns.health(&cells) {
+                (status, "1") if status == NO_CHECK || status.starts_with("UP") => {
+                    with_standby.insert(backend_of(&server).to_owned());
+                }
+                (status, "0") if status != NO_CHECK => drop(checked.insert(server.clone())),
+                _ => {}
+            }
             servers.insert(server, counters);
         }
     }
-    Ok(StatsSnapshot { at: Instant::now(), servers, has_applied_replies })
+    Ok(StatsSnapshot {
+        at: Instant::now(),
+        servers,
+        has_applied_replies,
+        checked,
+        with_standby,
+        own_errors: BTreeMap::new(),
+    })
 }
 
 /// Whether there was another line.
@@ -164,7 +203,7 @@ impl StatsColumns {
 
     /// The server of a line, and its counters.
     fn read(&self, cells: &[&str]) -> Option<(String, ServerCounters)> {
-        let [_agent_status, backend, server, counts @ ..] =
+        let [_agent_status, _status, _is_backup, backend, server, counts @ ..] =
             self.0.map(|place| cells.get(place).copied().unwrap_or_default());
         if server.is_empty() {
             return None;
@@ -181,10 +220,19 @@ impl StatsColumns {
         Some((format!("{backend}/{server}"), counters))
     }
 
+    /// Returns the server's `status`, and `1` if it is a backup.
+    fn health<'a>(&self, cells: &[&'a str]) -> (&'a str, &'a str) {
+        [1, 2].map(|name| cells.get(self.0[name]).copied().unwrap_or_default()).into()
+    }
+
     /// `agent_status` is `L7OK` after a reply of `up`, and `L7STS` after `down`.
     fn has_applied_reply(&self, cells: &[&str]) -> bool {
         cells.get(self.0[0]).is_some_and(|status| status.ends_with("L7OK") || status.ends_with("L7STS"))
     }
+}
+
+fn backend_of(server: &str) -> &str {
+    server.split_once('/').map_or(server, |(backend, _)| backend)
 }
 
 /// The service and the instance of `backend/server`.
@@ -193,8 +241,10 @@ fn target(server: &str) -> Option<Target> {
     Some(Target::new(&ServiceName::fitted(backend.strip_suffix(UNGUARDED).unwrap_or(backend))?, Some(server)))
 }
 
-const NAMES: [&str; 17] = [
+const NAMES: [&str; 19] = [
     "agent_status",
+    "status",
+    "bck",
     "pxname",
     "svname",
     "scur",
@@ -213,8 +263,14 @@ const NAMES: [&str; 17] = [
     "hrsp_5xx",
 ];
 
-/// All servers, and nothing but servers. HAProxy closes after the answer.
-const QUESTION: &[u8] = b"show stat -1 4 -1\n";
+/// All backends and servers. HAProxy closes after the answer.
+const QUESTION: &[u8] = b"show stat -1 6 -1\n";
+
+/// The end of the name of a backend's own line.
+const BACKEND: &str = "/BACKEND";
+
+/// The status of a server without a health check.
+const NO_CHECK: &str = "no check";
 
 /// The suffix of a backend that takes another's calls while no agent answers.
 const UNGUARDED: &str = "-unguarded";

@@ -6,7 +6,8 @@
 //! service with few calls would wait long for its first probe.
 //!
 //! HAProxy's weights are relative: instances that all have 10 % would still get all calls. So a service's weight is
-//! capped by that of its best checked instance, and it stays down until the first instance is back.
+//! capped by that of its best checked instance, and it stays down until the first instance is back. An instance that
+//! is ejected softly can still be called, so it sets no cap.
 //!
 //! The share of calls for which the policy is not enforced passes in every state.
 
@@ -57,6 +58,12 @@ impl Weights {
         weight.min(weights.max().map_or(ALL, |best| best.max(FIRST)))
     }
 
+    /// Like [`Self::next`], for an instance that sets no cap.
+    pub(super) fn next_soft(&mut self, now: Instant, instance: &str, guidance: Option<&Guidance>) -> u32 {
+        // No name begins with a space, so this one is below no service.
+        self.next(now, &format!(" {instance}"), guidance)
+    }
+
     fn remember(&mut self, service: &str, told: SentWeight) {
         if self.told.len() >= SERVICES_MAX {
             self.told.retain(|_, other| other.is_fresh(told.asked));
@@ -82,6 +89,8 @@ fn by_itself(now: Instant, guidance: &Guidance, last: Option<WeightStep>) -> (u3
         (StateKind::Open | StateKind::HalfOpen | StateKind::ForcedOpen, Some(_)) => return (share.min(spared), None),
         // What a ramp refuses are the calls beyond its share.
         (StateKind::HalfOpen | StateKind::Ramping, _) => true,
+        // Its wait is over, so the next calls are probes.
+        (StateKind::Open, None) if share == ALL => true,
         (StateKind::Closed, _) => last.is_some_and(|step| step.weight < ALL),
         (StateKind::Open | StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly, _) => false,
     };

@@ -48,15 +48,17 @@ pub fn read(datagram: &str, mut on_alias: impl FnMut(&str, &ServiceName)) -> Opt
     let [request, calls, addresses, statuses, header_times, response_times, grpc_status, retry_after] = fields(line)?;
     let upstreams = Upstreams { addresses, statuses, header_times, response_times, grpc_status, retry_after };
     let mut entries = vec![LogEntry::Gated(None)];
-    // Each call is a tab, its service, a tab, and either `refused` or `WATCH/STATUSES OF EARLIER GROUPS`.
+    // Each call is a tab, its service, a tab, and `WATCH/STATUSES OF EARLIER GROUPS` or `/refused`.
     let mut parts = calls.split(ESCAPED_TAB).skip(1);
     let mut calls = std::iter::from_fn(|| parts.next().zip(parts.next())).peekable();
     while let Some((service, detail)) = calls.next() {
-        let Some(service) = service_of(service) else { continue };
-        let Some((watch, earlier)) = detail.split_once('/') else {
+        let (Some(service), Some((watch, earlier))) = (service_of(service), detail.split_once('/')) else { continue };
+        if earlier == REFUSED && addresses.contains(REFUSAL_UPSTREAM) {
             entries.push(LogEntry::Gated(Some(service)));
             continue;
-        };
+        }
+        // The cache has served a refused call, or a later `if` has undone the refusal.
+        let earlier = if earlier == REFUSED { "" } else { earlier };
         // If the next location began with the same groups, this one did not proxy.
         let has_proxied =
             calls.peek().and_then(|(_, next)| next.split_once('/')).is_none_or(|(_, next)| next != earlier);
@@ -157,7 +159,10 @@ const ESCAPED_TAB: &str = "\\x09";
 /// The end of `$breaker_watch` for a request that asks for a stream.
 const STREAM: &str = "stream";
 
-/// The upstream without servers, to which a location with a cache passes refused calls.
+/// The value of `$breaker_before` for a request whose gate was closed.
+const REFUSED: &str = "refused";
+
+/// The upstream without servers, to which refused calls are passed.
 const REFUSAL_UPSTREAM: &str = "breakerd_refused";
 
 /// A response that lasts this long after its header is a stream.

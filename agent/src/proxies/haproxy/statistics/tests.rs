@@ -6,7 +6,7 @@ use super::*;
 
 /// The first columns of HAProxy's, up to the last that is read.
 const HEAD: &str = "# pxname,svname,qcur,qmax,scur,smax,slim,stot,bin,bout,dreq,dresp,ereq,econ,eresp,wretr,wredis,status,\
-    hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,srv_abrt,last_agt,cli_abrt,rtime,hrsp_1xx,agent_status,\n";
+    hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,srv_abrt,last_agt,cli_abrt,rtime,hrsp_1xx,agent_status,bck,\n";
 
 async fn answered(answer: &str) -> Result<StatsSnapshot, StatsError> {
     let (ours, mut theirs) = duplex(64 * 1024);
@@ -20,7 +20,7 @@ async fn answered(answer: &str) -> Result<StatsSnapshot, StatsError> {
 fn server(backend: &str, name: &str, good: u64, failed: u64) -> String {
     let calls = good + failed;
     format!(
-        "{backend},{name},0,0,0,1,,{calls},9,9,,0,,0,0,0,0,UP,{good},0,0,{failed},0,\"via agent : down (a, b)\",0,0,0,L7STS,\n"
+        "{backend},{name},0,0,0,1,,{calls},9,9,,0,,0,0,0,0,UP,{good},0,0,{failed},0,\"via agent : down (a, b)\",0,0,0,L7STS,0,\n"
     )
 }
 
@@ -71,4 +71,24 @@ async fn of_very_many_failures_a_part_is_told() {
     let failed: u64 = calls.iter().filter(|told| told.call.kind.is_some()).map(|told| u64::from(told.calls)).sum();
     let all: u64 = calls.iter().map(|told| u64::from(told.calls)).sum();
     assert!(failed <= FAILURES_MAX && (89..=91).contains(&(failed * 100 / all)), "{failed} of {all}");
+}
+
+#[tokio::test]
+async fn a_backends_own_errors_are_those_of_no_server() {
+    let lines = |failed, all| format!("{HEAD}{}{}\n", server("pay", "a", 0, failed), server("pay", "BACKEND", 0, all));
+    let (first, mut second) = (answered(&lines(0, 0)).await.unwrap(), answered(&lines(1, 41)).await.unwrap());
+    assert_eq!(told(&first.until(&mut second)), [("pay/a", false, 1)]);
+    assert_eq!(Vec::from_iter(second.own_errors), [(ServiceName::parse("pay").unwrap(), 40)]);
+}
+
+#[tokio::test]
+async fn failed_connections_do_not_count_while_haproxy_can_fail_over() {
+    for (standby, counted) in [("UP", 0), ("DOWN", 3)] {
+        let lines = |refused| {
+            let primary = format!("pay,a,0,0,0,1,,{refused},9,9,,0,,{refused},0,0,0,UP,0,0,0,0,0,,0,0,0,,0,");
+            format!("{HEAD}{primary}\npay,b,0,0,0,1,,0,9,9,,0,,0,0,0,0,{standby},0,0,0,0,0,,0,0,0,,1,\n")
+        };
+        let (first, mut second) = (answered(&lines(0)).await.unwrap(), answered(&lines(3)).await.unwrap());
+        assert_eq!(first.until(&mut second).len(), counted);
+    }
 }

@@ -58,7 +58,7 @@ fn each_way_back_begins_small() {
     let probed = goes(StateKind::HalfOpen, 100);
     assert_eq!([(); 3].map(|()| haproxy.told(&probed)), [10, 10, 20]);
     assert_eq!(haproxy.told(&refused(StateKind::Open, 0)), 0);
-    assert_eq!(haproxy.told(&probed), 10);
+    assert_eq!(haproxy.told(&goes(StateKind::Open, 100)), 10, "the wait is over");
     haproxy.now += Duration::from_secs(60);
     assert_eq!(haproxy.told(&probed), 10, "HAProxy has not asked for long, and may have been restarted");
 }

@@ -34,7 +34,8 @@ fn each_attempt_counts_against_its_instance() {
     assert_eq!(summary(&end("~pay~/", "payments|502|-|0.000|--|-")), ["pay Failure"], "no live upstreams");
     assert_eq!(summary(&end("~pay~/", "10.0.0.5:80|200|0.001|0.001|14-|-")), ["pay/10.0.0.5:80 Failure"]);
     assert!(summary(&end("~pay~/", "-|-|-|-|--|-")).is_empty(), "a cache hit");
-    assert_eq!(summary(&end(r"~gr\xC3\xB6\xC3\x9Fe~refused", "-|-|-|-|--|-")), ["größe refused"]);
+    assert_eq!(summary(&end(r"~gr\xC3\xB6\xC3\x9Fe~/refused", "breakerd_refused|502|-|0.000|--|-")), ["größe refused"]);
+    assert!(summary(&end("~pay~/refused", "-|-|-|-|--|-")).is_empty(), "a cache hit behind a closed gate");
 }
 
 #[test]
@@ -44,7 +45,8 @@ fn an_internal_redirect_counts_each_group_for_its_own_service() {
     assert_eq!(summary(&end("~files~/502", groups)), ["files/10.0.0.9:80 Success"]);
     assert_eq!(summary(&end("~pay~/~files~/502", groups)), ["pay/10.0.0.5:80 Failure", "files/10.0.0.9:80 Success"]);
     let one = "10.0.0.9:80|200|0.001|0.001|--|-";
-    assert_eq!(summary(&end("~pay~refused", one)), ["pay refused"], "an error page from another upstream");
+    let fallback = groups.replace("10.0.0.5:80", REFUSAL_UPSTREAM);
+    assert_eq!(summary(&end("~pay~/refused", &fallback)), ["pay refused"], "an error page from another upstream");
     assert_eq!(summary(&end("~pay~/~files~/", one)), ["files/10.0.0.9:80 Success"]);
 }
 
