@@ -22,13 +22,15 @@ pub(super) async fn ping(words: &[String]) -> Result<(), PingError> {
     }
 }
 
-/// Shells, `env`, `timeout` and the dynamic loader use 126 and 127 when they cannot run a program.
+/// Shells, `env`, `timeout` and the dynamic loader use 126 and 127 when they cannot run a program. A shell exits
+/// with 128 plus the number of the signal that ended its program.
 fn verdict(status: ExitStatus) -> Result<(), PingError> {
+    let signal = status.signal().or(status.code().map(|code| code - 128));
     let why = match status.code() {
         Some(0) => return Ok(()),
         Some(126) => "a program of the command is not executable",
         Some(127) => "a program or library of the command was not found",
-        None if CRASHES.iter().any(|signal| status.signal() == Some(signal.as_raw())) => "the command crashed",
+        _ if CRASHES.iter().any(|crash| signal == Some(crash.as_raw())) => "the command crashed",
         _ => return Err(failed(status)),
     };
     Err(PingError::CannotStart(format!("{why} ({status})")))

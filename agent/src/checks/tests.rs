@@ -104,6 +104,8 @@ async fn a_command_that_cannot_run_is_no_failure() {
     assert_cannot_start("command: [sh, -c, /no/such/program]", "not found").await;
     assert_cannot_start("command: [sh, -c, /dev/null]", "not executable").await;
     assert_cannot_start("command: [sh, -c, 'ulimit -c 0; kill -SYS $$']", "crashed").await;
+    assert_cannot_start("command: [sh, -c, 'exit 139']", "crashed").await;
+    assert_fails("command: [sh, -c, 'exit 143']", "143").await;
 }
 
 /// The connection is open for as long as any of its processes lives.
