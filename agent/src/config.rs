@@ -25,7 +25,7 @@ use self::services::{Listed, Services};
 use self::setting::{ScalarSetting, Shown, Wrong, one_word_of};
 use self::tree::{Node, Scalar};
 
-pub use self::amend::amended_file;
+pub use self::amend::{AmendError, Amended, amended_file};
 pub use self::cluster::{ClusterSettings, RECOVERY_MAX, RECOVERY_MIN, Sustained};
 pub use self::error::{ConfigError, ConfigErrors, Position};
 pub use self::fallback::{Fallback, Monitoring};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use breaker_agent::advice::{Candidate, ScoredCalls, ServiceCalls};
-use breaker_agent::config::{Config, amended_file};
+use breaker_agent::config::{Amended, Config, amended_file};
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::storage::edit::{EditError, edit};
 use breaker_client::socket_path::Environment;
@@ -80,21 +80,19 @@ impl<'a> ConfigFile<'a> {
     /// give other defaults than a layer above them.
     fn as_written(&self, service: &ServiceName, candidate: Candidate) -> Candidate {
         match amended_file(&self.bytes, &self.config, service, candidate.name) {
-            Some((_, config)) => Candidate { config, ..candidate },
-            None => candidate,
+            Ok(amended) => Candidate { config: amended.config, ..candidate },
+            Err(_reported_when_written) => candidate,
         }
     }
 
     fn write(&self, service: &ServiceName, policy: &str) -> Result<(), BoxError> {
         let shown = self.path.display().to_string();
-        let Some((bytes, _)) = amended_file(&self.bytes, &self.config, service, policy) else {
-            let why = "it uses an anchor, an alias or braces over several lines there, or a setting would be lost";
-            return Err(
-                format!("cannot edit {shown} safely: {why}; add the policy under services.{service} by hand").into()
-            );
-        };
+        let Amended { bytes, notes, .. } = amended_file(&self.bytes, &self.config, service, policy).map_err(|why| {
+            format!("cannot edit {shown} safely: {why}; add the policy under services.{service} by hand")
+        })?;
+        let notes: String = notes.iter().map(|note| format!("note: {}\n", visible(note))).collect();
         match edit(self.path, &self.bytes, &bytes) {
-            Ok(()) => say(&format!("wrote it into {}; run `breakerctl reload` to apply it\n", visible(&shown))),
+            Ok(()) => say(&format!("wrote it into {}; run `breakerctl reload` to apply it\n{notes}", visible(&shown))),
             Err(EditError::Changed) => Err(format!("{shown} has changed meanwhile: try again").into()),
             Err(EditError::Io(error)) => Err(format!("cannot write {shown}: {error}").into()),
         }

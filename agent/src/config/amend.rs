@@ -10,36 +10,108 @@ use breaker_client::encoding::Encoding;
 use super::Config;
 use crate::core::name::ServiceName;
 
-/// Returns a file with `policy`, a map in braces, merged into the service's `circuit_breaker`, and what it loads to.
-/// `config` is what `bytes` load to. Returns `None` if the edit would change or remove any other setting.
-pub fn amended_file(bytes: &[u8], config: &Config, service: &ServiceName, policy: &str) -> Option<(Vec<u8>, Config)> {
+/// An edited file.
+#[derive(Debug)]
+pub struct Amended {
+    pub bytes: Vec<u8>,
+    /// What the bytes load to.
+    pub config: Config,
+    /// What else the user should know about the edit.
+    pub notes: Vec<String>,
+}
+
+/// Why a file cannot be edited safely.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AmendError {
+    /// A key is written in an unsupported style.
+    #[error("{key} uses {style}")]
+    Style { key: String, style: &'static str },
+    /// The result does not load.
+    #[error("the edited file would be invalid: {0}")]
+    Invalid(String),
+    /// The edit has a side effect.
+    #[error("the edit would also change {0}")]
+    SideEffect(String),
+}
+
+/// Returns a file with `policy`, a map in braces, merged into the service's `circuit_breaker`. `config` is what `bytes`
+/// load to.
+pub fn amended_file(bytes: &[u8], config: &Config, service: &ServiceName, policy: &str) -> Result<Amended, AmendError> {
+    let (mut settings, mut notes) = (settings_of(service, policy)?, Vec::new());
+    let present = config.services.merged(service);
+    if present.is_adaptive() {
+        // The plain word would reset the sensitivity.
+        settings.retain(|(path, value)| path.last().is_none_or(|key| key != "detection") || value != "adaptive");
+    }
+    // Only named services are checked, so a new entry would start an inherited check.
+    let is_named = config.names().any(|name| name == service.as_str());
+    let check = present.health_check.and_then(|written| written.value);
+    if !is_named && check.is_some_and(|check| check.of(service, false).is_some()) {
+        settings.extend(settings_of(service, "{health_check: off}")?);
+        notes.push(format!("{service} had no health check, so its new entry has `health_check: off`"));
+    }
+    if !config.admits(service) {
+        notes.push(format!("{service} is now listed, so `unknown_services: refuse` no longer refuses it"));
+    }
     let encoding = Encoding::of(bytes);
-    let bytes = encoding.encode(&amended(&encoding.decode(bytes).ok()?, service, policy)?);
-    let new = Config::load_bytes(&bytes, &config.file).ok()?;
+    let text = encoding.decode(bytes).map_err(|_invalid| AmendError::Invalid("it is not text".to_owned()))?;
+    let bytes = encoding.encode(&amended(&text, &settings)?);
+    let new = Config::load_bytes(&bytes, &config.file).map_err(|errors| AmendError::Invalid(errors.to_string()))?;
+    match side_effect(config, &new, service) {
+        Some(change) => Err(AmendError::SideEffect(change)),
+        None => Ok(Amended { bytes, config: new, notes }),
+    }
+}
+
+/// Lists the changes outside the service's entry, and the settings that the entry has lost.
+fn side_effect(old: &Config, new: &Config, service: &ServiceName) -> Option<String> {
     let own = format!("services.{service}.circuit_breaker");
     // Only an empty `circuit_breaker: {}` may disappear.
     let is_intended = |change: &String| {
         let is_lost = change.ends_with("-> not set") && !change.starts_with(&format!("{own}: {{}}"));
         change.starts_with(&own) && !is_lost
     };
-    new.show().changes_since(&config.show()).iter().all(is_intended).then_some((bytes, new))
+    let mut changes = new.show().changes_since(&old.show());
+    changes.retain(|change| !is_intended(change));
+    let unchecked = old.health_checks().keys().find(|name| !new.health_checks().contains_key(*name));
+    changes.extend(unchecked.map(|name| format!("the health check of {name}")));
+    (!changes.is_empty()).then(|| changes.join(", "))
 }
 
-/// Edits the text. Returns `None` if its style is unsupported.
-fn amended(text: &str, service: &ServiceName, policy: &str) -> Option<String> {
+/// The keys that lead to a setting, and its value.
+type Setting = (Vec<String>, String);
+
+fn settings_of(service: &ServiceName, policy: &str) -> Result<Vec<Setting>, AmendError> {
+    let mut settings = Vec::new();
+    flatten(policy, &["services", service.as_str(), "circuit_breaker"], &mut settings)
+        .ok_or_else(|| unsupported("the policy", policy))?;
+    Ok(settings)
+}
+
+/// Edits the text.
+fn amended(text: &str, settings: &[Setting]) -> Result<String, AmendError> {
     let separator = if text.contains('\r') && !text.contains('\n') { "\r" } else { "\n" };
     let mut lines: Vec<String> = text.split(separator).map(str::to_owned).collect();
-    let mut settings = Vec::new();
-    flatten(policy, &["services", service.as_str(), "circuit_breaker"], &mut settings)?;
-    for (path, value) in &settings {
+    for (path, value) in settings {
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
         amend(&mut lines, None, &path, value)?;
     }
-    Some(lines.join(separator))
+    Ok(lines.join(separator))
+}
+
+/// Names what keeps a value from being edited.
+fn unsupported(key: &str, value: &str) -> AmendError {
+    let has = |sign| value.split([' ', '{', ',']).any(|word| word.starts_with(sign));
+    let style = match [('&', "an anchor"), ('*', "an alias"), ('!', "a tag")].into_iter().find(|(sign, _)| has(*sign)) {
+        Some((_, style)) => style,
+        None if value.starts_with('{') && flow(value).is_none() => "braces over several lines",
+        None => "a value where a map is expected",
+    };
+    AmendError::Style { key: key.to_owned(), style }
 }
 
 /// Each setting between braces, with the keys that lead to it.
-fn flatten(policy: &str, path: &[&str], settings: &mut Vec<(Vec<String>, String)>) -> Option<()> {
+fn flatten(policy: &str, path: &[&str], settings: &mut Vec<Setting>) -> Option<()> {
     for item in flow(policy)?.0 {
         let (key, value) = key_of(&item)?;
         let path: Vec<&str> = path.iter().copied().chain([&*key]).collect();
@@ -53,8 +125,8 @@ fn flatten(policy: &str, path: &[&str], settings: &mut Vec<(Vec<String>, String)
 }
 
 /// Sets the value at `path`, starting below the line `above` or at the top level.
-fn amend(lines: &mut Vec<String>, above: Option<usize>, path: &[&str], value: &str) -> Option<()> {
-    let (key, rest) = path.split_first()?;
+fn amend(lines: &mut Vec<String>, above: Option<usize>, path: &[&str], value: &str) -> Result<(), AmendError> {
+    let Some((key, rest)) = path.split_first() else { return Ok(()) };
     let Some(at) = child(lines, above, key) else {
         let end = lines.iter().position(|line| line.trim_end() == DOCUMENT_END).unwrap_or(lines.len());
         let end = lines[..end].iter().rposition(|line| !line.trim().is_empty()).map_or(0, |last| last + 1);
@@ -69,23 +141,23 @@ fn amend(lines: &mut Vec<String>, above: Option<usize>, path: &[&str], value: &s
             lines.push(String::new());
         }
         lines.insert(at, format!("{inner}{text}{line_end}"));
-        return if is_section { amend(lines, Some(at), rest, value) } else { Some(()) };
+        return if is_section { amend(lines, Some(at), rest, value) } else { Ok(()) };
     };
-    let (head, now, tail) = split(&lines[at])?;
+    let (head, now, tail) = split(&lines[at]).ok_or_else(|| unsupported(key, &lines[at]))?;
     let (head, now, tail) = (head.to_owned(), now.to_owned(), tail.to_owned());
     if rest.is_empty() {
         if now.starts_with('&') {
-            return None;
+            return Err(unsupported(key, &now));
         }
         let old = block(lines, at);
         let comments: Vec<String> = lines[old.clone()].iter().skip(1).filter_map(|line| without_value(line)).collect();
         lines.splice(old, [format!("{head} {value}{tail}")].into_iter().chain(comments));
-        Some(())
+        Ok(())
     } else if now.is_empty() {
         amend(lines, Some(at), rest, value)
     } else {
-        lines[at] = format!("{head} {}{tail}", merged(&now, rest, value)?);
-        Some(())
+        lines[at] = format!("{head} {}{tail}", merged(&now, rest, value).ok_or_else(|| unsupported(key, &now))?);
+        Ok(())
     }
 }
 

@@ -203,10 +203,13 @@ impl Layer {
     /// Whether this layer says which failures trip the breaker or which probes close it. Degraded mode would overrule
     /// that.
     pub(super) fn sets_a_threshold(&self) -> bool {
-        let is_learned = self.detection.as_ref().is_some_and(|written| written.value.is_some());
         let is_tuned = self.tune.as_ref().is_some_and(|written| written.value.is_some());
-        let trips = self.failure_threshold.is_some() || self.error_rate.is_some() || is_learned || is_tuned;
+        let trips = self.failure_threshold.is_some() || self.error_rate.is_some() || self.is_adaptive() || is_tuned;
         trips || self.success_threshold.is_some() || self.permits.is_some()
+    }
+
+    pub(super) fn is_adaptive(&self) -> bool {
+        self.detection.as_ref().is_some_and(|written| written.value.is_some())
     }
 
     /// The window type that this layer sets or implies.

@@ -149,7 +149,12 @@ impl Services {
     /// Returns a copy with `policy` layered over a service's settings, or `None` if they contradict each other.
     pub(super) fn tuned(&self, service: &ServiceName, policy: &Found<'_>) -> Option<Self> {
         let mut findings = Findings::default();
-        let layer = Layer::read(policy, TUNED_LAYER, &mut findings).over(self.merged(service));
+        let (mut layer, below) = (Layer::read(policy, TUNED_LAYER, &mut findings), self.merged(service));
+        // Adaptive detection keeps the sensitivity that the file gives it.
+        if layer.is_adaptive() && below.is_adaptive() {
+            layer.detection.clone_from(&below.detection);
+        }
+        let layer = layer.over(below);
         let effective = Effective::of(&layer);
         Check { layer: &layer, policy: &effective.policy, keys: &[] }.run(&mut findings);
         let mut tuned = self.clone();

@@ -7,7 +7,7 @@ const ADAPTIVE: &str = "{detection: adaptive, failure_criteria: {error_rate: 20%
 /// The text with this policy for a service, and what that changes.
 fn changed(text: &str, name: &str) -> Option<(String, Vec<String>)> {
     let service = ServiceName::parse(name).unwrap();
-    let text_now = amended(text, &service, ADAPTIVE)?;
+    let text_now = amended(text, &settings_of(&service, ADAPTIVE).ok()?).ok()?;
     let load = |text: &str| Config::load(text, "test.yaml").unwrap_or_else(|error| panic!("{error}\n{text}")).show();
     let changes = load(&text_now).changes_since(&load(text));
     Some((text_now, changes))
@@ -47,8 +47,12 @@ fn the_settings_change_and_nothing_else_however_the_file_is_written() {
 #[test]
 fn what_it_does_not_know_it_leaves_alone() {
     let service = ServiceName::parse("pay").unwrap();
-    for text in ["services:\n  pay: *other\n", "services: !odd {pay: {}}\n", "services: {pay:\n  {}}\n"] {
-        assert_eq!(amended(text, &service, ADAPTIVE), None, "{text}");
+    for (text, why) in [
+        ("services:\n  pay: *other\n", "pay uses an alias"),
+        ("services: !odd {pay: {}}\n", "services uses a tag"),
+        ("services: {pay:\n  {}}\n", "services uses braces over several lines"),
+    ] {
+        assert_eq!(amended(text, &settings_of(&service, ADAPTIVE).unwrap()).unwrap_err().to_string(), why);
     }
 }
 
@@ -63,7 +67,7 @@ fn names_that_mean_something_are_quoted_and_found_again() {
 
 fn edited(bytes: &[u8], policy: &str) -> Option<Vec<u8>> {
     let config = Config::load_bytes(bytes, "test.yaml").unwrap();
-    amended_file(bytes, &config, &ServiceName::parse("pay").unwrap(), policy).map(|(bytes, _)| bytes)
+    amended_file(bytes, &config, &ServiceName::parse("pay").unwrap(), policy).ok().map(|amended| amended.bytes)
 }
 
 const PAY: &str = "services:\n  pay:\n    circuit_breaker:\n";
@@ -108,9 +112,42 @@ fn a_new_section_goes_before_the_end_of_the_document() {
     assert_eq!(bytes, b"---\ndrills: off\nservices:\n  pay: {circuit_breaker: {failure_threshold: 5}}\n...\n");
 }
 
+fn written(text: &str, name: &str, policy: &str) -> Result<Amended, AmendError> {
+    amended_file(text.as_bytes(), &Config::load(text, "test.yaml").unwrap(), &ServiceName::parse(name).unwrap(), policy)
+}
+
 #[test]
-fn an_edit_that_would_lose_something_is_refused() {
-    for own in ["detection: {false_trip_every: 90d}", "detection: &shared fixed"] {
-        assert_eq!(edited(format!("{PAY}      {own}\n").as_bytes(), "{detection: adaptive}"), None, "{own}");
+fn a_refusal_names_what_would_be_lost() {
+    for (own, policy, why) in [
+        ("detection: {false_trip_every: 90d}", "{detection: fixed}", "false_trip_every"),
+        ("detection: &shared fixed", "{detection: adaptive}", "detection uses an anchor"),
+    ] {
+        let error = written(&format!("{PAY}      {own}\n"), "pay", policy).unwrap_err().to_string();
+        assert!(error.contains(why), "{error}");
     }
+}
+
+#[test]
+fn writing_and_tuning_keep_the_sensitivity_of_adaptive_detection() {
+    let (pay, policy) = (ServiceName::parse("pay").unwrap(), "{detection: adaptive, recovery_timeout: 5s}");
+    let detection = "detection: {false_trip_every: 300d, deploy_failures: 4}";
+    let expected =
+        Config::load(&format!("circuit_breaker: {{{detection}, recovery_timeout: 5s}}"), "test.yaml").unwrap();
+    for text in [format!("circuit_breaker: {{{detection}}}\n"), format!("{PAY}      {detection}\n")] {
+        assert_eq!(written(&text, "pay", policy).unwrap().config.policy_of(&pay), expected.policy_of(&pay));
+        let tuned = Config::load(&text, "test.yaml").unwrap().tuned(&pay, policy).unwrap();
+        assert_eq!(tuned.policy_of(&pay), expected.policy_of(&pay));
+    }
+}
+
+#[test]
+fn a_new_entry_starts_no_health_check_and_says_what_it_admits() {
+    let text = "services:\n  pay/*: {circuit_breaker: {health_check: {tcp: '{instance}'}}}\n";
+    for name in ["pay/x", "pay/127.0.0.1:80"] {
+        let amended = written(text, name, ADAPTIVE).unwrap();
+        assert!(amended.config.health_checks().is_empty() && amended.notes[0].contains("health_check: off"));
+    }
+    let named = written(&format!("{text}  pay/127.0.0.1:80:\n"), "pay/127.0.0.1:80", ADAPTIVE).unwrap();
+    assert_eq!((named.config.health_checks().len(), named.notes.len()), (1, 0));
+    assert!(written("unknown_services: refuse\n", "pay", ADAPTIVE).unwrap().notes[0].contains("no longer refuses"));
 }
