@@ -23,13 +23,20 @@ use selection::{Selected, Selection};
 pub(crate) fn advise(asked: &Replay, config: Option<&Config>) -> Result<(), BoxError> {
     let log = access_logs(asked)?;
     let selection = Selection::of(&log, asked, config.unwrap_or(&Config::default()))?;
+    let mut hint = "";
     for Selected { service, calls, .. } in selection.shown() {
-        logged::print(service, calls, config, asked.format)?;
+        let needs_breaker = logged::print(service, calls, config, asked.format)?;
+        if !needs_breaker && calls.service.is_empty() && calls.failed > 0 {
+            hint = UNNAMED_HINT;
+        }
     }
-    let summary = format!("{}{selection}", log.summary);
+    let summary = format!("{}{hint}{selection}", log.summary);
     let summary: String = summary.lines().map(|line| format!("{}\n", visible(line))).collect();
     match asked.format {
         LogFormat::Text => say(&summary),
         LogFormat::Json => Ok(io::stderr().write_all(summary.as_bytes())?),
     }
 }
+
+const UNNAMED_HINT: &str = "hint: the calls name no service, so healthy services may hide an outage of another; \
+                            log the upstream or the host, such as $proxy_host or $host\n";

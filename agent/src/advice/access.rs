@@ -8,6 +8,7 @@ mod entry;
 mod extra;
 mod field;
 mod format;
+mod hangs;
 mod json;
 mod names;
 mod pasted;
@@ -23,6 +24,7 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use crate::attempt::Attempt;
+use crate::config::tree::quoted;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::services::permits::PermitId;
 use crate::core::time::MonoTime;
@@ -83,6 +85,9 @@ pub enum AccessError {
     /// There is no call in it, for this reason.
     #[error("no line is a call; {0}")]
     NoCalls(String),
+    /// A key of `--log-format` is in no line.
+    #[error("--log-format: no line has a value for the key {}", quoted(.0))]
+    UnusedKey(String),
     /// The logs exceed a limit.
     #[error("more than {CALLS_MAX} calls; replay fewer files, or a part of the file")]
     TooMany,

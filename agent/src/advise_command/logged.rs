@@ -9,13 +9,14 @@ use super::report::Report;
 use crate::cli::LogFormat;
 use crate::{BoxError, say};
 
-/// Plays the calls against the built-in policies and against `config`, and prints the result.
+/// Plays the calls against the built-in policies and against `config`, and prints the result. Returns whether
+/// a breaker is advised.
 pub(super) fn print(
     service: &ServiceName,
     calls: &ServiceCalls,
     config: Option<&Config>,
     format: LogFormat,
-) -> Result<(), BoxError> {
+) -> Result<bool, BoxError> {
     let mut candidates = Vec::new();
     for name in POLICIES {
         candidates.push(Candidate { name, config: Config::load(&format!("circuit_breaker: {name}"), "a policy")? });
@@ -25,6 +26,10 @@ pub(super) fn print(
     candidates.extend(config.map(Candidate::yours));
     let scored = ScoredCalls::new(service, calls, config.unwrap_or(&Config::default()));
     let span = brief(u64::try_from(calls.span().as_millis()).unwrap_or(u64::MAX));
-    Report::new(&scored, &candidates).print(format, &format!("in {span}"))?;
-    if format == LogFormat::Text { say("\n") } else { Ok(()) }
+    let report = Report::new(&scored, &candidates);
+    report.print(format, &format!("in {span}"))?;
+    if format == LogFormat::Text {
+        say("\n")?;
+    }
+    Ok(report.advice.best.is_some())
 }

@@ -16,6 +16,7 @@ pub struct Lines<'t> {
     number: u64,
     /// Whether the last line ended with a carriage return, which a line feed may follow.
     is_after_return: bool,
+    is_at_end: bool,
 }
 
 impl<'t> Lines<'t> {
@@ -24,7 +25,7 @@ impl<'t> Lines<'t> {
     /// # Errors
     /// If it cannot be read.
     pub fn new(source: impl BufRead + 't) -> io::Result<Self> {
-        Ok(Self { source: utf8(source)?, number: 0, is_after_return: false })
+        Ok(Self { source: utf8(source)?, number: 0, is_after_return: false, is_at_end: false })
     }
 
     /// The next line that is not empty. A line longer than [`LINE_BYTES_MAX`] is cut just after that.
@@ -49,6 +50,11 @@ impl<'t> Lines<'t> {
         self.number
     }
 
+    /// Whether that line ended with the file, without a line end.
+    pub fn is_unterminated(&self) -> bool {
+        self.is_at_end
+    }
+
     fn next_bytes(&mut self) -> io::Result<Option<Vec<u8>>> {
         while let Some(mut line) = self.read_line()? {
             if line.starts_with(UTF8_MARK) {
@@ -70,6 +76,7 @@ impl<'t> Lines<'t> {
         while length <= UNBROKEN_BYTES_MAX {
             let buffer = self.source.fill_buf()?;
             if buffer.is_empty() {
+                self.is_at_end = true;
                 return Ok((length > 0).then_some(line));
             }
             let end = buffer.iter().position(|byte| matches!(byte, b'\n' | b'\r'));

@@ -16,7 +16,8 @@ pub(super) struct Entry<'a> {
     /// The time as the line has it, which may be the start or the end.
     pub(super) logged_ms: u64,
     pub(super) began_ms: u64,
-    pub(super) took_ms: u32,
+    /// `None` if the line has no duration.
+    pub(super) took_ms: Option<u32>,
     /// The attempts before the last, each with its instance.
     pub(super) retries: Vec<(Option<&'a str>, Attempt)>,
     pub(super) instance: Option<&'a str>,
@@ -42,6 +43,11 @@ impl<'a> Entry<'a> {
     pub(super) fn of(record: &'a Record<'_>) -> Result<Self, Skip> {
         let (start, end) = (time_of(record, Role::Start), time_of(record, Role::End));
         let logged_ms = start.or(end).ok_or(Skip::InvalidTime)?;
+        if record.value(Role::Upstream) == Some(REFUSED)
+            || record.list(Role::Instance).any(|name| name == Some(REFUSED))
+        {
+            return Err(Skip::NotForwarded);
+        }
         let mut retries = attempts(record)?;
         let (instance, attempt) = retries.pop().ok_or(Skip::InvalidStatus)?;
         if attempt == Attempt::NotForwarded {
@@ -59,7 +65,8 @@ impl<'a> Entry<'a> {
         };
         // The call is replayed from the start of its last attempt.
         let retried: f64 = record.durations(Role::UpstreamTime).take(retries.len()).flatten().sum();
-        let lasted = total.or(last(Role::UpstreamTime).or(took).map(|last| last + retried));
+        let attempted = last(Role::UpstreamTime).or(took).map(|last| last + retried);
+        let lasted = total.filter(|_| !record.has_earlier_upstreams()).or(attempted);
         let began_ms = start.unwrap_or_else(|| logged_ms.saturating_sub(whole(lasted).into()));
         let (named_by, service) = service(record).unzip();
         Ok(Self {
@@ -68,7 +75,7 @@ impl<'a> Entry<'a> {
             router: record.value(Role::Router),
             logged_ms,
             began_ms: began_ms + u64::from(whole(Some(retried))),
-            took_ms: whole(took),
+            took_ms: took.is_some().then(|| whole(took)),
             retries,
             instance,
             attempt,
@@ -220,6 +227,9 @@ fn time_of(record: &Record<'_>, role: Role) -> Option<u64> {
 fn whole(ms: Option<f64>) -> u32 {
     ms.unwrap_or_default().round() as u32
 }
+
+/// The upstream without a live server to which nginx passes the calls that a breaker refuses.
+const REFUSED: &str = "breakerd_refused";
 
 /// The names of gRPC's status codes, in the order of their numbers.
 const GRPC_NAMES: [&str; 17] = [

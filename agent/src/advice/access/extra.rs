@@ -32,7 +32,10 @@ impl ExtraFields {
             Some(Topic::Time | Topic::Status) | None => field.role == Role::UpstreamStatus,
         });
         let name = "the first decimal number after the status".to_owned();
-        Self { named, bare: Field { name, role: Role::Total, unit: Unit::Seconds, rank: usize::MAX } }
+        Self {
+            named,
+            bare: Field { name, role: Role::Total, unit: Unit::Seconds, rank: usize::MAX, follows_redirects: false },
+        }
     }
 
     /// Adds the fields in the rest of a line to its record.

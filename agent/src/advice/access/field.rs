@@ -1,6 +1,7 @@
 //! The fields of a log line that matter to a breaker, whatever the format calls them.
 
 use std::borrow::Cow;
+use std::net::{IpAddr, SocketAddr};
 
 /// What a field says about a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -74,6 +75,8 @@ pub(super) struct Field {
     pub(super) unit: Unit,
     /// Of several fields with one role, the lowest rank that has a value is used.
     pub(super) rank: usize,
+    /// Whether an internal redirect overwrites the value, as it does `$proxy_host`.
+    pub(super) follows_redirects: bool,
 }
 
 /// The values of one line, by role.
@@ -85,7 +88,7 @@ pub(super) struct Record<'a> {
 impl<'a> Record<'a> {
     pub(super) fn add(&mut self, field: &'a Field, value: Cow<'a, str>) {
         let slot = &mut self.values[field.role as usize];
-        let order = |field: &Field, value: &str| (is_unset(value), field.rank);
+        let order = |field: &Field, value: &str| (is_unset(value), field.role.is_unlikely(value), field.rank);
         if slot.as_ref().is_none_or(|(known, known_value)| order(field, &value) < order(known, known_value)) {
             *slot = Some((field, value));
         }
@@ -105,12 +108,25 @@ impl<'a> Record<'a> {
         self.values[role as usize].as_ref().map(|(_, value)| &**value).filter(|value| !is_unset(value))
     }
 
-    /// Returns the entries of a list as nginx writes it, one for each attempt. Entries after ` : ` are left out,
-    /// because an internal redirect sent them to another upstream, such as that of an error page.
+    /// Returns the entries of a list as nginx writes it, one for each attempt. An internal redirect, as to an error
+    /// page, starts a new group after ` : `. Only the group of the upstream that the line names is returned.
     pub(super) fn list(&self, role: Role) -> impl Iterator<Item = Option<&str>> {
-        let first_upstream = self.value(role).and_then(|list| list.split(" : ").next());
-        let entries = first_upstream.into_iter().flat_map(|list| list.split(',')).map(str::trim);
+        let group = self.value(role).and_then(|list| {
+            if self.names_last_upstream() { list.rsplit(" : ").next() } else { list.split(" : ").next() }
+        });
+        let entries = group.into_iter().flat_map(|list| list.split(',')).map(str::trim);
         entries.map(|entry| Some(entry).filter(|entry| !is_unset(entry)))
+    }
+
+    /// Whether the line lists attempts on other upstreams before the one that it names.
+    pub(super) fn has_earlier_upstreams(&self) -> bool {
+        let has_groups = |role| self.value(role).is_some_and(|list| list.contains(" : "));
+        self.names_last_upstream()
+            && [Role::UpstreamStatus, Role::Instance, Role::UpstreamTime].into_iter().any(has_groups)
+    }
+
+    fn names_last_upstream(&self) -> bool {
+        self.field(Role::Upstream).is_some_and(|field| field.follows_redirects) && self.value(Role::Upstream).is_some()
     }
 
     /// Returns the duration of each attempt in milliseconds.
@@ -125,6 +141,15 @@ impl<'a> Record<'a> {
 }
 
 impl Role {
+    /// Whether the value suggests that its key means something else: a log level as `status`, or the client as `host`.
+    fn is_unlikely(self, value: &str) -> bool {
+        match self {
+            Self::Status => !value.starts_with(|first: char| first.is_ascii_digit()),
+            Self::Host => value.parse::<IpAddr>().is_ok() || value.parse::<SocketAddr>().is_ok(),
+            _ => false,
+        }
+    }
+
     pub(super) fn topic(self) -> Option<Topic> {
         Some(match self {
             Self::Start | Self::End => Topic::Time,

@@ -1,8 +1,8 @@
 //! The named log formats, and the one that the user gives with `--log-format`.
 
 use super::extra::{Doubt, ExtraFields};
-use super::field::{Field, Record, Role, Topic};
-use super::json::{Keys, Object, Program};
+use super::field::{Field, Record, Role, Topic, Unit};
+use super::json::{self, Keys, Object, Program};
 use super::pasted;
 use super::template::{Syntax, Template};
 use crate::config::tree::quoted;
@@ -14,6 +14,8 @@ pub struct AccessFormat {
     texts: Vec<TextFormat>,
     objects: Vec<JsonFormat>,
     extra: ExtraFields,
+    /// The JSON keys that the user assigned.
+    pub(super) assigned: Vec<Field>,
 }
 
 #[derive(Clone, Debug)]
@@ -38,6 +40,10 @@ pub(super) struct Matched<'a> {
     pub(super) title: &'static str,
     pub(super) record: Record<'a>,
     pub(super) doubt: Option<Doubt>,
+    /// The JSON key of the duration, if only convention says that it is in seconds.
+    pub(super) usually_seconds: Option<&'a Field>,
+    /// Whether the format is one that also matches the beginning of other formats' lines.
+    pub(super) is_generic: bool,
 }
 
 /// Why the value of `--log-format` is invalid.
@@ -87,8 +93,8 @@ impl AccessFormat {
         match Syntax::of(&format) {
             Some(syntax) => Self::of_template(Template::new(syntax, &format)),
             None if format.contains('=') => {
-                let keys = Keys::assigned(&format).map_err(|word| FormatError::NoAssignment(word.to_owned()))?;
-                Ok(Self::of_keys(keys))
+                let assigned = json::assignments(&format).map_err(|word| FormatError::NoAssignment(word.to_owned()))?;
+                Ok(Self::of_assigned(assigned))
             }
             None => Err(FormatError::Unknown),
         }
@@ -98,7 +104,7 @@ impl AccessFormat {
         self.texts.iter().find_map(|format| {
             let (mut record, rest) = format.template.read(line)?;
             let doubt = if format.is_extended { self.extra.read(rest, &mut record) } else { None };
-            Some(Matched { title: format.title, record, doubt })
+            Some(Matched { title: format.title, record, doubt, usually_seconds: None, is_generic: format.is_extended })
         })
     }
 
@@ -108,7 +114,12 @@ impl AccessFormat {
         let format = self.objects.iter().find(|format| format.program.is_none_or(|own| own == program))?;
         let record = format.keys.read(object);
         check(record.fields()).ok()?;
-        Some(Matched { title: format.title, record, doubt: None })
+        let durations = [Role::HeaderTime, Role::UpstreamTime, Role::Total].into_iter();
+        let duration = durations.filter(|role| record.value(*role).is_some()).find_map(|role| record.field(role));
+        let is_stated =
+            |field: &Field| format.program.is_none() || field.name == "duration_s" || self.assigned.contains(field);
+        let usually_seconds = duration.filter(|field| field.unit == Unit::Seconds && !is_stated(field));
+        Some(Matched { title: format.title, record, doubt: None, usually_seconds, is_generic: false })
     }
 
     fn named(is_wanted: impl Fn(&[&str]) -> bool) -> Self {
@@ -123,7 +134,7 @@ impl AccessFormat {
         let objects = OBJECTS.iter().filter(|(names, ..)| is_wanted(names));
         let objects =
             objects.map(|(_, title, program)| JsonFormat { title, program: Some(*program), keys: program.keys() });
-        Self { texts: texts.collect(), objects: objects.collect(), extra: ExtraFields::new() }
+        Self { texts: texts.collect(), objects: objects.collect(), extra: ExtraFields::new(), assigned: Vec::new() }
     }
 
     fn of_template(template: Template) -> Result<Self, FormatError> {
@@ -133,12 +144,22 @@ impl AccessFormat {
         }
         check(template.fields())?;
         let texts = vec![TextFormat { title: "as given by --log-format", template, is_extended: false }];
-        Ok(Self { texts, objects: Vec::new(), extra: ExtraFields::new() })
+        Ok(Self { texts, objects: Vec::new(), extra: ExtraFields::new(), assigned: Vec::new() })
     }
 
     fn of_keys(keys: Keys) -> Self {
-        let objects = vec![JsonFormat { title: "JSON, as given by --log-format", program: None, keys }];
-        Self { texts: Vec::new(), objects, extra: ExtraFields::new() }
+        let objects = vec![JsonFormat { title: GIVEN_JSON, program: None, keys }];
+        Self { texts: Vec::new(), objects, extra: ExtraFields::new(), assigned: Vec::new() }
+    }
+
+    fn of_assigned(assigned: Vec<Field>) -> Self {
+        let format = |program: Program| JsonFormat {
+            title: GIVEN_JSON,
+            program: Some(program),
+            keys: program.keys().with(&assigned),
+        };
+        let objects = OBJECTS.iter().map(|(.., program)| format(*program)).collect();
+        Self { texts: Vec::new(), objects, extra: ExtraFields::new(), assigned }
     }
 }
 
@@ -174,6 +195,8 @@ pub(super) const NAMES: [&str; 12] = [
 
 /// Other names that people know these formats by.
 const ALIASES: [&str; 4] = ["common", "combined", "vhost_combined", "aws-alb"];
+
+const GIVEN_JSON: &str = "JSON, as given by --log-format";
 
 const WEB_SERVERS: &[&str] = &["nginx", "apache", "common", "combined", "vhost_combined"];
 

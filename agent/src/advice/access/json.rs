@@ -51,16 +51,13 @@ impl Program {
 }
 
 impl Keys {
-    /// Parses a list such as `time=ts,status=http.code`. Other fields keep their usual keys. Returns the first word
-    /// that is no assignment as the error.
-    pub(super) fn assigned(list: &str) -> Result<Self, &str> {
-        let mut fields = Program::Other.keys().fields;
-        for word in list.split([',', ' ', '\n']).map(str::trim).filter(|word| !word.is_empty()) {
-            let field = word.split_once('=').and_then(|(what, key)| assigned_field(what, key)).ok_or(word)?;
-            fields.retain(|usual| usual.role.topic() != field.role.topic() || is_status_detail(usual.role));
-            fields.push(field);
+    /// Replaces the usual keys of the assigned fields.
+    pub(super) fn with(mut self, assigned: &[Field]) -> Self {
+        for field in assigned {
+            self.fields.retain(|usual| usual.role.topic() != field.role.topic() || is_status_detail(usual.role));
+            self.fields.push(field.clone());
         }
-        Ok(Self { fields })
+        self
     }
 
     /// Returns the keys of a format string that writes JSON, or `None` if it writes something else.
@@ -104,6 +101,16 @@ pub(super) fn object(line: &str) -> Option<Object> {
     line.starts_with('{').then(|| serde_json::from_str(line).ok()).flatten()
 }
 
+/// Parses a list such as `time=ts,status=http.code`. Returns the first word that is no assignment as the error.
+pub(super) fn assignments(list: &str) -> Result<Vec<Field>, &str> {
+    let words = list.split([',', ' ', '\n']).map(str::trim).filter(|word| !word.is_empty());
+    words.map(|word| word.split_once('=').and_then(|(what, key)| assigned_field(what, key)).ok_or(word)).collect()
+}
+
+pub(super) fn has_value(object: &Object, key: &str) -> bool {
+    find(object, key).and_then(text_of).is_some()
+}
+
 fn assigned_field(what: &str, key: &str) -> Option<Field> {
     let usual = names::field(names::COMMON, key, key);
     let unit_of_key = || {
@@ -121,7 +128,14 @@ fn assigned_field(what: &str, key: &str) -> Option<Field> {
         "duration" => (Role::Total, Some(unit_of_key())),
         _ => (Role::Total, Some(Unit::parse(what.strip_prefix("duration_")?)?)),
     };
-    (!key.is_empty()).then(|| Field { name: key.to_owned(), role, unit: unit.unwrap_or(Unit::Unknown), rank: 0 })
+    let follows_redirects = usual.is_some_and(|usual| usual.follows_redirects);
+    (!key.is_empty()).then(|| Field {
+        name: key.to_owned(),
+        role,
+        unit: unit.unwrap_or(Unit::Unknown),
+        rank: 0,
+        follows_redirects,
+    })
 }
 
 /// Whether the status has a program's own codes, which keep their meaning when the key is assigned.

@@ -11,11 +11,11 @@ pub(super) struct Names(Role, Unit, &'static [&'static str]);
 /// Returns the meaning of `name`, as a field that is shown as `written`.
 pub(super) fn field(table: &[Names], name: &str, written: &str) -> Option<Field> {
     let (rank, (_, role, unit)) = entries(table).enumerate().find(|(_, (known, ..))| *known == name)?;
-    Some(Field { name: written.to_owned(), role, unit, rank })
+    Some(Field { name: written.to_owned(), role, unit, rank, follows_redirects: name == PROXY_HOST })
 }
 
 pub(super) fn fields(table: &[Names]) -> Vec<Field> {
-    entries(table).enumerate().map(|(rank, (name, role, unit))| Field { name: name.into(), role, unit, rank }).collect()
+    entries(table).filter_map(|(name, ..)| field(table, name, name)).collect()
 }
 
 /// Returns the shape of a variable, if its role does not imply it.
@@ -40,6 +40,8 @@ const fn named(role: Role, names: &'static [&'static str]) -> Names {
     Names(role, Unit::Unknown, names)
 }
 
+const PROXY_HOST: &str = "proxy_host";
+
 /// nginx's variables, the fields of Traefik and AWS load balancers, and the usual keys of JSON logs. They share a table
 /// because people name JSON keys after variables.
 pub(super) const COMMON: &[Names] = &[
@@ -55,7 +57,7 @@ pub(super) const COMMON: &[Names] = &[
     named(Role::Request, &["request", "request_method", "method"]),
     named(Role::ContentType, &["sent_http_content_type", "upstream_http_content_type", "downstream_Content-Type"]),
     named(Role::Upstream, &["service", "upstream_cluster", "upstream_name", "proxy_alternative_upstream_name"]),
-    named(Role::Upstream, &["proxy_upstream_name", "proxy_host", "backend_name", "backend", "ServiceName"]),
+    named(Role::Upstream, &["proxy_upstream_name", PROXY_HOST, "backend_name", "backend", "ServiceName"]),
     named(Role::Upstream, &["target_group_arn"]),
     named(Role::Router, &["RouterName"]),
     named(Role::Host, &["breaker_service", "authority", "host", "server_name", "vhost", "http_host", "virtual_host"]),

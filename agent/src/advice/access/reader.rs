@@ -1,6 +1,6 @@
 //! Reads the lines of access logs, one file after another.
 
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 
 use super::entry::{Entry, Skip};
 use super::format::{AccessFormat, Matched};
@@ -20,20 +20,52 @@ pub struct AccessReader<'f> {
     unwrapper: Unwrapper,
     /// The wrappers around the current line, the outermost first.
     wrappers: Vec<Wrapper>,
+    /// The format of the previous call in the current file.
+    previous_format: Option<&'static str>,
+    /// Whether the current line has no line end.
+    is_unterminated: bool,
+    /// The keys of `--log-format` that no object has had; `None` before the first object.
+    unused_keys: Option<Vec<&'f str>>,
 }
 
 impl<'f> AccessReader<'f> {
     pub fn new(format: &'f AccessFormat) -> Self {
         let (services, summary, unwrapper) = Default::default();
-        Self { format, services, summary, calls: 0, unwrapper, wrappers: Vec::new() }
+        Self {
+            format,
+            services,
+            summary,
+            calls: 0,
+            unwrapper,
+            wrappers: Vec::new(),
+            previous_format: None,
+            is_unterminated: false,
+            unused_keys: None,
+        }
     }
 
     /// Reads a log, also gzipped. `file` names it in the summary.
     pub fn read(&mut self, file: &str, source: impl Read) -> Result<(), AccessError> {
+        match self.lines(file, source) {
+            Err(AccessError::Unread(error)) if error.kind() == ErrorKind::UnexpectedEof => {
+                self.summary.note_truncated_file(file)
+            }
+            read => read?,
+        }
+        if std::mem::take(&mut self.unwrapper).has_pieces() {
+            self.summary.note_skipped(Skip::Incomplete, 1, || None);
+        }
+        self.previous_format = None;
+        self.services.end_file();
+        Ok(())
+    }
+
+    fn lines(&mut self, file: &str, source: impl Read) -> Result<(), AccessError> {
         let mut lines = Lines::new(unzipped(source)?)?;
         let (calls_before, mut has_lines) = (self.calls, false);
         while let Some(line) = lines.next_lossy()? {
             has_lines = true;
+            self.is_unterminated = lines.is_unterminated();
             if let Err(why) = self.line(&line, 1) {
                 let text = || line.chars().take(SAMPLE_MAX).collect();
                 let sample = || Some(Sample { place: format!("{file}:{}", lines.number()), text: text() });
@@ -43,25 +75,26 @@ impl<'f> AccessReader<'f> {
                 return Err(AccessError::TooMany);
             }
         }
-        if std::mem::take(&mut self.unwrapper).has_pieces() {
-            self.summary.note_skipped(Skip::Incomplete, 1, || None);
-        }
         if has_lines && self.calls == calls_before {
             self.summary.note_file_without_calls(file);
         }
-        self.services.end_file();
         Ok(())
     }
 
     /// Returns the calls of all logs.
     pub fn finish(mut self) -> Result<Access, AccessError> {
+        if let Some(key) = self.unused_keys.iter().flatten().next() {
+            return Err(AccessError::UnusedKey((*key).to_owned()));
+        }
         if self.calls == 0 {
             return Err(AccessError::NoCalls(self.summary.why_no_calls()));
         }
         if self.services.evicted > 0 {
             self.summary.note_skipped(Skip::RareService, self.services.evicted, || None);
         }
-        Ok(Access { services: self.services.finish(), summary: self.summary })
+        let (services, untimed) = self.services.finish();
+        self.summary.untimed = untimed;
+        Ok(Access { services, summary: self.summary })
     }
 
     /// Reads a line that was logged `times` times.
@@ -71,10 +104,15 @@ impl<'f> AccessReader<'f> {
         }
         let (format, line) = (self.format, line.trim_start());
         if let Some(object) = json::object(line) {
-            if let Some(matched) = format.read_object(&object) {
-                return self.call(&matched, times);
-            }
-            let content = self.unwrapper.object(&object).ok_or(Skip::UnknownKeys)?;
+            let assigned = || format.assigned.iter().map(|field| field.name.as_str()).collect();
+            self.unused_keys.get_or_insert_with(assigned).retain(|key| !json::has_value(&object, key));
+            let why = match format.read_object(&object).map(|matched| self.call(&matched, times)) {
+                None => Skip::UnknownKeys,
+                // A log collector has a time of its own, and its log level as the status.
+                Some(Err(Skip::InvalidStatus)) => Skip::InvalidStatus,
+                Some(read) => return read,
+            };
+            let content = self.unwrapper.object(&object).ok_or(why)?;
             return self.content(content);
         }
         // What looks like a wrapper may belong to the user's format, such as a leading time.
@@ -98,7 +136,15 @@ impl<'f> AccessReader<'f> {
     }
 
     fn call(&mut self, matched: &Matched<'_>, times: u16) -> Result<(), Skip> {
+        // A line that is still being written can look like a whole line of a shorter format.
+        if self.is_unterminated
+            && matched.is_generic
+            && self.previous_format.is_some_and(|title| title != matched.title)
+        {
+            return Err(Skip::Incomplete);
+        }
         let entry = Entry::of(&matched.record)?;
+        self.previous_format = Some(matched.title);
         for _ in 0..times {
             self.services.add(&entry)?;
             self.summary.note_call(matched, &entry, &self.wrappers);

@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 
 use super::entry::{Entry, Skip};
 use super::field::Role;
+use super::hangs::{self, Untimed};
 use super::{InstanceAttempt, Logged, ServiceCalls};
 use crate::attempt::Attempt;
 use crate::core::name::ServiceName;
@@ -25,6 +26,8 @@ struct Collected {
     /// The logged second and the index of each call in the current file, while all its times are whole seconds.
     seconds: Vec<(u32, u32)>,
     has_fractions: bool,
+    /// Calls without a duration whose callers left.
+    untimed_left: u64,
 }
 
 impl Services {
@@ -55,15 +58,20 @@ impl Services {
     }
 
     /// Returns the services, those with the most failures first.
-    pub(super) fn finish(self) -> Vec<ServiceCalls> {
-        let finished = self.by_name.into_iter().map(|(service, Collected { mut calls, .. })| {
+    pub(super) fn finish(self) -> (Vec<ServiceCalls>, Untimed) {
+        let mut untimed = Untimed::default();
+        let finished = self.by_name.into_iter().map(|(service, Collected { mut calls, untimed_left, .. })| {
             calls.calls.sort_by_key(|call| call.began_ms);
+            if untimed_left > 0 {
+                untimed.left += untimed_left;
+                untimed.hung += hangs::mark(&mut calls.calls);
+            }
             let failed = calls.calls.iter().filter(|call| call.has_failed()).count();
             ServiceCalls { service, failed, ..calls }
         });
         let mut services: Vec<ServiceCalls> = finished.collect();
         services.sort_by_key(|service| std::cmp::Reverse(service.failed));
-        services
+        (services, untimed)
     }
 
     /// Drops the less called half of the services, so that a scanner's host names cannot displace busy ones.
@@ -82,6 +90,7 @@ impl Collected {
             // Both fit: the second only groups calls, and there are at most ten million.
             self.seconds.push(((entry.logged_ms / 1_000) as u32, self.calls.calls.len() as u32));
         }
+        self.untimed_left += u64::from(entry.attempt == Attempt::CallerLeft && entry.took_ms.is_none());
         let mut retries = None;
         if !entry.retries.is_empty() {
             let attempts = entry.retries.iter().map(|(instance, attempt)| self.attempt(*instance, *attempt)).collect();
@@ -89,7 +98,7 @@ impl Collected {
             retries = NonZeroU32::new(self.calls.retries.len() as u32);
         }
         let last = self.attempt(entry.instance, entry.attempt);
-        self.calls.calls.push(Logged { began_ms: entry.began_ms, took_ms: entry.took_ms, last, retries });
+        self.calls.calls.push(Logged { began_ms: entry.began_ms, took_ms: entry.took_ms.unwrap_or(0), last, retries });
     }
 
     fn attempt(&mut self, instance: Option<&str>, attempt: Attempt) -> InstanceAttempt {

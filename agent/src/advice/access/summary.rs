@@ -7,6 +7,7 @@ use super::entry::{Entry, Skip};
 use super::extra::Doubt;
 use super::field::{Field, Role, Topic, Unit};
 use super::format::{Matched, NAMES};
+use super::hangs::{RUN_CALLS_MIN, RUN_SECONDS_MIN, Untimed};
 use super::wrapper::Wrapper;
 
 /// How logs were read. It is displayed as several lines, which may hold text from the logs.
@@ -16,6 +17,10 @@ pub struct Summary {
     skipped: BTreeMap<Skip, Skipped>,
     /// Files with lines but without calls.
     files_without_calls: Vec<String>,
+    truncated_files: Vec<String>,
+    /// Calls that nginx had first sent to another upstream.
+    redirected: u64,
+    pub(super) untimed: Untimed,
 }
 
 #[derive(Debug, Default)]
@@ -26,6 +31,8 @@ struct FormatUse {
     doubts: BTreeSet<Doubt>,
     /// A duration field that had a value without a unit.
     assumed_millis: Option<String>,
+    /// For each key that is usually in seconds, how many more of its values are implausible than plausible.
+    implausible_seconds: BTreeMap<String, i64>,
 }
 
 #[derive(Debug)]
@@ -43,7 +50,8 @@ pub(super) struct Sample {
 
 impl Summary {
     pub(super) fn note_call(&mut self, matched: &Matched<'_>, entry: &Entry<'_>, wrappers: &[Wrapper]) {
-        let Matched { title, record, doubt } = matched;
+        let Matched { title, record, doubt, usually_seconds, .. } = matched;
+        self.redirected += u64::from(record.has_earlier_upstreams());
         let format = self.formats.entry(title).or_default();
         format.calls += 1;
         format.wrappers.extend(wrappers);
@@ -58,6 +66,11 @@ impl Summary {
             if !format.fields.contains(field) {
                 format.fields.push(field.clone());
             }
+        }
+        if let Some(field) = usually_seconds
+            && let Some(is_plausible) = record.value(field.role).and_then(is_plausible_in_seconds)
+        {
+            *format.implausible_seconds.entry(field.name.clone()).or_default() += if is_plausible { -1 } else { 1 };
         }
         if let Some(field) = record.field(Role::Total).filter(|field| field.unit == Unit::Unknown)
             && record.value(Role::Total).is_some_and(|value| value.parse::<f64>().is_ok())
@@ -74,10 +87,15 @@ impl Summary {
         self.files_without_calls.push(file.to_owned());
     }
 
+    pub(super) fn note_truncated_file(&mut self, file: &str) {
+        self.truncated_files.push(file.to_owned());
+    }
+
     /// Explains why there are no calls, and what to do.
     pub(super) fn why_no_calls(&self) -> String {
         let Some((why, skipped)) = self.skipped.iter().max_by_key(|(_, skipped)| skipped.lines) else {
-            return "the log is empty".to_owned();
+            let truncated = |file| format!("{file} is a truncated gzip file");
+            return self.truncated_files.first().map_or_else(|| "the log is empty".to_owned(), truncated);
         };
         let mut text = format!("{}: {}", counted(skipped.lines, "line"), reason(*why));
         if let Some(Sample { place, text: line }) = &skipped.first {
@@ -98,6 +116,31 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (title, format) in &self.formats {
             write!(f, "format: {title}{format}")?;
+        }
+        let Untimed { left, hung } = self.untimed;
+        if hung > 0 {
+            writeln!(
+                f,
+                "assumed: {hung} calls timed out, because {RUN_CALLS_MIN} or more callers in a row left over at least \
+                 {RUN_SECONDS_MIN}s without a response; log the duration to be sure"
+            )?;
+        }
+        if left > hung {
+            writeln!(
+                f,
+                "neither good nor bad: {} whose caller left after an unknown time",
+                counted(left - hung, "call")
+            )?;
+        }
+        if self.redirected > 0 {
+            let calls = counted(self.redirected, "call");
+            writeln!(
+                f,
+                "skipped the attempts before an internal redirect in {calls}: $proxy_host names only the last upstream"
+            )?;
+        }
+        for file in &self.truncated_files {
+            writeln!(f, "{file} is a truncated gzip file; it was read up to the cut")?;
         }
         if self.skipped.is_empty() {
             writeln!(f, "skipped 0 lines")?;
@@ -126,9 +169,22 @@ impl fmt::Display for FormatUse {
         if let Some(key) = &self.assumed_millis {
             writeln!(f, "  assumed: {key} is in milliseconds; for seconds, give --log-format duration_s={key}")?;
         }
+        for (key, _) in self.implausible_seconds.iter().filter(|(_, excess)| **excess > 0) {
+            writeln!(
+                f,
+                "  assumed: {key} is in seconds, but its values suggest another unit; if so, the results are wrong: \
+                 give --log-format duration_ms={key} (or duration_us, duration_ns)"
+            )?;
+        }
         // The other doubts have the same remedy.
         self.doubts.first().map_or(Ok(()), |doubt| writeln!(f, "  {}", explained(*doubt)))
     }
+}
+
+/// Seconds have a fraction and are few. Returns `None` for a value that is no evidence: zero, or one with its own unit.
+fn is_plausible_in_seconds(value: &str) -> Option<bool> {
+    let number = value.parse::<f64>().ok().filter(|number| *number > 0.0)?;
+    Some(number < PLAUSIBLE_SECONDS_MAX && (number < 1.0 || value.contains('.')))
 }
 
 fn described(field: &Field) -> String {
@@ -157,7 +213,7 @@ fn reason(why: Skip) -> &'static str {
         Skip::UnknownFormat => "not in the expected format",
         Skip::UnknownKeys => "JSON without the expected keys for a time and a status",
         Skip::TooLong => "longer than 1 MiB",
-        Skip::Incomplete => "the last piece is missing",
+        Skip::Incomplete => "the end of the line is missing",
         Skip::InvalidTime => "invalid time",
         Skip::InvalidStatus => "invalid status",
         Skip::InvalidName => "invalid service name",
@@ -171,11 +227,14 @@ fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
+/// Few services take longer for most of their calls.
+const PLAUSIBLE_SECONDS_MAX: f64 = 5.0;
+
 /// Each topic, its label, and what follows if a format lacks it.
 const TOPICS: [(Topic, &str, Option<&str>); 5] = [
     (Topic::Time, "time", None),
     (Topic::Status, "status", None),
-    (Topic::Duration, "duration", Some("slow calls and callers that give up go unnoticed")),
+    (Topic::Duration, "duration", Some("slow calls go unnoticed")),
     (Topic::Service, "service", Some("all calls count as one service")),
     (Topic::Instance, "instance", None),
 ];

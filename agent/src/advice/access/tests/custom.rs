@@ -87,3 +87,53 @@ fn a_line_of_another_format_is_rejected_without_a_long_search() {
     let format = parsed(&format!("{}$msec $status", "$any ".repeat(1_000)));
     assert!(read_as(&format, &"word ".repeat(2_000)).unwrap_err().contains("not in the expected format"));
 }
+
+const UPSTREAMS: &str =
+    r#"$msec $status $request_time $proxy_host "$upstream_addr" "$upstream_status" "$upstream_response_time""#;
+
+#[test]
+fn proxy_host_gets_only_the_attempts_after_an_internal_redirect() {
+    let line = r#"1776852000.000 200 0.900 spare "a:1, b:1 : c:1" "502, 502 : 200" "0.400, 0.400 : 0.100""#;
+    let access = read_as(&parsed(UPSTREAMS), line).unwrap();
+    assert_eq!(only_call(&access), ("spare/c:1".to_owned(), -100, 100, Http(200)));
+    assert!(access.summary.to_string().contains("before an internal redirect in 1 call:"));
+}
+
+#[test]
+fn calls_that_a_breaker_refused_are_skipped() {
+    let line = r#"1776852000.000 503 0.000 breakerd_refused "breakerd_refused" "502" "0.000""#;
+    for format in [UPSTREAMS.replace("$upstream_addr", "$other"), UPSTREAMS.replace("$proxy_host", "$other")] {
+        assert!(read_as(&parsed(&format), line).unwrap_err().contains("answered by the proxy"));
+    }
+}
+
+#[test]
+fn implausible_seconds_are_pointed_out_and_can_be_overridden() {
+    let caddy = r#"{"ts":1776852000,"logger":"http.log.access","request":{"host":"pay"},"duration":250,"status":503}"#;
+    let is_doubted = |line: &str| read(line).summary.to_string().contains("--log-format duration_ms=");
+    assert!(is_doubted(caddy) && is_doubted(r#"{"ts":1776852000,"status":200,"request_time":12.5}"#));
+    assert!(!is_doubted(&caddy.replace(":250", ":0.25")));
+    check_as("duration_ms=duration", caddy, "pay", -250, 250);
+    assert!(!read_as(&parsed("duration_s=duration"), caddy).unwrap().summary.to_string().contains("assumed"));
+}
+
+#[test]
+fn an_assigned_key_must_be_in_some_line() {
+    let log = "{\"ts\":1776852000,\"status\":200}\n{\"ts\":1776852000,\"status\":200,\"to\":{\"name\":\"pay\"}}";
+    assert_eq!(read_as(&parsed("service=to.name"), log).unwrap().services.len(), 2);
+    for (format, key) in [("service=to.nam", "'to.nam'"), ("time=at", "'at'")] {
+        assert!(read_as(&parsed(format), log).unwrap_err().contains(key));
+    }
+}
+
+#[test]
+fn a_log_level_is_no_status_and_an_address_is_the_last_choice_for_a_host() {
+    check(
+        r#"{"ts":1776852000,"status":"info","status_code":503,"host":"192.0.2.1","vhost":"pay"}"#,
+        "pay",
+        0,
+        0,
+        Http(503),
+    );
+    check(&serde_json::json!({"ts": 1, "status": "info", "message": COMBINED}).to_string(), "", 0, 0, Http(503));
+}

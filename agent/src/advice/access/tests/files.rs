@@ -25,8 +25,9 @@ fn files_are_merged_in_order_and_whole_seconds_are_spread() {
     let summary = "format: nginx or Apache common (6 calls)
   time      $time_local (end)
   status    $status
-  duration  none, so slow calls and callers that give up go unnoticed
+  duration  none, so slow calls go unnoticed
   service   none, so all calls count as one service
+neither good nor bad: 1 call whose caller left after an unknown time
 skipped 2 lines: not in the expected format (first: access.log:6)
 no calls in error.log
 ";
@@ -99,4 +100,33 @@ fn a_service_opens_only_if_more_than_one_instance_fails() {
         Some(20),
         "the only instance opens first, and then its calls count for the service"
     );
+}
+
+#[test]
+fn without_durations_only_a_long_run_of_callers_that_left_is_a_hang() {
+    let hang: String = (1..=12).map(|second| line(second, if second == 6 { 504 } else { 499 })).collect();
+    let access = read(&(line(0, 200) + &hang + &line(20, 200) + &line(21, 499).repeat(30) + &line(22, 200)));
+    assert_eq!(access.services[0].failed, 12);
+    let summary = access.summary.to_string();
+    assert!(summary.contains("assumed: 11 calls timed out") && summary.contains("nor bad: 30 calls"), "{summary}");
+    assert_eq!(read(&hang.replace('\n', " 0.000\n")).services[0].failed, 1);
+}
+
+#[test]
+fn a_truncated_last_line_is_no_call_of_a_shorter_format() {
+    let whole = format!("{COMBINED} 85 0.100 [pay-80] [] 10.0.0.5:80 2 0.090 503 00aa");
+    let access = read(&format!("{whole}\n{COMBINED} 85 0.100 [pa"));
+    assert_eq!(only_call(&access).0, "pay-80/10.0.0.5:80");
+    assert!(access.summary.to_string().contains("the end of the line is missing"));
+}
+
+#[test]
+fn a_truncated_gzip_file_is_read_up_to_the_cut() {
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::none());
+    io::Write::write_all(&mut gzip, line(0, 200).repeat(1_000).as_bytes()).unwrap();
+    let bytes = gzip.finish().unwrap();
+    let access = Access::read(&bytes[..bytes.len() / 2]).unwrap();
+    assert!((400..500).contains(&access.services[0].calls.len()));
+    assert!(access.summary.to_string().contains("log is a truncated gzip file"));
+    assert!(Access::read(&bytes[..4]).unwrap_err().to_string().contains("truncated gzip"));
 }

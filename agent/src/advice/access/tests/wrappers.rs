@@ -47,7 +47,7 @@ fn dockers_pieces_are_joined_and_a_missing_piece_is_reported() {
     let [head, tail] = [head, tail].map(|piece| json!({"log": piece, "stream": "stdout"}));
     let access = read(&format!("{head}\n{tail}\n{head}"));
     assert_eq!(only_call(&access).3, Http(503));
-    assert!(access.summary.to_string().contains("skipped 1 line: the last piece is missing"));
+    assert!(access.summary.to_string().contains("skipped 1 line: the end of the line is missing"));
 }
 
 #[test]
