@@ -48,7 +48,7 @@ impl<'f> AccessReader<'f> {
     pub fn read(&mut self, file: &str, source: impl Read) -> Result<(), AccessError> {
         match self.lines(file, source) {
             Err(AccessError::Unread(error)) if error.kind() == ErrorKind::UnexpectedEof => {
-                self.summary.note_truncated_file(file)
+                self.summary.note_truncated_file(file);
             }
             read => read?,
         }
