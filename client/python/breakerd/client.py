@@ -92,6 +92,16 @@ class Client:
         with self._counting:
             return replace(self._counters)
 
+    def flush(self, timeout: float = 1.0) -> bool:
+        """Waits until the agent has counted all reported calls, so that they decide the next one.
+
+        Returns False if that takes longer than `timeout` seconds, or the agent is unavailable.
+        """
+        if not 0 <= timeout <= DEADLINE_MAX:
+            raise ValueError(f"a timeout is between 0 and {DEADLINE_MAX} seconds, not {timeout}")
+        session = self._session
+        return not self._backlog if session is None else session.flush(timeout)
+
     def close(self) -> None:
         """Sends pending reports and disconnects; also runs at exit. A later call reconnects."""
         with self._lock:

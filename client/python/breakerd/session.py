@@ -211,15 +211,21 @@ class Session:
         """Wakes the reporting thread."""
         self._wake.put(None)
 
-    def finish(self) -> None:
-        """Sends pending reports and waits for the answers, because an agent that cannot reply may stop reading."""
-        until = monotonic() + FAREWELL
-        with suppress(*TROUBLE), self._speaking(FAREWELL):
+    def flush(self, wait: float) -> bool:
+        """Sends pending reports. Returns whether the agent has answered them all within `wait` seconds."""
+        until = monotonic() + wait
+        with suppress(*TROUBLE), self._speaking(wait):
             self._adopt_resumed()
             self._tell_news(tuple(self._tallies))
             while self._version and (self._owed or self._backlog) and monotonic() < until:
                 self._send_backlog()
                 self._hear(until - monotonic())
+            return not (self._owed or self._backlog)
+        return False
+
+    def finish(self) -> None:
+        """Sends pending reports and waits for the answers, because an agent that cannot reply may stop reading."""
+        self.flush(FAREWELL)
         self.end()
 
     def end(self) -> None:
