@@ -94,12 +94,14 @@ impl Driver {
         self.as_proxy(&top(service.clone()), |driver| drop(driver.report(now, as_user(proxy), permit, &call)));
     }
 
-    /// Counts a call that passed the gate for a probe but holds no permit. Returns `false` if no probe is due.
-    pub(super) fn take_late_probe(&mut self, now: MonoTime, proxy: ProxyId, calls: &ProxiedCalls) -> bool {
+    pub(super) fn is_half_open(&self, now: MonoTime, service: &ServiceName) -> bool {
+        state_of(&self.engine, now, service.as_str()) == Some(StateKind::HalfOpen)
+    }
+
+    /// Counts a call that has ended as a probe. Returns `false` if none is due.
+    pub(super) fn take_as_probe(&mut self, now: MonoTime, proxy: ProxyId, calls: &ProxiedCalls) -> bool {
         let (service, mut is_taken) = (&calls.target.service, false);
-        if let (Some(StateKind::HalfOpen), Ok(call)) =
-            (state_of(&self.engine, now, service.as_str()), answers::call(&calls.call))
-        {
+        if let Ok(call) = answers::call(&calls.call) {
             self.as_proxy(&top(service.clone()), |driver| {
                 is_taken = driver.take_with_permit(now, proxy, service.as_str(), &call)
             });

@@ -91,7 +91,7 @@ impl Driver {
             _ if is_stream => (handshake.min(lease / 2), true),
             Some(_) if has_streams => (handshake.max(UNMARKED_HANDSHAKE).min(lease / 2), true),
             // Silence is no failure: the line may be lost, and nginx logs a call that hangs when its timeout expires.
-            Some(_) => (patience.max(SILENCE).min(lease / 2), false),
+            Some(_) => (patience.max(SILENCE).min(lease - lease / 16), false),
             None => return,
         };
         self.proxies.watched.insert(key, now + wait, permit, is_stream);
@@ -125,11 +125,7 @@ impl Driver {
             }
             Some(waiting) => waiting.attempts = Some(attempts),
             None if is_stream => {}
-            None => {
-                if !attempts.last().is_some_and(|last| self.take_late_probe(now, proxy, last)) {
-                    self.take_attempts(now, proxy, &service, attempts);
-                }
-            }
+            None => self.take_late(now, proxy, &service, attempts),
         }
     }
 
@@ -151,6 +147,16 @@ impl Driver {
         }
     }
 
+    /// Counts a call that passed a gate but holds no permit. During probing it counts as a probe if one is due. If not,
+    /// the service still learns its latency, so that the next probes keep their permits long enough.
+    fn take_late(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, mut attempts: Vec<ProxiedCalls>) {
+        if self.is_half_open(now, service) {
+            attempts = attempts.pop().map(without_instance).into_iter().collect();
+            attempts.retain(|last| !self.take_as_probe(now, proxy, last));
+        }
+        self.take_attempts(now, proxy, service, attempts);
+    }
+
     fn take_attempts(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, attempts: Vec<ProxiedCalls>) {
         attempts.iter().for_each(|attempt| self.observe_calls(now, proxy, attempt));
         self.take_batch(now, proxy, &top(service.clone()), attempts);
@@ -170,7 +176,8 @@ impl Driver {
     }
 }
 
-/// The instance of an established stream is unknown, so failed handshakes must not count against theirs either.
+/// Counts calls against their service alone. The instance of an established stream is unknown, so failed handshakes
+/// must not count against theirs either.
 fn without_instance(calls: ProxiedCalls) -> ProxiedCalls {
     ProxiedCalls { target: Target::new(&calls.target.service, None), ..calls }
 }

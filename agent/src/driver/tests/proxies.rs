@@ -431,3 +431,25 @@ fn haproxys_refusals_earn_early_probes() {
     stand.mail_from(HAPROXY, refused());
     assert_eq!(stand.guide(S).unwrap().refusal, None);
 }
+
+#[test]
+fn a_slow_service_recovers_although_its_first_probes_lose_their_permits() {
+    let mut stand = Stand::half_open_for_nginx();
+    let latency = 8;
+    let success = CallReport::success().took(Duration::from_secs(latency.into()));
+    let attempt = ProxiedCalls { call: success, ..call_to("payments/10.0.0.5:80", Outcome::Success) };
+    let mut started = Vec::new();
+    for second in 0..25 {
+        for request in started.extract_if(.., |request: &mut u32| *request / 10 + latency == second) {
+            stand.mail_from(NGINX, ProxyMail::Ended(watched(request, false), vec![attempt.clone()]));
+        }
+        for request in second * 10..second * 10 + 10 {
+            if stand.gate() > Some(Rate::percent(0)) {
+                stand.mail_from(NGINX, ProxyMail::Started(watched(request, false)));
+                started.push(request);
+            }
+        }
+        stand.pass(Duration::from_secs(1));
+    }
+    assert_eq!(stand.gate(), None);
+}
