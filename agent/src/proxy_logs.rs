@@ -4,6 +4,7 @@
 //! with equal ones merged, so a busy proxy costs the driver little. The driver may hold a batch until the next one,
 //! because an application may still report the same calls. So an empty batch follows the last one.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
@@ -55,6 +56,17 @@ pub fn report(attempt: Attempt, took: Option<Duration>, retry_after: Option<&str
         None => attempt.report(),
     };
     took.into_iter().fold(call, CallReport::took)
+}
+
+/// Reverses the `\xNN` with which nginx logs quotes, backslashes and all bytes outside printable ASCII.
+pub fn unescaped(logged: &str) -> Cow<'_, str> {
+    let Some((first, escapes)) = logged.split_once("\\x") else { return logged.into() };
+    let mut bytes = first.as_bytes().to_vec();
+    for part in escapes.split("\\x") {
+        let (hex, rest) = part.split_at_checked(2).unwrap_or(("", part));
+        bytes.extend(u8::from_str_radix(hex, 16).into_iter().chain(rest.bytes()));
+    }
+    String::from_utf8_lossy(&bytes).into_owned().into()
 }
 
 impl ProxyLog {

@@ -33,7 +33,6 @@ pub(super) enum Skip {
     Incomplete,
     InvalidTime,
     InvalidStatus,
-    InvalidName,
     NoRequest,
     NotForwarded,
     RareService,

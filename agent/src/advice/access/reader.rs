@@ -146,7 +146,7 @@ impl<'f> AccessReader<'f> {
         let entry = Entry::of(&matched.record)?;
         self.previous_format = Some(matched.title);
         for _ in 0..times {
-            self.services.add(&entry)?;
+            self.services.add(&entry);
             self.summary.note_call(matched, &entry, &self.wrappers);
             self.calls += 1;
         }

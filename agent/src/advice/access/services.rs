@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-use super::entry::{Entry, Skip};
+use super::entry::Entry;
 use super::field::Role;
 use super::hangs::{self, Untimed};
 use super::{InstanceAttempt, Logged, ServiceCalls};
 use crate::attempt::Attempt;
 use crate::core::name::ServiceName;
+use crate::proxy_logs::unescaped;
 
 #[derive(Debug, Default)]
 pub(super) struct Services {
@@ -31,7 +32,7 @@ struct Collected {
 }
 
 impl Services {
-    pub(super) fn add(&mut self, entry: &Entry<'_>) -> Result<(), Skip> {
+    pub(super) fn add(&mut self, entry: &Entry<'_>) {
         if let (Some(Role::Upstream), Some(router)) = (entry.named_by, entry.router)
             && !self.by_router.contains_key(router)
             && self.by_router.len() < SERVICES_MAX
@@ -43,14 +44,13 @@ impl Services {
         let name = routed.map_or(entry.service, String::as_str);
         if let Some(service) = self.by_name.get_mut(name) {
             service.add(entry);
-            return Ok(());
+            return;
         }
-        let name = valid_name(name).ok_or(Skip::InvalidName)?;
+        let name = ServiceName::fitted(&unescaped(name)).map(|name| name.to_string()).unwrap_or_default();
         if self.by_name.len() >= SERVICES_MAX && !self.by_name.contains_key(&name) {
             self.evict_rare();
         }
         self.by_name.entry(name).or_default().add(entry);
-        Ok(())
     }
 
     pub(super) fn end_file(&mut self) {
@@ -129,15 +129,6 @@ impl Collected {
             }
         }
     }
-}
-
-/// Replaces what a service's name cannot have, such as the `*` of a wildcard host.
-fn valid_name(name: &str) -> Option<String> {
-    if name.is_empty() || ServiceName::parse(name).is_ok() {
-        return Some(name.to_owned());
-    }
-    let name = name.replace(|c: char| c.is_whitespace() || matches!(c, '*' | '/'), "_");
-    ServiceName::parse(&name).is_ok().then_some(name)
 }
 
 /// Most services kept at a time: five times what an agent keeps, because callers choose host names.

@@ -216,7 +216,6 @@ fn reason(why: Skip) -> &'static str {
         Skip::Incomplete => "the end of the line is missing",
         Skip::InvalidTime => "invalid time",
         Skip::InvalidStatus => "invalid status",
-        Skip::InvalidName => "invalid service name",
         Skip::NoRequest => "a connection without a request",
         Skip::NotForwarded => "answered by the proxy without calling a service",
         Skip::RareService => "too many services, so the least called were dropped",

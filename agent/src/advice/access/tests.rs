@@ -82,6 +82,7 @@ fn web_servers_log_the_end_and_perhaps_the_virtual_host() {
     check(r#"::1 - John Doe [22/Apr/2026:10:00:00 +0000] "GET / HTTP/1.0" 304 -"#, "", 0, 0, Http(304));
     check(r#"10.0.0.9 - - [2026-04-22T10:00:00+00:00] "GET / HTTP/1.1" 499 0 5.000"#, "", -5_000, 5_000, CallerLeft);
     check(&format!("pay.example:443 {COMBINED}"), "pay.example:443", 0, 0, Http(503));
+    check(r#"{"msec":1776852000,"status":200,"host":"gr\\xC3\\xB6\\xC3\\x9Fe"}"#, "größe", 0, 0, Http(200));
     check(&format!("*.example {COMBINED}"), "_.example", 0, 0, Http(503));
     check(&format!("192.0.2.7 {COMBINED}"), "", 0, 0, Http(503));
     check_skipped(r#"10.0.0.9 - - [22/Apr/2026:10:00:00 +0000] "-" 408 0 "-" "-""#, "without a request");

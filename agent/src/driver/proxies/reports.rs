@@ -103,7 +103,7 @@ impl Driver {
         let (service, mut is_taken) = (&calls.target.service, false);
         if let Ok(call) = answers::call(&calls.call) {
             self.as_proxy(&top(service.clone()), |driver| {
-                is_taken = driver.take_with_permit(now, proxy, service.as_str(), &call)
+                is_taken = driver.take_with_permit(now, proxy, service.as_str(), &call);
             });
         }
         is_taken

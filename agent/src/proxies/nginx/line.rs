@@ -6,14 +6,13 @@
 //!
 //! A line with `|` between its fields comes from a configuration that asks the agent with `auth_request`.
 
-use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::attempt::Attempt;
 use crate::core::name::ServiceName;
 use crate::mail::{PermittedCall, ProxiedCalls, Target, WatchedCall};
-use crate::proxy_logs::{LogEntry, report};
+use crate::proxy_logs::{LogEntry, report, unescaped};
 
 /// The `$upstream_…` variables of a request, or one group of them.
 #[derive(Clone, Copy)]
@@ -132,17 +131,6 @@ fn fields<const N: usize>(line: &str) -> Option<[&str; N]> {
     let mut parts = line.split('\t');
     let fields = [(); N].map(|()| parts.next());
     (fields[N - 1].is_some() && parts.next().is_none()).then(|| fields.map(Option::unwrap_or_default))
-}
-
-/// Reverses the `\xNN` with which nginx logs quotes, backslashes and all bytes outside printable ASCII.
-fn unescaped(logged: &str) -> Cow<'_, str> {
-    let Some((first, escapes)) = logged.split_once("\\x") else { return logged.into() };
-    let mut bytes = first.as_bytes().to_vec();
-    for part in escapes.split("\\x") {
-        let (hex, rest) = part.split_at_checked(2).unwrap_or(("", part));
-        bytes.extend(u8::from_str_radix(hex, 16).into_iter().chain(rest.bytes()));
-    }
-    String::from_utf8_lossy(&bytes).into_owned().into()
 }
 
 /// Parses a time such as `0.012`; `None` for `-`.
