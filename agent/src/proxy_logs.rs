@@ -181,6 +181,9 @@ fn rounded(us: u64) -> u64 {
     us >> lost << lost
 }
 
+/// The upstream without servers, to which nginx passes refused calls.
+pub const REFUSAL_UPSTREAM: &str = "breakerd_refused";
+
 /// Most users with a batch. One more has the batches sent early.
 const SENDERS_MAX: usize = 8;
 

@@ -8,7 +8,7 @@ mod kind;
 
 use std::time::Duration;
 
-pub use kind::{Cause, KIND_MAX, Kind, KindError};
+pub use kind::{Cause, GRPC_NAMES, KIND_MAX, Kind, KindError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {

@@ -5,6 +5,8 @@
 use super::field::{Record, Role};
 use crate::advice::time;
 use crate::attempt::Attempt;
+use crate::core::outcome::GRPC_NAMES;
+use crate::proxy_logs::REFUSAL_UPSTREAM;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Entry<'a> {
@@ -42,8 +44,8 @@ impl<'a> Entry<'a> {
     pub(super) fn of(record: &'a Record<'_>) -> Result<Self, Skip> {
         let (start, end) = (time_of(record, Role::Start), time_of(record, Role::End));
         let logged_ms = start.or(end).ok_or(Skip::InvalidTime)?;
-        if record.value(Role::Upstream) == Some(REFUSED)
-            || record.list(Role::Instance).any(|name| name == Some(REFUSED))
+        if record.value(Role::Upstream) == Some(REFUSAL_UPSTREAM)
+            || record.list(Role::Instance).any(|name| name == Some(REFUSAL_UPSTREAM))
         {
             return Err(Skip::NotForwarded);
         }
@@ -184,7 +186,7 @@ fn code(text: &str) -> Option<u16> {
 fn grpc(record: &Record<'_>) -> Option<u16> {
     let text = record.value(Role::Grpc)?;
     text.parse().ok().or_else(|| {
-        let name = text.to_lowercase().replace('_', "").replace("cancelled", "canceled");
+        let name = text.to_lowercase().replace('_', "").replace("canceled", "cancelled");
         (0..).zip(GRPC_NAMES).find_map(|(code, known)| (known == name).then_some(code))
     })
 }
@@ -226,30 +228,6 @@ fn time_of(record: &Record<'_>, role: Role) -> Option<u64> {
 fn whole(ms: Option<f64>) -> u32 {
     ms.unwrap_or_default().round() as u32
 }
-
-/// The upstream without a live server to which nginx passes the calls that a breaker refuses.
-const REFUSED: &str = "breakerd_refused";
-
-/// The names of gRPC's status codes, in the order of their numbers.
-const GRPC_NAMES: [&str; 17] = [
-    "ok",
-    "canceled",
-    "unknown",
-    "invalidargument",
-    "deadlineexceeded",
-    "notfound",
-    "alreadyexists",
-    "permissiondenied",
-    "resourceexhausted",
-    "failedprecondition",
-    "aborted",
-    "outofrange",
-    "unimplemented",
-    "internal",
-    "unavailable",
-    "dataloss",
-    "unauthenticated",
-];
 
 /// Most attempts of one call that are kept. Proxies make two or three.
 const ATTEMPTS_MAX: usize = 16;

@@ -204,8 +204,8 @@ fn http_status(plain: &str) -> Option<Meaning> {
 fn grpc_status(plain: &str) -> Option<Meaning> {
     let numbered = plain.strip_prefix("grpc").map(|rest| rest.strip_prefix("status").unwrap_or(rest));
     let name = numbered.unwrap_or(plain);
-    let code = GRPC.iter().position(|known| *known == name).or_else(|| numbered?.parse().ok())?;
-    Some(if GRPC.get(code) == Some(&"deadlineexceeded") { Meaning::Timeout } else { Meaning::Grpc(code) })
+    let code = GRPC_NAMES.iter().position(|known| *known == name).or_else(|| numbered?.parse().ok())?;
+    Some(if GRPC_NAMES.get(code) == Some(&"deadlineexceeded") { Meaning::Timeout } else { Meaning::Grpc(code) })
 }
 
 /// Longest kind in bytes: exception names are rarely longer, and a report must stay small.
@@ -215,7 +215,7 @@ pub const KIND_MAX: usize = 64;
 const ENDINGS: [&str; 2] = ["exception", "error"];
 
 /// The names of gRPC statuses, indexed by code.
-const GRPC: [&str; 17] = [
+pub const GRPC_NAMES: [&str; 17] = [
     "ok",
     "cancelled",
     "unknown",

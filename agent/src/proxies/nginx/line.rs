@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::attempt::Attempt;
 use crate::core::name::ServiceName;
 use crate::mail::{PermittedCall, ProxiedCalls, Target, WatchedCall};
-use crate::proxy_logs::{LogEntry, report, unescaped};
+use crate::proxy_logs::{LogEntry, REFUSAL_UPSTREAM, report, unescaped};
 
 /// The `$upstream_…` variables of a request, or one group of them.
 #[derive(Clone, Copy)]
@@ -149,9 +149,6 @@ const STREAM: &str = "stream";
 
 /// The value of `$breaker_before` for a request whose gate was closed.
 const REFUSED: &str = "refused";
-
-/// The upstream without servers, to which refused calls are passed.
-const REFUSAL_UPSTREAM: &str = "breakerd_refused";
 
 /// A response that lasts this long after its header is a stream.
 const STREAM_MIN: Duration = Duration::from_secs(1);
