@@ -129,8 +129,8 @@ const LIMITS: [Limit; 20] = [
     Limit {
         code: "limit_proxy_questions",
         gauge: Gauge::Counter(|driver| sum(PROXIES.map(|proxy| driver.engine.counters.unanswered(proxy)))),
-        text: "a proxy's questions get no decision, so it forwards those calls; check the service names that it \
-               sends, and what else connects to the agent check port",
+        text: "a proxy's questions get no decision, so it forwards those calls; check the names that HAProxy \
+               sends, what else connects to the agent check port, and that the agent can write nginx's directory",
     },
     Limit {
         code: "limit_proxy_logs",
