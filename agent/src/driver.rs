@@ -10,24 +10,22 @@
 //! [`run`] prefers mail to the timer. This cannot starve deadlines, because they are also handled before every mail.
 
 mod acknowledgements;
-pub mod answers;
 mod checks;
 mod cluster;
+pub mod convert;
 mod decisions;
 mod drills;
 mod effects;
-pub mod encoding;
 mod engine;
 mod events;
-mod evidence;
 mod failures;
+mod history;
+mod in_flight;
 mod keys;
 mod latency;
 mod limits;
-mod member_list;
 mod outage_ledger;
 mod overrides;
-mod past;
 mod proxies;
 mod publish;
 mod queries;
@@ -35,8 +33,6 @@ mod reload;
 mod replication;
 mod requests;
 mod restart;
-mod under_way;
-mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -63,22 +59,22 @@ use crate::observe::Observer;
 use crate::page::Page;
 use acknowledgements::Acknowledgements;
 use checks::HealthChecks;
+use convert::member_list::MemberList;
 use drills::Drills;
 use engine::Engine;
 use events::Events;
 use failures::Failures;
+use history::{Histories, PendingQuery};
+use in_flight::UnderWay;
+use in_flight::waiting::WaitingCalls;
 use keys::Keys;
 use limits::Limits;
-use member_list::MemberList;
 use outage_ledger::Ledger;
-use past::{Histories, PendingQuery};
 use proxies::Proxies;
 use publish::PUBLISH_EVERY;
 use reload::{ReplyTo, Rollout};
 use replication::Replicator;
 use restart::Saving;
-use under_way::UnderWay;
-use waiting::WaitingCalls;
 
 /// The identity of this agent for one run.
 #[derive(Clone, Debug, Default)]

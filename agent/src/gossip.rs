@@ -10,41 +10,25 @@
 //!
 //! **Invariant:** every task here is noticed when it dies; nothing here decides anything about a breaker.
 
-mod agent_info;
 mod alerts;
-mod chitchat_node;
-mod compact;
-mod digest_wire;
-mod discovery;
-mod dispatch;
-mod drill;
 mod driver_news;
-mod entry;
-mod gate;
-mod heartbeat;
-mod host_status;
-mod keys;
-mod listing;
-mod lost_peers;
-mod notices;
-mod overrides;
+mod membership;
 mod own_pause;
 mod peers;
-mod pings;
 mod publisher;
 mod queries;
-mod restarts;
 mod roster;
-mod seeds;
 mod setup;
 mod socket;
-mod static_members;
 mod tasks;
+mod wire;
 
-pub use digest_wire::WORD_MAX;
 pub use setup::{AlertSource, GivenPeer, GossipSetup, Membership, QuestionSource};
+pub use wire::digest::WORD_MAX;
 // The parsers, for the fuzz targets.
-pub use {compact::compress, compact::decompress, entry::KeyValue, listing::Listing};
+pub use roster::listing::Listing;
+pub use wire::compact::{compress, decompress};
+pub use wire::entry::KeyValue;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,16 +42,16 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use self::alerts::ClusterTag;
-use self::chitchat_node::{ChitchatNode, ChitchatSetup};
 use self::driver_news::{DriverNews, Waited};
-use self::heartbeat::{HeartbeatPace, HeartbeatSample};
-use self::lost_peers::LostPeers;
+use self::membership::chitchat_node::{ChitchatNode, ChitchatSetup};
+use self::membership::lost_peers::LostPeers;
+use self::membership::restarts::Restarts;
+use self::membership::seeds::Seeds;
 use self::own_pause::{InputAge, OwnPause};
 use self::peers::{NodeIdentity, PeerTable};
 use self::publisher::{Publisher, Write};
-use self::restarts::Restarts;
-use self::seeds::Seeds;
 use self::tasks::{GossipTasks, StatePlane, TaskSetup};
+use self::wire::heartbeat::{HeartbeatPace, HeartbeatSample};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::datagram::Datagrams;

@@ -1,5 +1,5 @@
 //! What is recorded about services for people to read: metrics, figures over time, and incidents.
 
 pub mod incidents;
-pub mod measures;
-pub mod past;
+pub mod metrics;
+pub mod series;

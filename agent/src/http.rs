@@ -26,7 +26,6 @@ mod rights;
 mod routes;
 
 // The parsers, for the fuzz targets.
-pub use proxies::{envoy_line, otlp_bodies};
 
 use std::sync::Arc;
 
@@ -73,7 +72,8 @@ pub struct Links {
 pub async fn run(doors: Doors, links: Links, stop: CancellationToken) {
     let Links { mailbox, happened, config, identity, counters } = links;
     let (envoy_log, logged) = mpsc::channel(1);
-    let learning = stop.run_until_cancelled(proxies::listen(logged, mailbox.clone(), Arc::clone(&counters)));
+    let learning =
+        stop.run_until_cancelled(crate::proxies::envoy::log::listen(logged, mailbox.clone(), Arc::clone(&counters)));
     let app = routes::router(ApiContext {
         mailbox,
         happened,

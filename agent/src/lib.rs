@@ -5,11 +5,8 @@
 //! bytes of clients, `gossip` and `seal` the datagrams of peers. `daemon` wires them together, in the same way for the
 //! real daemon and for the simulator.
 
-pub mod advice;
-pub mod attempt;
 pub mod checks;
 pub mod clock;
-pub mod commands;
 pub mod config;
 pub mod core;
 pub mod counters;
@@ -22,9 +19,9 @@ pub mod http;
 pub mod mail;
 pub mod notices;
 pub mod observe;
+pub mod override_wire;
 pub mod page;
 pub mod proxies;
-pub mod proxy_logs;
 pub mod replay;
 pub mod seal;
 pub mod socket;

@@ -24,7 +24,7 @@ use crate::core::drill::DrillStatus;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
-use crate::history::measures::MeasuresPage;
+use crate::history::metrics::MeasuresPage;
 use crate::seal::keyring::{KeyId, KeysWord, Ring};
 use crate::storage::saved::Saved;
 

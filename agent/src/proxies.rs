@@ -5,11 +5,15 @@
 //!
 //! It runs as a separate task: if it fails, the breakers keep working.
 
+pub mod attempt;
 mod driver_handle;
+pub(crate) mod envoy;
 mod haproxy;
+pub mod log_batch;
 mod nginx;
 
 // The parsers, for the fuzz targets.
+pub use envoy::{log::read as envoy_line, otlp::bodies as otlp_bodies};
 pub use haproxy::{checked_service, haproxy_statistics};
 pub use nginx::read as nginx_line;
 

@@ -4,6 +4,7 @@
 //! comes from the trace. And Open becomes HalfOpen only on an acquire, so that the trace alone decides what happens.
 //! Leases, `max_wait` and overrides expire at their own time, before the next line.
 
+pub mod advice;
 mod attempts;
 mod calls;
 mod error;

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use crate::client::Client;
-use crate::documents::Applied;
+use crate::connection::watch::Watch;
+use crate::display::documents::Applied;
 use crate::error::AskError;
-use crate::watch::Watch;
 use crate::wire::{
     Action, BatchEntry, CallReport, DetailsPage, DrillReport, EventsPage, FallbackUse, Faults, Hold, IncidentsPage,
     KeyChange, KeysPage, Member, Mesh, PastPage, PeerDigest, Permit, Pick, Receipt, Rejection, Reloaded, Request,

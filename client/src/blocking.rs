@@ -12,13 +12,13 @@ use std::time::Instant;
 
 use tokio::runtime::{Builder, Handle};
 
-use crate::acquire::Acquire;
+use crate::call::acquire::Acquire;
+use crate::call::nesting::Scope;
+use crate::call::permit::Permit;
 use crate::client::FLUSH_TIMEOUT;
+use crate::connection::transport::Connector;
 use crate::error::{AskError, CallError, Rejected};
-use crate::nesting::Scope;
 use crate::options::{AcquireOptions, Options};
-use crate::permit::Permit;
-use crate::transport::Connector;
 use crate::wire::{CallReport, Outcome};
 
 /// A handle to the agent of this host.
@@ -64,12 +64,12 @@ impl Drop for Thread {
 }
 
 impl Client {
-    /// Creates a client that looks for the agent in the default locations (see [`crate::socket_path`]).
+    /// Creates a client that looks for the agent in the default locations (see [`crate::connection::socket_path`]).
     ///
     /// # Errors
     /// If the background thread cannot be started.
     pub fn connect_default() -> std::io::Result<Self> {
-        let environment = crate::socket_path::Environment::of_process();
+        let environment = crate::connection::socket_path::Environment::of_process();
         Self::connect_with(Connector::default_places(&environment), &Options::default())
     }
 
@@ -187,7 +187,7 @@ const FORKED: &str = "a forked process needs a client of its own";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::permit::Standing;
+    use crate::call::permit::Standing;
 
     /// The thread that would end the wait is in another process.
     #[test]

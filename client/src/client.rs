@@ -18,20 +18,22 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use crate::agent_loss::{LossAlarm, OnAgentLoss};
-use crate::backlog::Backlog;
+use crate::connection::backlog::Backlog;
+use crate::connection::queue::{
+    self, AgentReply, ConnectionNumber, PendingReply, Priority, QueueSender, QueuedRequest, ReplyTo,
+};
+use crate::connection::socket_path::Environment;
+use crate::connection::task::ConnectionTask;
+use crate::connection::transport::{Connector, Stream};
+use crate::counters::{Counters, LiveCounters};
 use crate::deadline;
-use crate::entry::ServiceEntry;
 use crate::error::AskError;
-use crate::link::ConnectionTask;
-use crate::liveness::Liveness;
-use crate::names::ServiceTable;
+use crate::fast_path::entry::ServiceEntry;
+use crate::fast_path::liveness::Liveness;
+use crate::fast_path::owner::WeakClient;
+use crate::fast_path::page::MappedPage;
+use crate::fast_path::table::ServiceTable;
 use crate::options::{DEADLINE_MAX, Options};
-use crate::owner::WeakClient;
-use crate::page::MappedPage;
-use crate::queue::{self, AgentReply, ConnectionNumber, PendingReply, Priority, QueueSender, QueuedRequest, ReplyTo};
-use crate::socket_path::Environment;
-use crate::tally::{Counters, LiveCounters};
-use crate::transport::{Connector, Stream};
 use crate::wire::{BatchEntry, CallReport, Outcome, Request, Response};
 
 /// A handle to the agent of this host. Clones share one connection.
@@ -65,7 +67,7 @@ impl Client {
         Self::connect_with(Connector::path(path.as_ref()), &Options::default())
     }
 
-    /// Creates a client that looks for the agent in the default locations (see [`crate::socket_path`]).
+    /// Creates a client that looks for the agent in the default locations (see [`crate::connection::socket_path`]).
     #[must_use]
     pub fn connect_default() -> Self {
         Self::connect_with(Connector::default_places(&Environment::of_process()), &Options::default())
@@ -119,7 +121,7 @@ impl Client {
     /// Reports calls made without asking, in as many messages as it takes. It never waits; what cannot be sent is
     /// dropped and counted.
     pub fn report_batch(&self, entries: Vec<BatchEntry>) {
-        for entries in crate::frame_split::messages(entries) {
+        for entries in crate::fast_path::frame_split::messages(entries) {
             let calls = entries.iter().map(|entry| u64::from(entry.repeat)).sum();
             self.tell(QueuedRequest::one_way(Request::ReportBatch { entries }, None, calls), Priority::Normal);
         }

@@ -3,11 +3,13 @@
 //! The two are kept apart because they mean opposite things: without an answer the call goes ahead (fail open), after a
 //! rejection it must not.
 
+pub(crate) mod cold_box;
+pub(crate) mod reasons;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cold_box::ColdBox;
-use crate::reasons;
+use self::cold_box::ColdBox;
 use crate::wire::{DRILL, Evidence, Failure, Rejection, State, Word, page_nanos};
 
 /// Why a request to the agent failed. After [`AskError::Late`] and [`AskError::NoAgent`] the agent may have processed

@@ -28,78 +28,45 @@
 
 #![deny(missing_docs)]
 
-pub mod accounts;
-mod acquire;
+mod adapters;
 mod admin;
 mod agent_loss;
-mod backlog;
 pub mod blocking;
-#[cfg(any(feature = "reqwest", feature = "tower"))]
-mod body;
-mod budget;
-mod bulkhead;
-#[cfg(feature = "http")]
-pub mod classify;
+mod call;
 mod client;
-mod cold_box;
+mod connection;
+mod counters;
 pub mod deadline;
-pub mod documents;
-pub mod duration;
+mod display;
 pub mod encoding;
-mod entry;
 mod error;
-pub mod explain;
-#[cfg(feature = "fallback")]
-pub mod fallback;
-mod fault;
-mod frame_split;
-mod hedging;
-mod holder;
-#[cfg(feature = "tower")]
-pub mod layer;
-mod lineage;
-mod link;
-mod liveness;
-mod long_running;
-#[cfg(feature = "reqwest")]
-pub mod middleware;
-mod names;
-mod nesting;
+mod fast_path;
 mod options;
-mod owner;
-mod page;
-mod page_call;
-mod pass;
-mod permit;
-mod queue;
-mod reasons;
-mod reconnect;
-mod report_batcher;
-mod retry;
-mod service;
-mod session;
-pub mod socket_path;
-mod stripes;
-mod tally;
 pub mod text;
-mod ticks;
-mod transport;
-mod watch;
-mod weave;
 pub mod wire;
 
-pub use acquire::Acquire;
+#[cfg(feature = "http")]
+pub use adapters::classify;
+pub use adapters::fault::is_own_fault;
+#[cfg(feature = "tower")]
+pub use adapters::layer;
+#[cfg(feature = "reqwest")]
+pub use adapters::middleware;
 pub use admin::{Operation, Reach};
 pub use agent_loss::OnAgentLoss;
-pub use bulkhead::{Bulkhead, BulkheadSlot, BulkheadSlot as Place, Placed};
+pub use call::acquire::Acquire;
+pub use call::bulkhead::{Bulkhead, BulkheadSlot, BulkheadSlot as Place, Placed};
+#[cfg(feature = "fallback")]
+pub use call::fallback;
+pub use call::nesting::EnclosingGuards;
+pub use call::permit::{Permit, Standing};
+pub use call::retry::Attempts;
+pub use call::service::Service;
 pub use client::Client;
+pub use connection::socket_path;
+pub use connection::transport::{Connector, Stream};
+pub use connection::watch::Watch;
+pub use counters::Counters;
+pub use display::{accounts, documents, duration, explain};
 pub use error::{AskError, CallError, Rejected};
-pub use fault::is_own_fault;
-pub use nesting::EnclosingGuards;
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};
-pub use permit::{Permit, Standing};
-pub use retry::Attempts;
-pub use service::Service;
-pub use tally::Counters;
-pub use transport::{Connector, Stream};
-pub use watch::Watch;

@@ -11,6 +11,7 @@
 //! refuses trailing bytes, so that a message means one thing only. Enums are append-only: a variant's number is its
 //! position, which never changes; the golden files in `client/tests` enforce that.
 
+mod baseline;
 mod call;
 mod details;
 mod drill;
@@ -24,10 +25,9 @@ mod latency;
 mod mesh;
 mod message;
 mod page;
-mod past;
 mod status;
-mod usual;
 
+pub use baseline::*;
 pub(crate) use call::CALL_US_MAX;
 pub use call::*;
 pub use details::*;
@@ -42,9 +42,7 @@ pub use latency::*;
 pub use mesh::*;
 pub use message::*;
 pub use page::*;
-pub use past::*;
 pub use status::*;
-pub use usual::*;
 
 use bytes::{Buf, BufMut, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};

@@ -10,33 +10,23 @@
 //! The program adds the command line, and `entropy`, without which a run would not repeat: whatever draws from the
 //! operating system is given a seed too.
 
-pub mod account;
-pub mod advice;
 pub mod cluster;
-pub mod compare;
 pub mod describe;
-pub mod detectors;
 pub mod engine;
+pub mod experiments;
 pub mod fabric;
 pub mod faults;
 pub mod host;
-pub mod html;
-pub mod journal;
 pub mod listener;
 pub mod memory;
 pub mod metric;
-pub mod mutants;
 pub mod news;
 pub mod outcome;
 pub mod output;
 pub mod partition;
 pub mod plan;
-pub mod report;
-pub mod runner;
 pub mod scenario;
 pub mod seeds;
 pub mod series;
-pub mod sweep;
-pub mod table;
 pub mod trace;
 pub mod world;

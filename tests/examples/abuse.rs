@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use breaker_agent::seal::keyring::Keyring;
 use breaker_tests::abuse::{Figures, Size, malformed_datagrams, malformed_frames, random_bytes};
-use breaker_tests::stage::{Agent, Cluster, Folder, keyring, member, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, Folder, keyring, member, policy, wait_for};
 use clap::Parser;
 
 /// Abuse an agent and see what comes of it

@@ -27,7 +27,7 @@ use breaker_client::wire::StatusPage;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use crate::stage::Agent;
+use crate::harness::Agent;
 use witness::Witness;
 
 /// How much, from which seed, and how long it may take.

@@ -2,6 +2,6 @@
 
 pub mod abuse;
 pub mod circles;
+pub mod harness;
 pub mod links;
-pub mod stage;
 pub mod tidy;

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use breaker_client::{Client, Connector, Options};
-use breaker_tests::stage::{Agent, eventually, policy};
+use breaker_tests::harness::{Agent, eventually, policy};
 
 struct Counting;
 

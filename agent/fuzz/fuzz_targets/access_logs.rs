@@ -4,7 +4,7 @@
 
 use std::sync::LazyLock;
 
-use breaker_agent::advice::{Access, AccessFormat, AccessReader};
+use breaker_agent::replay::advice::{Access, AccessFormat, AccessReader};
 use breaker_agent::config::Config;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::replay::{Calls, Lines, Replay, warned};

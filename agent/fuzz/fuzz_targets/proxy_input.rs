@@ -2,8 +2,7 @@
 
 #![no_main]
 
-use breaker_agent::http::{envoy_line, otlp_bodies};
-use breaker_agent::proxies::{checked_service, haproxy_statistics, nginx_line};
+use breaker_agent::proxies::{checked_service, envoy_line, haproxy_statistics, nginx_line, otlp_bodies};
 use breaker_fuzz::{block_on, pieces};
 
 /// The first piece is the header, and each other piece a reading.

@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls_native_certs::ErrorKind;
 
-use crate::config::encoding::decoded;
+use crate::config::yaml::encoding::decoded;
 
 /// At least one trusted certificate.
 pub(super) struct Roots {

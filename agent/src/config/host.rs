@@ -4,15 +4,22 @@
 //! made. A socket's mode is octal however it is written (`"0660"`, `0660`, `660`): nobody means another base, and YAML
 //! 1.2 would take the middle one for six hundred and sixty.
 
+pub(super) mod cluster;
+pub(super) mod gossip;
+pub(super) mod http;
+pub(super) mod proxies;
+pub(super) mod source;
+pub(super) mod token;
+
 use std::path::PathBuf;
 
-use super::error::Findings;
-use super::lookalike::is_key_of;
-use super::section::Found;
-use super::setting::{ScalarSetting, Shown, Wrong};
-use super::source::{Flag, Overrides, Sourced};
-use super::tree::{Scalar, ScalarKind, Value};
+use super::yaml::error::Findings;
+use super::yaml::lookalike::is_key_of;
+use super::yaml::section::Found;
+use super::yaml::setting::{ScalarSetting, Shown, Wrong};
+use super::yaml::tree::{Scalar, ScalarKind, Value};
 use crate::core::name::HOST_NAME_MAX;
+use source::{Flag, Overrides, Sourced};
 
 /// This agent's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,8 +98,8 @@ impl SocketSettings {
             return settings;
         }
         if let Value::Scalar(_) | Value::List(_) = &found.node.value {
-            if let Some(SocketPath(path)) = super::setting::Setting::read(found, findings) {
-                settings.path = Sourced { value: Some(path), source: super::source::Source::File(found.place()) };
+            if let Some(SocketPath(path)) = super::yaml::setting::Setting::read(found, findings) {
+                settings.path = Sourced { value: Some(path), source: source::Source::File(found.place()) };
             }
             return settings;
         }

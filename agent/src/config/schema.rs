@@ -94,7 +94,7 @@ const POLICY: &str = "#/definitions/circuit_breaker";
 mod tests {
     use super::*;
     use crate::config::Config;
-    use crate::config::layer::PATHS;
+    use crate::config::policy::layer::PATHS;
 
     /// The schema of a key, by its path.
     fn entry<'a>(schema: &'a Value, path: &[&str]) -> &'a Value {

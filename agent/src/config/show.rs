@@ -15,11 +15,11 @@ use serde_json::json;
 use crate::core::name::ServiceName;
 
 use super::Config;
-use super::layer::{Layer, Origin, Row};
+use super::host::source::{Source, Sourced};
+use super::policy::layer::{Layer, Origin, Row};
+use super::policy::services::{NamedLayer, TUNED_LAYER};
 use super::secrets::redacted;
-use super::services::{NamedLayer, TUNED_LAYER};
-use super::setting::{ScalarSetting, Setting, Shown};
-use super::source::{Source, Sourced};
+use super::yaml::setting::{ScalarSetting, Setting, Shown};
 
 mod text;
 

@@ -9,6 +9,7 @@
 pub mod carriers;
 mod decision;
 mod outgoing;
+pub mod outlier;
 pub mod overrides;
 mod participant;
 pub mod peers;
@@ -16,7 +17,6 @@ mod published_rates;
 pub mod quorum;
 mod recovery_inputs;
 mod settings;
-pub mod sick;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,9 +28,9 @@ use super::name::ServiceName;
 use super::services::{OpeningView, Services};
 use super::time::MonoTime;
 use decision::EligibleCallers;
+use outlier::Health;
 use peers::{CallingPeer, Peers};
 use published_rates::Promises;
-use sick::Health;
 
 pub use decision::ClusterDecision;
 pub use participant::{Participant, SideEffect};

@@ -10,12 +10,12 @@ mod disuse;
 pub mod index;
 pub mod opening;
 mod outlook;
+pub mod own_report;
 mod path;
 pub mod permits;
 mod read;
 mod service;
 mod snapshot;
-pub mod testimony;
 pub mod users;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -14,10 +14,10 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::upkeep::ask;
-use crate::advice::{Advice, Candidate, ScoredCalls, ServiceCalls};
 use crate::config::Config;
 use crate::core::name::ServiceName;
 use crate::mail::Mail;
+use crate::replay::advice::{Advice, Candidate, ScoredCalls, ServiceCalls};
 
 /// Checks periodically for new incidents and tunes their services.
 pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Sender<Mail>, stop: CancellationToken) {

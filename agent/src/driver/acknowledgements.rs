@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{FRAME_MAX, Member, Presence, Request, Response};
 
-use super::encoding::{PAGE_RESERVE, page};
+use super::convert::encoding::{PAGE_RESERVE, page};
 use super::reload::ReplyTo;
 use super::{Asker, Driver};
 use crate::core::cluster::overrides::{Order, Replication, Subject};

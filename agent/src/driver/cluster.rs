@@ -14,7 +14,7 @@ impl Driver {
             self.engine.counters.testimonies_heard.one();
             if *way == Channel::Alert {
                 self.engine.counters.alerts_heard.one();
-                self.engine.counters.alerts_heard_age_us.add(super::encoding::micros(testimony.age));
+                self.engine.counters.alerts_heard_age_us.add(super::convert::encoding::micros(testimony.age));
             }
             self.engine.observe(now, Observed::Heard(testimony));
         }

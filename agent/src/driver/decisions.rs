@@ -8,7 +8,8 @@ use breaker_client::wire::{
     Used,
 };
 
-use super::{Driver, answers, encoding, evidence};
+use super::Driver;
+use super::convert::{answers, encoding, evidence};
 use crate::core::name::top_of;
 use crate::core::services::users::Caller;
 use crate::core::services::{Outlook, PermitPurpose};

@@ -9,10 +9,11 @@ use breaker_client::wire::{
 };
 use rand::Rng;
 
-use super::encoding::{PAGE_RESERVE, millis, page};
+use super::Asker;
+use super::convert::answers;
+use super::convert::encoding::{PAGE_RESERVE, millis, page};
 use super::engine::Engine;
-use super::past::Histories;
-use super::{Asker, answers};
+use super::history::Histories;
 use crate::config::Drills as Allowed;
 use crate::core::cluster::carriers::is_carrier;
 use crate::core::digest::{FailureDigest, Liveness, Testimony};
@@ -526,7 +527,7 @@ fn forward(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
 }
 
 fn delayed(wait: Duration, answer: Result<Permit, Rejection>) -> Delayed {
-    Delayed { wait_us: super::encoding::micros(wait), answer }
+    Delayed { wait_us: super::convert::encoding::micros(wait), answer }
 }
 
 /// An injected failure. It is sent as a rejection, the only error that every application understands.

@@ -5,8 +5,9 @@
 
 use breaker_client::wire::{Event, Response, ResponseFrame, ShareChange};
 
+use super::convert::{encoding, evidence};
 use super::engine::{Engine, PUBLISH_PAUSE};
-use super::{Connection, Driver, encoding, evidence};
+use super::{Connection, Driver};
 use crate::core::breaker::notice::{ClusterNotice, HostNotice, Notice, WayIn};
 use crate::core::name::ServiceName;
 use crate::core::recovery::ramp::StepCause;

@@ -8,8 +8,9 @@ use std::time::Duration;
 use breaker_client::wire::{Failure, FailureCode, GossipHealth};
 use rand::rngs::StdRng;
 
-use super::member_list::MemberList;
-use super::{Asker, Identity, Outlets, answers, encoding};
+use super::convert::member_list::MemberList;
+use super::convert::{answers, encoding};
+use super::{Asker, Identity, Outlets};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::core::cluster::ClusterSettings;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, Failure, OpeningStep, PastEvent, Response};
 
-use super::answers;
-use super::encoding::{PAGE_RESERVE, encoded_len, millis};
+use super::convert::answers;
+use super::convert::encoding::{PAGE_RESERVE, encoded_len, millis};
 use crate::core::time::{Moment, MonoTime};
 
 /// The last events, the oldest first, without a gap in their numbers.

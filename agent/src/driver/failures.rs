@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{FirstFailure, KindCount};
 
-use super::encoding;
+use super::convert::encoding;
 use super::engine::Engine;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use breaker_client::wire::{Failure, FailureCode, KeyChange, KeyStatus, KeysPage, Response};
 
-use super::{Asker, Driver, answers};
+use super::convert::answers;
+use super::{Asker, Driver};
 use crate::core::cluster::carriers::is_carrier;
 use crate::core::digest::Liveness;
 use crate::core::name::HostId;

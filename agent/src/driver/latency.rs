@@ -2,9 +2,10 @@
 
 use breaker_client::wire::{Event, Failure, LimitExceeded, Quantile as WireQuantile, Response};
 
-use super::encoding::micros;
+use super::convert::answers;
+use super::convert::encoding::micros;
 use super::engine::Engine;
-use super::{Asker, Driver, answers};
+use super::{Asker, Driver};
 use crate::core::latency::Exceeded;
 use crate::core::name::top_of;
 use crate::core::outcome::{Call, Outcome};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use breaker_client::wire::{Cost, Evidence, FallbackKind, FirstFailure, Incident, IncidentReport};
 
-use super::encoding::millis;
+use super::convert::encoding::millis;
+use super::convert::evidence;
 use super::engine::Engine;
-use super::evidence;
 use super::failures::{Failures, levels};
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::core::breaker::state::{State, StateKind};
@@ -18,7 +18,7 @@ use crate::core::services::Service;
 use crate::core::time::{Moment, MonoTime};
 use crate::core::warnings::Warnings;
 use crate::history::incidents::INCIDENTS_MAX;
-use crate::history::measures::{STATES, Troubles};
+use crate::history::metrics::{STATES, Troubles};
 
 /// The accounts of all services that have one.
 #[derive(Debug, Default)]

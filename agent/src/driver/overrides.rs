@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Request, Response};
 
-use super::encoding::millis;
+use super::convert::answers;
+use super::convert::encoding::millis;
 use super::engine::Engine;
-use super::{Asker, Driver, answers};
-use crate::commands;
+use super::{Asker, Driver};
 use crate::core::breaker::state::{Action, Hold};
 use crate::core::cluster::Authority;
 use crate::core::cluster::overrides::{Command, Effect, ORDERS_MAX, Order, Subject, TooMany};
@@ -18,6 +18,7 @@ use crate::core::reason::Operator;
 use crate::core::time::MonoTime;
 use crate::mail::PeerAgent;
 use crate::notices::{Source, notice};
+use crate::override_wire;
 
 impl Driver {
     /// Carries out an `Operate` or `Order` request. Returns the order if it is for the whole cluster. If this host cannot
@@ -176,7 +177,7 @@ fn command(
     reason: Option<&str>,
 ) -> Result<(Command, Hold), Failure> {
     let hold = answers::hold(now, engine.operator(asker)?, for_ms, reason)?;
-    let command = commands::read(action);
+    let command = override_wire::read(action);
     if for_ms.is_some() && !command.holds() {
         return Err(answers::endless());
     }

@@ -9,9 +9,9 @@ use super::Driver;
 use super::checks::HealthChecks;
 use super::engine::Engine;
 use super::failures::Failures;
+use super::in_flight::UnderWay;
 use super::outage_ledger::Ledger;
 use super::proxies::Proxies;
-use super::under_way::UnderWay;
 use crate::core::warnings::Warnings;
 use crate::datagram::Datagrams;
 

@@ -10,7 +10,8 @@ use std::time::Duration;
 use breaker_client::wire::{Failure, FailureCode, Reloaded, Response, ResponseFrame};
 use tokio::sync::oneshot;
 
-use super::{Asker, Driver, answers};
+use super::convert::answers;
+use super::{Asker, Driver};
 use crate::config::{Config, Update, redact_errors};
 use crate::core::name::ServiceName;
 use crate::core::services::SERVICES_MAX;

@@ -7,11 +7,12 @@ use breaker_client::wire::{
     Response, ResponseFrame, SUCCESSES_MAX, VERSIONS, Verdict,
 };
 
+use super::convert::answers;
 use super::events::EventFilter;
 use super::failures::failing;
 use super::queries::Selection;
 use super::reload::ReplyTo;
-use super::{Asker, Driver, Watcher, answers};
+use super::{Asker, Driver, Watcher};
 use crate::core::calls::answer_times::BURST;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Driver;
-use super::encoding::millis_up;
+use super::convert::encoding::millis_up;
 use super::keys::Keys;
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;

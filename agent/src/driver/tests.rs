@@ -4,6 +4,7 @@
 //! what is answered, who is told, and what happens at which moment.
 
 mod advice;
+mod baseline;
 mod batches;
 mod calls;
 mod checks;
@@ -24,7 +25,6 @@ mod overrides;
 mod proxies;
 mod reload;
 mod status;
-mod usual;
 mod waiting;
 mod watchers;
 

@@ -25,6 +25,7 @@
 
 mod budget;
 mod dedup;
+pub(super) mod dispatch;
 mod kind;
 mod queue;
 mod view;

@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use self::host_list::{HostIndex, HostList};
 use self::peer::{Peer, PeerChange, ReadContext};
-use super::digest_wire::is_valid_name;
 use super::publisher::is_entry;
+use super::wire::digest::is_valid_name;
 use crate::core::digest::Liveness;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;

@@ -19,9 +19,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::QuestionSource;
 use super::alerts::{ClusterTag, Neighbour};
-use super::digest_wire::{decode, encode};
-use super::overrides::WireReplication;
 use super::socket::Inbound;
+use super::wire::digest::{decode, encode};
+use super::wire::overrides::WireReplication;
 use crate::core::name::ServiceName;
 use crate::mail::{GossipNews, Mail, PastAnswer, PastKind, PeerQuestion, ToPeers};
 use crate::seal::{Plane, SealedTransport};

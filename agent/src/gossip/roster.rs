@@ -11,13 +11,16 @@
 //!
 //! **Invariant:** the admitted incarnations never exceed [`LIMIT`], whatever peers send.
 
+pub(super) mod gate;
+pub(super) mod listing;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
 use chitchat::{ChitchatId, Serializable};
 
-use super::digest_wire::is_valid_name;
+use super::wire::digest::is_valid_name;
 use crate::core::time::MonoTime;
 
 /// The incarnations that chitchat knows, and those that were kept from it.

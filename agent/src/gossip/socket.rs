@@ -12,9 +12,9 @@ use chitchat::{ChitchatMessage, Deserializable, Serializable};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 
-use super::compact::{compress, decompress};
-use super::gate::{Echo, Gate};
 use super::own_pause::{InputAge, OwnPause};
+use super::roster::gate::{Echo, Gate};
+use super::wire::compact::{compress, decompress};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
 use crate::seal::{Plane, Received, Refusal, SealedTransport};

@@ -9,8 +9,8 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::alerts::dispatch::Dispatch;
 use super::alerts::{AlertSender, Alerts, ClusterTag, Neighbour, View};
-use super::dispatch::Dispatch;
 use super::own_pause::OwnPause;
 use super::queries::QueryTask;
 use super::socket::{ALERT_INBOX_MAX, Demultiplexer, INBOX_MAX, QUESTION_INBOX_MAX};

@@ -16,7 +16,7 @@ use super::rights::Asker;
 use crate::config::Config;
 use crate::core::name::ServiceName;
 use crate::counters::Counters;
-use crate::history::measures::Measures;
+use crate::history::metrics::Measures;
 use crate::mail::Mail;
 use crate::proxies::DriverHandle;
 

@@ -26,7 +26,7 @@ use super::context::ApiContext;
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
-use crate::history::measures::{CAUSES, FALLBACKS, Measures, STATES};
+use crate::history::metrics::{CAUSES, FALLBACKS, Measures, STATES};
 
 pub(super) async fn metrics(
     State(context): State<ApiContext>,

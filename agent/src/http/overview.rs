@@ -14,7 +14,7 @@ use super::context::ApiContext;
 use super::payload::{json, off_thread};
 use super::problem::Problem;
 use super::rights::Asker;
-use crate::history::measures::Measures;
+use crate::history::metrics::Measures;
 
 /// The agent, its peers and its services.
 #[derive(Debug, Serialize, JsonSchema)]

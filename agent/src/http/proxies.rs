@@ -6,13 +6,9 @@
 //! A proxy takes a server error for a broken agent: it forwards the call, and stops asking for a while. So a question
 //! that names no service is allowed. Envoy is refused with 429, and nginx with 403, the only refusal it understands.
 //!
-//! Envoy also checks each instance's health here, and reports outcomes (`envoy_log`).
+//! Envoy also checks each instance's health here, and reports outcomes (`proxies/envoy/log.rs`).
 
-mod envoy_log;
 mod envoy_runtime;
-mod otlp;
-
-pub use {envoy_log::read as envoy_line, otlp::bodies as otlp_bodies};
 
 use std::time::Duration;
 
@@ -30,7 +26,6 @@ use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
 use crate::mail::{ProxyId, ProxyKind, ProxyMail, ProxyVerdict, Target};
 
-pub(super) use envoy_log::listen;
 pub(super) use envoy_runtime::runtime;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]

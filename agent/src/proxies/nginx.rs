@@ -19,8 +19,8 @@ use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
 
 use super::driver_handle::DriverHandle;
+use super::log_batch::{LogEntry, ProxyLog};
 use crate::mail::ProxyKind;
-use crate::proxy_logs::{LogEntry, ProxyLog};
 use crate::socket::listener::UidMap;
 use gates::GatePublisher;
 

@@ -11,7 +11,7 @@ use csv::{ErrorKind, Position, ReaderBuilder, StringRecord, Trim};
 
 use super::limits::AT_MS_MAX;
 use super::lines::{LINE_BYTES_MAX, unzipped, utf8};
-use crate::config::tree::quoted;
+use crate::config::yaml::tree::quoted;
 
 /// Calls in the order in which they ended.
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::TOKENS_MAX;
 use super::limits::{AT_MS_MAX, EXPECTABLE, LINE_MAX, REPEAT_MAX};
-use crate::config::section::one_of;
-use crate::config::tree::quoted;
+use crate::config::yaml::section::one_of;
+use crate::config::yaml::tree::quoted;
 use crate::core::outcome::KindError;
 
 /// Why a line could not be played. The state is unchanged, except after [`ReplayError::Disappointed`].

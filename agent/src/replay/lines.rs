@@ -8,7 +8,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use flate2::bufread::MultiGzDecoder;
 
-use crate::config::encoding::{decoded, is_utf16};
+use crate::config::yaml::encoding::{decoded, is_utf16};
 
 /// A file that is read line by line.
 pub struct Lines<'t> {

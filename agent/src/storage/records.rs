@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::saved::{Saved, SavedService, SavedShard};
 use crate::core::fnv::Fnv;
-use crate::history::past::PARTS;
+use crate::history::series::PARTS;
 
 /// A record to write.
 pub(super) struct Record {

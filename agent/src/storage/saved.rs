@@ -9,7 +9,6 @@ use std::time::Duration;
 use breaker_client::wire::{Action, Cost, DrillReport, Incident, IncidentReport, PastEvent};
 use serde::{Deserialize, Serialize};
 
-use crate::commands;
 use crate::core::breaker::adaptive::{Hour, UsualSnapshot};
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
@@ -17,8 +16,9 @@ use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::{OutcomeCounts, Totals};
 use crate::core::cluster::overrides::{Order, ShardSnapshot, ShardState, Subject};
 use crate::core::name::{HostId, ServiceName};
-use crate::history::measures::Troubles;
-use crate::history::past::Past;
+use crate::history::metrics::Troubles;
+use crate::history::series::Past;
+use crate::override_wire;
 
 /// The saved state, or a page of it.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -301,7 +301,7 @@ impl SavedOrder {
             number: order.number,
             host: order.host.to_string(),
             uid: order.uid,
-            command: commands::written(order.command),
+            command: override_wire::written(order.command),
             reason: order.reason.as_deref().map(str::to_owned),
             age_ms: millis(order.age),
             lasting_ms: order.lasting.map(millis),
@@ -316,7 +316,7 @@ impl SavedOrder {
             number: self.number,
             host: HostId::new(&self.host),
             uid: self.uid,
-            command: commands::read(self.command),
+            command: override_wire::read(self.command),
             reason: self.reason.map(Arc::from),
             age: Duration::from_millis(self.age_ms) + away,
             lasting: self.lasting_ms.map(Duration::from_millis),

@@ -12,7 +12,7 @@ use breaker_agent::core::outcome::Outcome::{Failure, Success};
 use breaker_agent::core::policy::Policy;
 use breaker_agent::core::time::MonoTime;
 
-use crate::stand::{S, Stand, half_of, three_in_a_row};
+use crate::support::{S, Stand, half_of, three_in_a_row};
 
 fn play(mut stand: Stand, from: MonoTime) -> Vec<(bool, StateKind, u64, u64)> {
     let steps = [(0, Failure), (1, Success), (400, Failure), (700, Failure), (700, Failure), (1_701, Failure)];

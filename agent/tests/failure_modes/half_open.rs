@@ -8,7 +8,7 @@ use breaker_agent::core::policy::{AfterMaxWait, BackoffPlan, Jitter, Policy, Ver
 use breaker_agent::core::registry::{Answer, ReportFate, UnknownPermit};
 use breaker_agent::core::services::permits::Holder;
 
-use crate::stand::{CLIENT, S, Stand, hold, probed};
+use crate::support::{CLIENT, S, Stand, hold, probed};
 
 fn in_half_open(policy: Policy) -> Stand {
     let mut stand = Stand::new(policy);

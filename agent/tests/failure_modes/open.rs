@@ -9,7 +9,7 @@ use breaker_agent::core::registry::{Answer, Settings};
 use breaker_agent::core::services::OpenEnds;
 use breaker_agent::core::time::MonoTime;
 
-use crate::stand::{S, Stand, probed, settings, three_in_a_row};
+use crate::support::{S, Stand, probed, settings, three_in_a_row};
 
 fn doubling(max_s: u64) -> Policy {
     let mut policy = three_in_a_row();

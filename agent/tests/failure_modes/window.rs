@@ -7,7 +7,7 @@ use breaker_agent::core::outcome::Outcome::{Cancelled, Failure, Ignored, Success
 use breaker_agent::core::outcome::{Call, Origin};
 use breaker_agent::core::policy::{Policy, WindowShape};
 
-use crate::stand::{S, Stand, half_of, hold, three_in_a_row};
+use crate::support::{S, Stand, half_of, hold, three_in_a_row};
 
 fn over_time(bucket_ms: u64, buckets: usize, minimum: u64) -> Policy {
     let mut policy = half_of(1, minimum);

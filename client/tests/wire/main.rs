@@ -1,5 +1,5 @@
 //! The protocol's bytes: golden files that hold every message still, and laws about the decoder.
 
 mod golden;
-mod laws;
+mod properties;
 mod samples;

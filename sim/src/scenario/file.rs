@@ -35,8 +35,8 @@ mod word;
 #[cfg(test)]
 mod tests;
 
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::tree::Node;
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::tree::Node;
 
 use crate::plan::Scenario;
 

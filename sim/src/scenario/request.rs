@@ -9,7 +9,7 @@ use std::io::{self, Read};
 
 use super::builtin::{BUILT_IN, BuiltIn};
 use super::swarm::Draw;
-use breaker_agent::config::encoding::decoded;
+use breaker_agent::config::yaml::encoding::decoded;
 
 use super::file::{Changes, FILE_BYTES_MAX, File, ScenarioErrors, Set};
 use crate::plan::{FabricKind, FaultKind, Mode, Run, Scenario};

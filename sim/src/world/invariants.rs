@@ -24,12 +24,12 @@ mod latest_order;
 mod membership;
 mod network;
 mod numbers;
+mod outlier;
 mod permission;
 mod probes;
 mod protection;
 mod ramp;
 mod returning;
-mod sick;
 mod trips;
 
 /// Something that must always hold.
@@ -81,7 +81,7 @@ impl Judge {
             Box::<closing::OneNumber>::default(),
             Box::new(returning::Returning::restarted()),
             Box::new(returning::Returning::resumed()),
-            Box::new(sick::SickReport::default()),
+            Box::new(outlier::SickReport::default()),
             Box::new(closing::Closing::of_the_cured()),
             Box::new(alone::OwnBreakerOnly),
             Box::<latest_order::LatestOrder>::default(),

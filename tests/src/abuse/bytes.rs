@@ -10,7 +10,7 @@ use breaker_client::wire::{FRAME_MAX, HELLO_LEN, VERSIONS};
 use rand::{Rng, RngExt};
 
 use super::Run;
-use crate::stage::{Agent, open};
+use crate::harness::{Agent, open};
 
 pub(super) fn send(agent: &Agent, mut run: Run) {
     let mut random = vec![0; CHUNK];

@@ -15,7 +15,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
 
 use super::{Run, refused};
-use crate::stage::{Agent, wait_for};
+use crate::harness::{Agent, wait_for};
 
 /// What a stranger can seal with.
 pub enum Lock {

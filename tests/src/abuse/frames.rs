@@ -9,7 +9,7 @@ use breaker_client::wire::{FRAME_MAX, HELLO_LEN, Request, RequestFrame, VERSIONS
 use rand::{Rng, RngExt};
 
 use super::Run;
-use crate::stage::{Agent, framed, open};
+use crate::harness::{Agent, framed, open};
 
 pub(super) fn send(agent: &Agent, mut run: Run) {
     for number in 0..run.amount {

@@ -3,7 +3,7 @@
 
 use breaker_client::wire::{GossipHealth, Presence, State};
 
-use crate::stage::Agent;
+use crate::harness::Agent;
 
 /// An agent's peers and what they say, at a moment.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::stage::Frames;
+use crate::harness::Frames;
 
 /// The client, in a thread.
 pub(super) struct Witness {

@@ -5,7 +5,7 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use breaker_tests::stage::HttpClient;
+use breaker_tests::harness::HttpClient;
 
 fn main() -> ExitCode {
     let url = std::env::args().nth(1).expect("usage: fetch URL");

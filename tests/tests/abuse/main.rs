@@ -8,7 +8,7 @@ use std::time::Duration;
 use breaker_agent::seal::keyring::Keyring;
 use breaker_client::wire::State;
 use breaker_tests::abuse::{Figures, Size, malformed_datagrams, malformed_frames, random_bytes};
-use breaker_tests::stage::{Agent, Cluster, Folder, PATIENCE, keyring, member, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, Folder, PATIENCE, keyring, member, policy, wait_for};
 
 const BYTES: u64 = 16 * 1024 * 1024;
 const FRAMES: u64 = 10_000;

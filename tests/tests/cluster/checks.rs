@@ -1,7 +1,7 @@
 //! A dead service that nobody calls is refused by every host, whoever pings it.
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Cluster, Folder, member, wait_for};
+use breaker_tests::harness::{Agent, Cluster, Folder, member, wait_for};
 
 fn refuses(agent: &Agent) -> bool {
     let services = agent.status().services;

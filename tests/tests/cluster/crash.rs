@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Cluster, INTERVAL, policy, wait_for, wait_until};
+use breaker_tests::harness::{Agent, Cluster, INTERVAL, policy, wait_for, wait_until};
 
 /// Ten intervals are what is promised; each may be a tenth longer by chance.
 const TEN_INTERVALS: Duration = INTERVAL.saturating_mul(11);

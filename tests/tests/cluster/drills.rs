@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use breaker_client::wire::{CallReport, DrillReport, DrillState, Faults, State};
 use breaker_client::{CallError, Client, Connector, Options};
-use breaker_tests::stage::{Agent, Cluster, Web, WebHealth, eventually};
+use breaker_tests::harness::{Agent, Cluster, Web, WebHealth, eventually};
 
 /// Calls the service for as long as the test lasts, and notes who was refused and not by a drill.
 async fn app(client: Client, url: String, refused: Arc<std::sync::atomic::AtomicU64>) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use breaker_agent::seal::keyring::Keyring;
 use breaker_client::wire::{GossipHealth, Member, Presence, State};
 use breaker_tests::abuse::{Insider, deadly_acknowledgement, forgeries, refused};
-use breaker_tests::stage::{Agent, Cluster, policy, wait_for, wait_until};
+use breaker_tests::harness::{Agent, Cluster, policy, wait_for, wait_until};
 
 const SEED: u64 = 7;
 

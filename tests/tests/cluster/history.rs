@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_tests::stage::{Agent, Cluster, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, policy, wait_for};
 use rustix::process::Signal;
 use serde_json::Value;
 

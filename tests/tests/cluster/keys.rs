@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_client::wire::Presence;
-use breaker_tests::stage::{Agent, Cluster, keyring, wait_for};
+use breaker_tests::harness::{Agent, Cluster, keyring, wait_for};
 use rustix::process::Signal;
 
 /// How many datagrams an agent could not open.

@@ -2,15 +2,13 @@
 
 mod checks;
 mod crash;
-mod dashboard;
 mod drills;
 mod gossip_death;
 mod history;
 mod keys;
 mod membership;
-mod orders;
 mod outage;
+mod overrides;
 mod recording;
 mod recovery;
-mod upgrade;
 mod warnings;

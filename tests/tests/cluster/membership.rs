@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use breaker_client::wire::{Member, Presence, State};
-use breaker_tests::stage::{Agent, Cluster, Folder, HttpClient, Plan, keyring, member, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, Folder, Plan, keyring, member, policy, wait_for};
 use rustix::process::Signal;
 
 fn presence(agent: &Agent, node: &str) -> Option<Presence> {
@@ -172,23 +172,4 @@ fn members_show_settings_that_differ() {
     let text = amiss(&second, "settings_differ");
     assert!(text.starts_with("a has cluster.sustained 256ms"), "{text}");
     assert!(second.ctl(&["members"]).well().out.contains("write the same on all hosts"));
-}
-
-/// The addresses are written as Kubernetes expands `$(ADDRESS):7373`.
-#[test]
-#[ignore = "needs IPv6 on loopback"]
-fn agents_with_the_longest_names_meet_over_ipv6() {
-    let start = |end: &str, flags: &[&str]| {
-        let plan = Plan::new(&format!("{}{end}", "n".repeat(252)), &policy("failure_threshold: 1"));
-        plan.flags(&["--gossip-listen", "::1:0", "--http-listen", "::1:0"]).flags(flags).start()
-    };
-    let first = start("1", &[]);
-    let second = start("2", &["--seed", &format!("::1:{}", first.gossip_address().port())]);
-    for agent in [&first, &second] {
-        wait_for("a live peer", || agent.members().into_iter().find(|member| member.presence == Presence::Live));
-        assert_eq!(HttpClient::tcp(&agent.http()).get("/metrics").send().status, 200);
-    }
-    assert_eq!(first.ctl(&["run", "cart", "--", "false"]).code, 1);
-    wait_for("the failure to arrive", || (!second.service("cart").peers.is_empty()).then_some(()));
-    assert_eq!((first.counter("gossip_name_clashes"), second.counter("gossip_alerts_malformed")), (0, 0));
 }

@@ -1,7 +1,7 @@
 //! A real service dies and comes back: one agent's breaker follows it, and the others show what they hear of that.
 
 use breaker_client::wire::{PeerDigest, State};
-use breaker_tests::stage::{Agent, Cluster, Web, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, Web, policy, wait_for};
 
 /// What an agent shows of the words of its peers on the service.
 fn peers(agent: &Agent) -> Vec<PeerDigest> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{Presence, State};
 use breaker_tests::abuse::Picture;
-use breaker_tests::stage::{
+use breaker_tests::harness::{
     Agent, Folder, INTERVAL, Plan, Relay, RelayedDatagram, free_address, keyring, policy, wait_for,
 };
 

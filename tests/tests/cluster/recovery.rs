@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use breaker_client::wire::State;
 use breaker_client::{AcquireOptions, Client, Connector, Options};
-use breaker_tests::stage::{Agent, Cluster, eventually, policy};
+use breaker_tests::harness::{Agent, Cluster, eventually, policy};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use breaker_client::wire::CallReport;
 use breaker_client::{Client, Connector, Options};
-use breaker_tests::stage::{Agent, Cluster, Ended, eventually};
+use breaker_tests::harness::{Agent, Cluster, Ended, eventually};
 
 /// A process that is a service itself.
 fn client(agent: &Agent, service: &str) -> Client {

@@ -1,6 +1,6 @@
 //! Tests the harness on namespaces and on loopback: hosts reach each other and the service, and partitions work.
 
-use breaker_tests::stage::{Ground, Hosts, WebHealth, policy, wait_for};
+use breaker_tests::harness::{Ground, Hosts, WebHealth, policy, wait_for};
 
 fn a_partition_separates_and_heals(ground: Ground) {
     let hosts = Hosts::start(ground, &policy("failure_threshold: off"));

@@ -7,7 +7,7 @@
 macro_rules! on_each_ground {
     ($($test:ident),+ $(,)?) => {$(
         mod $test {
-            use breaker_tests::stage::Ground;
+            use breaker_tests::harness::Ground;
 
             #[test]
             fn on_loopback() {
@@ -28,7 +28,7 @@ mod outage;
 mod restart;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Hosts, Web, policy, wait_for};
+use breaker_tests::harness::{Agent, Hosts, Web, policy, wait_for};
 
 /// Failures in a row that trip a host's own breaker, in these tests.
 const ROW: usize = 4;

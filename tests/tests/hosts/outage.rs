@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Ground, Hosts, Impairment, wait_for, wait_until};
+use breaker_tests::harness::{Ground, Hosts, Impairment, wait_for, wait_until};
 
 use super::{callers_trip, config, peers, recover};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use breaker_tests::stage::{Ground, Hosts, INTERVAL, wait_for, wait_until};
+use breaker_tests::harness::{Ground, Hosts, INTERVAL, wait_for, wait_until};
 
 use super::{callers_trip, config};
 

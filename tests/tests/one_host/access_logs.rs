@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
-use breaker_tests::stage::{Ended, Folder, binaries, wait_for};
+use breaker_tests::harness::{Ended, Folder, binaries, wait_for};
 use serde_json::{Value, json};
 
 fn replay(folder: &Folder, words: &[&str]) -> Ended {

@@ -1,7 +1,7 @@
 //! `breakerctl advise`: finds the best policy in the agent's records, and writes it to the configuration.
 
 use breaker_client::wire::{BatchEntry, CallReport, Request};
-use breaker_tests::stage::{Agent, Folder};
+use breaker_tests::harness::{Agent, Folder};
 use serde_json::Value;
 
 const CONFIG: &str = "services:

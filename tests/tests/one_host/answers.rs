@@ -14,7 +14,7 @@ use axum::http::{HeaderMap, Request, Response, Uri};
 use breaker_client::layer::BreakerLayer;
 use breaker_client::middleware::BreakerMiddleware;
 use breaker_client::wire::{CallReport, Origin, Outcome};
-use breaker_tests::stage::Ledger;
+use breaker_tests::harness::Ledger;
 use http_body::{Body, Frame};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;

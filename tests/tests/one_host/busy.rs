@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
 use breaker_client::{Client, Connector, Options, Permit, Rejected, Service, Standing, blocking};
-use breaker_tests::stage::{Agent, eventually, policy, wait_for};
+use breaker_tests::harness::{Agent, eventually, policy, wait_for};
 use rustix::process::Signal;
 use tokio::task::JoinSet;
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Folder, Plan, Web, WebHealth, wait_for};
+use breaker_tests::harness::{Agent, Folder, Plan, Web, WebHealth, wait_for};
 use tonic_health::ServingStatus;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use breaker_tests::stage::{Ended, Folder, binaries};
+use breaker_tests::harness::{Ended, Folder, binaries};
 
 fn breakerd(words: &[&str]) -> Ended {
     Ended::of(Command::new(&binaries().breakerd).env_clear().args(words))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-use breaker_tests::stage::{Ended, Folder, binaries};
+use breaker_tests::harness::{Ended, Folder, binaries};
 use breaker_tests::tidy::root;
 
 fn read(name: &str) -> String {

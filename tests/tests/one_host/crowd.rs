@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use breaker_agent::socket::server::{CONNECTIONS_MAX, KEPT_FOR_ROOT};
 use breaker_client::wire::{Greeting, Request, WithPeers};
 use breaker_client::{AskError, Client, Connector, Options, Standing};
-use breaker_tests::stage::{Agent, Frames, Plan, policy, wait_until};
+use breaker_tests::harness::{Agent, Frames, Plan, policy, wait_until};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The soft limit of open files that most systems give a process.

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use breaker_tests::stage::{Ended, binaries};
+use breaker_tests::harness::{Ended, binaries};
 
 #[test]
 fn the_demo_shows_an_outage_that_all_hosts_refuse() {

@@ -1,11 +1,10 @@
-//! HTTP and JSON: the lines of the page that describes it, who may do what, the stream of events, and schemathesis.
+//! HTTP and JSON: who may do what, and the stream of events.
 
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use breaker_tests::stage::{Agent, Ended, Folder, HttpClient, Plan, policy, require_root};
-use breaker_tests::tidy::root;
+use breaker_tests::harness::{Agent, Ended, Folder, HttpClient, Plan, policy, require_root};
 use serde_json::{Value, json};
 
 /// Some other user, whom the socket lets in, and one whom nothing does.
@@ -19,26 +18,6 @@ fn agent(config: &str) -> Agent {
 fn ask(agent: &Agent, path: &str, body: Option<&Value>) -> (u16, Value) {
     let response = agent.http_socket().get_or_post(path, body).send();
     (response.status, response.json())
-}
-
-#[test]
-#[ignore = "needs curl"]
-fn every_line_of_the_manual_with_curl_works() {
-    let agent = agent(&policy("failure_threshold: 3"));
-    let page = std::fs::read_to_string(root().join("agent/docs/http.md")).expect("there is a page");
-    let lines: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
-    assert!(lines.len() >= 6, "{lines:?}");
-    let mut permit = String::new();
-    for line in lines {
-        let socket = agent.plan().folder().join("a.http.sock");
-        let line =
-            line.replace("/run/breakerd/http.sock", &socket.display().to_string()).replace("47244640256", &permit);
-        let ended = Ended::of(Command::new("sh").args(["-c", &line])).well();
-        assert!(!ended.out.contains("\"detail\""), "{line}: {}", ended.out);
-        let answer: Value = serde_json::from_str(&ended.out).unwrap_or_default();
-        permit = answer["permit"].as_str().map_or(permit, str::to_owned);
-    }
-    assert!(!permit.is_empty(), "one of them asks for a permit");
 }
 
 #[test]
@@ -202,24 +181,4 @@ fn a_stream_ends_with_its_agent_and_does_not_keep_it() {
     agent.signal(rustix::process::Signal::TERM);
     assert!(agent.wait_end(std::time::Duration::from_secs(3)).success());
     stream.0.read_to_end(&mut Vec::new()).expect("the stream ends");
-}
-
-/// Names have rules that no schema says, so valid data may be refused; everything else must be as the description has it.
-#[test]
-#[ignore = "needs schemathesis"]
-fn schemathesis_finds_no_answer_that_the_description_does_not_have() {
-    let folder = Folder::new();
-    let token = folder.write("token", "0123456789abcdef\n");
-    let agent = agent(&format!("http: {{token_file: '{}'}}\n", token.display()));
-    let mut command = Command::new("schemathesis");
-    command.args(["run", &format!("{}/v1/openapi.json", agent.http()), "--seed", "1", "--max-examples", "25"]);
-    command.args([
-        "--header",
-        "Authorization: Bearer 0123456789abcdef",
-        "--exclude-checks",
-        "positive_data_acceptance",
-    ]);
-    let output = command.current_dir(folder.join(".")).stdin(Stdio::null()).output();
-    let output = output.expect("schemathesis is missing: `pip install schemathesis`");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }

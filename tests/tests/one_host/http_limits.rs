@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 
-use breaker_tests::stage::{Agent, PATIENCE, wait_for};
+use breaker_tests::harness::{Agent, PATIENCE, wait_for};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const QUESTION: &str = "GET /v1/proxies/envoy/acquire HTTP/1.1\r\nhost: agent\r\nx-breaker-service: payments\r\n\r\n";

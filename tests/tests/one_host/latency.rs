@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use breaker_client::{AcquireOptions, Client, MeasuredBy};
-use breaker_tests::stage::{Agent, policy, wait_for};
+use breaker_tests::harness::{Agent, policy, wait_for};
 use serde_json::Value;
 
 /// Calls of 10 to 110 ms, all alike often: half take 60 ms or less, 95 % take 105 ms or less.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use breaker_client::layer::BreakerLayer;
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{CallError, Client, Connector, Options, blocking, deadline};
-use breaker_tests::stage::{Agent, eventually, example, policy};
+use breaker_tests::harness::{Agent, eventually, example, policy};
 use tokio::time::timeout;
 use tower::limit::ConcurrencyLimit;
 use tower::{Layer, Service, ServiceExt};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{AcquireOptions, AskError, CallError, Client, Connector, Options, Standing};
-use breaker_tests::stage::{Agent, eventually, policy};
+use breaker_tests::harness::{Agent, eventually, policy};
 use rustix::process::Signal;
 
 /// The library's own 5 ms are about a machine that does something else than these tests; they are tried in one of them.

@@ -10,7 +10,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::{Action, Request, Response};
-use breaker_tests::stage::{Agent, Ended, Folder, Frames, PATIENCE, Plan, policy, require_root, wait_for, wait_until};
+use breaker_tests::harness::{
+    Agent, Ended, Folder, Frames, PATIENCE, Plan, policy, require_root, wait_for, wait_until,
+};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// A service manager's patience, and the promise made to it.
@@ -212,7 +214,7 @@ fn every_flag_can_be_a_variable_and_the_flag_goes_first() {
     let config = folder.write("c.yaml", "node: {id: from-file}");
     let socket = folder.join("v.sock");
     let log = fs::File::create(folder.join("log")).expect("the directory is ours");
-    let mut command = std::process::Command::new(&breaker_tests::stage::binaries().breakerd);
+    let mut command = std::process::Command::new(&breaker_tests::harness::binaries().breakerd);
     command
         .env_clear()
         .env("BREAKERD_CONFIG", config)

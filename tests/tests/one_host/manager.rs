@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 
 use breaker_client::wire::Request;
-use breaker_tests::stage::{Folder, Frames, PATIENCE, binaries, require_root, wait_for};
+use breaker_tests::harness::{Folder, Frames, PATIENCE, binaries, require_root, wait_for};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Ends the agent on drop.

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Plan, policy, wait_for};
+use breaker_tests::harness::{Agent, Plan, policy, wait_for};
 use rustix::process::Signal;
 
 fn restart(agent: &mut Agent) {

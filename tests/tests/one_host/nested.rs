@@ -7,7 +7,7 @@ use breaker_client::layer::BreakerLayer;
 use breaker_client::middleware::BreakerMiddleware;
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{Client, Connector, EnclosingGuards, Options, blocking};
-use breaker_tests::stage::{Agent, Cluster, eventually, free_address, policy};
+use breaker_tests::harness::{Agent, Cluster, eventually, free_address, policy};
 use reqwest_retry::RetryTransientMiddleware;
 use reqwest_retry::policies::ExponentialBackoff;
 use tower::{Layer, Service, ServiceExt, service_fn};
@@ -250,7 +250,7 @@ fn blocking_calls_nest() {
         std::thread::scope(|threads| threads.spawn(inner).join().expect("no panic"))
     };
     service.call(in_a_thread, classify).expect_err("it fails");
-    breaker_tests::stage::wait_for("a flush", || client.flush().ok());
+    breaker_tests::harness::wait_for("a flush", || client.flush().ok());
     let window = agent.service("payments").window;
     assert_eq!((window.total, window.failed), (4, 2));
 }

@@ -7,14 +7,14 @@ use std::task::{Context, Poll};
 
 use axum::body::Bytes;
 use axum::http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
-use breaker_agent::attempt::Attempt;
-use breaker_agent::http::envoy_line;
+use breaker_agent::proxies::attempt::Attempt;
+use breaker_agent::proxies::envoy_line;
+use breaker_agent::proxies::log_batch::LogEntry;
 use breaker_agent::proxies::nginx_line;
-use breaker_agent::proxy_logs::LogEntry;
 use breaker_client::classify::{grpc_answer, http_answer};
 use breaker_client::layer::BreakerLayer;
 use breaker_client::wire::{CallReport, Outcome};
-use breaker_tests::stage::Ledger;
+use breaker_tests::harness::Ledger;
 use http_body::{Body, Frame};
 use serde_json::Value;
 use tower::{Layer, Service, service_fn};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use breaker_client::wire::{Evidence, Outcome, State};
 use breaker_client::{Client, Connector, Counters, Options, Service, Standing};
-use breaker_tests::stage::{Agent, eventually, policy, wait_for};
+use breaker_tests::harness::{Agent, eventually, policy, wait_for};
 use rustix::process::Signal;
 use tokio::runtime::Builder;
 

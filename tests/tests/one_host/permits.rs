@@ -4,7 +4,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, policy, wait_for};
+use breaker_tests::harness::{Agent, policy, wait_for};
 
 fn check(agent: &Agent) -> String {
     let document = agent.ctl(&["--format", "json", "check", "demo"]).well().json();

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Ended, Plan, binaries, policy, wait_for};
+use breaker_tests::harness::{Agent, Ended, Plan, binaries, policy, wait_for};
 use breaker_tests::tidy::root;
 use serde_json::Value;
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Plan, member};
+use breaker_tests::harness::{Agent, Plan, member};
 use breaker_tests::tidy::root;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -33,7 +33,7 @@ fn plan() -> Plan {
 
 fn restart(agent: &mut Agent) {
     agent.signal(Signal::TERM);
-    assert!(agent.wait_end(breaker_tests::stage::PATIENCE).success());
+    assert!(agent.wait_end(breaker_tests::harness::PATIENCE).success());
     agent.start_again();
 }
 

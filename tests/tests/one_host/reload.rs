@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Folder, Plan, policy, wait_for};
+use breaker_tests::harness::{Agent, Folder, Plan, policy, wait_for};
 use rustix::process::Signal;
 
 fn write(agent: &Agent, config: &str) {

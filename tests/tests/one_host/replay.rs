@@ -6,7 +6,7 @@
 
 use std::process::Command;
 
-use breaker_tests::stage::{Ended, Folder, binaries};
+use breaker_tests::harness::{Ended, Folder, binaries};
 use serde_json::{Value, json};
 
 const VECTORS: &str = include_str!("../../data/breaker_vectors.json");

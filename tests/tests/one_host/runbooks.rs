@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use breaker_tests::stage::{Ended, Folder, binaries, keyring, member};
+use breaker_tests::harness::{Ended, Folder, binaries, keyring, member};
 use breaker_tests::tidy::root;
 
 #[test]

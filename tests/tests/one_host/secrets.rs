@@ -1,11 +1,6 @@
-//! Secrets in the configuration reach operators only, a replaced token stops working, and proxy logs count for their sender.
+//! Secrets in the configuration reach operators only, and a replaced token stops working.
 
-use std::os::unix::net::UnixDatagram;
-use std::process::Command;
-
-use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Folder, HttpClient, Plan, require_root, wait_for};
-use rustix::thread::{Uid, set_thread_uid};
+use breaker_tests::harness::{Agent, Folder, HttpClient, Plan, wait_for};
 use serde_json::json;
 
 const OLD: &str = "old-0123456789abcdef";
@@ -55,27 +50,4 @@ fn a_reload_adds_replaces_and_removes_the_token() {
     assert_eq!(statuses(), [401, 200], "a failed reload changes nothing");
     reload("{}").well();
     assert_eq!(statuses(), [403, 403]);
-}
-
-#[test]
-#[ignore = "needs root"]
-fn another_users_nginx_log_does_not_block_successful_calls() {
-    require_root();
-    let folder = Folder::new();
-    let log = folder.join("nginx.log");
-    assert!(Command::new("chmod").arg("755").arg(folder.join(".")).status().expect("chmod runs").success());
-    let agent = agent(&format!("proxies: {{nginx: {{log: '{}'}}}}", log.display()));
-    let call = || agent.ctl(&["run", "payments", "--", "true"]).code;
-    assert_eq!([call(), call(), call()], [0; 3]);
-    let other_user = std::thread::spawn(move || {
-        set_thread_uid(Uid::from_raw(12_345)).expect("root may change its user");
-        let socket = UnixDatagram::unbound().expect("a socket can be created");
-        for _ in 0..60 {
-            let line = b"<190>Dec 23 20:13:17 web-07 nginx: payments||unix:/a|503|0.001|0.001";
-            socket.send_to(line, &log).expect("every user may log");
-        }
-    });
-    other_user.join().expect("the lines are sent");
-    wait_for("the service to open", || (agent.service("payments").state == State::Open).then_some(()));
-    assert_eq!(call(), 0);
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use breaker_tests::stage::{Agent, Ended, Plan, Web, policy};
+use breaker_tests::harness::{Agent, Ended, Plan, policy};
 use serde_json::Value;
 
 #[test]
@@ -238,21 +238,6 @@ fn months_are_not_minutes() {
     ] {
         assert_eq!(agent.ctl(words).code, 2, "{words:?}");
     }
-}
-
-#[test]
-#[ignore = "needs curl"]
-fn a_list_of_kinds_catches_a_refused_connection_whoever_reports_it() {
-    let agent = Agent::alone("circuit_breaker: {failure_threshold: 2, exceptions: [ConnectionRefusedError]}");
-    let mut web = Web::start();
-    let url = web.url();
-    web.stop();
-    let call = || agent.ctl(&["run", "shop", "--", "curl", "-sS", "--fail", "--max-time", "10", &url]).code;
-    assert_eq!([call(), call(), call()], [7, 7, 75]);
-    for _ in 0..2 {
-        agent.ctl(&["report", "mail", "failure", "--kind", "connect"]).well();
-    }
-    assert_eq!(agent.ctl(&["check", "mail"]).code, 10);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_client::wire::State;
-use breaker_tests::stage::{Agent, Web, WebHealth, policy, wait_for, wait_until};
+use breaker_tests::harness::{Agent, Web, WebHealth, policy, wait_for, wait_until};
 
 /// Long beside the few processes that are started while the breaker must be Open.
 const RECOVERY: Duration = Duration::from_secs(2);

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::process::{Child, Stdio};
 
-use breaker_tests::stage::{Agent, policy, wait_for};
+use breaker_tests::harness::{Agent, policy, wait_for};
 use serde_json::Value;
 
 /// A `breakerctl watch` that writes into a file; ended on drop.

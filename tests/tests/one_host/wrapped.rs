@@ -9,7 +9,7 @@ use breaker_client::{
     AcquireOptions, Attempts, CallError, Client, Connector, OnAgentLoss, Options, Reach, Service, Standing, blocking,
     deadline,
 };
-use breaker_tests::stage::{Agent, eventually, policy};
+use breaker_tests::harness::{Agent, eventually, policy};
 
 const DEADLINE: Duration = Duration::from_secs(5);
 

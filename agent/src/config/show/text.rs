@@ -9,8 +9,8 @@ use std::fmt;
 use breaker_client::text::visible;
 
 use super::{Listing, ListingLine};
-use crate::config::lookalike::is_hidden;
-use crate::config::setting::Shown;
+use crate::config::yaml::lookalike::is_hidden;
+use crate::config::yaml::setting::Shown;
 
 impl fmt::Display for Listing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::{faults, load, name, policy, policy_of};
-use crate::config::layer::PATHS;
+use crate::config::policy::layer::PATHS;
 use crate::config::{Config, Fallback, HealthCheck, Monitoring, Overrides, Ping, RequestHead, Server, UnknownServices};
 use crate::core::calls::spans::span;
 use crate::core::cluster::Authority;

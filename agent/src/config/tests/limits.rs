@@ -7,7 +7,7 @@
 use proptest::prelude::*;
 
 use super::{faults, load, name, policy, policy_faults};
-use crate::config::services::VALUES_MAX;
+use crate::config::policy::services::VALUES_MAX;
 use crate::config::{Config, FILE_BYTES_MAX};
 
 /// The policy loads, and the other does not.
@@ -209,8 +209,8 @@ proptest! {
     }
 
     #[test]
-    fn no_value_can_panic_a_setting(key in 0..super::super::layer::PATHS.len(), value in r#"[0-9a-z%.:\[\]{}, -]{0,20}|off|[0-9]{1,25}(ms|s|%|y)?"#) {
-        let path = super::super::layer::PATHS[key];
+    fn no_value_can_panic_a_setting(key in 0..crate::config::policy::layer::PATHS.len(), value in r#"[0-9a-z%.:\[\]{}, -]{0,20}|off|[0-9]{1,25}(ms|s|%|y)?"#) {
+        let path = crate::config::policy::layer::PATHS[key];
         let open: String = path.iter().map(|step| format!("{{{step}: ")).collect();
         exercise(format!("circuit_breaker: {open}{value}{}", "}".repeat(path.len())).as_bytes());
     }

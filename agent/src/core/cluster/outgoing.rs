@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::sick::LOOK_EVERY;
+use super::outlier::LOOK_EVERY;
 use super::{Authority, Cluster};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Spans, coarse};

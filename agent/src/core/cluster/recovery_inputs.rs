@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use super::Cluster;
+use super::outlier::{SEEN_IN, too_many};
 use super::peers::{CallingPeer, Cutoff};
 use super::quorum::QUORUM_MIN;
-use super::sick::{SEEN_IN, too_many};
 use crate::core::breaker::RampInputs;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, aged};

@@ -7,7 +7,7 @@ use rand_core::Rng;
 
 use super::Turn;
 use super::opening::Opening;
-use super::testimony::OwnEvidence;
+use super::own_report::OwnEvidence;
 use super::users::{Caller, Users};
 use crate::core::breaker::notice::{Notice, Transition};
 use crate::core::breaker::state::{State, StateKind};

@@ -19,8 +19,9 @@ use crate::core::services::Service;
 use crate::core::services::permits::PermitId;
 use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;
+use crate::driver::Driver;
+use crate::driver::convert::answers;
 use crate::driver::engine::Engine;
-use crate::driver::{Driver, answers};
 use crate::mail::{PermittedCall, ProxiedCalls, ProxyId, ProxyKind};
 
 impl Driver {

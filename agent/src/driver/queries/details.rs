@@ -8,8 +8,8 @@ use breaker_client::wire::{DetailsPage, FRAME_MAX, Failure, Known, Reason, Respo
 use super::Queries;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
-use crate::driver::answers;
-use crate::driver::encoding::{PAGE_RESERVE, encoded_len, page};
+use crate::driver::convert::answers;
+use crate::driver::convert::encoding::{PAGE_RESERVE, encoded_len, page};
 
 impl Queries<'_> {
     pub(crate) fn details(

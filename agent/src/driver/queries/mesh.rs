@@ -7,8 +7,8 @@ use breaker_client::wire::{CheckedService, FRAME_MAX, Failure, HostProxy, Member
 use super::Queries;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
-use crate::driver::answers;
-use crate::driver::encoding::encoded_len;
+use crate::driver::convert::answers;
+use crate::driver::convert::encoding::encoded_len;
 
 impl Queries<'_> {
     /// The proxies of all hosts, and the health checks of one service or of all whose pings fail or cannot start.

@@ -10,9 +10,10 @@ use crate::core::calls::durations::Durations;
 use crate::core::name::ServiceName;
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
-use crate::driver::encoding::{PAGE_RESERVE, micros, millis, page};
-use crate::driver::{answers, latency, overrides};
-use crate::history::measures::{Measures, MeasuresPage};
+use crate::driver::convert::answers;
+use crate::driver::convert::encoding::{PAGE_RESERVE, micros, millis, page};
+use crate::driver::{latency, overrides};
+use crate::history::metrics::{Measures, MeasuresPage};
 
 /// Selects one `service`, or up to `limit` services whose names sort after `after`.
 pub(crate) struct Selection<'a> {

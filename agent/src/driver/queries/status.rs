@@ -9,8 +9,8 @@ use crate::core::digest::Testimony;
 use crate::core::name::ServiceName;
 use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
-use crate::driver::encoding::{PAGE_RESERVE, encoded_len, millis};
-use crate::driver::{answers, evidence};
+use crate::driver::convert::encoding::{PAGE_RESERVE, encoded_len, millis};
+use crate::driver::convert::{answers, evidence};
 
 impl Queries<'_> {
     pub(crate) fn status(

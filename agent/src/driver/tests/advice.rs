@@ -4,7 +4,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::advice::{Advice, Candidate, ScoredCalls, ServiceCalls};
+use crate::replay::advice::{Advice, Candidate, ScoredCalls, ServiceCalls};
 
 /// The calls of a service with some outages: when each began, and whether it would fail.
 fn lived(rng: &mut StdRng) -> Vec<(u64, bool)> {

@@ -16,8 +16,8 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
 use crate::core::recovery::probes::Probes;
 use crate::core::services::{OpeningView, Rejected};
-use crate::driver::encoding::encoded_len;
-use crate::driver::evidence::{PEERS_BYTES_MAX, cluster, peers};
+use crate::driver::convert::encoding::encoded_len;
+use crate::driver::convert::evidence::{PEERS_BYTES_MAX, cluster, peers};
 use crate::mail::MemberView;
 
 const JUDGED: Judgement = Judgement {
@@ -87,7 +87,7 @@ fn nobody() -> MemberList {
 fn a_refusal_says_whose_evidence_it_is_on_and_shows_what_was_judged() {
     use Evidence::{Cluster, Hearsay, Operator, Own};
     let of = |state, place: Option<OpeningView>| {
-        let rejection = answers::rejection(&refused_in(state), place.as_ref());
+        let rejection = convert::answers::rejection(&refused_in(state), place.as_ref());
         (rejection.evidence, rejection.number, rejection.judged)
     };
     for state in [StateKind::Open, StateKind::HalfOpen] {

@@ -4,7 +4,7 @@ use breaker_client::wire::{FallbackKind, FallbackUse, Used};
 
 use super::*;
 use crate::core::breaker::state::StateKind;
-use crate::history::measures::{CAUSES, MeasuresPage, STATES, Troubles};
+use crate::history::metrics::{CAUSES, MeasuresPage, STATES, Troubles};
 
 fn troubles(stand: &Stand, service: &str) -> Troubles {
     let page = stand.driver.queries().measures(stand.now, None);

@@ -1,7 +1,7 @@
 //! Which alerts are pushed, relayed and suppressed: on one host, then in whole clusters.
 
 mod cluster;
-mod laws;
+mod properties;
 mod settled;
 mod spread;
 mod waiting;

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::core::digest::Testimony;
 use crate::core::fnv::Fnv;
 use crate::core::name::{HostId, ServiceName};
-use crate::gossip::digest_wire::{Malformed, WireDigest, decode, encode, is_valid_name};
+use crate::gossip::wire::digest::{Malformed, WireDigest, decode, encode, is_valid_name};
 
 /// Marks the messages of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

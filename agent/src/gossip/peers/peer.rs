@@ -19,9 +19,9 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
 use crate::counters::Counters;
-use crate::gossip::digest_wire::Malformed;
-use crate::gossip::entry::{KeyValue, pinged_of, service_of};
 use crate::gossip::publisher::PUBLISHED_MAX;
+use crate::gossip::wire::digest::Malformed;
+use crate::gossip::wire::entry::{KeyValue, pinged_of, service_of};
 use crate::mail::{GossipNews, MemberView, PeerAgent, ProxyKind};
 use crate::seal::keyring::KeysWord;
 

@@ -12,13 +12,13 @@ use crate::core::calls::spans::Span;
 use crate::core::checks::Pings;
 use crate::core::digest::{FailureDigest, HostStatus, Testimony};
 use crate::core::name::ServiceName;
-use crate::gossip::digest_wire::WORD_MAX;
-use crate::gossip::entry::{
+use crate::gossip::wire::digest::WORD_MAX;
+use crate::gossip::wire::entry::{
     BYE, HOST, PROXIES, checks_key, checks_value, digest_key, digest_value, host_value, pings_key, pings_value,
     proxies_value,
 };
-use crate::gossip::heartbeat::Stamp;
-use crate::gossip::host_status::RoundedStatus;
+use crate::gossip::wire::heartbeat::Stamp;
+use crate::gossip::wire::host_status::RoundedStatus;
 use crate::mail::ProxyKind;
 
 struct Cluster {

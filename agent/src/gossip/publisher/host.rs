@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use crate::core::time::MonoTime;
-use crate::gossip::host_status::RoundedStatus;
+use crate::gossip::wire::host_status::RoundedStatus;
 
 /// The status to publish, and the last one written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -10,8 +10,8 @@ use super::fabric::Fabric;
 use super::hostile::{Insider, syn, syn_of};
 use crate::core::breaker::state::StateKind;
 use crate::core::digest::Liveness;
-use crate::gossip::compact::decompress;
-use crate::gossip::listing::Listing;
+use crate::gossip::roster::listing::Listing;
+use crate::gossip::wire::compact::decompress;
 
 /// A SYN that lists hosts with the longest ids and IPv6 addresses.
 fn longest(hosts: Range<u16>, incarnation: u64, heartbeat: u64) -> Vec<u8> {

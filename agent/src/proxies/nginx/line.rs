@@ -9,10 +9,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::attempt::Attempt;
 use crate::core::name::ServiceName;
 use crate::mail::{PermittedCall, ProxiedCalls, Target, WatchedCall};
-use crate::proxy_logs::{LogEntry, REFUSAL_UPSTREAM, report, unescaped};
+use crate::proxies::attempt::Attempt;
+use crate::proxies::log_batch::{LogEntry, REFUSAL_UPSTREAM, report, unescaped};
 
 /// The `$upstream_…` variables of a request, or one group of them.
 #[derive(Clone, Copy)]

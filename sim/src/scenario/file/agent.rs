@@ -5,8 +5,8 @@
 //! and ignored.
 
 use breaker_agent::config::Config;
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::section::Found;
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::Found;
 
 /// Reads the agent's configuration, and reports errors at their position in the scenario.
 pub(super) fn agent(found: &Found<'_>, findings: &mut Findings) -> Config {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::section::Found;
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::Found;
 
 use super::word::{decimal, duration_of, percentage_of, word};
 use crate::metric::{METRICS, Metric, Unit};

@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::section::{Found, Section, one_of};
-use breaker_agent::config::tree::{Value, quoted};
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::{Found, Section, one_of};
+use breaker_agent::config::yaml::tree::{Value, quoted};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

@@ -9,9 +9,9 @@
 
 use std::collections::BTreeSet;
 
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::section::Found;
-use breaker_agent::config::tree::Value;
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::Found;
+use breaker_agent::config::yaml::tree::Value;
 
 use super::hosts::{Endpoints, Named, items};
 use crate::plan::Endpoint;

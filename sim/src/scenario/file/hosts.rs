@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::section::Found;
-use breaker_agent::config::tree::{Scalar, Value, quoted};
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::Found;
+use breaker_agent::config::yaml::tree::{Scalar, Value, quoted};
 
 use super::word::{count_of, percentage_of};
 use crate::plan::{Endpoint, Zone};

@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::section::{Found, Section};
-use breaker_agent::config::tree::{Scalar, Value, quoted};
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::{Found, Section};
+use breaker_agent::config::yaml::tree::{Scalar, Value, quoted};
 use breaker_agent::core::name::ServiceName;
 
 use super::hosts::{Endpoints, REST, host_number};

@@ -8,7 +8,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use breaker_agent::config::Position;
-use breaker_agent::config::tree::{Key, Node, Value, quoted};
+use breaker_agent::config::yaml::tree::{Key, Node, Value, quoted};
 
 /// One `path=value`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

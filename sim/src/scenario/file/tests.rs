@@ -1,8 +1,8 @@
 //! Reading scenarios. The texts of faults are compared whole: they are what users of scenarios read most.
 
 mod faulty;
-mod laws;
 mod limits;
+mod properties;
 mod sets;
 mod values;
 

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::section::{Found, Section};
-use breaker_agent::config::tree::{Node, Value, quoted};
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::{Found, Section};
+use breaker_agent::config::yaml::tree::{Node, Value, quoted};
 use breaker_agent::core::guards::Guards;
 
 use super::hosts::{Endpoints, REST, host_number};

@@ -6,9 +6,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::section::Found;
-use breaker_agent::config::tree::{Scalar, ScalarKind, Value, quoted};
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::Found;
+use breaker_agent::config::yaml::tree::{Scalar, ScalarKind, Value, quoted};
 
 /// Reads a scalar, and reports an error if it is invalid.
 pub(super) fn word<T>(

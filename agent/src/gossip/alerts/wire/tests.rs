@@ -7,7 +7,7 @@ use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
 use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
 use crate::core::recovery::probes::Probes;
-use crate::gossip::digest_wire::tests::digests;
+use crate::gossip::wire::digest::tests::digests;
 
 fn tag() -> ClusterTag {
     ClusterTag::of("test")

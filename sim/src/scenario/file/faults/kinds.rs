@@ -2,8 +2,8 @@
 //!
 //! A fault of services that names a range of them (`backend-1..backend-200`) is as many faults.
 
-use breaker_agent::config::error::Findings;
-use breaker_agent::config::section::{Found, Section};
+use breaker_agent::config::yaml::error::Findings;
+use breaker_agent::config::yaml::section::{Found, Section};
 
 use super::super::groups;
 use super::super::services::{required, service_named};

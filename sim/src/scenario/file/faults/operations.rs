@@ -1,6 +1,6 @@
 //! Reads the faults of a cluster's operation: operators' commands, hosts that join and leave, and skewed clocks.
 
-use breaker_agent::config::section::{Found, Section, one_of};
+use breaker_agent::config::yaml::section::{Found, Section, one_of};
 use breaker_client::wire::Action;
 
 use super::super::services::{required, service_named};

@@ -1,0 +1,140 @@
+//! `breakerd advise`: fetches a service's history from the agent and finds the policy that would have done best.
+
+use std::io::Write;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use breaker_agent::config::{Amended, Config, amended_file};
+use breaker_agent::core::name::ServiceName;
+use breaker_agent::replay::advice::{Candidate, ScoredCalls, ServiceCalls};
+use breaker_agent::storage::edit::{EditError, edit};
+use breaker_client::socket_path::Environment;
+use breaker_client::text::visible;
+use breaker_client::wire::{DrillReport, DrillState, IncidentsPage, PastPage};
+use breaker_client::{AskError, Client, Connector, Options, Reach};
+
+use super::report::Report;
+use super::running;
+use crate::cli::Advise;
+use crate::{BoxError, read_config_file, say};
+
+/// A configuration file, as it was read.
+struct ConfigFile<'a> {
+    path: &'a Path,
+    bytes: Vec<u8>,
+    config: Config,
+}
+
+/// Prints what each policy would have done. With `--write`, saves a clearly better one in the configuration.
+///
+/// The policy to beat is that of the file that was named or is to be written, and otherwise that of the running agent.
+pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) -> Result<(), BoxError> {
+    let packaged = Some(Path::new(PACKAGED)).filter(|packaged| packaged.exists());
+    if asked.write && named.or(packaged).is_none() {
+        return Err("--write needs --config FILE".into());
+    }
+    let (service, socket) = (&asked.service, asked.socket.as_deref().or(socket));
+    let (past, page, drills) = ask(service, socket)?;
+    let Some(calls) = ServiceCalls::remembered(service.as_str(), &past, &page.incidents, &drills) else {
+        return Report::print_none(service, asked.format);
+    };
+    let file = named.or(packaged.filter(|_| asked.write)).map(ConfigFile::read).transpose()?;
+    // Not every user may read the packaged file.
+    let packaged = packaged.filter(|_| file.is_none()).and_then(|path| ConfigFile::read(path).ok());
+    let fallback = file.as_ref().or(packaged.as_ref());
+    let running = running::policy(service, &agent_socket(socket), fallback.map(|file| &file.config));
+    let running = running.inspect_err(|why| warn_not_running(why, fallback)).ok();
+
+    let default = Config::default();
+    let present = file.as_ref().map(|file| &file.config).or(running.as_ref());
+    let present = present.or(packaged.as_ref().map(|file| &file.config)).unwrap_or(&default);
+    let scored = ScoredCalls::new(service, &calls, present);
+    let others = Candidate::layered(present, service).into_iter().filter(|candidate| candidate.name != "{}");
+    let others =
+        others.map(|candidate| file.iter().fold(candidate, |candidate, file| file.as_written(service, candidate)));
+    let candidates: Vec<Candidate> = [Candidate::yours(present)].into_iter().chain(others).collect();
+
+    let drills = drills.iter().filter(|drill| drill.service == service.as_str()).count();
+    let drills = if drills == 0 { String::new() } else { format!(" and drills ({drills})") };
+    let source = format!("synthesized from recent incidents on this host ({}){drills}", page.incidents.len());
+    let mut report = Report::new(&scored, &candidates);
+    if let Some(running) = running.as_ref().filter(|running| running.policy_of(service) != present.policy_of(service)) {
+        report = report.with_running(running);
+    }
+    report.print(asked.format, &source)?;
+    match (file.filter(|_| asked.write), report.advice.change()) {
+        (None, _) => Ok(()),
+        (Some(_), None) => say("There is nothing to change.\n"),
+        (Some(file), Some(policy)) => file.write(service, policy),
+    }
+}
+
+impl<'a> ConfigFile<'a> {
+    fn read(path: &'a Path) -> Result<Self, BoxError> {
+        let bytes = read_config_file(path)?;
+        Ok(Self { path, config: Config::load_bytes(&bytes, &path.display().to_string())?, bytes })
+    }
+
+    /// Returns the candidate as `--write` would leave it. Its keys then share a map with the service's own, which can
+    /// give other defaults than a layer above them.
+    fn as_written(&self, service: &ServiceName, candidate: Candidate) -> Candidate {
+        match amended_file(&self.bytes, &self.config, service, candidate.name) {
+            Ok(amended) => Candidate { config: amended.config, ..candidate },
+            Err(_reported_when_written) => candidate,
+        }
+    }
+
+    fn write(&self, service: &ServiceName, policy: &str) -> Result<(), BoxError> {
+        let shown = self.path.display().to_string();
+        let Amended { bytes, notes, .. } = amended_file(&self.bytes, &self.config, service, policy).map_err(|why| {
+            format!("cannot edit {shown} safely: {why}; add the policy under services.{service} by hand")
+        })?;
+        let notes: String = notes.iter().map(|note| format!("note: {}\n", visible(note))).collect();
+        match edit(self.path, &self.bytes, &bytes) {
+            Ok(()) => say(&format!("wrote it into {}; run `breakerctl reload` to apply it\n{notes}", visible(&shown))),
+            Err(EditError::Changed) => Err(format!("{shown} has changed meanwhile: try again").into()),
+            Err(EditError::Io(error)) => Err(format!("cannot write {shown}: {error}").into()),
+        }
+    }
+}
+
+fn warn_not_running(why: &str, fallback: Option<&ConfigFile<'_>>) {
+    let instead = fallback.map_or_else(|| "the defaults".to_owned(), |file| file.path.display().to_string());
+    let text = format!("cannot read the running agent's policy: {why}; comparing with {instead}");
+    // If standard error is closed, there is nowhere else to report to.
+    writeln!(std::io::stderr(), "breakerd: {}", visible(&text)).ok();
+}
+
+/// The path of the socket on which the agent has answered.
+fn agent_socket(given: Option<&Path>) -> PathBuf {
+    let listening = || {
+        let locations = Environment::of_process().candidates();
+        locations.iter().map(|location| location.path().to_owned()).find(|path| UnixStream::connect(path).is_ok())
+    };
+    given.map(Path::to_owned).or_else(listening).unwrap_or_default()
+}
+
+/// Fetches the service's history on this host only, because each host has its own breaker.
+fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<(PastPage, IncidentsPage, Vec<DrillReport>), BoxError> {
+    let connector = match socket {
+        Some(path) => Connector::path(path),
+        None => Connector::default_places(&Environment::of_process()),
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let answers = runtime.block_on(async {
+        let options = Options { use_page: false, ..Options::with_deadline(DEADLINE) };
+        let (client, service) = (Client::connect_with(connector, &options), Some(service.as_str()));
+        let (past, page) = (client.past(service, Reach::Host).await?, client.incidents(service, Reach::Host).await?);
+        // Older agents do not support drills.
+        let drills = client.drills().await.unwrap_or_default().into_iter();
+        let drills = drills.filter(|drill| drill.state == DrillState::Over).collect();
+        Ok::<_, AskError>((past, page, drills))
+    });
+    Ok(answers?)
+}
+
+/// Where packages put the configuration.
+const PACKAGED: &str = "/etc/breakerd/breakerd.yaml";
+
+const DEADLINE: Duration = Duration::from_secs(5);

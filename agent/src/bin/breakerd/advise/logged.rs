@@ -1,0 +1,35 @@
+//! Advice for a service of an access log.
+
+use breaker_agent::config::Config;
+use breaker_agent::core::name::ServiceName;
+use breaker_agent::replay::advice::{Candidate, POLICIES, ScoredCalls, ServiceCalls};
+use breaker_client::text::brief;
+
+use super::report::Report;
+use crate::cli::LogFormat;
+use crate::{BoxError, say};
+
+/// Plays the calls against the built-in policies and against `config`, and prints the result. Returns whether
+/// a breaker is advised.
+pub(super) fn print(
+    service: &ServiceName,
+    calls: &ServiceCalls,
+    config: Option<&Config>,
+    format: LogFormat,
+) -> Result<bool, BoxError> {
+    let mut candidates = Vec::new();
+    for name in POLICIES {
+        candidates.push(Candidate { name, config: Config::load(&format!("circuit_breaker: {name}"), "a policy")? });
+    }
+    // A configuration that does not admit the service has no policy for it.
+    let config = config.filter(|config| config.admits(service));
+    candidates.extend(config.map(Candidate::yours));
+    let scored = ScoredCalls::new(service, calls, config.unwrap_or(&Config::default()));
+    let span = brief(u64::try_from(calls.span().as_millis()).unwrap_or(u64::MAX));
+    let report = Report::new(&scored, &candidates);
+    report.print(format, &format!("in {span}"))?;
+    if format == LogFormat::Text {
+        say("\n")?;
+    }
+    Ok(report.advice.best.is_some())
+}

@@ -1,0 +1,247 @@
+//! The command line of `breakerd`, as data. Nothing here acts; `main` does.
+//!
+//! Every flag of the agent can be given by a variable too, and `config show` takes the same flags, so that it can show
+//! what an agent started in the same way would do.
+
+use std::borrow::Cow;
+use std::ffi::OsStr;
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use breaker_agent::config::{Given, GivenBy, Overrides};
+use breaker_agent::core::name::ServiceName;
+use breaker_agent::replay::advice::AccessFormat;
+use breaker_client::text::visible;
+use clap::builder::BoolishValueParser;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use clap_complete::Shell;
+
+/// The agent of breakerd: asked over a Unix socket whether a call may go ahead.
+///
+/// Without a configuration every default is useful: a rate of 50 % or ten failures in a row opens a service's breaker
+/// for half a minute. Ask it with breakerctl.
+#[derive(Debug, Parser)]
+#[command(name = "breakerd", version, max_term_width = 80)]
+pub(crate) struct Cli {
+    /// Flags of the agent itself.
+    #[command(flatten)]
+    pub(crate) flags: Flags,
+    /// How the log is written, to standard error
+    #[arg(long, value_enum, env = "BREAKERD_LOG_FORMAT", default_value = "text")]
+    pub(crate) log_format: LogFormat,
+    /// Reload when the configuration file or the token file changes
+    #[arg(long, env = "BREAKERD_WATCH_CONFIG", value_parser = BoolishValueParser::new())]
+    pub(crate) watch_config: bool,
+    /// What to do instead of running the agent.
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+}
+
+/// What decides how an agent runs.
+#[derive(Debug, Args)]
+pub(crate) struct Flags {
+    /// The configuration, YAML; without it, defaults
+    #[arg(long, value_name = "FILE", env = "BREAKERD_CONFIG")]
+    pub(crate) config: Option<PathBuf>,
+    /// The socket applications connect to
+    #[arg(long, value_name = "PATH", env = "BREAKERD_SOCKET")]
+    socket: Option<String>,
+    /// This agent's id in the cluster; by default the host's name
+    #[arg(long, value_name = "ID", env = "BREAKERD_NODE_ID")]
+    node_id: Option<String>,
+    /// The address to gossip on, or off
+    #[arg(long, value_name = "ADDRESS|off", env = "BREAKERD_GOSSIP_LISTEN")]
+    gossip_listen: Option<String>,
+    /// A host to gossip with first, as host:port; may be repeated
+    #[arg(long, value_name = "HOST:PORT", env = "BREAKERD_SEED", value_delimiter = ',')]
+    seed: Vec<String>,
+    /// Where browsers and Prometheus reach it: an address, a port of loopback, or off
+    #[arg(long, value_name = "ADDRESS|PORT|off", env = "BREAKERD_HTTP_LISTEN")]
+    http_listen: Option<String>,
+}
+
+/// How the log is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// For people.
+    Text,
+    /// For programs: JSON.
+    Json,
+}
+
+/// What to do instead of running the agent.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Check or show a configuration
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Run three agents, a service that fails now and then, and callers, to watch on a dashboard
+    Demo {
+        /// How long
+        #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = breaker_client::duration::parse)]
+        lasting: Duration,
+    },
+    /// Print what a shell needs to complete words
+    Completions { shell: Shell },
+    /// Write manual pages into a folder
+    Man { folder: PathBuf },
+    /// Print a new keyring for gossip
+    Keygen,
+    /// Play a recorded or invented sequence of calls through a policy, offline
+    Replay(Replay),
+    /// Show which policy would have served a service best in the incidents that agents remember
+    Advise(Advise),
+}
+
+/// What to do with a configuration.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigCommand {
+    /// Check a file; say everything that is wrong with it
+    Check {
+        /// The file, YAML
+        file: PathBuf,
+    },
+    /// Print a JSON schema, for editors that complete keys
+    Schema,
+    /// Show the effective values, each with where it comes from
+    Show {
+        /// Flags of the agent itself.
+        #[command(flatten)]
+        flags: Flags,
+        /// Only what holds for this service
+        #[arg(long, value_name = "NAME", value_parser = service)]
+        service: Option<ServiceName>,
+        /// How to print
+        #[arg(long, value_enum, default_value = "text")]
+        format: LogFormat,
+    },
+}
+
+/// What to replay.
+#[derive(Debug, Args)]
+pub(crate) struct Replay {
+    /// The configuration, YAML; without it, defaults
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// The service whose policy to play; with --access-log, the only service to show
+    #[arg(long, value_name = "NAME", value_parser = service, required_unless_present_any = ["calls", "access_log"])]
+    pub(crate) service: Option<ServiceName>,
+    /// What jitter is drawn from
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) seed: u64,
+    /// Recorded calls, CSV, also gzipped; prints which warnings there would have been
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["service", "trace"])]
+    pub(crate) calls: Option<PathBuf>,
+    /// Access logs of proxies or web servers, also gzipped; prints what several policies would have done
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["calls", "trace"])]
+    pub(crate) access_log: Vec<PathBuf>,
+    /// The format of the access logs, if it is not detected
+    ///
+    /// A name: nginx, ingress-nginx, apache, haproxy, haproxy-http, haproxy-tcp, envoy, istio, traefik, caddy, alb or
+    /// json. Or the format string from the configuration of nginx, Apache, Envoy or HAProxy, in single quotes. Or JSON
+    /// keys, such as time=ts,status=code,duration_ms=took,service=upstream.name
+    #[arg(long, value_name = "FORMAT", value_parser = access_format, requires = "access_log")]
+    pub(crate) log_format: Option<Box<AccessFormat>>,
+    /// How to print what policies would have done
+    #[arg(long, value_enum, default_value = "text", requires = "access_log")]
+    pub(crate) format: LogFormat,
+    /// The trace, JSON lines; - for standard input
+    #[arg(required_unless_present_any = ["calls", "access_log"])]
+    pub(crate) trace: Option<PathBuf>,
+}
+
+/// Whom to advise.
+#[derive(Debug, Args)]
+pub(crate) struct Advise {
+    /// The service
+    #[arg(value_parser = service)]
+    pub(crate) service: ServiceName,
+    /// The configuration to improve, YAML; without it, the running agent's policy
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// The agent's socket; by default where the libraries look for it
+    #[arg(long, value_name = "PATH")]
+    pub(crate) socket: Option<PathBuf>,
+    /// Write a clearly better policy into the configuration, preserving the rest of the file
+    #[arg(long)]
+    pub(crate) write: bool,
+    /// How to print it
+    #[arg(long, value_enum, default_value = "text", conflicts_with = "write")]
+    pub(crate) format: LogFormat,
+}
+
+/// Parses the command line and collects the flags that override the configuration file.
+///
+/// Flags may come before or after a subcommand; those after it win. Prints and exits on `--help` or a usage error.
+pub(crate) fn parse() -> (Cli, Overrides) {
+    let matches = without_empty_variables(Cli::command()).try_get_matches().unwrap_or_else(|error| refuse(&error));
+    let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| refuse(&error));
+    let mut overrides = cli.flags.overrides(&matches);
+    if let Some(Command::Config(ConfigCommand::Show { flags, .. })) = &mut cli.command {
+        let deepest = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand()).last();
+        let behind = flags.overrides(deepest.map_or(&matches, |(_, inner)| inner));
+        overrides = Overrides {
+            socket: behind.socket.or(overrides.socket),
+            node_id: behind.node_id.or(overrides.node_id),
+            gossip_listen: behind.gossip_listen.or(overrides.gossip_listen),
+            seeds: if behind.seeds.is_empty() { overrides.seeds } else { behind.seeds },
+            http_listen: behind.http_listen.or(overrides.http_listen),
+        };
+        cli.flags.config = flags.config.take().or(cli.flags.config.take());
+    }
+    (cli, overrides)
+}
+
+/// Prints help or a usage error and exits. A message with control characters is sanitised and printed without colour.
+fn refuse(error: &clap::Error) -> ! {
+    let text = error.to_string();
+    let shown: Vec<_> = text.split('\n').map(visible).collect();
+    if shown.iter().any(|line| matches!(line, Cow::Owned(_))) {
+        // If standard error is closed, there is nowhere else to report to.
+        write!(std::io::stderr(), "{}", shown.join("\n")).ok();
+        std::process::exit(error.exit_code());
+    }
+    error.exit()
+}
+
+/// Treats an empty environment variable as unset, which is how environment files leave one out.
+fn without_empty_variables(command: clap::Command) -> clap::Command {
+    let is_empty = |name: &OsStr| std::env::var_os(name).is_some_and(|value| value.is_empty());
+    let command = command.mut_args(|arg| if arg.get_env().is_some_and(is_empty) { arg.env(None) } else { arg });
+    command.mut_subcommands(without_empty_variables)
+}
+
+impl Flags {
+    fn overrides(&self, matches: &ArgMatches) -> Overrides {
+        let given = |id: &str, text: &String| {
+            let by = match matches.value_source(id) {
+                Some(ValueSource::EnvVariable) => GivenBy::Environment,
+                _ => GivenBy::CommandLine,
+            };
+            Given { text: text.clone(), by }
+        };
+        Overrides {
+            socket: self.socket.as_ref().map(|text| given("socket", text)),
+            node_id: self.node_id.as_ref().map(|text| given("node_id", text)),
+            gossip_listen: self.gossip_listen.as_ref().map(|text| given("gossip_listen", text)),
+            http_listen: self.http_listen.as_ref().map(|text| given("http_listen", text)),
+            // Allow a trailing comma in the environment variable.
+            seeds: self
+                .seed
+                .iter()
+                .map(|text| given("seed", text))
+                .filter(|given| given.by == GivenBy::CommandLine || !given.text.is_empty())
+                .collect(),
+        }
+    }
+}
+
+fn access_format(text: &str) -> Result<Box<AccessFormat>, String> {
+    AccessFormat::parse(text).map(Box::new).map_err(|error| error.to_string())
+}
+
+fn service(text: &str) -> Result<ServiceName, String> {
+    ServiceName::parse(text).map_err(|error| error.to_string())
+}

@@ -1,0 +1,318 @@
+//! Resolves which layers apply to a service, and merges them.
+//!
+//! Each key comes from the most specific layer that writes it: the service's own, then patterns from the longest to
+//! the shortest, then the ancestors from the nearest to the furthest, then `defaults`, then what is built in.
+//!
+//! Everything is computed at load time. Patterns can only end in `/*`, so an unlisted service's layers depend only on
+//! its nearest listed ancestor, and there are no more results than lines in the file. Equal results are shared, so ten
+//! thousand services with one policy store it once. A query takes at most five lookups, with no lock or growing cache.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::core::name::{SEGMENTS_MAX, ServiceName};
+use crate::core::policy::Policy;
+
+use super::contradiction::Check;
+use super::effective::Effective;
+use super::health_check::HealthCheck;
+use super::layer::{IN_A_POLICY, Layer, Origin, Written};
+use super::normalization::find;
+use crate::config::yaml::error::{Findings, Position};
+use crate::config::yaml::lookalike::misquoted;
+use crate::config::yaml::section::Found;
+use crate::config::yaml::tree::{Value, quoted};
+
+/// All layers, and what holds for which service. The large tables are shared, because the driver makes a copy for each
+/// tuned service.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Services {
+    /// The layer of `defaults` first, then those of `services` in the order of the file.
+    layers: Arc<[NamedLayer]>,
+    /// Layers of single services.
+    names: Arc<BTreeMap<Box<str>, u32>>,
+    /// Layers of patterns, keyed by the prefix before `/*`. The key for `*` is empty.
+    patterns: Arc<BTreeMap<Box<str>, u32>>,
+    exact: Arc<BTreeMap<Box<str>, Arc<Effective>>>,
+    below: Arc<BTreeMap<Box<str>, Arc<Effective>>>,
+    top: Arc<Effective>,
+    tuned: BTreeMap<Box<str>, Arc<Tuned>>,
+}
+
+/// The settings of a service that automatic tuning has changed.
+#[derive(Debug, PartialEq)]
+struct Tuned {
+    /// The tuned keys, merged over those of the file.
+    layer: Layer,
+    effective: Effective,
+}
+
+/// One layer as it stands in the file.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct NamedLayer {
+    /// The service or pattern; `defaults` for the first.
+    pub(crate) name: String,
+    pub(crate) written: Layer,
+}
+
+/// The `services` section as read.
+#[derive(Debug)]
+pub(crate) struct Listed<'a> {
+    /// The key of the layer's policy, for messages.
+    key: String,
+    name: String,
+    /// Where its name stands.
+    place: Position,
+    circuit_breaker: Option<Found<'a>>,
+}
+
+impl<'a> Listed<'a> {
+    /// The entries of `services`.
+    pub(crate) fn read(found: &Found<'a>, findings: &mut Findings) -> Vec<Self> {
+        let entries = found.entries(findings);
+        let is_shown_longer =
+            |found: &Found<'_>| !matches!(&found.node.value, Value::Map(entries) if !entries.is_empty());
+        let shown_longer = entries.iter().filter(|(_, found)| is_shown_longer(found)).count();
+        let values = found.node.count() + 2 * shown_longer;
+        if values > VALUES_MAX {
+            found.complain(findings, format!("at most {VALUES_MAX} keys and values, aliases expanded, got {values}"));
+            return Vec::new();
+        }
+        if entries.len() > SERVICES_MAX {
+            found.complain(findings, format!("at most {SERVICES_MAX} services and patterns, got {}", entries.len()));
+            return Vec::new();
+        }
+        let listed = entries.into_iter().map(|(key, found)| {
+            let section = found.section_among(&["circuit_breaker"], IN_A_POLICY, findings);
+            if let Some(odd) = misquoted(&key.text).filter(|_| !key.quoted) {
+                findings.add(key.place, &found.key, format!("the name has {odd}"));
+            }
+            let circuit_breaker = section.found("circuit_breaker");
+            Self {
+                key: format!("{}.circuit_breaker", found.key),
+                name: key.text.clone(),
+                place: key.place,
+                circuit_breaker,
+            }
+        });
+        listed.collect()
+    }
+}
+
+impl Services {
+    /// Parses and merges all layers.
+    pub(crate) fn build(defaults: Option<&Found<'_>>, listed: Vec<Listed<'_>>, findings: &mut Findings) -> Self {
+        let key = defaults.map_or_else(|| "circuit_breaker".to_owned(), |found| found.key.clone());
+        let written = defaults.map(|found| Layer::read(found, 0, findings)).unwrap_or_default();
+        let mut keys = vec![key];
+        let mut layers = vec![NamedLayer { name: "defaults".to_owned(), written }];
+        let (mut names, mut patterns) = (BTreeMap::new(), BTreeMap::new());
+        for (number, listed) in (1..).zip(listed) {
+            let read = listed.circuit_breaker.as_ref().map(|found| Layer::read(found, number, findings));
+            match Target::parse(&listed.name) {
+                Err(wrong) => findings.add(listed.place, &format!("services.{}", listed.name), wrong),
+                Ok(Target::One(name)) => drop(names.insert(Box::from(name.as_str()), number)),
+                Ok(Target::AllBelow(base)) => drop(patterns.insert(base, number)),
+            }
+            keys.push(listed.key);
+            layers.push(NamedLayer { name: listed.name, written: read.unwrap_or_default() });
+        }
+        let top = Arc::new(Effective::of(&Layer::default()));
+        let mut services = Self {
+            layers: layers.into(),
+            names: Arc::new(names),
+            patterns: Arc::new(patterns),
+            exact: Arc::default(),
+            below: Arc::default(),
+            top,
+            tuned: BTreeMap::new(),
+        };
+        services.work_out(&keys, findings);
+        services
+    }
+
+    /// Returns a service's effective settings.
+    pub(crate) fn effective(&self, service: &ServiceName) -> &Effective {
+        if let Some(tuned) = find(&self.tuned, service.as_str()) {
+            return &tuned.effective;
+        }
+        let own = find(&self.exact, service.as_str());
+        own.or_else(|| above(service.as_str()).find_map(|path| find(&self.below, path))).unwrap_or(&self.top)
+    }
+
+    /// Whether any policy may be changed by what the agent has learned.
+    pub(crate) fn tune(&self) -> bool {
+        let all = self.exact.values().chain(self.below.values()).chain([&self.top]);
+        all.into_iter().any(|effective| effective.tune.is_some())
+    }
+
+    /// Returns a copy with `policy` layered over a service's settings, or `None` if they contradict each other.
+    pub(crate) fn tuned(&self, service: &ServiceName, policy: &Found<'_>) -> Option<Self> {
+        let mut findings = Findings::default();
+        let (mut layer, below) = (Layer::read(policy, TUNED_LAYER, &mut findings), self.merged(service));
+        // Adaptive detection keeps the sensitivity that the file gives it.
+        if layer.is_adaptive() && below.is_adaptive() {
+            layer.detection.clone_from(&below.detection);
+        }
+        let layer = layer.over(below);
+        let effective = Effective::of(&layer);
+        Check { layer: &layer, policy: &effective.policy, keys: &[] }.run(&mut findings);
+        let mut tuned = self.clone();
+        tuned.tuned.insert(service.as_str().into(), Arc::new(Tuned { layer, effective }));
+        (findings.count() == 0).then_some(tuned)
+    }
+
+    /// Whether a service is listed, matches a pattern, or is below one that is listed.
+    pub(crate) fn lists(&self, service: &ServiceName) -> bool {
+        let name = service.as_str();
+        self.patterns.contains_key("")
+            || find(&self.exact, name).is_some()
+            || above(name).any(|path| find(&self.below, path).is_some())
+    }
+
+    /// The merged layer of a service, including automatic tuning.
+    pub(crate) fn in_effect(&self, service: &ServiceName) -> Layer {
+        find(&self.tuned, service.as_str()).map_or_else(|| self.merged(service), |tuned| tuned.layer.clone())
+    }
+
+    /// The merged layer of a service, as the file has it.
+    pub(crate) fn merged(&self, service: &ServiceName) -> Layer {
+        self.merge(self.layers_of(Some(service.as_str()), above(service.as_str())))
+    }
+
+    /// How a service that the file names is pinged, if it is.
+    pub(crate) fn health_check(&self, service: &ServiceName) -> Option<HealthCheck> {
+        self.written_check(service).and_then(|(check, _)| check.ok())
+    }
+
+    /// Returns the health check, or why it is invalid, with its origin.
+    fn written_check(&self, service: &ServiceName) -> Option<(Result<HealthCheck, String>, Origin)> {
+        let Written { value, origin } = self.merged(service).health_check?;
+        let own = find(&self.names, service.as_str());
+        let origin = origin?;
+        Some((value?.of(service, own == Some(&origin.layer))?, origin))
+    }
+
+    pub(crate) fn layers(&self) -> &[NamedLayer] {
+        &self.layers
+    }
+
+    pub(crate) fn has_caps(&self) -> bool {
+        let mut all = self.exact.values().chain(self.below.values()).chain([&self.top]);
+        all.any(|effective| effective.policy.max_concurrent.is_some())
+    }
+
+    /// The effective settings of `defaults` alone.
+    pub(crate) fn defaults(&self) -> Effective {
+        Effective::of(&self.merge(vec![0]))
+    }
+
+    fn work_out(&mut self, keys: &[String], findings: &mut Findings) {
+        let mut shared = Interner::default();
+        let mut share = |services: &Self, layers| {
+            let layer = services.merge(layers);
+            let effective = shared.one(Effective::of(&layer));
+            Check { layer: &layer, policy: &effective.policy, keys }.run(findings);
+            effective
+        };
+        let top = share(self, self.layers_of(None, std::iter::empty()));
+        let mut exact = BTreeMap::new();
+        let mut below = BTreeMap::new();
+        for name in self.names.keys() {
+            exact.insert(name.clone(), share(self, self.layers_of(Some(name), above(name))));
+        }
+        for base in self.names.keys().chain(self.patterns.keys()).filter(|base| !base.is_empty()) {
+            let from_base = std::iter::once(&**base).chain(above(base));
+            below.insert(base.clone(), share(self, self.layers_of(None, from_base)));
+        }
+        (self.top, self.exact, self.below) = (top, Arc::new(exact), Arc::new(below));
+        self.complain_of_checks(keys, findings);
+    }
+
+    /// Reports invalid health checks, once each however many instances inherit them.
+    fn complain_of_checks(&self, keys: &[String], findings: &mut Findings) {
+        let mut complained_of = BTreeSet::new();
+        for service in self.names.keys().filter_map(|name| ServiceName::parse(name).ok()) {
+            let Some((Err(fault), origin)) = self.written_check(&service) else { continue };
+            if complained_of.insert(origin) {
+                let above = usize::try_from(origin.layer).ok().and_then(|layer| keys.get(layer));
+                findings.add(origin.place, &format!("{}.health_check", above.map_or("", String::as_str)), fault);
+            }
+        }
+    }
+
+    /// The numbers of the layers that hold, the most specific first.
+    fn layers_of<'a>(&self, own: Option<&str>, above: impl Iterator<Item = &'a str>) -> Vec<u32> {
+        let above: Vec<&str> = above.collect();
+        let own = own.and_then(|name| find(&self.names, name));
+        let patterns = above.iter().copied().chain([""]).filter_map(|base| find(&self.patterns, base));
+        let ancestors = above.iter().filter_map(|&name| find(&self.names, name));
+        own.into_iter().chain(patterns).chain(ancestors).copied().chain([0]).collect()
+    }
+
+    fn merge(&self, layers: Vec<u32>) -> Layer {
+        let written = layers.into_iter().rev().filter_map(|number| self.layers.get(usize::try_from(number).ok()?));
+        written.fold(Layer::default(), |below, entry| entry.written.clone().over(below))
+    }
+}
+
+/// What a key of `services` speaks of.
+enum Target {
+    One(ServiceName),
+    AllBelow(Box<str>),
+}
+
+impl Target {
+    fn parse(text: &str) -> Result<Self, String> {
+        if text == "*" {
+            return Ok(Self::AllBelow(Box::from("")));
+        }
+        let (base, pattern) = text.strip_suffix("/*").map_or((text, false), |base| (base, true));
+        if base.contains('*') {
+            return Err(format!(
+                "a pattern is a path with /* at its end such as payments/*, or * alone, got {}",
+                quoted(text)
+            ));
+        }
+        let name = ServiceName::parse(base).map_err(|error| error.to_string())?;
+        match pattern {
+            false => Ok(Self::One(name)),
+            true if base.split('/').count() < SEGMENTS_MAX => Ok(Self::AllBelow(Box::from(base))),
+            true => Err(format!("can never match: a service's name has at most {SEGMENTS_MAX} segments")),
+        }
+    }
+}
+
+/// The ancestors of a path, the nearest first.
+fn above(path: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(path.rsplit_once('/').map(|(above, _)| above), |path| {
+        path.rsplit_once('/').map(|(above, _)| above)
+    })
+}
+
+/// Interns equal values by their printed form, because policies have no ordering.
+#[derive(Default)]
+struct Interner {
+    policies: BTreeMap<String, (usize, Arc<Policy>)>,
+    all: BTreeMap<(usize, String), Arc<Effective>>,
+}
+
+impl Interner {
+    fn one(&mut self, mut effective: Effective) -> Arc<Effective> {
+        let number = self.policies.len();
+        let policy = self.policies.entry(format!("{:?}", effective.policy));
+        let (number, policy) = policy.or_insert_with(|| (number, Arc::clone(&effective.policy)));
+        effective.policy = Arc::clone(policy);
+        let key = (*number, format!("{:?} {:?} {:?}", effective.tune, effective.fallback, effective.monitoring));
+        Arc::clone(self.all.entry(key).or_insert_with(|| Arc::new(effective)))
+    }
+}
+
+/// The layer number of tuned keys. No layer of a file has it.
+pub(crate) const TUNED_LAYER: u32 = u32::MAX;
+
+/// Most keys and values of all services: forty for each of ten thousand, of which a page of `config show` has as many.
+pub(crate) const VALUES_MAX: usize = 400_000;
+
+/// Most services and patterns listed: as many as the registry holds.
+pub(crate) const SERVICES_MAX: usize = 10_000;

@@ -1,0 +1,6 @@
+//! Converts between the core's types and the protocol's. Nothing here decides anything.
+
+pub mod answers;
+pub mod encoding;
+pub(super) mod evidence;
+pub(super) mod member_list;

@@ -1,0 +1,145 @@
+//! Converts the core's evidence to protocol types: judgements, openings and their steps, and peers' testimonies.
+//!
+//! The numbers shown are exactly those that the decision used. Only a service's list of peers is truncated to fit a
+//! frame, keeping the newest.
+
+use breaker_client::wire::{
+    Authority as WireAuthority, ClusterStatus, DigestFlags, Entry as WireEntry, Event, Evidence, JudgementStatus,
+    OpeningStatus, OpeningStep, PeerDigest, PeerOpening, Phase as WirePhase, Scope as WireScope, SpanCounts,
+};
+
+use super::encoding::{encoded_len, millis, millis_up, reason as told, state};
+use super::member_list::MemberList;
+use crate::core::breaker::notice::{ClusterNotice, WayIn};
+use crate::core::breaker::state::StateKind;
+use crate::core::calls::spans::Span;
+use crate::core::cluster::{Authority, ClusterView};
+use crate::core::digest::{Flags, Phase, Stay, Testimony};
+use crate::core::judgement::{Judgement, Scope};
+use crate::core::services::OpeningView;
+
+/// How the cluster sees a service.
+pub(crate) fn cluster(view: &ClusterView) -> ClusterStatus {
+    let opening = view.place.as_ref().map(|place| OpeningStatus {
+        number: place.stay.number,
+        phase: phase(place.stay.phase),
+        since_ms: millis(place.stay.age),
+        ends_in_ms: place.ends_in.map(millis_up),
+        evidence: by_others(place.on_hearsay),
+        entered_by: judgement(&place.entered_by),
+    });
+    ClusterStatus { opening, judged: judgement(&view.judgement) }
+}
+
+/// Whose evidence a refusal rests on, given the service's state and its opening, if any.
+pub(crate) fn whose(state: StateKind, place: Option<&OpeningView>) -> Evidence {
+    match place {
+        _ if state == StateKind::ForcedOpen => Evidence::Operator,
+        Some(place) => by_others(place.on_hearsay),
+        None => Evidence::Own,
+    }
+}
+
+fn by_others(on_hearsay: bool) -> Evidence {
+    if on_hearsay { Evidence::Hearsay } else { Evidence::Cluster }
+}
+
+/// Converts a step of an opening to an event for watchers.
+pub(crate) fn event(service: String, notice: &ClusterNotice) -> Event {
+    let (number, step) = match notice {
+        ClusterNotice::Entered { number, from, how, on_hearsay, judged } => {
+            let (evidence, judged) = (by_others(*on_hearsay), judgement(judged));
+            (number, OpeningStep::Entered { how: entry(*how), from: *from, evidence, judged })
+        }
+        ClusterNotice::HalfOpen { number } => (number, OpeningStep::HalfOpen),
+        ClusterNotice::Probe { number, probe } => (number, OpeningStep::ProbeClaimed { probe: *probe }),
+        ClusterNotice::Probed { number, probe, good } => {
+            (number, OpeningStep::ProbeOver { probe: *probe, good: *good })
+        }
+        ClusterNotice::Left { number, reason } => (number, OpeningStep::Left { reason: told(reason) }),
+    };
+    Event::Opening { service, number: *number, step }
+}
+
+fn entry(how: WayIn) -> WireEntry {
+    match how {
+        WayIn::Started => WireEntry::Started,
+        WayIn::Joined => WireEntry::Joined,
+        WayIn::Adopted => WireEntry::Adopted,
+    }
+}
+
+pub(crate) fn judgement(judged: &Judgement) -> JudgementStatus {
+    JudgementStatus {
+        trips: judged.trips,
+        scope: match judged.scope {
+            Scope::Zone => WireScope::Zone,
+            Scope::All => WireScope::All,
+        },
+        span_ms: millis(judged.span),
+        calls: judged.calls,
+        failed: judged.failed,
+        failed_needed: judged.failed_needed,
+        failing_hosts: judged.failing_hosts,
+        standing_hosts: judged.standing_hosts,
+        hosts_needed: judged.hosts_needed,
+        callers: judged.callers,
+        first_hand_good: judged.first_hand_good,
+    }
+}
+
+/// Converts as many testimonies as fit, newest first.
+pub(crate) fn peers(mut testimonies: Vec<Testimony>, known: &MemberList) -> Vec<PeerDigest> {
+    testimonies.sort_by(|a, b| (a.age, &a.host).cmp(&(b.age, &b.host)));
+    let mut room = PEERS_BYTES_MAX;
+    let digests = testimonies.iter().map(|testimony| peer(testimony, known.zone_of(testimony.host.as_str())));
+    digests
+        .take_while(|digest| {
+            let len = encoded_len(digest);
+            let fits = len <= room;
+            room = room.saturating_sub(len);
+            fits
+        })
+        .collect()
+}
+
+pub(crate) fn authority(authority: Authority) -> WireAuthority {
+    match authority {
+        Authority::Authoritative => WireAuthority::Authoritative,
+        Authority::Accelerate => WireAuthority::Accelerate,
+        Authority::Advisory => WireAuthority::Advisory,
+    }
+}
+
+fn peer(testimony: &Testimony, zone: Option<&str>) -> PeerDigest {
+    let (digest, age) = (&testimony.digest, testimony.age);
+    let Flags { standing, sick, deaf, advisory, wanted, waiting: _ } = digest.flags;
+    PeerDigest {
+        node: testimony.host.to_string(),
+        zone: zone.map(str::to_owned),
+        state: state(digest.state),
+        since_ms: millis(digest.age.saturating_add(age)),
+        total: digest.total,
+        failed: digest.failed,
+        spans: digest.spans.map(|Span { calls, failed }| SpanCounts { calls, failed }),
+        flags: DigestFlags { standing, sick, deaf, advisory, wanted },
+        opening: digest.stay.map(|Stay { number, phase: of, age: since, probes: _ }| PeerOpening {
+            number,
+            phase: phase(of),
+            since_ms: millis(since.saturating_add(age)),
+        }),
+        age_ms: millis(age),
+    }
+}
+
+fn phase(of: Phase) -> WirePhase {
+    match of {
+        Phase::Open => WirePhase::Open,
+        Phase::HalfOpen => WirePhase::HalfOpen,
+        Phase::Closed => WirePhase::Closed,
+    }
+}
+
+/// Most bytes of the peers of one service: three quarters of a frame, so that one service always fits in a page beside
+/// the agent. About 500 peers with usual names, 180 with the longest names and figures.
+pub(crate) const PEERS_BYTES_MAX: usize = 48 * 1024;

@@ -1,0 +1,93 @@
+//! The member list: the peers with their addresses, zones and agents, and the health of gossip itself.
+//!
+//! Peers' evidence about services lives in the registry; nothing here decides anything. Each update from gossip
+//! replaces the whole list, so gossip's limit bounds its size.
+
+use breaker_client::wire::{GossipHealth, Member, Presence};
+
+use super::encoding::millis;
+use crate::core::digest::{HostView, Liveness};
+use crate::core::name::HostId;
+use crate::core::time::MonoTime;
+use crate::mail::MemberView;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct MemberList {
+    health: GossipHealth,
+    incarnation: u64,
+    /// In order of id.
+    members: Vec<MemberView>,
+    told_at: MonoTime,
+}
+
+impl MemberList {
+    pub(crate) fn new(health: GossipHealth, incarnation: u64) -> Self {
+        Self { health, incarnation, members: Vec::new(), told_at: MonoTime::START }
+    }
+
+    /// Records gossip's health and this agent's current incarnation.
+    pub(crate) fn update_health(&mut self, health: GossipHealth, incarnation: u64) {
+        (self.health, self.incarnation) = (health, incarnation);
+    }
+
+    /// Replaces the list of peers.
+    pub(crate) fn update(&mut self, now: MonoTime, mut members: Vec<MemberView>) {
+        members.sort_by(|a, b| a.node.cmp(&b.node));
+        (self.members, self.told_at) = (members, now);
+    }
+
+    pub(crate) fn health(&self) -> GossipHealth {
+        self.health
+    }
+
+    /// This agent's current incarnation.
+    pub(crate) fn incarnation(&self) -> u64 {
+        self.incarnation
+    }
+
+    /// All peers, in order of id.
+    pub(crate) fn members(&self, now: MonoTime) -> impl Iterator<Item = Member> + '_ {
+        let since = now.since(self.told_at);
+        let has_room = self.members.len() <= FULL_NAMES_MAX;
+        self.members.iter().map(move |member| Member {
+            node: full_name(member).filter(|_| has_room).unwrap_or(member.node.as_str()).to_owned(),
+            zone: member.zone.as_deref().map(str::to_owned),
+            address: member.address.to_string(),
+            incarnation: member.incarnation,
+            presence: match member.liveness {
+                Liveness::Live => Presence::Live,
+                Liveness::Silent => Presence::Silent,
+                Liveness::Left => Presence::Left,
+            },
+            heard_ms: Some(millis(member.heard + since)),
+            digests: member.digests as u64,
+        })
+    }
+
+    /// All peers as gossip knows them, in order of id.
+    pub(crate) fn peers(&self) -> &[MemberView] {
+        &self.members
+    }
+
+    pub(crate) fn peer(&self, node: &HostId) -> Option<&MemberView> {
+        self.members.get(self.members.binary_search_by(|member| member.node.cmp(node)).ok()?)
+    }
+
+    /// All peers, in the form that the core uses.
+    pub(crate) fn views(&self) -> Vec<HostView> {
+        self.members.iter().map(MemberView::host).collect()
+    }
+
+    /// The zone of a peer, where known.
+    pub(crate) fn zone_of(&self, node: &str) -> Option<&str> {
+        self.peer(&HostId::new(node))?.zone.as_deref()
+    }
+}
+
+/// The node id from which a peer's shorter id in gossip was made.
+fn full_name(member: &MemberView) -> Option<&str> {
+    member.agent.info()?.full_name.as_deref().filter(|name| HostId::new(name) == member.node)
+}
+
+/// Most members that are listed under their full node ids. That many of the longest fit in one answer.
+const FULL_NAMES_MAX: usize = 150;

@@ -1,0 +1,222 @@
+//! The services' history over the last weeks: sampled a few services at a time, and queried for a host or the cluster.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::time::Duration;
+
+use breaker_client::wire::{
+    Failure, FallbackUse, Figures, Incident, IncidentsPage, PastPage, Response, STRETCHES, Stretch,
+};
+
+use super::Driver;
+use super::convert::{answers, encoding};
+use super::engine::Engine;
+use super::reload::ReplyTo;
+use crate::core::name::ServiceName;
+use crate::core::services::Service;
+use crate::core::time::MonoTime;
+use crate::history::incidents;
+use crate::history::metrics::Troubles;
+use crate::history::series::{self, Past};
+use crate::mail::{PastAnswer, PastKind, PeerQuestion, ToPeers};
+
+/// The history of each service that has one.
+#[derive(Debug, Default)]
+pub(super) struct Histories {
+    of: BTreeMap<ServiceName, Past>,
+    /// The last service sampled; `None` at the start of a round.
+    last_sampled: Option<ServiceName>,
+    /// The number of the latest history query.
+    asked: u64,
+}
+
+/// A history query that waits for the peers' answers.
+#[derive(Debug)]
+pub(super) struct PendingQuery {
+    waiting: ReplyTo,
+    since: MonoTime,
+    own: PastAnswer,
+}
+
+impl Driver {
+    /// Samples the next services, and answers queries that gossip has not completed in time.
+    pub(super) fn sample_history(&mut self, now: MonoTime) {
+        while let Some(lost) =
+            self.pending_queries.first_entry().filter(|first| now.since(first.get().since) > QUERY_TIMEOUT)
+        {
+            let number = *lost.key();
+            let silent = PastAnswer::nothing(lost.get().own.what(), self.engine.registry.peers().live().count() as u64);
+            self.gathered(number, vec![silent]);
+        }
+        let clock = self.engine.unix_ms(now);
+        let Self { engine, ledger, histories, failures, .. } = self;
+        engine.prune(&mut histories.of);
+        let after = histories.last_sampled.take();
+        for (place, view) in engine.services().views_after(after.as_ref()).enumerate() {
+            if place == SAMPLED_MAX {
+                return;
+            }
+            ledger.review(now, view, failures);
+            histories.note(clock, view, ledger.troubles_of(&view.name));
+            histories.last_sampled = Some(view.name.clone());
+        }
+        histories.last_sampled = None;
+    }
+
+    /// This host's history of one service, or of all.
+    pub(super) fn past_of(&mut self, now: MonoTime, what: PastKind, service: Option<&ServiceName>) -> PastAnswer {
+        let reports = self.ledger.incidents(now, service, &self.failures);
+        if what == PastKind::Incidents {
+            return PastAnswer::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents: reports });
+        }
+        let incidents: Vec<Incident> = reports.into_iter().map(|report| report.incident).collect();
+        let clock = self.engine.unix_ms(now);
+        let Self { engine, ledger, histories, .. } = self;
+        // Sample these services now, so that the totals agree with a follow-up query for any of them.
+        let asked = service.map(ServiceName::as_str);
+        let opened = incidents.iter().map(|incident| incident.service.as_str());
+        for view in asked.into_iter().chain(opened).filter_map(|name| engine.services().view(name)) {
+            histories.note(clock, view, ledger.troubles_of(&view.name));
+        }
+        // Include the service's instances, where most of its calls are counted.
+        let is_wanted = |name: &ServiceName| service.is_none_or(|service| name == service || service.is_above(name));
+        let from = service.map_or(Bound::Unbounded, |service| Bound::Included(service.clone()));
+        let after = histories.of.range((from, Bound::Unbounded));
+        let begins_alike = |name: &ServiceName| service.is_none_or(|of| name.as_str().starts_with(of.as_str()));
+        let wanted = after.take_while(|(name, _)| begins_alike(name)).filter(|(name, _)| is_wanted(name));
+        let stretches = series::sum(wanted.flat_map(|(_, past)| past.stretches(clock)));
+        PastAnswer::Figures(PastPage { hosts: 1, answered: 1, stretches, incidents })
+    }
+
+    /// Answers a history query: at once for this host, or after the peers have answered for the cluster.
+    pub(super) fn past(
+        &mut self,
+        now: MonoTime,
+        what: PastKind,
+        service: Option<&str>,
+        cluster: bool,
+        waiting: ReplyTo,
+    ) {
+        let service = match service.map(answers::name).transpose() {
+            Ok(service) => service,
+            Err(failure) => return self.reply(waiting, Response::Failed(failure)),
+        };
+        let own = self.past_of(now, what, service.as_ref());
+        self.histories.asked += 1;
+        let number = self.histories.asked;
+        let is_asked = cluster
+            && self.engine.registry.peers().live().next().is_some()
+            && self.pending_queries.len() < PENDING_QUERIES_MAX
+            && self
+                .engine
+                .outlets
+                .questions
+                .try_send(ToPeers::Question(PeerQuestion { number, what, service }))
+                .is_ok();
+        if is_asked {
+            self.pending_queries.insert(number, PendingQuery { waiting, since: now, own });
+        } else {
+            self.reply(waiting, answer([own]));
+        }
+    }
+
+    /// Completes a query after the peers have answered or timed out.
+    pub(super) fn gathered(&mut self, number: u64, pages: Vec<PastAnswer>) {
+        if let Some(PendingQuery { waiting, own, .. }) = self.pending_queries.remove(&number) {
+            self.reply(waiting, answer(std::iter::once(own).chain(pages)));
+        }
+    }
+
+    /// Records which fallbacks a client has tried.
+    pub(super) fn take_fallbacks(&mut self, uses: &[FallbackUse]) -> Result<Response, Failure> {
+        for FallbackUse { service, kind, tried, answered } in uses.iter().take(FALLBACKS_MAX) {
+            let service = answers::name(service)?;
+            // An untracked service has no history.
+            if self.engine.services().view(service.as_str()).is_some() {
+                self.ledger.fell_back(&self.engine, &service, *kind, *tried, (*answered).min(*tried));
+            }
+        }
+        Ok(Response::Done)
+    }
+}
+
+impl Histories {
+    pub(super) fn saved(&self, service: &ServiceName) -> Option<Past> {
+        self.of.get(service).cloned()
+    }
+
+    pub(super) fn restore(&mut self, service: ServiceName, past: Past) {
+        self.of.insert(service, past);
+    }
+
+    fn note(&mut self, now: u64, view: &Service, troubles: Option<Troubles>) {
+        let figures = figures(view, troubles.unwrap_or_default());
+        if let Some(past) = self.of.get_mut(&view.name) {
+            past.note(now, figures);
+        } else if figures != Figures::default() {
+            self.of.entry(view.name.clone()).or_default().note(now, figures);
+        }
+    }
+
+    /// Whether the last full hour was the service's quietest of the day. Requires history from the previous day.
+    pub(super) fn was_quiet(&self, engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
+        let Some(past) = self.of.get(service) else { return false };
+        let stretches: Vec<Stretch> = past.stretches(engine.unix_ms(now)).collect();
+        let calls = |lasting: u64, ago: u64| {
+            let of = |stretch: &&Stretch| (stretch.lasting_ms, stretch.ago) == (lasting, ago);
+            stretches.iter().find(of).map_or(0, |stretch| stretch.figures.calls)
+        };
+        let [_, (hour, hours), (day, _), _] = STRETCHES;
+        let last = calls(hour, 1);
+        // Skip hours without calls, in which a drill would test nothing.
+        last > 0 && calls(day, 1) > 0 && (2..hours).map(|ago| calls(hour, ago)).all(|calls| calls == 0 || calls >= last)
+    }
+}
+
+/// Merges the answers of several hosts, which are all of the same kind.
+fn answer(told: impl IntoIterator<Item = PastAnswer>) -> Response {
+    let (mut figures, mut reports) = (Vec::new(), Vec::new());
+    for told in told {
+        match told {
+            PastAnswer::Figures(page) => figures.push(page),
+            PastAnswer::Incidents(page) => reports.push(page),
+        }
+    }
+    if reports.is_empty() {
+        Response::Past(series::together(figures))
+    } else {
+        Response::Incidents(incidents::together(reports))
+    }
+}
+
+/// The cumulative counts of a service.
+fn figures(view: &Service, troubles: Troubles) -> Figures {
+    let totals = view.totals;
+    let [tried, answered] =
+        troubles.fallbacks.iter().fold([0; 2], |[a, b], [tried, answered]| [a + tried, b + answered]);
+    Figures {
+        calls: totals.ended.all(),
+        failed: totals.ended.failed + totals.ended.timed_out,
+        refused: totals.rejected,
+        spared_ppm: troubles.prevented_ppm,
+        timed: totals.timed,
+        took_us: totals.took_us,
+        trips: troubles.trips,
+        recovered: troubles.recovered,
+        recovering_ms: encoding::millis(troubles.recovering),
+        fallbacks: tried,
+        answered,
+    }
+}
+
+/// Services sampled each second. That takes a tenth of a millisecond and covers 10,000 in forty seconds.
+const SAMPLED_MAX: usize = 256;
+
+/// The timeout of a cluster query. Gossip answers much sooner if it is running.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Most concurrent cluster queries. Further ones get only this host's answer.
+const PENDING_QUERIES_MAX: usize = 64;
+
+/// Most entries read from one request. A client sends those of one service.
+const FALLBACKS_MAX: usize = 1_000;

@@ -1,0 +1,85 @@
+//! Long-running calls without a permit, as each connection last reported them. They count as abandoned if the
+//! connection closes first, because a killed worker cannot report that itself.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use breaker_client::wire::{BATCH_MAX, Failure, FailureCode, REPEAT_MAX, Response, UNDER_WAY_MAX, Waiting};
+
+use crate::core::name::ServiceName;
+use crate::core::outcome::{Call, Outcome};
+use crate::core::time::{Moment, MonoTime};
+use crate::driver::convert::answers;
+use crate::driver::{Asker, Driver};
+use crate::mail::ConnectionId;
+
+/// The last report for each connection and service.
+#[derive(Debug, Default)]
+pub(crate) struct WaitingCalls {
+    reported: BTreeMap<(ConnectionId, ServiceName), WaitingSince>,
+}
+
+/// A number of calls that all began at or before `at`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct WaitingSince {
+    calls: u32,
+    at: Moment,
+}
+
+impl Driver {
+    /// Reports a closed connection's waiting calls as abandoned, up to the limit of one batch.
+    pub(in crate::driver) fn abandon_waiting(&mut self, now: MonoTime, connection: ConnectionId, asker: Asker<'_>) {
+        let mut left = REPEAT_MAX;
+        for (service, WaitingSince { calls, at }) in self.waiting.end(connection) {
+            let calls = calls.min(left);
+            left -= calls;
+            let call = Call { duration: Some(at.age(now)), ..Call::of(Outcome::Abandoned) };
+            // The service may no longer be admitted.
+            self.report_unasked(now, asker, service.as_str(), &call, calls).ok();
+        }
+    }
+}
+
+impl WaitingCalls {
+    fn tell(&mut self, connection: ConnectionId, service: ServiceName, since: WaitingSince) {
+        let key = (connection, service);
+        if since.calls == 0 {
+            self.reported.remove(&key);
+        } else if self.reported.len() < ENTRIES_MAX || self.reported.contains_key(&key) {
+            self.reported.insert(key, since);
+        }
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.reported.len() >= ENTRIES_MAX
+    }
+
+    fn end(&mut self, connection: ConnectionId) -> Vec<(ServiceName, WaitingSince)> {
+        let theirs: Vec<(ConnectionId, ServiceName)> =
+            self.reported.keys().filter(|(whose, _)| *whose == connection).cloned().collect();
+        theirs.into_iter().filter_map(|key| self.reported.remove(&key).map(|since| (key.1, since))).collect()
+    }
+
+    /// Records a client's report of its unfinished calls.
+    pub(crate) fn update(
+        &mut self,
+        now: MonoTime,
+        connection: ConnectionId,
+        services: &[Waiting],
+    ) -> Result<Response, Failure> {
+        if services.len() > BATCH_MAX || services.iter().any(|waiting| waiting.calls > UNDER_WAY_MAX) {
+            let text = format!("at most {BATCH_MAX} services are told of at once, and {UNDER_WAY_MAX} calls to each");
+            return Err(answers::failure(FailureCode::InvalidArgument, text));
+        }
+        let names: Vec<ServiceName> =
+            services.iter().map(|waiting| answers::name(&waiting.service)).collect::<Result<_, _>>()?;
+        for (name, waiting) in names.into_iter().zip(services) {
+            let at = Moment::before(now, Duration::from_millis(waiting.for_ms));
+            self.tell(connection, name, WaitingSince { calls: waiting.calls, at });
+        }
+        Ok(Response::Done)
+    }
+}
+
+/// Most entries stored: a little more than a thousand processes with a dozen hanging services each.
+const ENTRIES_MAX: usize = 16_384;

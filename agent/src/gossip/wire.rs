@@ -1,0 +1,12 @@
+//! The formats of the values and messages that agents exchange. Each is validated once, when it is read.
+
+pub(super) mod agent_info;
+pub(super) mod compact;
+pub(super) mod digest;
+pub(super) mod drill;
+pub(super) mod entry;
+pub(super) mod heartbeat;
+pub(super) mod host_status;
+pub(super) mod keys;
+pub(super) mod overrides;
+pub(super) mod pings;

@@ -1,0 +1,39 @@
+//! The wire format of what an agent publishes about itself: a value of the state plane, validated once when read.
+//!
+//! It is the first value that an agent writes. A peer with other values and without this one is of an older release.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::digest::Malformed;
+use crate::mail::AgentInfo;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct WireAgent {
+    full_name: Option<String>,
+    overrides: u64,
+    /// Bit 0: drills are allowed; bit 1: the last save failed. Other bits are ignored.
+    flags: u8,
+    clock_skew_s: i64,
+}
+
+impl WireAgent {
+    pub(crate) fn of(info: &AgentInfo) -> Self {
+        Self {
+            full_name: info.full_name.as_deref().map(str::to_owned),
+            overrides: info.overrides,
+            flags: u8::from(info.allows_drills) | u8::from(info.is_unsaved) << 1,
+            clock_skew_s: info.clock_skew_s,
+        }
+    }
+
+    pub(crate) fn into_info(self) -> Result<AgentInfo, Malformed> {
+        let Self { full_name, overrides, flags, clock_skew_s } = self;
+        if full_name.as_ref().is_some_and(|name| name.chars().any(char::is_control)) {
+            return Err(Malformed);
+        }
+        let (allows_drills, is_unsaved) = (flags & 1 != 0, flags & 2 != 0);
+        Ok(AgentInfo { full_name: full_name.map(Arc::from), overrides, allows_drills, is_unsaved, clock_skew_s })
+    }
+}

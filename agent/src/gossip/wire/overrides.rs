@@ -1,0 +1,212 @@
+//! The wire formats of cluster-wide overrides, validated once when read: the register's messages on the query plane, and
+//! the values on the state plane that agents without the register use.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use breaker_client::wire::Action;
+use serde::{Deserialize, Serialize};
+
+use super::digest::{Malformed, is_valid_name, millis};
+use super::heartbeat::{Stamp, WireStamp};
+use crate::core::cluster::overrides::{Order, Replication, SHARD_MAX, SHARDS, ShardState, Subject};
+use crate::core::name::{HostId, ServiceName};
+use crate::core::time::MonoTime;
+use crate::override_wire;
+
+/// An override on the state plane, without its service, and when it was written.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WireOrder {
+    fields: OrderFields,
+    stamp: WireStamp,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct OrderFields {
+    number: u64,
+    host: String,
+    uid: u32,
+    command: Action,
+    reason: Option<String>,
+    lasting_ms: Option<u64>,
+}
+
+/// An override in a message of the register.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct WireEntry {
+    service: String,
+    fields: OrderFields,
+    age_ms: u64,
+    is_expired: bool,
+    issued_ms: Option<u64>,
+    is_estimated: bool,
+}
+
+/// Append-only: variants are encoded by position.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum WireReplication {
+    Push { order: WireEntry, cluster_ms: u64 },
+    Confirm { host: String, service: String, is_deploy: bool, number: u64, is_applied: bool },
+    Compare { sent_ns: u64, checksums: Vec<u64> },
+    Differences { host: String, sent_ns: u64, clock_ms: u64, shards: Vec<(usize, u64, Vec<WireEntry>)> },
+}
+
+impl WireOrder {
+    pub(crate) fn of(order: &Order, stamp: Stamp) -> Self {
+        Self { fields: OrderFields::of(order), stamp: stamp.into() }
+    }
+
+    /// Validates and decodes the override and its stamp.
+    pub(crate) fn into_order(self, service: ServiceName) -> Result<(Order, Stamp), Malformed> {
+        Ok((self.fields.into_order(service)?, self.stamp.into()))
+    }
+}
+
+impl OrderFields {
+    fn of(order: &Order) -> Self {
+        Self {
+            number: order.number,
+            host: order.host.to_string(),
+            uid: order.uid,
+            command: override_wire::written(order.command),
+            reason: order.reason.as_deref().map(str::to_owned),
+            lasting_ms: order.lasting.map(millis),
+        }
+    }
+
+    fn into_order(self, service: ServiceName) -> Result<Order, Malformed> {
+        let Self { number, host, uid, command, reason, lasting_ms } = self;
+        let is_plain = |text: &String| text.len() <= REASON_MAX && !text.chars().any(char::is_control);
+        if !reason.as_ref().is_none_or(is_plain) {
+            return Err(Malformed);
+        }
+        Ok(Order {
+            service,
+            number,
+            host: host_id(&host)?,
+            uid,
+            command: override_wire::read(command),
+            reason: reason.map(Arc::from),
+            age: Duration::ZERO,
+            lasting: lasting_ms.map(Duration::from_millis),
+            is_expired: false,
+            issued_ms: None,
+            is_estimated: false,
+        })
+    }
+}
+
+impl WireEntry {
+    fn of(order: &Order) -> Self {
+        let (service, fields) = (order.service.to_string(), OrderFields::of(order));
+        let Order { is_expired, issued_ms, is_estimated, .. } = *order;
+        Self { service, fields, age_ms: millis(order.age), is_expired, issued_ms, is_estimated }
+    }
+
+    fn into_order(self) -> Result<Order, Malformed> {
+        let Self { service, fields, age_ms, is_expired, issued_ms, is_estimated } = self;
+        Ok(Order {
+            age: Duration::from_millis(age_ms),
+            is_expired,
+            issued_ms,
+            is_estimated,
+            ..fields.into_order(service_name(&service)?)?
+        })
+    }
+}
+
+impl WireReplication {
+    pub(crate) fn of(message: Replication) -> Self {
+        let shard = |state: &ShardState| (state.index, state.horizon, state.orders.iter().map(WireEntry::of).collect());
+        match message {
+            Replication::Push { order, cluster_ms } => Self::Push { order: WireEntry::of(&order), cluster_ms },
+            Replication::Confirm { host, subject: Subject { service, is_deploy }, number, is_applied } => {
+                Self::Confirm { host: host.to_string(), service: service.to_string(), is_deploy, number, is_applied }
+            }
+            Replication::Compare { sent, checksums } => Self::Compare { sent_ns: sent.as_nanos(), checksums },
+            Replication::Differences { host, sent, clock_ms, shards } => Self::Differences {
+                host: host.to_string(),
+                sent_ns: sent.as_nanos(),
+                clock_ms,
+                shards: shards.iter().map(shard).collect(),
+            },
+        }
+    }
+
+    pub(crate) fn into_message(self) -> Result<Replication, Malformed> {
+        let shard = |(index, horizon, orders): (usize, u64, Vec<WireEntry>)| {
+            if index >= SHARDS || orders.len() > SHARD_MAX {
+                return Err(Malformed);
+            }
+            let orders = orders.into_iter().map(WireEntry::into_order).collect::<Result<_, _>>()?;
+            Ok(ShardState { index, horizon, orders })
+        };
+        Ok(match self {
+            Self::Push { order, cluster_ms } => Replication::Push { order: order.into_order()?, cluster_ms },
+            Self::Confirm { host, service, is_deploy, number, is_applied } => {
+                let subject = Subject { service: service_name(&service)?, is_deploy };
+                Replication::Confirm { host: host_id(&host)?, subject, number, is_applied }
+            }
+            Self::Compare { sent_ns, checksums } => {
+                Replication::Compare { sent: MonoTime::from_nanos(sent_ns), checksums }
+            }
+            Self::Differences { host, sent_ns, clock_ms, shards } => Replication::Differences {
+                host: host_id(&host)?,
+                sent: MonoTime::from_nanos(sent_ns),
+                clock_ms,
+                shards: shards.into_iter().map(shard).collect::<Result<_, _>>()?,
+            },
+        })
+    }
+}
+
+fn host_id(text: &str) -> Result<HostId, Malformed> {
+    is_valid_name(text).then(|| HostId::new(text)).ok_or(Malformed)
+}
+
+fn service_name(text: &str) -> Result<ServiceName, Malformed> {
+    ServiceName::heard(text).or(Err(Malformed))
+}
+
+/// Longest reason, in bytes.
+const REASON_MAX: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::cluster::overrides::Command;
+    use crate::core::name::NAME_MAX;
+    use crate::gossip::wire::digest::{WORD_MAX, decode, encode};
+    use crate::seal::MESSAGE_MAX;
+
+    #[test]
+    fn the_largest_messages_fit_and_read_back() {
+        let host = HostId::new(&"h".repeat(WORD_MAX));
+        let order = Order {
+            service: ServiceName::parse(&"s".repeat(NAME_MAX)).unwrap(),
+            number: u64::MAX,
+            host: host.clone(),
+            uid: u32::MAX,
+            command: Command::Deploy,
+            reason: Some("r".repeat(REASON_MAX).into()),
+            age: Duration::from_millis(u64::MAX),
+            lasting: Some(Duration::from_millis(u64::MAX)),
+            is_expired: true,
+            issued_ms: Some(u64::MAX),
+            is_estimated: true,
+        };
+        let mut shards = vec![ShardState { index: SHARDS - 1, horizon: u64::MAX, orders: Vec::new() }; SHARDS];
+        shards[0].orders = vec![order.clone(); SHARD_MAX];
+        let sent = MonoTime::from_nanos(u64::MAX);
+        for message in [
+            Replication::Confirm { host: host.clone(), subject: order.subject(), number: 7, is_applied: true },
+            Replication::Push { order, cluster_ms: u64::MAX },
+            Replication::Compare { sent, checksums: vec![u64::MAX; SHARDS] },
+            Replication::Differences { host, sent, clock_ms: u64::MAX, shards },
+        ] {
+            let bytes = encode(&WireReplication::of(message.clone()));
+            assert!(bytes.len() < MESSAGE_MAX - 16, "{}", bytes.len());
+            assert_eq!(decode::<WireReplication>(&bytes).and_then(WireReplication::into_message), Ok(message));
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Clients decide by the published outlook. So every change in admission must be published, and the outlook must match
+//! what the agent itself would answer.
+
+use std::collections::BTreeMap;
+
+use breaker_agent::core::breaker::Admission;
+use breaker_agent::core::policy::Rate;
+use breaker_agent::core::registry::Settings;
+use breaker_agent::core::services::{OpenEnds, Outlook};
+use proptest::prelude::*;
+
+use crate::registry::{NAMES, Run, any_steps};
+use crate::steps::any_policy;
+use crate::support::settings;
+
+/// The shared page of an agent whose services are all followed by a client.
+#[derive(Default)]
+struct Page(BTreeMap<u32, Outlook>);
+
+const PLACES: u32 = 8;
+
+impl Page {
+    fn write(&mut self, run: &mut Run) {
+        for place in std::mem::take(&mut run.stand.effects.decided) {
+            let registry = &run.stand.registry;
+            let below: Vec<u32> = registry.services().below(place).collect();
+            for place in std::iter::once(place).chain(below) {
+                match registry.services().outlook(run.stand.now, place) {
+                    Some(outlook) => drop(self.0.insert(place, outlook)),
+                    None => drop(self.0.remove(&place)),
+                }
+            }
+        }
+        // A new client reads the current outlook.
+        for place in 0..PLACES {
+            if let Some(outlook) = run.stand.registry.services().outlook(run.stand.now, place) {
+                self.0.entry(place).or_insert(outlook);
+            }
+        }
+    }
+}
+
+proptest! {
+    #[test]
+    fn what_stands_on_the_page_is_what_holds(policy in any_policy(), services in 3..PLACES as usize, steps in any_steps()) {
+        let settings = Settings { services_max: services, open_ends: OpenEnds::InTime, ..settings() };
+        let (mut run, mut page) = (Run::new(policy, settings), Page::default());
+        for (at, step) in &steps {
+            run.step(NAMES[*at], step);
+            run.stand.advance();
+            page.write(&mut run);
+            for place in 0..PLACES {
+                let holds = run.stand.registry.services().outlook(run.stand.now, place);
+                let told = page.0.get(&place);
+                let plain = |outlook: &Outlook| (outlook.share, outlook.needs_permit, outlook.purpose, outlook.may_retry, outlook.state, outlook.serial);
+                prop_assert_eq!(told.map(plain), holds.as_ref().map(plain), "place {} after {:?}", place, step);
+            }
+        }
+    }
+
+    #[test]
+    fn what_is_foretold_is_what_the_agent_would_answer(policy in any_policy(), steps in any_steps()) {
+        let settings = Settings { open_ends: OpenEnds::InTime, ..settings() };
+        let mut run = Run::new(policy, settings);
+        for (at, step) in &steps {
+            run.step(NAMES[*at], step);
+            run.stand.advance();
+            for name in NAMES {
+                let now = run.stand.now;
+                let located = run.stand.turn(|registry, turn| registry.locate(turn, name));
+                let Ok(Some(located)) = located else { continue };
+                let outlook = run.stand.registry.services().outlook(now, located.place).expect("it was just found");
+                let answer = run.stand.turn(|registry, turn| registry.query(turn.now, turn.caller, name, turn.rulings));
+                let answer = answer.expect("every name is served");
+                // Between probes the share is zero, and that must not hold back a probe.
+                if !outlook.needs_permit || outlook.share == Rate::percent(0) {
+                    match (outlook.share, &answer) {
+                        (Rate::ALL, answer) => prop_assert!(answer.is_ok(), "{}: {:?}", name, answer),
+                        // Refused but for the part that is not enforced.
+                        (share, Ok(how)) => {
+                            prop_assert!(share > Rate::percent(0) && *how == Admission::WouldRefuse, "{}", name);
+                        }
+                        (share, Err(refused)) => {
+                            prop_assert!(share < Rate::ALL, "{}: {:?}", name, refused);
+                            // Where some refusals are not enforced, any level may be the one that is.
+                            prop_assert!(share > Rate::percent(0) || outlook.needs_permit || refused.refusal.state == outlook.state);
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

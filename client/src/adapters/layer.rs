@@ -1,0 +1,267 @@
+//! The breaker as a `tower` layer, for hyper, axum, tonic and reqwest.
+//!
+//! A key function names a request's service. A call that the page admits costs little more than looking up that name. A
+//! request waits only when the agent has to be asked.
+//!
+//! The HTTP layer wraps response bodies, because the call ends with the body ([`WholeAnswer`]). Other layers return
+//! responses unchanged.
+
+use std::borrow::Cow;
+use std::future::Future;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
+use pin_project_lite::pin_project;
+use tokio::time::{Sleep, sleep};
+use tower_layer::Layer;
+use tower_service::Service;
+
+use super::body;
+pub use super::body::GuardedBody;
+use super::classify::{Judged, KeyOf, http_answer, service_of};
+use crate::call::nesting::{self, Scope};
+use crate::call::permit::{HeldPermit, Permit};
+use crate::client::Client;
+use crate::deadline;
+use crate::error::{CallError, Rejected};
+use crate::wire::CallReport;
+
+/// Classifies the result of a call.
+pub type ClassifyBy<T, E> = fn(&Result<T, E>) -> CallReport;
+
+/// Wraps a service in a breaker.
+pub struct BreakerLayer<R, T, E, O = AnyAnswer> {
+    client: Client,
+    key: KeyOf<R>,
+    classify: ClassifyBy<T, E>,
+    over: PhantomData<fn() -> O>,
+}
+
+/// Defines when an answered call ends.
+pub trait Over<T> {
+    /// The response type that the caller gets.
+    type Answer;
+
+    /// Passes the response on, and reports `call` now or later.
+    fn hand_on(answer: T, call: EndingCall) -> Self::Answer;
+}
+
+/// An answered call and its outcome so far.
+#[derive(Debug)]
+pub struct EndingCall {
+    held: HeldPermit,
+    said: CallReport,
+}
+
+/// A call is over when it is answered.
+#[derive(Debug)]
+pub enum AnyAnswer {}
+
+/// A call is over when its response body is read, breaks off or is dropped.
+#[derive(Debug)]
+pub enum WholeAnswer {}
+
+impl<T> Over<T> for AnyAnswer {
+    type Answer = T;
+
+    #[inline]
+    fn hand_on(answer: T, call: EndingCall) -> T {
+        call.held.report(call.said);
+        answer
+    }
+}
+
+impl<B> Over<Response<B>> for WholeAnswer {
+    type Answer = Response<GuardedBody<B>>;
+
+    fn hand_on(answer: Response<B>, call: EndingCall) -> Self::Answer {
+        body::guard(answer, call.said, call.held)
+    }
+}
+
+/// A service behind a breaker. Its error is [`CallError`], which carries [`Rejected::retry_after`].
+pub struct Guarded<S, R, T, E, O = AnyAnswer> {
+    inner: S,
+    layer: BreakerLayer<R, T, E, O>,
+}
+
+impl<R, T, E> BreakerLayer<R, T, E> {
+    /// Creates a layer with a custom key and classifier.
+    pub fn new(
+        client: Client,
+        key: impl for<'r> Fn(&'r R) -> Cow<'r, str> + Send + Sync + 'static,
+        classify: ClassifyBy<T, E>,
+    ) -> Self {
+        Self { client, key: Arc::new(key), classify, over: PhantomData }
+    }
+}
+
+impl<B, A, E> BreakerLayer<Request<B>, Response<A>, E, WholeAnswer> {
+    /// Creates an HTTP layer with a custom key, such as a route or a header. Responses are classified by their status
+    /// and by whether the body completes.
+    pub fn http<How>(
+        client: Client,
+        key: impl for<'r> Fn(&'r Request<B>) -> Cow<'r, str> + Send + Sync + 'static,
+    ) -> Self
+    where
+        E: Judged<How>,
+    {
+        let classify: ClassifyBy<Response<A>, E> = |ended| match ended {
+            Ok(answer) => http_answer(answer.status(), answer.headers()),
+            Err(error) => error.judge(),
+        };
+        Self { client, key: Arc::new(key), classify, over: PhantomData }
+    }
+
+    /// Creates an HTTP layer with one breaker per host and port. gRPC clients that name no host, such as tonic's, get
+    /// one per gRPC service. If several hosts offer that service, name the host with the client's `with_origin`.
+    pub fn by_host<How>(client: Client) -> Self
+    where
+        E: Judged<How>,
+    {
+        Self::http(client, |request| Cow::Borrowed(service_of(request)))
+    }
+}
+
+impl<R, T, E, O> Clone for BreakerLayer<R, T, E, O> {
+    fn clone(&self) -> Self {
+        let Self { client, key, classify, over } = self;
+        Self { client: client.clone(), key: Arc::clone(key), classify: *classify, over: *over }
+    }
+}
+
+impl<S: Clone, R, T, E, O> Clone for Guarded<S, R, T, E, O> {
+    fn clone(&self) -> Self {
+        Self { inner: self.inner.clone(), layer: self.layer.clone() }
+    }
+}
+
+impl<S, R, T, E, O> Layer<S> for BreakerLayer<R, T, E, O> {
+    type Service = Guarded<S, R, T, E, O>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        Guarded { inner, layer: self.clone() }
+    }
+}
+
+impl<S: Service<R, Response = T, Error = E> + Clone, R, T, E, O: Over<T>> Service<R> for Guarded<S, R, T, E, O> {
+    type Response = O::Answer;
+    type Error = CallError<E>;
+    type Future = Guarding<S, R, T, E, O>;
+
+    #[inline]
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), CallError<E>>> {
+        self.inner.poll_ready(context).map_err(CallError::Failed)
+    }
+
+    #[inline]
+    fn call(&mut self, request: R) -> Self::Future {
+        let BreakerLayer { client, key, classify, over } = &self.layer;
+        let state = match client.hold(&key(&request)) {
+            Ok(Ok(held)) => calling(held, &mut self.inner, request),
+            Ok(Err(rejected)) => State::Refused { rejected: Some(rejected) },
+            // The request must use the instance that was polled ready.
+            Err(asking) => State::Asking { asking, waiting: Some((renew(&mut self.inner), request)) },
+        };
+        if let State::Refused { .. } | State::Late = state {
+            // A ready service may reserve capacity, which it releases only when called or dropped.
+            drop(renew(&mut self.inner));
+        }
+        Guarding { state, classify: *classify, over: *over, request: PhantomData }
+    }
+}
+
+/// Takes the ready service and leaves a clone behind.
+fn renew<S: Clone>(inner: &mut S) -> S {
+    let other = inner.clone();
+    std::mem::replace(inner, other)
+}
+
+/// Starts a permitted call, unless its deadline has passed.
+fn calling<S: Service<R>, R>(held: HeldPermit, inner: &mut S, request: R) -> State<S, R, S::Future> {
+    let limit = deadline::limit(held.call_timeout());
+    if limit.is_some_and(|limit| limit.is_zero()) {
+        return State::Late;
+    }
+    let mut scope = Scope::new(held);
+    let future = scope.enclose(|| inner.call(request));
+    State::Calling { future, scope: Some(scope), limit: limit.map(|limit| (limit, Box::pin(sleep(limit)))) }
+}
+
+pin_project! {
+    /// The future of a guarded call.
+    pub struct Guarding<S: Service<R>, R, T, E, O = AnyAnswer> {
+        #[pin]
+        state: State<S, R, S::Future>,
+        classify: ClassifyBy<T, E>,
+        over: PhantomData<fn() -> O>,
+        request: PhantomData<fn(R)>,
+    }
+}
+
+pin_project! {
+    #[project = Now]
+    enum State<S, R, F> {
+        Asking { asking: BoxFuture<'static, Result<Permit<'static>, Rejected>>, waiting: Option<(S, R)> },
+        Calling { #[pin] future: F, scope: Option<Scope>, limit: Option<(std::time::Duration, Pin<Box<Sleep>>)> },
+        Refused { rejected: Option<Rejected> },
+        Late,
+    }
+}
+
+impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Guarding<S, R, T, E, O> {
+    type Output = Result<O::Answer, CallError<E>>;
+
+    #[inline]
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let mut this = self.project();
+        loop {
+            let next = match this.state.as_mut().project() {
+                Now::Calling { future, scope, limit } => {
+                    let running = scope.as_mut().expect("a future is not polled after it has ended");
+                    if nesting::is_inside() {
+                        running.join_enclosing();
+                    }
+                    let ended = match running.enclose(|| future.poll(context)) {
+                        Poll::Ready(ended) => ended,
+                        Poll::Pending => {
+                            let Some((limit, over)) = limit else { return Poll::Pending };
+                            ready!(over.as_mut().poll(context));
+                            if let Some(held) = scope.take().map(Scope::into_permit) {
+                                let said = deadline::cut_off(*limit, held.call_timeout(), held.slow_after());
+                                held.report(said);
+                            }
+                            return Poll::Ready(Err(CallError::Timeout(*limit)));
+                        }
+                    };
+                    let held = scope.take().expect("invariant: it was just polled").into_permit();
+                    let said = (this.classify)(&ended);
+                    return Poll::Ready(match ended {
+                        Ok(answer) => Ok(O::hand_on(answer, EndingCall { held, said })),
+                        Err(error) => {
+                            held.report(said);
+                            Err(CallError::Failed(error))
+                        }
+                    });
+                }
+                Now::Refused { rejected } => {
+                    let rejected = rejected.take().expect("a future is not polled after it has ended");
+                    return Poll::Ready(Err(CallError::Rejected(rejected)));
+                }
+                Now::Late => return Poll::Ready(Err(CallError::Timeout(std::time::Duration::ZERO))),
+                Now::Asking { asking, waiting } => match ready!(asking.as_mut().poll(context)) {
+                    Err(rejected) => State::Refused { rejected: Some(rejected) },
+                    Ok(permit) => {
+                        let (mut inner, request) = waiting.take().expect("invariant: asked once");
+                        calling(HeldPermit::from(permit), &mut inner, request)
+                    }
+                },
+            };
+            this.state.set(next);
+        }
+    }
+}

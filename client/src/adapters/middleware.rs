@@ -1,0 +1,96 @@
+//! The breaker as a reqwest middleware. A call ends with its response body (see `body`).
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::Extensions;
+use reqwest::{Body, Request, Response, ResponseBuilderExt};
+use reqwest_middleware::{Error, Middleware, Next, Result};
+
+use super::classify::{KeyOf, host_of, http_answer};
+use super::{body, fault};
+use crate::call::permit::HeldPermit;
+use crate::call::service::run_within;
+use crate::client::Client;
+use crate::deadline;
+use crate::error::CallError;
+use crate::wire::{CallReport, Outcome};
+
+/// Guards every request, keyed by its host or by a custom key. A refused request returns [`Error::Middleware`]; use
+/// `downcast_ref` to get the [`CallError`].
+#[derive(Clone)]
+pub struct BreakerMiddleware {
+    client: Client,
+    key: KeyOf<Request>,
+}
+
+impl BreakerMiddleware {
+    /// Creates a middleware with one breaker per host and port.
+    #[must_use]
+    pub fn by_host(client: Client) -> Self {
+        Self::new(client, |request| Cow::Borrowed(host_of(request.url().authority())))
+    }
+
+    /// Creates a middleware with a custom key, such as a route.
+    pub fn new(client: Client, key: impl for<'r> Fn(&'r Request) -> Cow<'r, str> + Send + Sync + 'static) -> Self {
+        Self { client, key: Arc::new(key) }
+    }
+}
+
+#[async_trait::async_trait]
+impl Middleware for BreakerMiddleware {
+    async fn handle(&self, request: Request, extensions: &mut Extensions, next: Next<'_>) -> Result<Response> {
+        let ours = Error::middleware::<CallError<Never>>;
+        if deadline::is_over() {
+            return Err(ours(CallError::Timeout(Duration::ZERO)));
+        }
+        let decided = self.client.hold(&(self.key)(&request));
+        let held = match decided {
+            Ok(decided) => decided,
+            Err(asking) => asking.await.map(HeldPermit::from),
+        };
+        let held = held.map_err(|rejected| ours(CallError::Rejected(rejected)))?;
+        let own = held.call_timeout();
+        let ran = run_within(held, own, async { next.run(request, extensions).await }).await;
+        let (held, ended) = ran.map_err(|limit| ours(CallError::Timeout(limit)))?;
+        let said = classify(&ended);
+        match ended {
+            Ok(answer) if said.outcome == Outcome::Success => Ok(guard(answer, said, held)),
+            ended => {
+                held.report(said);
+                ended
+            }
+        }
+    }
+}
+
+/// Wraps the response so that the call is reported when its body ends.
+fn guard(answer: Response, said: CallReport, held: HeldPermit) -> Response {
+    // The round trip through `http::Response` loses the URL unless it is stored as an extension.
+    let address = http::Response::builder().url(answer.url().clone()).body(()).map(|empty| empty.into_parts().0);
+    let mut answer = body::guard(http::Response::<Body>::from(answer), said, held);
+    if let Ok(address) = address {
+        answer.extensions_mut().extend(address.extensions);
+    }
+    answer.map(Body::wrap).into()
+}
+
+/// The inner error type of this middleware's [`CallError`], which is only ever a rejection or a timeout.
+pub type Never = std::convert::Infallible;
+
+fn classify(ended: &Result<Response>) -> CallReport {
+    match ended {
+        Ok(answer) => http_answer(answer.status(), answer.headers()),
+        Err(Error::Reqwest(error)) if error.is_builder() => CallReport::of(Outcome::Ignored),
+        Err(Error::Reqwest(error)) => {
+            CallReport::of_error(error, if error.is_connect() { "connect" } else { "request" })
+        }
+        // A retry middleware wraps the request's last error.
+        Err(Error::Middleware(error)) if fault::is_of_a_request(error.as_ref()) => {
+            CallReport::of_error(error.as_ref(), "connect")
+        }
+        // Any other error of a middleware says nothing about the service.
+        Err(Error::Middleware(_)) => CallReport::of(Outcome::Ignored),
+    }
+}

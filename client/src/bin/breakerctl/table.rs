@@ -1,0 +1,264 @@
+//! Tables that fit the terminal, and take all they need in a pipe. Pure.
+//!
+//! Every column is as wide as its widest cell where there is room. Where there is not, columns of names give way first, down
+//! to a least width, and their cells lose the middle; the last column takes what is left and wraps. Where not even that
+//! fits, each row becomes a paragraph with the titles in it.
+
+use breaker_client::text::visible;
+use breaker_client::wire::{ServiceStatus, State};
+
+use super::screen::{Ink, Screen};
+use super::text::{cut, elide, state, width, wrap};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Align {
+    Left,
+    Right,
+}
+
+/// A column: its title, its alignment, and the columns of the terminal it may keep where there is little room.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Column {
+    pub(crate) title: &'static str,
+    pub(crate) align: Align,
+    pub(crate) least: usize,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Cell {
+    text: String,
+    ink: Ink,
+}
+
+#[derive(Debug)]
+pub(crate) struct Table {
+    columns: Vec<Column>,
+    last: &'static str,
+    rows: Vec<Vec<Cell>>,
+}
+
+impl Cell {
+    pub(crate) fn inked(text: &str, ink: Ink) -> Self {
+        Self { text: visible(text).into_owned(), ink }
+    }
+
+    /// A state in its colour.
+    pub(crate) fn of_state(of: State) -> Self {
+        let ink = match of {
+            State::Closed => Ink::Good,
+            State::HalfOpen | State::Ramping => Ink::Warning,
+            State::Open | State::ForcedOpen => Ink::Bad,
+            State::Disabled | State::MetricsOnly => Ink::Special,
+        };
+        Self::inked(state(of), ink)
+    }
+
+    /// A service's state. A closed one shows as degraded while it is.
+    pub(crate) fn of_service(service: &ServiceStatus) -> Self {
+        match service.state {
+            State::Closed if service.is_degraded() => Self::inked("degraded", Ink::Warning),
+            other => Self::of_state(other),
+        }
+    }
+
+    /// Another text in the same colour.
+    pub(crate) fn with_text(self, text: &str) -> Self {
+        Self::inked(text, self.ink)
+    }
+}
+
+impl From<&str> for Cell {
+    fn from(text: &str) -> Self {
+        Self::inked(text, Ink::Normal)
+    }
+}
+
+impl From<String> for Cell {
+    fn from(text: String) -> Self {
+        Self::inked(&text, Ink::Normal)
+    }
+}
+
+impl Column {
+    pub(crate) fn left(title: &'static str, least: usize) -> Self {
+        Self { title, align: Align::Left, least }
+    }
+
+    pub(crate) fn right(title: &'static str, least: usize) -> Self {
+        Self { title, align: Align::Right, least }
+    }
+}
+
+impl Table {
+    /// A table with these columns and a last one that takes the rest.
+    pub(crate) fn new(columns: Vec<Column>, last: &'static str) -> Self {
+        Self { columns, last, rows: Vec::new() }
+    }
+
+    /// Adds a row: a cell for each column and one for the last.
+    pub(crate) fn push(&mut self, row: Vec<Cell>) {
+        assert_eq!(row.len(), self.columns.len() + 1, "invariant: a row has a cell for every column");
+        self.rows.push(row);
+    }
+
+    /// The table as lines, each with its end.
+    pub(crate) fn render(&self, screen: Screen) -> String {
+        let Some(widths) = self.widths(screen) else {
+            return self.rows.iter().map(|row| self.render_paragraph(row, screen)).collect();
+        };
+        let titles: Vec<Cell> = self.titles().map(Cell::from).collect();
+        let lines = std::iter::once(&titles).chain(&self.rows);
+        lines.map(|row| self.render_row(row, &widths, screen)).collect()
+    }
+
+    fn titles(&self) -> impl Iterator<Item = &'static str> {
+        self.columns.iter().map(|column| column.title).chain([self.last])
+    }
+
+    /// How wide each column is but the last; `None` if they do not fit beside each other.
+    fn widths(&self, screen: Screen) -> Option<Vec<usize>> {
+        let wanted: Vec<usize> = self.titles().enumerate().map(|(place, title)| self.widest(place, title)).collect();
+        let (last, wanted) = wanted.split_last().expect("invariant: there is a last column");
+        let mut widths: Vec<usize> =
+            wanted.iter().zip(&self.columns).map(|(wanted, column)| (*wanted).min(column.least)).collect();
+        let used = taken(&widths);
+        if screen.room(used) < LAST_LEAST.min(*last) {
+            return None;
+        }
+        let mut spare = screen.room(used + LAST_WANTED.min(*last));
+        for (width, wanted) in widths.iter_mut().zip(wanted) {
+            let more = spare.min(wanted - *width);
+            *width += more;
+            spare -= more;
+        }
+        Some(widths)
+    }
+
+    fn widest(&self, place: usize, title: &str) -> usize {
+        self.rows.iter().map(|row| width(&row[place].text)).max().unwrap_or(0).max(width(title))
+    }
+
+    fn render_row(&self, row: &[Cell], widths: &[usize], screen: Screen) -> String {
+        let mut line = String::new();
+        for ((cell, column), &columns) in row.iter().zip(&self.columns).zip(widths) {
+            let text = elide(&cell.text, columns);
+            let pad = " ".repeat(columns - width(&text));
+            let painted = screen.paint(&text, cell.ink);
+            match column.align {
+                Align::Left => line.extend([painted, pad]),
+                Align::Right => line.extend([pad, painted]),
+            }
+            line.push_str(GAP);
+        }
+        let indent = " ".repeat(taken(widths));
+        let room = screen.room(taken(widths));
+        let last = &row[row.len() - 1];
+        for (place, part) in limited(wrap(&last.text, room), room).into_iter().enumerate() {
+            if place > 0 {
+                line.extend(["\n", &indent]);
+            }
+            line.push_str(&screen.paint(&part, last.ink));
+        }
+        line.truncate(line.trim_end().len());
+        line.push('\n');
+        line
+    }
+
+    /// A row where columns have no room: its first cell, and below it what the others say, each after its title.
+    fn render_paragraph(&self, row: &[Cell], screen: Screen) -> String {
+        let (first, others) = row.split_first().expect("invariant: a row has a cell for every column");
+        let mut text = screen.paint(&elide(&first.text, screen.room(0)), first.ink);
+        let room = screen.room(GAP.len());
+        let mut used = room;
+        let said = self.titles().skip(1).zip(others).filter(|(_, cell)| !matches!(cell.text.as_str(), "" | "-"));
+        let words = said.flat_map(|(title, cell)| {
+            std::iter::once((title, Ink::Normal)).chain(cell.text.split_whitespace().map(|word| (word, cell.ink)))
+        });
+        for (word, ink) in words {
+            for part in wrap(word, room) {
+                if used + 1 + width(&part) > room {
+                    text.extend(["\n", GAP]);
+                    used = 0;
+                } else {
+                    text.push(' ');
+                    used += 1;
+                }
+                used += width(&part);
+                text.push_str(&screen.paint(&part, ink));
+            }
+        }
+        text + "\n"
+    }
+}
+
+/// What columns take, with the gap after each.
+fn taken(widths: &[usize]) -> usize {
+    widths.iter().map(|width| width + GAP.len()).sum()
+}
+
+/// At most [`WRAP_MAX`] lines; the last of them says that there would be more.
+fn limited(mut lines: Vec<String>, room: usize) -> Vec<String> {
+    if lines.len() > WRAP_MAX {
+        let rest = lines.split_off(WRAP_MAX - 1).join(" ");
+        lines.push(cut(&rest, room));
+    }
+    lines
+}
+
+/// Between columns.
+const GAP: &str = "  ";
+
+/// Fewest columns in which the last one can be read.
+const LAST_LEAST: usize = 10;
+
+/// What the last column gets before names get more than their least: two lines for most reasons.
+const LAST_WANTED: usize = 40;
+
+/// Most lines of one row: the longest reason of our own takes three in a narrow table; four leave room for a word.
+const WRAP_MAX: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::screen::Palette;
+
+    fn shown(width: Option<usize>) -> String {
+        let mut table = Table::new(vec![Column::left("SERVICE", 8), Column::right("CALLS", 5)], "WHY");
+        table.push(vec!["payments/eu/10.0.0.5:8080".into(), "20".into(), "10 failures in a row".into()]);
+        table.push(vec!["한국결제".into(), "-".into(), "".into()]);
+        table.render(Screen { palette: Palette::Plain, width })
+    }
+
+    #[test]
+    fn a_pipe_gets_every_cell_whole() {
+        let expected = "\
+SERVICE                    CALLS  WHY
+payments/eu/10.0.0.5:8080     20  10 failures in a row
+한국결제                       -
+";
+        assert_eq!(shown(None), expected);
+        assert_eq!(shown(Some(200)), expected);
+    }
+
+    #[test]
+    fn names_give_way_and_the_last_column_wraps() {
+        let expected = "\
+SERVICE   CALLS  WHY
+paym…080     20  10 failures
+                 in a row
+한국결제      -
+";
+        assert_eq!(shown(Some(30)), expected);
+    }
+
+    #[test]
+    fn a_narrow_terminal_gets_a_paragraph_for_each_row() {
+        let expected = "\
+payments/e….0.5:8080
+  CALLS 20 WHY 10
+  failures in a row
+한국결제
+";
+        assert_eq!(shown(Some(20)), expected);
+    }
+}

@@ -1,0 +1,227 @@
+//! The future that acquires a permit. It is usually ready on the first poll.
+//!
+//! It is written by hand because it is on the hot path: when the page decides, it compiles to a few loads and two
+//! stores in the caller's code. The agent's answer is boxed so that the page's answer can stay in registers.
+
+mod agent;
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use super::holder;
+use super::nesting::{self, SharedPermit, Step};
+use super::permit::Permit;
+use crate::client::Client;
+use crate::error::{AskError, Rejected};
+use crate::fast_path::entry::{PageDecision, ServiceEntry};
+use crate::options::AcquireOptions;
+use crate::wire::{Pick, Purpose};
+
+/// Waits for a permit. It asks when it is first polled.
+///
+/// # Errors
+/// [`Rejected`] if the call is refused. If no agent answers, the call goes ahead by default, and the permit is
+/// [`crate::Standing::Unguarded`].
+#[must_use = "nothing is asked before it is awaited"]
+pub struct Acquire<'s> {
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+    /// Which side samples the call. Set if the page was already read and deferred to the agent.
+    decided: Option<Pick>,
+    asking: Option<AgentExchange<'s>>,
+    user: User,
+}
+
+/// Who gets the permit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum User {
+    /// The application, which reports with it.
+    Holder,
+    /// A guard, which runs the call.
+    Guard,
+}
+
+type AcquireResult<'s> = Result<Permit<'s>, Rejected>;
+type AgentExchange<'s> = Pin<Box<dyn Future<Output = AcquireResult<'s>> + Send + 's>>;
+
+impl<'s> Acquire<'s> {
+    #[inline(always)]
+    pub(crate) fn new(client: &'s Client, entry: &'s Arc<ServiceEntry>, options: AcquireOptions) -> Self {
+        Self { client, entry, options, decided: None, asking: None, user: User::Holder }
+    }
+
+    /// Acquires for a guard, which may run on a permit that its task already holds.
+    #[inline(always)]
+    pub(crate) fn for_guard(self) -> Self {
+        Self { user: User::Guard, ..self }
+    }
+
+    #[inline(always)]
+    fn of_holder(&self) -> Option<Permit<'s>> {
+        let is_possible = self.user == User::Guard && holder::is_any_registered();
+        if is_possible { Permit::of_holder(self.client, self.entry) } else { None }
+    }
+
+    /// Returns an unguarded permit without asking the agent.
+    pub(crate) fn unguarded(self, why: &str) -> Permit<'s> {
+        self.client.tally().unguarded.one();
+        Permit::unguarded(self.client, self.entry, AskError::NoAgent(why.into()))
+    }
+
+    /// Records that the page was already read, so that the call is not sampled twice.
+    pub(crate) fn decided(self, pick: Pick) -> Self {
+        Self { decided: Some(pick), ..self }
+    }
+
+    /// Returns the answer if the page can give it.
+    ///
+    /// # Errors
+    /// Returns `self` if the agent must be asked.
+    #[inline(always)]
+    pub(crate) fn at_once(self) -> Result<AcquireResult<'s>, Self> {
+        if nesting::is_inside() && nesting::enclosing(self.client, self.entry.path()).is_some() {
+            return Err(self);
+        }
+        holder::acquiring();
+        if let Some(permit) = self.of_holder() {
+            return Ok(Ok(permit));
+        }
+        match self.entry.decide(self.options.measured_by) {
+            PageDecision::Go(pass) => Ok(Ok(Permit::passed(self.entry, pass))),
+            PageDecision::Refuse { word, until } => Ok(Err(Rejected::by_page(word, until))),
+            PageDecision::Ask(pick) => Err(self.decided(pick)),
+        }
+    }
+
+    #[cold]
+    fn ask(&mut self, pick: Pick, context: &mut Context<'_>) -> Poll<Box<AcquireResult<'s>>> {
+        self.asking = Some(Box::pin(ask(self.client, self.entry, self.options, Some(pick))));
+        self.poll_asking(context)
+    }
+
+    /// Starts sharing the permit of an enclosing guard, if there is a related one.
+    #[cold]
+    fn join_enclosing(&mut self) {
+        if let Some(outer) = nesting::enclosing(self.client, self.entry.path()) {
+            self.asking = Some(inside(outer, self.client, self.entry, self.options));
+        }
+    }
+
+    #[cold]
+    fn poll_asking(&mut self, context: &mut Context<'_>) -> Poll<Box<AcquireResult<'s>>> {
+        let asking = self.asking.as_mut().expect("invariant: called only while the agent is asked");
+        let mut answer = ready!(asking.as_mut().poll(context));
+        holder::acquiring();
+        if let (Ok(permit), User::Holder) = (&mut answer, self.user) {
+            permit.register();
+        }
+        Poll::Ready(Box::new(answer))
+    }
+}
+
+impl<'s> Future for Acquire<'s> {
+    type Output = AcquireResult<'s>;
+
+    #[inline(always)]
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<AcquireResult<'s>> {
+        if nesting::is_inside() && self.asking.is_none() {
+            self.join_enclosing();
+        }
+        if self.asking.is_some() {
+            return self.poll_asking(context).map(|answer| *answer);
+        }
+        if let Some(pick) = self.decided {
+            return self.ask(pick, context).map(|answer| *answer);
+        }
+        holder::acquiring();
+        if let Some(permit) = self.of_holder() {
+            return Poll::Ready(Ok(permit));
+        }
+        match self.entry.decide(self.options.measured_by) {
+            PageDecision::Go(pass) => Poll::Ready(Ok(Permit::passed(self.entry, pass))),
+            PageDecision::Refuse { word, until } => Poll::Ready(Err(Rejected::by_page(word, until))),
+            PageDecision::Ask(pick) => self.ask(pick, context).map(|answer| *answer),
+        }
+    }
+}
+
+/// Acquires a permit that the page could not decide at once.
+async fn ask<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+    pick: Option<Pick>,
+) -> AcquireResult<'s> {
+    let resumes = || client.liveness().is_live() && entry.resume();
+    let mut decision = pick.map_or_else(|| entry.decide(options.measured_by), PageDecision::Ask);
+    if matches!(decision, PageDecision::Ask(Pick::Agent)) && !entry.has_slot() {
+        if resumes() {
+            client.locate(entry, None);
+        }
+        // Another call may have restored the slot at the same time.
+        decision = entry.decide(options.measured_by);
+    }
+    let pick = match decision {
+        PageDecision::Go(pass) => return Ok(Permit::passed(entry, pass)),
+        PageDecision::Refuse { word, until } => return Err(Rejected::by_page(word, until)),
+        PageDecision::Ask(pick) => pick,
+    };
+    let _turn = match entry.purpose() {
+        Some((word, Purpose::Probe)) => Some(entry.take_probe_turn().ok_or_else(|| entry.refuse_without_permit(word))?),
+        _ => None,
+    };
+    agent::ask(client, entry, options, pick).await
+}
+
+/// Acquires a permit inside a related guard.
+pub(crate) fn inside<'s>(
+    outer: Arc<SharedPermit>,
+    client: &Client,
+    entry: &Arc<ServiceEntry>,
+    options: AcquireOptions,
+) -> AgentExchange<'s> {
+    ask_inside(Some(outer), (client.clone(), Arc::clone(entry)), options, None)
+}
+
+/// Acquires a permit inside related guards, of which `outer` is the nearest. `parent` is the service of a guard that
+/// has returned its permit for this call to take over.
+fn ask_inside<'s>(
+    outer: Option<Arc<SharedPermit>>,
+    (client, entry): (Client, Arc<ServiceEntry>),
+    options: AcquireOptions,
+    parent: Option<Arc<ServiceEntry>>,
+) -> AgentExchange<'s> {
+    Box::pin(async move {
+        let Some(outer) = outer else {
+            let permit = match parent {
+                Some(parent) => agent::ask(&client, &entry, options, pick_after(&parent, &entry)).await,
+                None => ask(&client, &entry, options, None).await,
+            };
+            return Ok(permit?.into_owned());
+        };
+        // An outcome counts for a service and its parents, so the deeper one takes it.
+        let is_outer_deeper = outer.entry.path().len() >= entry.path().len();
+        let own = (client, entry);
+        let target = if is_outer_deeper { (outer.client.clone(), Arc::clone(&outer.entry)) } else { own.clone() };
+        match outer.lend(&target.1) {
+            Step::Borrowed(permit) => Ok(permit),
+            Step::Acquire { loan, is_handover } => {
+                let parent = is_handover.then(|| Arc::clone(&outer.entry));
+                let service = if loan.is_borrower() { target } else { own };
+                Ok(loan.complete(ask_inside(outer.outer.clone(), service, options, parent).await?.into_owned()))
+            }
+        }
+    })
+}
+
+/// Returns which side samples a call that its parent's share has already admitted. The agent does only if the instance
+/// has a smaller share of its own.
+fn pick_after(parent: &ServiceEntry, instance: &ServiceEntry) -> Pick {
+    match (parent.word(), instance.word()) {
+        (Some(parent), Some(instance)) if instance.share_ppm() >= parent.share_ppm() => Pick::Client,
+        _ => Pick::Agent,
+    }
+}

@@ -1,0 +1,140 @@
+//! Asks the agent for a permit, and decides what happens without an answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::AcquireResult;
+use crate::agent_loss::is_loss;
+use crate::call::permit::Permit;
+use crate::client::Client;
+use crate::deadline;
+use crate::error::{AskError, Rejected};
+use crate::fast_path::entry::ServiceEntry;
+use crate::options::AcquireOptions;
+use crate::wire::{Delayed, FailureCode, Hold, Pick, Purpose, Request, Response, Word, micros};
+
+pub(super) async fn ask<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+    pick: Pick,
+) -> AcquireResult<'s> {
+    let tally = client.tally();
+    match exchange_until_free(client, entry, options, pick).await {
+        Ok(Ok(permit)) => {
+            tally.granted.one();
+            entry.last_rejection().granted();
+            Ok(permit)
+        }
+        Ok(Err(rejected)) => {
+            tally.rejected.one();
+            entry.last_rejection().refused(Instant::now(), rejected.clone());
+            Err(rejected)
+        }
+        Err(why) => without_answer(client, entry, why),
+    }
+}
+
+/// Decides a call that the agent did not answer: by the page if the agent is only slow, or else by the agent-loss policy.
+fn without_answer<'s>(client: &'s Client, entry: &'s Arc<ServiceEntry>, why: AskError) -> AcquireResult<'s> {
+    let (tally, now) = (client.tally(), Instant::now());
+    if let AskError::Late(_) = why {
+        tally.late.one();
+    }
+    if let Some(word) = restriction(client, entry).filter(|_| is_delay(&why)) {
+        return Err(entry.refuse_without_permit(word));
+    }
+    if is_loss(&why) {
+        client.alarm().ring(now, &why);
+    }
+    match client.on_agent_loss().refuses(now, &why, entry.last_rejection()) {
+        Some(rejected) => {
+            tally.rejected.one();
+            Err(rejected)
+        }
+        None => {
+            tally.unguarded.one();
+            Ok(Permit::unguarded(client, entry, why))
+        }
+    }
+}
+
+/// Returns the decision of a live agent, if it allows no call without a permit.
+fn restriction(client: &Client, entry: &ServiceEntry) -> Option<Word> {
+    let needs_answer = entry.purpose().is_some_and(|(_, purpose)| purpose != Purpose::Tracking);
+    entry.word().filter(|word| (needs_answer || word.lets_none_go()) && client.liveness().is_live())
+}
+
+/// Returns whether the request failed for load, not for want of a connection.
+fn is_delay(why: &AskError) -> bool {
+    match why {
+        AskError::Late(_) | AskError::QueueFull => true,
+        AskError::Failed(failure) => failure.code == FailureCode::Busy,
+        AskError::NoAgent(_) | AskError::AgentFull | AskError::Protocol(_) | AskError::TooLarge(_) => false,
+    }
+}
+
+/// Retries while the host is at `max_concurrent` and the caller is willing to wait. The agent does not signal free
+/// capacity, so this polls with backoff and jitter.
+async fn exchange_until_free<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+    pick: Pick,
+) -> Result<AcquireResult<'s>, AskError> {
+    let began = Instant::now();
+    let mut pause = PAUSE_MIN;
+    loop {
+        let answer = exchange(client, entry, options, pick).await?;
+        let left = options.wait.saturating_sub(began.elapsed());
+        let left = deadline::remaining().map_or(left, |remaining| left.min(remaining));
+        match &answer {
+            Err(refused) if refused.is_saturated() && !left.is_zero() => {}
+            _ => return Ok(answer),
+        }
+        sleep(pause.mul_f64(0.5 + 0.5 * f64::from(client.random()) / f64::from(u32::MAX)).min(left)).await;
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
+
+async fn exchange<'s>(
+    client: &'s Client,
+    entry: &'s Arc<ServiceEntry>,
+    options: AcquireOptions,
+    pick: Pick,
+) -> Result<AcquireResult<'s>, AskError> {
+    let request = Request::Acquire {
+        service: entry.path().to_owned(),
+        timeout_us: options.timeout.map(micros),
+        hold: Hold::Connection,
+        pick,
+    };
+    entry.asking();
+    let is_only_tracked = entry.purpose().is_some_and(|(_, purpose)| purpose == Purpose::Tracking);
+    let answer = match options.deadline {
+        None if !is_only_tracked => client.exchange_patiently(entry, request).await?,
+        deadline => client.exchange(request, None, deadline.unwrap_or(client.deadline())).await?,
+    };
+    if pick == Pick::Agent && !entry.has_slot() && entry.wants_slot(answer.connection.0) {
+        client.locate(entry, Some(answer.connection));
+    }
+    match answer.response {
+        Response::Granted(permit) => Ok(Ok(Permit::granted(client, entry, answer.connection, &permit, Duration::ZERO))),
+        Response::Rejected(rejection) => Ok(Err(Rejected::by_agent(rejection))),
+        Response::Delayed(Delayed { wait_us, answer: told }) => {
+            let wait = Duration::from_micros(wait_us);
+            // Built before the sleep, so that dropping the future cancels or abandons the permit as usual.
+            let told = told.map(|permit| Permit::granted(client, entry, answer.connection, &permit, wait));
+            sleep(wait).await;
+            Ok(told.map_err(Rejected::by_agent))
+        }
+        _ => Err(AskError::protocol("an acquire was answered by neither a grant nor a rejection")),
+    }
+}
+
+/// Bounds of the pause between polls for free capacity. Some calls end within a millisecond, and the agent can answer a
+/// thousand waiting callers fifty times a second each.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(20);

@@ -1,0 +1,227 @@
+//! One permit, shared by a guard and the guards inside it.
+//!
+//! An inner guard borrows the permit, so it needs no second probe, share or slot. Its failure is reported at once, and
+//! the outer guard then reports nothing. Any other outcome waits for the outer guard, which may still find that the
+//! response was a failure. Only one inner guard borrows at a time: concurrent ones are separate calls.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::call::permit::{Delegate, Permit};
+use crate::client::Client;
+use crate::fast_path::entry::ServiceEntry;
+use crate::wire::{CallReport, Outcome};
+
+/// The permit of a guard that has inner guards.
+#[derive(Debug)]
+pub(crate) struct SharedPermit {
+    pub(crate) client: Client,
+    /// The outer guard's service.
+    pub(crate) entry: Arc<ServiceEntry>,
+    /// The next related guard further out.
+    pub(crate) outer: Option<Arc<SharedPermit>>,
+    sharing: Mutex<Sharing>,
+}
+
+#[derive(Debug, Default)]
+struct Sharing {
+    /// `None` once it is used up or returned.
+    permit: Option<Permit<'static>>,
+    /// The outcome of the last inner guard, not yet reported.
+    pending: Option<CallReport>,
+    is_lent: bool,
+    /// Whether an agent's permit was returned unused, and none has replaced it yet.
+    is_handing_over: bool,
+    /// Whether an inner guard failed or was refused, which explains a failure of the outer guard.
+    has_inner_failure: bool,
+    has_ended: bool,
+}
+
+/// What an inner guard must do to get its permit.
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// Use this one.
+    Borrowed(Permit<'static>),
+    /// Acquire one, and pass it to [`Loan::complete`].
+    Acquire {
+        loan: Loan,
+        /// Whether the outer guard's admission carries over.
+        is_handover: bool,
+    },
+}
+
+/// An inner guard's part in the outer guard's call. Dropping it without a report counts as a refusal.
+#[derive(Debug)]
+pub(crate) struct Loan {
+    shared: Arc<SharedPermit>,
+    role: Role,
+}
+
+#[derive(Debug)]
+enum Role {
+    /// It uses the shared permit.
+    Borrower,
+    /// It is a separate call, with its own permit once that is granted.
+    Separate(Option<Permit<'static>>),
+    Reported,
+}
+
+/// The outer guard's end.
+#[derive(Debug)]
+struct Lender(Arc<SharedPermit>);
+
+impl SharedPermit {
+    /// Shares a permit. Also returns the one that the outer guard reports with from now on.
+    pub(super) fn new(
+        client: &Client,
+        permit: Permit<'static>,
+        outer: Option<Arc<Self>>,
+    ) -> (Arc<Self>, Permit<'static>) {
+        let entry = Arc::clone(permit.entry());
+        let shared = Arc::new(Self { client: client.clone(), entry, outer, sharing: Mutex::default() });
+        let lender = permit.delegated(client, Box::new(Lender(Arc::clone(&shared))));
+        shared.sharing().permit = Some(permit);
+        (shared, lender)
+    }
+
+    /// Begins an inner guard's call to `target`, the deeper of the two guards' services.
+    pub(crate) fn lend(self: &Arc<Self>, target: &Arc<ServiceEntry>) -> Step {
+        let mut sharing = self.sharing();
+        if sharing.is_lent || sharing.has_ended || target.is_open() {
+            return Step::Acquire { loan: self.loan(Role::Separate(None)), is_handover: false };
+        }
+        sharing.is_lent = true;
+        let loan = self.loan(Role::Borrower);
+        if let Some(permit) = sharing.permit.as_ref().filter(|permit| covers(permit, sharing.pending.as_ref(), target))
+        {
+            return Step::Borrowed(permit.delegated(&self.client, Box::new(loan)));
+        }
+        let (permit, pending) = (sharing.permit.take(), sharing.pending.take());
+        sharing.is_handing_over |= pending.is_none() && permit.as_ref().is_some_and(Permit::is_from_agent);
+        let is_handover = sharing.is_handing_over;
+        drop(sharing);
+        settle(permit, pending);
+        Step::Acquire { loan, is_handover }
+    }
+
+    /// Joins an inner guard that already has a permit from the page.
+    #[cfg(feature = "tower")]
+    pub(super) fn adopt(self: &Arc<Self>, own: Permit<'static>) -> Permit<'static> {
+        let target = if self.entry.path().len() > own.entry().path().len() { &self.entry } else { own.entry() };
+        match self.lend(target) {
+            Step::Borrowed(permit) => {
+                own.deliver(CallReport::of(Outcome::Cancelled));
+                permit
+            }
+            Step::Acquire { loan, .. } => loan.complete(own),
+        }
+    }
+
+    fn loan(self: &Arc<Self>, role: Role) -> Loan {
+        Loan { shared: Arc::clone(self), role }
+    }
+
+    /// Takes back the permit from an inner guard.
+    fn take_back(&self, call: CallReport) {
+        let mut sharing = self.sharing();
+        sharing.is_lent = false;
+        let is_final = is_failure(&call) || sharing.has_ended;
+        if call.outcome != Outcome::Cancelled {
+            sharing.pending = Some(call);
+        }
+        if is_final {
+            let (permit, pending) = (sharing.permit.take(), sharing.pending.take());
+            drop(sharing);
+            settle(permit, pending);
+        }
+    }
+
+    fn note_inner_failure(&self) {
+        self.sharing().has_inner_failure = true;
+    }
+
+    fn sharing(&self) -> MutexGuard<'_, Sharing> {
+        self.sharing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Loan {
+    /// Returns whether the guard shares the outer guard's call.
+    pub(crate) fn is_borrower(&self) -> bool {
+        matches!(self.role, Role::Borrower)
+    }
+
+    /// Takes the permit that was acquired, and returns the one for the inner guard.
+    pub(crate) fn complete(self, permit: Permit<'static>) -> Permit<'static> {
+        let shared = Arc::clone(&self.shared);
+        if !self.is_borrower() {
+            return permit.wrapped(&shared.client, |permit| {
+                let mut loan = self;
+                loan.role = Role::Separate(Some(permit));
+                Box::new(loan)
+            });
+        }
+        let borrowed = permit.delegated(&shared.client, Box::new(self));
+        let mut sharing = shared.sharing();
+        (sharing.permit, sharing.is_handing_over) = (Some(permit), false);
+        borrowed
+    }
+}
+
+impl Delegate for Loan {
+    fn report(mut self: Box<Self>, call: CallReport) {
+        if is_failure(&call) {
+            self.shared.note_inner_failure();
+        }
+        match std::mem::replace(&mut self.role, Role::Reported) {
+            Role::Borrower => self.shared.take_back(call),
+            Role::Separate(permit) => settle(permit, Some(call)),
+            Role::Reported => {}
+        }
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        if !matches!(self.role, Role::Reported) {
+            self.shared.note_inner_failure();
+        }
+        if self.is_borrower() {
+            self.shared.take_back(CallReport::of(Outcome::Cancelled));
+        }
+    }
+}
+
+impl Delegate for Lender {
+    fn report(self: Box<Self>, call: CallReport) {
+        let mut sharing = self.0.sharing();
+        sharing.has_ended = true;
+        let call = match sharing.pending.take() {
+            _ if is_failure(&call) && !sharing.has_inner_failure => Some(call),
+            // An inner guard that outlives the outer one, as with a streamed response, reports when it ends.
+            pending if sharing.is_lent => return sharing.pending = pending,
+            pending => pending.or((!sharing.has_inner_failure).then_some(call)),
+        };
+        let permit = sharing.permit.take();
+        drop(sharing);
+        settle(permit, call);
+    }
+}
+
+/// Returns whether a permit allows an inner call to `target`. After an earlier inner call, only a recovering service's
+/// permit does: a second one might be refused halfway through the outer call.
+fn covers(permit: &Permit<'_>, earlier: Option<&CallReport>, target: &ServiceEntry) -> bool {
+    let is_reusable =
+        |earlier: &CallReport| permit.is_from_agent() && !permit.may_retry() && earlier.outcome != Outcome::Abandoned;
+    permit.entry().path() == target.path() && !permit.is_outdated() && earlier.is_none_or(is_reusable)
+}
+
+fn is_failure(call: &CallReport) -> bool {
+    matches!(call.outcome, Outcome::Failure | Outcome::Timeout | Outcome::Throttled)
+}
+
+/// Reports a call, or returns its permit unused.
+fn settle(permit: Option<Permit<'_>>, call: Option<CallReport>) {
+    if let Some(permit) = permit {
+        permit.deliver(call.unwrap_or(CallReport::of(Outcome::Cancelled)));
+    }
+}

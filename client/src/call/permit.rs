@@ -1,0 +1,564 @@
+//! The permit for a call, and the methods that report its outcome.
+//!
+//! Reporting consumes the permit and returns at once. A page-admitted success is counted in place; any other outcome is
+//! queued, or dropped and counted. A permit dropped without a report is returned, so a call that panics or is cancelled
+//! never blocks a half-open breaker's probe. If the caller had waited a while, the agent is told how long, because that
+//! is how an outer timeout ends a call to a hanging service (see `hedging`).
+//!
+//! Most permits come from the page. They take three machine words and their cleanup is one counter update, which is
+//! half of why they are cheap. All others are boxed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::holder::{self, Borrow, Registration};
+use crate::agent_loss::is_loss;
+use crate::client::Client;
+use crate::connection::queue::{ConnectionNumber, Priority, QueuedRequest};
+use crate::error::AskError;
+use crate::error::cold_box::ColdBox;
+use crate::fast_path::entry::ServiceEntry;
+use crate::fast_path::page_call::PageCall;
+use crate::fast_path::pass::Pass;
+use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
+
+/// Permission to make one call. Use it to report the outcome.
+///
+/// It borrows the handle that issued it, because reference counting would cost more than the rest of the call.
+/// [`Permit::into_owned`] removes the borrow.
+#[must_use = "a permit dropped without a word says that the caller has given up"]
+#[derive(Debug)]
+pub struct Permit<'s>(PermitKind<'s>);
+
+#[derive(Debug)]
+enum PermitKind<'s> {
+    /// Granted by the page.
+    Passed(PageCall<&'s Arc<ServiceEntry>>),
+    /// Any other, or one that is to outlive its handle.
+    Boxed(ColdBox<BoxedPermit>),
+}
+
+#[derive(Debug)]
+struct BoxedPermit {
+    client: Client,
+    entry: Arc<ServiceEntry>,
+    grant: GrantSource,
+}
+
+#[derive(Debug)]
+enum GrantSource {
+    /// Granted by the page.
+    Passed(Pass),
+    /// Granted by the agent, or unguarded.
+    Asked(AgentGrant),
+    /// Already reported.
+    Ended,
+}
+
+/// Where the outcome of a call goes.
+#[derive(Debug)]
+enum Recipient {
+    /// To the agent, which tracks the call.
+    Agent(Ticket),
+    /// To the agent once it answers again.
+    Backlog,
+    /// To another guard of the same call.
+    Guard(Box<dyn Delegate>),
+    /// Nowhere: the task holds a permit for this call, and reports with that.
+    Holder { _borrow: Borrow },
+    /// Nowhere: the agent does not track the call.
+    Nobody,
+}
+
+/// Takes the outcome of a call in place of the agent.
+pub(crate) trait Delegate: std::fmt::Debug + Send + Sync {
+    fn report(self: Box<Self>, call: CallReport);
+}
+
+/// The terms of a call that the page did not decide.
+#[derive(Debug)]
+struct AgentGrant {
+    recipient: Recipient,
+    standing: Standing,
+    call_timeout: Option<Duration>,
+    lease: Option<Duration>,
+    slow_after: Option<Duration>,
+    retry: Retry,
+    granted_at: Instant,
+    /// The delay that a drill injected, which counts as part of the call.
+    waited: Duration,
+    /// Set while guards in the holder's task may run on this permit.
+    registration: Option<Registration>,
+}
+
+/// How a call was let through.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// By the breaker.
+    Allowed,
+    /// The breaker would have refused, but its policy is enforced for part of the traffic only.
+    WouldRefuse,
+    /// The agent is at one of its limits and does not track this call.
+    Untracked,
+    /// The agent did not answer, for this reason. The outcome is reported if it answers again within a few seconds.
+    Unguarded(AskError),
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Ticket {
+    id: u64,
+    connection: ConnectionNumber,
+}
+
+impl<'s> Permit<'s> {
+    #[inline(always)]
+    pub(crate) fn passed(entry: &'s Arc<ServiceEntry>, pass: Pass) -> Self {
+        Self(PermitKind::Passed(PageCall::new(entry, pass)))
+    }
+
+    pub(crate) fn granted(
+        client: &Client,
+        entry: &Arc<ServiceEntry>,
+        connection: ConnectionNumber,
+        permit: &wire::Permit,
+        waited: Duration,
+    ) -> Self {
+        let asked = AgentGrant {
+            recipient: permit.id.map_or(Recipient::Nobody, |id| Recipient::Agent(Ticket { id, connection })),
+            standing: match permit.standing {
+                wire::Standing::Allowed => Standing::Allowed,
+                wire::Standing::WouldRefuse => Standing::WouldRefuse,
+                wire::Standing::Untracked => Standing::Untracked,
+            },
+            call_timeout: permit.timeout_us.map(Duration::from_micros),
+            lease: Some(Duration::from_millis(permit.lease_ms)),
+            slow_after: permit.slow_us.map(Duration::from_micros),
+            retry: permit.retry,
+            granted_at: Instant::now(),
+            waited,
+            registration: None,
+        };
+        Self::boxed(client, entry, GrantSource::Asked(asked))
+    }
+
+    /// Returns the delay that a drill injected.
+    pub(crate) fn waited(&self) -> Duration {
+        match self.parts() {
+            (_, Err(asked)) => asked.waited,
+            (_, Ok(_)) => Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn unguarded(client: &Client, entry: &Arc<ServiceEntry>, why: AskError) -> Self {
+        let asked = AgentGrant {
+            // An invalid name would have the whole batch refused.
+            recipient: if is_loss(&why) { Recipient::Backlog } else { Recipient::Nobody },
+            standing: Standing::Unguarded(why),
+            // Use the last known timeout, so that calls do not hang while the agent is away.
+            call_timeout: entry.timeout(),
+            lease: None,
+            slow_after: None,
+            retry: Retry::Yes,
+            granted_at: Instant::now(),
+            waited: Duration::ZERO,
+            registration: None,
+        };
+        Self::boxed(client, entry, GrantSource::Asked(asked))
+    }
+
+    /// Returns a permit for a guard, if the current task holds one that covers its call.
+    #[cold]
+    pub(crate) fn of_holder(client: &Client, entry: &Arc<ServiceEntry>) -> Option<Self> {
+        let asked = AgentGrant {
+            recipient: Recipient::Holder { _borrow: holder::borrow(entry)? },
+            standing: Standing::Allowed,
+            call_timeout: entry.timeout(),
+            lease: None,
+            slow_after: entry.slow_after(),
+            retry: Retry::No,
+            granted_at: Instant::now(),
+            waited: Duration::ZERO,
+            registration: None,
+        };
+        Some(Self::boxed(client, entry, GrantSource::Asked(asked)))
+    }
+
+    /// Lets guards in the current task run on this permit, if it is for a recovering service.
+    pub(crate) fn register(&mut self) {
+        if let PermitKind::Boxed(boxed) = &mut self.0
+            && let Some(BoxedPermit { entry, grant: GrantSource::Asked(asked), .. }) = boxed.get_mut()
+            && matches!((&asked.recipient, asked.retry), (Recipient::Agent(_), Retry::No))
+        {
+            asked.registration = Some(Registration::new(entry));
+        }
+    }
+
+    /// Returns a permit with the same terms, whose outcome goes to `delegate`.
+    pub(crate) fn delegated(&self, client: &Client, delegate: Box<dyn Delegate>) -> Permit<'static> {
+        let asked = AgentGrant { recipient: Recipient::Guard(delegate), ..self.terms() };
+        Permit::boxed(client, self.entry(), GrantSource::Asked(asked))
+    }
+
+    /// Like [`Self::delegated`], for a delegate that owns this permit.
+    pub(crate) fn wrapped(self, client: &Client, wrap: impl FnOnce(Self) -> Box<dyn Delegate>) -> Permit<'static> {
+        let (terms, entry) = (self.terms(), Arc::clone(self.entry()));
+        let asked = AgentGrant { recipient: Recipient::Guard(wrap(self)), ..terms };
+        Permit::boxed(client, &entry, GrantSource::Asked(asked))
+    }
+
+    fn terms(&self) -> AgentGrant {
+        AgentGrant {
+            recipient: Recipient::Nobody,
+            standing: self.standing().clone(),
+            call_timeout: self.call_timeout(),
+            lease: self.lease(),
+            slow_after: self.slow_after(),
+            retry: if self.may_retry() { Retry::Yes } else { Retry::No },
+            granted_at: Instant::now(),
+            waited: Duration::ZERO,
+            registration: None,
+        }
+    }
+
+    pub(crate) fn entry(&self) -> &Arc<ServiceEntry> {
+        self.parts().0
+    }
+
+    /// Returns whether the agent tracks this permit.
+    pub(crate) fn is_from_agent(&self) -> bool {
+        self.parts().1.is_err_and(|asked| matches!(asked.recipient, Recipient::Agent(_)))
+    }
+
+    /// Returns whether the page granted this permit, under a decision that has changed since.
+    pub(crate) fn is_outdated(&self) -> bool {
+        let (entry, pass) = self.parts();
+        pass.is_ok_and(|pass| !entry.still_counts(pass))
+    }
+
+    /// Converts to a permit without a borrow.
+    #[inline]
+    pub(crate) fn into_held(self) -> HeldPermit {
+        match self.0 {
+            PermitKind::Passed(passage) => {
+                let (entry, pass) = passage.hand_over();
+                HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))
+            }
+            PermitKind::Boxed(boxed) => HeldPermit::Boxed(Permit(PermitKind::Boxed(boxed))),
+        }
+    }
+
+    fn boxed(client: &Client, entry: &Arc<ServiceEntry>, grant: GrantSource) -> Self {
+        Self(PermitKind::Boxed(ColdBox::new(BoxedPermit { client: client.clone(), entry: Arc::clone(entry), grant })))
+    }
+
+    /// Converts to a permit that holds its own client handle, and so can move into another task or a struct.
+    pub fn into_owned(self) -> Permit<'static> {
+        match self.0 {
+            PermitKind::Passed(passage) => {
+                let (entry, pass) = passage.hand_over();
+                let client = entry.client().expect("invariant: whoever has borrowed a permit has its client");
+                Permit::boxed(&client, entry, GrantSource::Passed(pass))
+            }
+            PermitKind::Boxed(boxed) => Permit(PermitKind::Boxed(boxed)),
+        }
+    }
+
+    /// How the call was let through.
+    #[must_use]
+    pub fn standing(&self) -> &Standing {
+        match self.parts() {
+            (_, Ok(pass)) if pass.would_be_refused() => &WOULD_REFUSE,
+            (_, Ok(_)) => &ALLOWED,
+            (_, Err(asked)) => &asked.standing,
+        }
+    }
+
+    /// Returns the policy's timeout for the rest of the call, if any.
+    #[must_use]
+    pub fn call_timeout(&self) -> Option<Duration> {
+        match self.parts() {
+            (entry, Ok(_)) => entry.timeout(),
+            (_, Err(asked)) => asked.call_timeout.map(|timeout| timeout.saturating_sub(asked.waited)),
+        }
+    }
+
+    /// Returns how long after the grant the agent accepts a report; `None` if there is no limit.
+    #[must_use]
+    pub fn lease(&self) -> Option<Duration> {
+        self.parts().1.err().and_then(|asked| asked.lease)
+    }
+
+    /// Returns the slow-call threshold; `None` if the policy does not judge latency.
+    #[must_use]
+    pub fn slow_after(&self) -> Option<Duration> {
+        match self.parts() {
+            (entry, Ok(_)) => entry.slow_after(),
+            (_, Err(asked)) => asked.slow_after,
+        }
+    }
+
+    /// Returns whether the call may be retried if it fails. It may not while the service recovers, because retries
+    /// would overload it again.
+    #[must_use]
+    pub fn may_retry(&self) -> bool {
+        match self.parts().1 {
+            Ok(pass) => pass.may_retry(),
+            Err(asked) => asked.retry == Retry::Yes,
+        }
+    }
+
+    /// Reports a success.
+    #[inline(always)]
+    pub fn success(self) {
+        if holder::follows_guard() {
+            return self.succeed_after_guard(None);
+        }
+        match self.0 {
+            PermitKind::Passed(passage) => passage.succeeded(None),
+            PermitKind::Boxed(boxed) => report_boxed(boxed, CallReport::success()),
+        }
+    }
+
+    /// Reports a success with its latency.
+    #[inline(always)]
+    pub fn success_after(self, took: Duration) {
+        if holder::follows_guard() {
+            return self.succeed_after_guard(Some(took));
+        }
+        match self.0 {
+            PermitKind::Passed(passage) => passage.succeeded(Some(nanos(took))),
+            PermitKind::Boxed(boxed) => report_boxed(boxed, CallReport::success().took(took)),
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn succeed_after_guard(self, took: Option<Duration>) {
+        self.report(CallReport { duration_us: took.map(wire::micros), ..CallReport::success() });
+    }
+
+    /// Reports a failure of a kind such as `connect` or `http_503`.
+    pub fn failure(self, kind: &str) {
+        self.report(CallReport::failure(kind));
+    }
+
+    /// Reports a timeout.
+    pub fn timeout(self) {
+        self.report(CallReport::of(Outcome::Timeout));
+    }
+
+    /// Reports that the service shed the call (429).
+    pub fn throttled(self) {
+        self.report(CallReport::of(Outcome::Throttled));
+    }
+
+    /// Reports an outcome that says nothing about the service.
+    pub fn ignored(self) {
+        self.report(CallReport::of(Outcome::Ignored));
+    }
+
+    /// Reports that the call was not made. Dropping a permit at once does the same; dropping it later reports the call
+    /// as abandoned.
+    pub fn cancel(self) {
+        self.report(CallReport::of(Outcome::Cancelled));
+    }
+
+    /// Reports any outcome. A missing duration is measured from the grant, if needed. A cancelled call returns the
+    /// permit. So does a call that a guard inside this permit has just reported.
+    pub fn report(self, call: CallReport) {
+        let is_registered = self.parts().1.is_err_and(|asked| asked.registration.is_some());
+        let is_repeated = holder::is_reported(self.entry(), call.outcome) && !is_registered;
+        self.deliver(if is_repeated { CallReport::of(Outcome::Cancelled) } else { call });
+    }
+
+    /// Reports an outcome, whichever guard has ended before.
+    pub(crate) fn deliver(self, call: CallReport) {
+        match self.0 {
+            PermitKind::Passed(passage) => passage.report(call),
+            PermitKind::Boxed(boxed) => report_boxed(boxed, call),
+        }
+    }
+
+    /// Reports and waits for the agent's receipt under the client's deadline. Returns `None` if nothing was sent.
+    ///
+    /// # Errors
+    /// [`AskError`]; [`AskError::NoAgent`] also if the connection that held the permit has ended.
+    pub async fn report_and_wait(self, call: CallReport) -> Result<Option<Receipt>, AskError> {
+        let Permit(PermitKind::Boxed(boxed)) = self.into_owned() else { return Ok(None) };
+        let Some(mut boxed) = boxed.take() else { return Ok(None) };
+        let (request, connection) = match std::mem::replace(&mut boxed.grant, GrantSource::Ended) {
+            GrantSource::Passed(pass) => {
+                boxed.entry.ended();
+                (pass.reportable(&boxed.entry, call).map(|call| boxed.entry.report(call)), None)
+            }
+            GrantSource::Asked(asked) => match asked.recipient {
+                Recipient::Agent(Ticket { id, connection }) => {
+                    (Some(ending(&boxed.entry, id, asked.granted_at, call)), Some(connection))
+                }
+                Recipient::Backlog | Recipient::Guard(_) | Recipient::Holder { .. } | Recipient::Nobody => {
+                    boxed.grant = GrantSource::Asked(asked);
+                    boxed.end(Some(call));
+                    (None, None)
+                }
+            },
+            GrantSource::Ended => (None, None),
+        };
+        let Some(request) = request else { return Ok(None) };
+        match boxed.client.exchange(request, connection, boxed.client.deadline()).await?.response {
+            Response::Reported(receipt) => Ok(Some(receipt)),
+            _ => Err(AskError::protocol("a report was not answered by a receipt")),
+        }
+    }
+
+    fn parts(&self) -> (&Arc<ServiceEntry>, Result<Pass, &AgentGrant>) {
+        match &self.0 {
+            PermitKind::Passed(passage) => (passage.entry(), Ok(passage.pass())),
+            PermitKind::Boxed(boxed) => {
+                let boxed = boxed.get().expect("invariant: taken only where the permit is used up");
+                match &boxed.grant {
+                    GrantSource::Passed(pass) => (&boxed.entry, Ok(*pass)),
+                    GrantSource::Asked(asked) => (&boxed.entry, Err(asked)),
+                    GrantSource::Ended => unreachable!("invariant: who ends a call has used up its permit"),
+                }
+            }
+        }
+    }
+}
+
+/// A permit for `'static` futures. It costs more than a borrowed permit and less than an owned one.
+#[derive(Debug)]
+pub(crate) enum HeldPermit {
+    /// Granted by the page.
+    Passed(PageCall<Arc<ServiceEntry>>),
+    /// Any other.
+    Boxed(Permit<'static>),
+}
+
+impl HeldPermit {
+    #[inline]
+    pub(crate) fn report(self, call: CallReport) {
+        holder::guard_ended(self.entry(), call.outcome);
+        match self {
+            Self::Passed(passage) => passage.report(call),
+            Self::Boxed(permit) => permit.deliver(call),
+        }
+    }
+
+    pub(crate) fn entry(&self) -> &Arc<ServiceEntry> {
+        match self {
+            Self::Passed(passage) => passage.entry(),
+            Self::Boxed(permit) => permit.entry(),
+        }
+    }
+
+    pub(crate) fn into_permit(self, client: &Client) -> Permit<'static> {
+        match self {
+            Self::Passed(passage) => {
+                let entry = Arc::clone(passage.entry());
+                Permit::boxed(client, &entry, GrantSource::Passed(passage.into_pass()))
+            }
+            Self::Boxed(permit) => permit,
+        }
+    }
+
+    /// Ends a call whose response body was dropped. `hung_for` is how long the reader had been waiting for more.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    pub(crate) fn stop(self, hung_for: Option<Duration>) {
+        let given_up = hung_for.filter(|time| self.entry().was_abandoned(*time));
+        self.report(given_up.map_or_else(CallReport::success, |time| CallReport::of(Outcome::Abandoned).took(time)));
+    }
+
+    pub(crate) fn slow_after(&self) -> Option<Duration> {
+        match self {
+            Self::Passed(passage) => passage.entry().slow_after(),
+            Self::Boxed(permit) => permit.slow_after(),
+        }
+    }
+
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    #[inline]
+    pub(crate) fn call_timeout(&self) -> Option<Duration> {
+        match self {
+            Self::Passed(passage) => passage.entry().timeout(),
+            Self::Boxed(permit) => permit.call_timeout(),
+        }
+    }
+}
+
+impl From<Permit<'static>> for HeldPermit {
+    fn from(permit: Permit<'static>) -> Self {
+        Self::Boxed(permit)
+    }
+}
+
+/// Builds the request that ends a call with the agent's permit.
+fn ending(entry: &ServiceEntry, permit: u64, granted_at: Instant, call: CallReport) -> Request {
+    entry.permit_ended();
+    let took = granted_at.elapsed();
+    match call.outcome {
+        Outcome::Cancelled => return Request::Cancel { permit },
+        Outcome::Success => entry.answered(took),
+        _ => {}
+    }
+    Request::Report { permit, call: timed(call, granted_at).fitting() }
+}
+
+/// Adds the time since the grant, unless the report has a duration.
+fn timed(call: CallReport, granted_at: Instant) -> CallReport {
+    if call.duration_us.is_some() { call } else { call.took(granted_at.elapsed()) }
+}
+
+impl AgentGrant {
+    /// Returns the outcome of a call that was dropped without a report.
+    fn left(&self, entry: &ServiceEntry) -> CallReport {
+        let is_abandoned = entry.was_abandoned(self.granted_at.elapsed());
+        CallReport::of(if is_abandoned { Outcome::Abandoned } else { Outcome::Cancelled })
+    }
+}
+
+impl BoxedPermit {
+    /// Ends the call. `reported` is `None` if the permit was dropped.
+    fn end(&mut self, reported: Option<CallReport>) {
+        match std::mem::replace(&mut self.grant, GrantSource::Ended) {
+            GrantSource::Passed(pass) => match reported {
+                Some(call) => pass.report(&self.entry, call),
+                None => pass.leave(&self.entry),
+            },
+            GrantSource::Asked(asked) => {
+                let call = reported.unwrap_or_else(|| asked.left(&self.entry));
+                match asked.recipient {
+                    Recipient::Agent(Ticket { id, connection }) => {
+                        let request = ending(&self.entry, id, asked.granted_at, call);
+                        self.client.tell(QueuedRequest::one_way(request, Some(connection), 1), Priority::Always);
+                    }
+                    Recipient::Backlog => self.client.report_later(self.entry.path(), timed(call, asked.granted_at)),
+                    Recipient::Guard(delegate) => delegate.report(timed(call, asked.granted_at)),
+                    Recipient::Holder { .. } | Recipient::Nobody => {}
+                }
+            }
+            GrantSource::Ended => {}
+        }
+    }
+}
+
+impl Drop for BoxedPermit {
+    fn drop(&mut self) {
+        self.end(None);
+    }
+}
+
+#[cold]
+fn report_boxed(boxed: ColdBox<BoxedPermit>, call: CallReport) {
+    if let Some(mut boxed) = boxed.take() {
+        boxed.end(Some(call));
+    }
+}
+
+fn nanos(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+}
+
+static ALLOWED: Standing = Standing::Allowed;
+static WOULD_REFUSE: Standing = Standing::WouldRefuse;

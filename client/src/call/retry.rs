@@ -1,0 +1,129 @@
+//! Retries with a budget, backoff and jitter.
+//!
+//! Three attempts per call triple the load just when a service is weakest. So each process has a *budget* per service:
+//! a tenth of its calls, plus a small initial allowance. The pause between attempts is random, up to a limit that
+//! doubles (full jitter), so that callers that failed together do not retry together. A permit can also forbid retries,
+//! as it does while a service recovers.
+
+use std::future::Future;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::service::Service;
+use crate::deadline;
+use crate::error::CallError;
+use crate::wire::{CallReport, Outcome};
+
+/// How often a call is tried, and how long it waits in between.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Attempts {
+    /// The maximum number of attempts, including the first.
+    pub most: u32,
+    /// The longest wait before the first retry. It doubles with each retry.
+    pub pause: Duration,
+    /// The cap on any wait.
+    pub pause_max: Duration,
+}
+
+impl Default for Attempts {
+    fn default() -> Self {
+        Self { most: 3, pause: Duration::from_millis(50), pause_max: Duration::from_secs(1) }
+    }
+}
+
+impl Attempts {
+    /// Returns the wait after `attempt`. `random` is uniform over `u32`.
+    fn wait(&self, attempt: u32, random: u32) -> Duration {
+        let longest = self.pause.saturating_mul(1_u32.checked_shl(attempt).unwrap_or(u32::MAX)).min(self.pause_max);
+        longest.mul_f64(f64::from(random) / f64::from(u32::MAX))
+    }
+}
+
+impl Service {
+    /// Like [`Service::call`], but retries failed, throttled and timed-out calls while the budget and the permits allow
+    /// it. `make` builds each attempt. A refused call is never retried.
+    ///
+    /// # Errors
+    /// [`CallError`] of the last attempt.
+    pub async fn call_again<T, E, F>(
+        &self,
+        attempts: Attempts,
+        mut make: impl FnMut() -> F,
+        classify: impl Fn(&Result<T, E>) -> CallReport,
+    ) -> Result<T, CallError<E>>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        self.entry().budget().earn();
+        let mut attempt = 0;
+        loop {
+            if deadline::is_over() {
+                return Err(CallError::Timeout(Duration::ZERO));
+            }
+            let permit = self.acquire().for_guard().await.map_err(CallError::Rejected)?;
+            let may_retry = permit.may_retry();
+            let mut outcome = Outcome::Timeout;
+            let note = |ended: &Result<T, E>| {
+                let report = classify(ended);
+                outcome = report.outcome;
+                report
+            };
+            let ended = Self::run(permit, None, make(), note).await;
+            let is_worth_it = match outcome {
+                Outcome::Failure | Outcome::Timeout | Outcome::Throttled => true,
+                Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => false,
+            };
+            attempt += 1;
+            let pause = attempts.wait(attempt - 1, self.client().random());
+            let is_in_time = deadline::remaining().is_none_or(|time| time > pause);
+            let may_go = is_worth_it && may_retry && is_in_time && attempt < attempts.most;
+            if !may_go || !self.entry().budget().spend() {
+                return ended;
+            }
+            sleep(pause).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::Client;
+    use crate::connection::transport::Connector;
+    use crate::options::Options;
+
+    #[tokio::test(start_paused = true)]
+    async fn retries_end_at_the_deadline() {
+        let client = Client::connect_with(Connector::path("/nowhere".as_ref()), &Options::default());
+        let service = client.service("payments");
+        for _ in 0..20 {
+            let began = tokio::time::Instant::now();
+            let hangs = || std::future::pending::<Result<(), ()>>();
+            let ended = service.call_again(Attempts::default(), hangs, |_| CallReport::success());
+            let ended = deadline::within(Duration::from_millis(200), ended).await;
+            assert!(matches!(ended, Err(CallError::Timeout(_))));
+            assert!(began.elapsed() <= Duration::from_millis(200), "{:?}", began.elapsed());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_attempt_starts_after_the_deadline() {
+        let client = Client::connect_with(Connector::path("/nowhere".as_ref()), &Options::default());
+        let service = client.service("payments");
+        let ended = service.call_again(Attempts::default(), || async { Ok::<(), ()>(()) }, |_| CallReport::success());
+        let ended = deadline::within(Duration::ZERO, ended).await;
+        assert!(matches!(ended, Err(CallError::Timeout(Duration::ZERO))), "{ended:?}");
+    }
+
+    #[test]
+    fn waits_are_drawn_from_nothing_to_a_limit_that_doubles() {
+        let attempts = Attempts::default();
+        let longest = |attempt| attempts.wait(attempt, u32::MAX);
+        assert_eq!(
+            [0, 1, 4, 5, 31, 32, u32::MAX].map(longest),
+            [50, 100, 800, 1_000, 1_000, 1_000, 1_000].map(Duration::from_millis)
+        );
+        assert_eq!(attempts.wait(3, 0), Duration::ZERO);
+    }
+}

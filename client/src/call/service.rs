@@ -1,0 +1,217 @@
+//! A handle for the calls to one service: ask, or ask, run and report in one.
+//!
+//! If the page cannot decide, the call asks the agent. The client then also requests the service's slot on the page, so
+//! that later calls need not wait.
+
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+use futures_util::future::BoxFuture;
+use tokio::time::timeout;
+
+use super::acquire::Acquire;
+use super::nesting::Scope;
+use super::permit::{HeldPermit, Permit};
+use crate::client::Client;
+use crate::deadline;
+use crate::error::{CallError, Rejected};
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+use crate::fast_path::entry::PageDecision;
+use crate::fast_path::entry::ServiceEntry;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+use crate::fast_path::page_call::PageCall;
+use crate::options::AcquireOptions;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+use crate::options::MeasuredBy;
+use crate::wire::CallReport;
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+use crate::wire::Pick;
+
+/// The calls to one service. Cheap to clone; keep one per service.
+#[derive(Clone, Debug)]
+pub struct Service {
+    client: Client,
+    entry: Arc<ServiceEntry>,
+}
+
+impl Service {
+    pub(crate) fn new(client: Client, entry: Arc<ServiceEntry>) -> Self {
+        Self { client, entry }
+    }
+
+    /// Returns the service's path.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        self.entry.path()
+    }
+
+    /// Acquires a permit. By default, if no agent answers, the permit is [`crate::Standing::Unguarded`].
+    #[inline(always)]
+    pub fn acquire(&self) -> Acquire<'_> {
+        self.acquire_with(AcquireOptions::default())
+    }
+
+    /// Like [`Self::acquire`], with options for this call.
+    #[inline(always)]
+    pub fn acquire_with(&self, options: AcquireOptions) -> Acquire<'_> {
+        Acquire::new(&self.client, &self.entry, options)
+    }
+
+    /// Acquires a permit, runs `future`, and reports the result of `classify` with the latency. After the policy's
+    /// timeout, if any, the call is dropped and reported as a timeout. If this future is dropped, for example by an
+    /// outer timeout, it reports how long the caller waited.
+    ///
+    /// A guard inside `future` for the same service, a parent or an instance shares this call's permit.
+    ///
+    /// # Errors
+    /// [`CallError`] says whether the call was refused, took too long, or failed.
+    pub async fn call<T, E>(
+        &self,
+        future: impl Future<Output = Result<T, E>>,
+        classify: impl FnOnce(&Result<T, E>) -> CallReport,
+    ) -> Result<T, CallError<E>> {
+        self.call_with(AcquireOptions::default(), future, classify).await
+    }
+
+    /// Like [`Self::call`], with options. A timeout in them overrides the policy's.
+    ///
+    /// # Errors
+    /// [`CallError`] says whether the call was refused, took too long, or failed.
+    pub async fn call_with<T, E>(
+        &self,
+        options: AcquireOptions,
+        future: impl Future<Output = Result<T, E>>,
+        classify: impl FnOnce(&Result<T, E>) -> CallReport,
+    ) -> Result<T, CallError<E>> {
+        if deadline::is_over() {
+            return Err(CallError::Timeout(Duration::ZERO));
+        }
+        let permit = self.acquire_with(options).for_guard().await.map_err(CallError::Rejected)?;
+        Self::run(permit, options.timeout, future, classify).await
+    }
+
+    /// Runs and reports a permitted call. Its timeout is the caller's or else the policy's, capped by the task's
+    /// deadline.
+    pub(crate) async fn run<T, E>(
+        permit: Permit<'_>,
+        given: Option<Duration>,
+        future: impl Future<Output = Result<T, E>>,
+        classify: impl FnOnce(&Result<T, E>) -> CallReport,
+    ) -> Result<T, CallError<E>> {
+        let own = given.map(|given| given.saturating_sub(permit.waited())).or(permit.call_timeout());
+        let (permit, ended) = run_within(permit.into_held(), own, future).await.map_err(CallError::Timeout)?;
+        permit.report(classify(&ended));
+        ended.map_err(CallError::Failed)
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    pub(crate) fn entry(&self) -> &ServiceEntry {
+        &self.entry
+    }
+}
+
+/// Runs a permitted call so that inner guards share its permit. Returns the permit to report with, and the result.
+///
+/// # Errors
+/// The time limit, if the call exceeded its `own` timeout or the task's deadline. The call is then already reported.
+pub(crate) async fn run_within<T>(
+    permit: HeldPermit,
+    own: Option<Duration>,
+    future: impl Future<Output = T>,
+) -> Result<(HeldPermit, T), Duration> {
+    let (mut scope, mut future) = (Scope::new(permit), pin!(future));
+    let call = poll_fn(|context| scope.enclose(|| future.as_mut().poll(context)));
+    let ended = match deadline::limit(own) {
+        None => Ok(call.await),
+        Some(limit) => timeout(limit, call).await.or(Err(limit)),
+    };
+    let permit = scope.into_permit();
+    match ended {
+        Ok(ended) => Ok((permit, ended)),
+        Err(limit) => {
+            let call = deadline::cut_off(limit, own, permit.slow_after());
+            permit.report(call);
+            Err(limit)
+        }
+    }
+}
+
+impl Client {
+    /// Returns a handle for the calls to one service.
+    #[must_use]
+    pub fn service(&self, path: impl AsRef<str>) -> Service {
+        let path = path.as_ref();
+        // If the table is full, only this handle holds the entry.
+        let entry = self.entry(path).cloned().unwrap_or_else(|| Arc::new(self.unlisted_entry(path)));
+        Service::new(self.clone(), entry)
+    }
+
+    /// Acquires a permit for `service`. By default, if no agent answers, the permit is [`crate::Standing::Unguarded`].
+    ///
+    /// # Errors
+    /// [`Rejected`] if the agent refuses the call.
+    pub async fn acquire(&self, service: &str) -> Result<Permit<'_>, Rejected> {
+        self.acquire_with(service, AcquireOptions::default()).await
+    }
+
+    /// Like [`Self::acquire`], with options for this call.
+    ///
+    /// # Errors
+    /// [`Rejected`] if the agent refuses the call.
+    pub async fn acquire_with(&self, service: &str, options: AcquireOptions) -> Result<Permit<'_>, Rejected> {
+        match self.entry(service) {
+            Some(entry) => Acquire::new(self, entry, options).await,
+            None => self.service(service).acquire_with(options).await.map(Permit::into_owned),
+        }
+    }
+
+    /// Runs a guarded call to `service`. See [`Service::call`].
+    ///
+    /// # Errors
+    /// [`CallError`] says whether the call was refused, took too long, or failed.
+    pub async fn call<T, E>(
+        &self,
+        service: &str,
+        future: impl Future<Output = Result<T, E>>,
+        classify: impl FnOnce(&Result<T, E>) -> CallReport,
+    ) -> Result<T, CallError<E>> {
+        self.service(service).call(future, classify).await
+    }
+
+    /// Returns the page's decision without a borrow, or else a future that asks the agent.
+    #[cfg(any(feature = "reqwest", feature = "tower"))]
+    #[inline]
+    pub(crate) fn hold(&self, path: &str) -> Result<Result<HeldPermit, Rejected>, BoxFuture<'static, Owned>> {
+        if super::nesting::is_inside()
+            && let Some(outer) = super::nesting::enclosing(self, path)
+        {
+            return Err(super::acquire::inside(outer, self, &self.service(path).entry, AcquireOptions::default()));
+        }
+        let entry = self.entry(path);
+        if super::holder::is_any_registered()
+            && let Some(permit) = entry.and_then(|entry| Permit::of_holder(self, entry))
+        {
+            return Ok(Ok(permit.into_held()));
+        }
+        let pick = match entry.map(|entry| (entry, entry.decide(MeasuredBy::Library))) {
+            Some((entry, PageDecision::Go(pass))) => {
+                return Ok(Ok(HeldPermit::Passed(PageCall::new(Arc::clone(entry), pass))));
+            }
+            Some((_, PageDecision::Refuse { word, until })) => return Ok(Err(Rejected::by_page(word, until))),
+            Some((_, PageDecision::Ask(pick))) => pick,
+            None => Pick::Agent,
+        };
+        let service = self.service(path);
+        Err(Box::pin(async move { service.acquire().for_guard().decided(pick).await.map(Permit::into_owned) }))
+    }
+}
+
+/// The result of an acquire, with an owned permit.
+#[cfg(any(feature = "reqwest", feature = "tower"))]
+type Owned = Result<Permit<'static>, Rejected>;

@@ -1,0 +1,382 @@
+//! One connection to the agent. Requests are pipelined, and responses are matched by id.
+//!
+//! One task works in a fixed order. It reads responses first, since they unblock calls. It then takes requests until
+//! the queue is empty or a limit is reached. It writes last, so that requests that arrived together leave together. At
+//! a limit it stops taking requests, so the queue fills and callers fail fast.
+//!
+//! Outcomes of page-admitted calls are batched separately (see `report_batcher`) and sent in between.
+//!
+//! An exiting program can stop this task at any await point. [`FlushOnDrop`] still writes the pending reports.
+//!
+//! A connection with pending requests is closed after the silence timeout. The agent is stopped or stuck, and
+//! reconnecting shows which.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use futures_util::StreamExt;
+use tokio::io::{AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::codec::{Encoder, FramedRead};
+
+use super::backlog::Backlog;
+use super::queue::{AgentReply, ConnectionNumber, QueueReceiver, QueuedRequest, ReplyTo};
+use super::transport::AgentStream;
+use crate::counters::LiveCounters;
+use crate::error::{AskError, reasons};
+use crate::fast_path::liveness::Liveness;
+use crate::fast_path::report_batcher::ReportBatcher;
+use crate::wire::{
+    BatchEntry, ClientCodec, FRAME_MAX, Request, RequestFrame, Response, ResponseFrame, Verdict, WireError,
+};
+
+/// A connection after the handshake.
+pub(crate) struct Session {
+    answers: FramedRead<ReadHalf<AgentStream>, ClientCodec>,
+    writer: WriteHalf<AgentStream>,
+    /// The version of the protocol that both sides speak.
+    version: u16,
+    out: BytesMut,
+    pending: BTreeMap<u32, ReplyTo>,
+    next_id: u32,
+    number: ConnectionNumber,
+    /// When the first request since the last answer was written, or when that answer came if more are pending.
+    quiet_since: Instant,
+    /// Whether no pending request has been written yet.
+    is_unwritten: bool,
+    silence_timeout: Duration,
+    has_served: bool,
+    gather: ReportBatcher,
+    liveness: Arc<Liveness>,
+    backlog: Arc<Backlog>,
+    tally: Arc<LiveCounters>,
+}
+
+impl Session {
+    pub(crate) fn new(
+        line: AgentStream,
+        version: u16,
+        number: ConnectionNumber,
+        silence_timeout: Duration,
+        liveness: &Arc<Liveness>,
+        backlog: &Arc<Backlog>,
+        tally: &Arc<LiveCounters>,
+    ) -> Self {
+        let (reader, writer) = tokio::io::split(line);
+        Self {
+            answers: FramedRead::new(reader, ClientCodec::default()),
+            writer,
+            version,
+            out: BytesMut::new(),
+            pending: BTreeMap::new(),
+            next_id: 0,
+            number,
+            quiet_since: Instant::now(),
+            is_unwritten: false,
+            silence_timeout,
+            has_served: false,
+            gather: ReportBatcher::default(),
+            liveness: Arc::clone(liveness),
+            backlog: Arc::clone(backlog),
+            tally: Arc::clone(tally),
+        }
+    }
+
+    /// Sends this process's service name. An agent that does not understand the request or the name ignores it.
+    pub(crate) fn introduce(&mut self, service: &str) {
+        self.send(QueuedRequest::one_way(Request::Introduce { service: service.to_owned() }, None, 0));
+    }
+
+    /// Whether the agent has answered anything on it.
+    pub(crate) fn has_served(&self) -> bool {
+        self.has_served
+    }
+
+    /// Serves the queue until the connection fails, or the queue is closed and everything is sent.
+    pub(crate) async fn run(&mut self, first: QueuedRequest, queue: &mut QueueReceiver) -> Result<(), AskError> {
+        self.take(first);
+        let cut_off = FlushOnDrop { session: self, queue };
+        let ended = cut_off.session.serve(cut_off.queue).await;
+        std::mem::forget(cut_off);
+        ended
+    }
+
+    async fn serve(&mut self, queue: &mut QueueReceiver) -> Result<(), AskError> {
+        let mut silence = std::pin::pin!(sleep(self.silence_timeout));
+        let mut look = std::pin::pin!(sleep(Duration::ZERO));
+        loop {
+            let has_room = self.pending.len() < PENDING_MAX && self.out.len() < OUT_MAX;
+            tokio::select! {
+                biased;
+                answer = self.answers.next() => self.receive(answer)?,
+                queued = queue.recv(), if has_room => match queued {
+                    Some(queued) => self.take(queued),
+                    None => return timeout(self.silence_timeout, self.finish()).await.unwrap_or(Ok(())),
+                },
+                // After the queue is drained, so that its outcomes share a batch.
+                () = ready(()), if has_room && self.gather.is_due() => {
+                    let requests = self.gather.requests(Instant::now());
+                    self.tell(requests);
+                }
+                written = self.writer.write_buf(&mut self.out), if !self.out.is_empty() => {
+                    note_written(written)?;
+                    // Time in which this task waited for the CPU is not the agent's silence.
+                    if std::mem::take(&mut self.is_unwritten) {
+                        self.quiet_since = Instant::now();
+                    }
+                }
+                () = &mut silence, if !self.pending.is_empty() => {
+                    let due = self.quiet_since + self.silence_timeout;
+                    if Instant::now() >= due {
+                        self.liveness.found_silent();
+                        return Err(AskError::NoAgent("it has stopped answering".into()));
+                    }
+                    silence.as_mut().reset(due);
+                }
+                () = &mut look, if has_room && self.gather.pause().is_some() => {
+                    let now = Instant::now();
+                    let requests = self.gather.look(now, self.liveness.page().beat());
+                    self.tell(requests);
+                    self.ask_why();
+                    look.as_mut().reset(now + self.gather.pause().unwrap_or_default());
+                }
+            }
+        }
+    }
+
+    /// Fails all pending requests.
+    pub(crate) fn end(mut self, why: &AskError) {
+        self.liveness.disconnected();
+        self.tally.reports_lost.add(self.gather.end());
+        for reply in self.pending.into_values() {
+            match reply {
+                ReplyTo::Caller(caller) => drop(caller.send(Err(why.clone()))),
+                ReplyTo::Nobody { calls } | ReplyTo::Gathered { calls } => self.tally.reports_failed.add(calls),
+                ReplyTo::Locating(entry) => entry.leave_page(),
+                ReplyTo::ReasonCache(_) => {}
+            }
+        }
+    }
+
+    /// Requests the reasons of services that have started refusing calls.
+    fn ask_why(&mut self) {
+        for (service, word) in self.gather.refusing() {
+            self.send(QueuedRequest {
+                request: Request::Query { service },
+                bound: None,
+                reply: ReplyTo::ReasonCache(word),
+            });
+        }
+    }
+
+    /// Sends batched reports.
+    fn tell(&mut self, requests: Vec<Request>) {
+        for request in requests {
+            let calls = match &request {
+                Request::ReportBatch { entries } => entries.iter().map(|entry| u64::from(entry.repeat)).sum(),
+                _ => 0,
+            };
+            self.send(QueuedRequest { request, bound: None, reply: ReplyTo::Gathered { calls } });
+        }
+    }
+
+    fn take(&mut self, queued: QueuedRequest) {
+        if queued.is_abandoned() {
+            return;
+        }
+        if queued.bound.is_some_and(|bound| bound != self.number) {
+            return queued.fail(connection_ended(), &self.tally);
+        }
+        match queued {
+            QueuedRequest { request: Request::ReportBatch { entries }, reply: ReplyTo::Gathered { .. }, .. } => {
+                self.batch(entries);
+            }
+            queued => {
+                if queued.is_flushing() {
+                    self.send_all_reports();
+                }
+                // A service that has returned to its slot is already counting calls.
+                if let ReplyTo::Locating(entry) = &queued.reply
+                    && entry.has_slot()
+                {
+                    self.gather.watch(Instant::now(), entry);
+                }
+                self.send(queued);
+            }
+        }
+    }
+
+    /// Adds outcomes to the next batch.
+    fn batch(&mut self, entries: Vec<BatchEntry>) {
+        for entry in entries {
+            let calls = u64::from(entry.repeat);
+            if !self.gather.take(entry) {
+                self.tally.reports_lost.add(calls);
+            }
+        }
+    }
+
+    fn batch_backlog(&mut self) {
+        if self.backlog.has_entries() {
+            let (entries, expired) = self.backlog.take(Instant::now());
+            self.tally.reports_lost.add(expired);
+            self.batch(entries);
+        }
+    }
+
+    fn send_all_reports(&mut self) {
+        self.batch_backlog();
+        let requests = self.gather.requests(Instant::now());
+        self.tell(requests);
+    }
+
+    fn send(&mut self, queued: QueuedRequest) {
+        while self.pending.contains_key(&self.next_id) {
+            self.next_id = self.next_id.wrapping_add(1);
+        }
+        let Some(request) = queued.request.spoken_in(self.version) else {
+            if let ReplyTo::Gathered { .. } = queued.reply {
+                self.gather.answered();
+            }
+            return queued.reply.fail(too_old(self.version), &self.tally);
+        };
+        let frame = RequestFrame { id: self.next_id, request };
+        let encoded = ClientCodec::default().encode(&frame, &mut self.out);
+        match encoded {
+            Ok(()) => self.expect(frame.id, queued.reply),
+            Err(error) => {
+                if let ReplyTo::Gathered { .. } = queued.reply {
+                    self.gather.answered();
+                }
+                queued.reply.fail(AskError::TooLarge(error.to_string().into()), &self.tally);
+            }
+        }
+    }
+
+    fn expect(&mut self, id: u32, reply: ReplyTo) {
+        if self.pending.is_empty() {
+            (self.quiet_since, self.is_unwritten) = (Instant::now(), true);
+        }
+        self.pending.insert(id, reply);
+        self.next_id = id.wrapping_add(1);
+    }
+
+    fn receive(&mut self, answer: Option<Result<ResponseFrame, WireError>>) -> Result<(), AskError> {
+        let frame = match answer {
+            Some(Ok(frame)) => frame,
+            Some(Err(WireError::Io(error))) => return Err(AskError::no_agent(&error)),
+            Some(Err(error)) => return Err(AskError::protocol(error.to_string())),
+            None => return Err(connection_ended()),
+        };
+        let Some(reply) = self.pending.remove(&frame.id) else {
+            return Err(AskError::protocol(format!("it answers question {}, which was not asked", frame.id)));
+        };
+        self.quiet_since = Instant::now();
+        self.is_unwritten = !self.out.is_empty();
+        self.has_served = true;
+        self.liveness.answered();
+        self.tally.answers.one();
+        self.batch_backlog();
+        let is_taken = matches!(frame.response, Response::Reported(_) | Response::Done);
+        match reply {
+            ReplyTo::Nobody { calls } => self.tally.reports_failed.add(if is_taken { 0 } else { calls }),
+            ReplyTo::Gathered { calls } => {
+                self.gather.answered();
+                self.tally.reports_failed.add(if is_taken { 0 } else { calls });
+                // The report may have tripped a breaker, and the next rejection will need the reason.
+                self.ask_why();
+            }
+            ReplyTo::ReasonCache(word) => {
+                if let Response::Verdict(Verdict::Refused(why)) = frame.response {
+                    reasons::learn(word, &why);
+                }
+            }
+            ReplyTo::Locating(entry) => match frame.response {
+                Response::Located(at) if entry.assign_slot(&at) => {
+                    self.liveness.compare_clocks();
+                    self.gather.watch(Instant::now(), &entry);
+                }
+                _ => entry.forget_slot(),
+            },
+            ReplyTo::Caller(caller) => {
+                let answer = AgentReply { connection: self.number, version: self.version, response: frame.response };
+                if let Err(Ok(late)) = caller.send(Ok(answer)) {
+                    self.give_back(&late);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn give_back(&mut self, late: &AgentReply) {
+        if let Some(request @ Request::Cancel { .. }) = late.giving_back() {
+            self.tally.given_back.one();
+            self.take(QueuedRequest::one_way(request, Some(self.number), 1));
+        }
+    }
+
+    /// Sends what is left and reads all responses, so that the agent does not write to a closed connection.
+    async fn finish(&mut self) -> Result<(), AskError> {
+        self.send_all_reports();
+        let sent = self.writer.write_all_buf(&mut self.out).await;
+        sent.map_err(|error| AskError::no_agent(&error))?;
+        self.writer.shutdown().await.map_err(|error| AskError::no_agent(&error))?;
+        while !self.pending.is_empty() {
+            let answer = self.answers.next().await;
+            self.receive(answer)?;
+        }
+        Ok(())
+    }
+}
+
+/// Writes the remaining reports, without blocking, if a running session is dropped.
+struct FlushOnDrop<'s> {
+    session: &'s mut Session,
+    queue: &'s mut QueueReceiver,
+}
+
+impl Drop for FlushOnDrop<'_> {
+    fn drop(&mut self) {
+        let Self { session, queue } = self;
+        session.liveness.disconnected();
+        while let Some(queued) = queue.try_recv() {
+            session.take(queued);
+        }
+        session.send_all_reports();
+        let mut context = Context::from_waker(Waker::noop());
+        while !session.out.is_empty() {
+            match Pin::new(&mut session.writer).poll_write(&mut context, &session.out) {
+                Poll::Ready(Ok(written)) if written > 0 => session.out.advance(written),
+                Poll::Ready(_) | Poll::Pending => return,
+            }
+        }
+    }
+}
+
+fn note_written(written: std::io::Result<usize>) -> Result<(), AskError> {
+    match written {
+        Ok(0) => Err(connection_ended()),
+        Ok(_) => Ok(()),
+        Err(error) => Err(AskError::no_agent(&error)),
+    }
+}
+
+pub(crate) fn connection_ended() -> AskError {
+    AskError::NoAgent("the connection has ended".into())
+}
+
+fn too_old(version: u16) -> AskError {
+    AskError::protocol(format!("this agent is too old to be asked that, it speaks version {version}"))
+}
+
+/// The most pending requests per connection: the default queue length, and a reasonable amount for an agent to hold for
+/// one client.
+const PENDING_MAX: usize = 1_024;
+
+/// The write backlog at which no more requests are taken: one frame of maximum size.
+const OUT_MAX: usize = FRAME_MAX;

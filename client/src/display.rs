@@ -1,0 +1,6 @@
+//! Text and documents that `breakerctl` and the agent's HTTP interface share.
+
+pub mod accounts;
+pub mod documents;
+pub mod duration;
+pub mod explain;

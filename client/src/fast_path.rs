@@ -1,0 +1,18 @@
+//! Calls that are decided from the agent's page in shared memory, without a request, and reported in batches.
+
+pub(crate) mod budget;
+pub(crate) mod entry;
+pub(crate) mod frame_split;
+pub(crate) mod hedging;
+pub(crate) mod interleave;
+pub(crate) mod lineage;
+pub(crate) mod liveness;
+pub(crate) mod long_running;
+pub(crate) mod owner;
+pub(crate) mod page;
+pub(crate) mod page_call;
+pub(crate) mod pass;
+pub(crate) mod report_batcher;
+pub(crate) mod stripes;
+pub(crate) mod table;
+pub(crate) mod ticks;

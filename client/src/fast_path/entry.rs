@@ -1,0 +1,523 @@
+//! The client's state for one service: its slot on the page, and its call counts.
+//!
+//! Calls from all threads pass through here, so deciding never waits or locks. The *ticket* holds the slot and the
+//! service's tenant number. The background task sets it once the agent has located the service, and revokes it when the
+//! agent is gone or silent or the service is idle. The next call restores it if the agent is live, or else asks.
+//!
+//! Few policies judge latency, but the agent needs a baseline, and the duration of abandoned calls. Reading a clock
+//! costs more than the rest of a call, so only the first calls of every few milliseconds are timed. At lower rates, as
+//! when calls hang, every call is timed.
+//!
+//! A share of the calls is admitted exactly: each call adds the share to a sum, and a call is admitted when it carries
+//! the sum past a whole number.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::budget::RetryBudget;
+use super::hedging::HedgeDetector;
+use super::lineage::Lineage;
+use super::owner::WeakClient;
+use super::page::MappedPage;
+use super::pass::{Began, Pass};
+use super::stripes::{Stripes, Sums};
+use super::ticks;
+use crate::agent_loss::LastRejection;
+use crate::error::Rejected;
+use crate::options::MeasuredBy;
+use crate::wire::{
+    BatchEntry, CALL_US_MAX, CallReport, Located, PLACES_MAX, Pick, Purpose, Request, State, TENANT_MAX, Word,
+};
+
+/// The state shared by all handles of one service.
+#[derive(Debug)]
+pub(crate) struct ServiceEntry {
+    page: MappedPage,
+    /// The tenant number in the high bits, the slot in the low bits.
+    ticket: AtomicU64,
+    /// The last ticket that the agent issued.
+    last_ticket: AtomicU64,
+    /// Whether the background task reads the counts.
+    is_watched: AtomicBool,
+    /// Whether a call is asking for a probe.
+    is_asking_for_probe: AtomicBool,
+    /// Whether a probe of this process has ended since the agent was last asked. The page may not show that yet.
+    has_ended_probe: AtomicBool,
+    /// The slow-call threshold. 0 while calls are not timed; [`NEVER_SLOW`] while they are timed only as samples.
+    slow_nanos: AtomicU64,
+    /// Calls left to sample until the counts are next read.
+    samples_left: AtomicU32,
+    /// By how many nanoseconds this process's clock is ahead of the agent's.
+    ahead: AtomicI64,
+    /// The policy's call timeout; 0 for none.
+    timeout_us: AtomicU64,
+    /// The connection on which the slot was last requested.
+    asked_on: AtomicU64,
+    /// The running sum of shares, in parts per million.
+    drawn: AtomicU64,
+    stripes: Stripes,
+    /// The sums already reported to the agent.
+    reported: Mutex<Sums>,
+    budget: RetryBudget,
+    answered: HedgeDetector,
+    /// The latency of a recent success in nanoseconds; 0 if none was timed.
+    sample: AtomicU64,
+    last_rejection: LastRejection,
+    path: Box<str>,
+    lineage: Lineage,
+    /// Whether the entry is in the service table. If not, every call asks the agent.
+    is_known: bool,
+    owner: WeakClient,
+}
+
+/// The page's decision on a call.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PageDecision {
+    /// The call may go ahead.
+    Go(Pass),
+    /// The call is refused.
+    Refuse {
+        /// The decision.
+        word: Word,
+        /// When to retry, in nanoseconds of the host's monotonic clock; 0 if unknown.
+        until: u64,
+    },
+    /// The agent has to be asked.
+    Ask(Pick),
+}
+
+/// The right to ask for a probe, released on drop.
+pub(crate) struct ProbeTurn<'e>(&'e AtomicBool);
+
+impl Drop for ProbeTurn<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
+}
+
+impl ServiceEntry {
+    pub(crate) fn new(path: &str, page: MappedPage, owner: WeakClient) -> Self {
+        Self {
+            page,
+            ticket: AtomicU64::new(NO_TICKET),
+            last_ticket: AtomicU64::new(NO_TICKET),
+            is_watched: AtomicBool::new(false),
+            is_asking_for_probe: AtomicBool::new(false),
+            has_ended_probe: AtomicBool::new(false),
+            slow_nanos: AtomicU64::new(0),
+            samples_left: AtomicU32::new(0),
+            ahead: AtomicI64::new(0),
+            timeout_us: AtomicU64::new(0),
+            asked_on: AtomicU64::new(0),
+            drawn: AtomicU64::new(0),
+            stripes: Stripes::default(),
+            reported: Mutex::default(),
+            budget: RetryBudget::default(),
+            answered: HedgeDetector::default(),
+            sample: AtomicU64::new(0),
+            last_rejection: LastRejection::default(),
+            path: path.into(),
+            lineage: Lineage::of(path),
+            is_known: true,
+            owner,
+        }
+    }
+
+    /// Creates an entry that is not in the service table.
+    pub(crate) fn unlisted(path: &str, page: MappedPage, owner: WeakClient) -> Self {
+        Self { is_known: false, ..Self::new(path, page, owner) }
+    }
+
+    pub(crate) fn path(&self) -> &str {
+        &self.path
+    }
+
+    #[inline]
+    pub(crate) fn lineage(&self) -> Lineage {
+        self.lineage
+    }
+
+    pub(crate) fn budget(&self) -> &RetryBudget {
+        &self.budget
+    }
+
+    pub(crate) fn last_rejection(&self) -> &LastRejection {
+        &self.last_rejection
+    }
+
+    pub(crate) fn owner(&self) -> &WeakClient {
+        &self.owner
+    }
+
+    /// Decides on a call and counts it, unless the agent has to be asked.
+    #[inline(always)]
+    pub(crate) fn decide(&self, measured_by: MeasuredBy) -> PageDecision {
+        let ticket = self.ticket.load(Ordering::Acquire);
+        let word = self.page.word(slot(ticket));
+        if !word.is_of(tenant(ticket)) {
+            PageDecision::Ask(Pick::Agent)
+        } else if word.lets_all_go() {
+            PageDecision::Go(self.go(word, measured_by))
+        } else if word.lets_none_go() && !self.has_ended_probe.load(Ordering::Relaxed) {
+            self.refuse(word, ticket)
+        } else {
+            self.weigh(word, ticket, measured_by)
+        }
+    }
+
+    /// Decides when only a share of the calls is admitted, or the agent must issue the permit.
+    #[cold]
+    fn weigh(&self, word: Word, ticket: u64, measured_by: MeasuredBy) -> PageDecision {
+        if word.lets_none_go() && self.has_ended_probe.swap(false, Ordering::Relaxed) {
+            return PageDecision::Ask(Pick::Agent);
+        }
+        if !self.draw(word.share_ppm()) {
+            return self.refuse(word, ticket);
+        }
+        if word.needs_permit() { PageDecision::Ask(Pick::Client) } else { PageDecision::Go(self.go(word, measured_by)) }
+    }
+
+    #[inline(always)]
+    fn go(&self, word: Word, measured_by: MeasuredBy) -> Pass {
+        let here = self.stripes.here();
+        here.add(&here.stripe.granted, 1);
+        let began = match self.slow_nanos.load(Ordering::Relaxed) {
+            0 => Began::UNKNOWN,
+            NEVER_SLOW => self.begin_timed(),
+            _ if measured_by == MeasuredBy::Caller => Began::UNKNOWN,
+            _ => Began::by_counter(),
+        };
+        Pass { word, began }
+    }
+
+    /// Starts timing a sampled call.
+    #[cold]
+    fn begin_timed(&self) -> Began {
+        if !self.spend_sample() {
+            // Fails harmlessly if the agent has just set a real threshold.
+            self.slow_nanos.compare_exchange(NEVER_SLOW, 0, Ordering::Relaxed, Ordering::Relaxed).ok();
+        }
+        Began::by_system()
+    }
+
+    /// Uses up one sample, and returns whether any are left.
+    fn spend_sample(&self) -> bool {
+        let spend = |left: u32| left.checked_sub(1);
+        self.samples_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok_and(|left| left > 1)
+    }
+
+    /// Allows the next calls to be sampled.
+    pub(crate) fn refill_samples(&self) {
+        if self.samples_left.load(Ordering::Relaxed) == SAMPLES_PER_READ {
+            return;
+        }
+        self.samples_left.store(SAMPLES_PER_READ, Ordering::Relaxed);
+        self.slow_nanos.compare_exchange(0, NEVER_SLOW, Ordering::Relaxed, Ordering::Relaxed).ok();
+    }
+
+    #[inline(always)]
+    fn refuse(&self, word: Word, ticket: u64) -> PageDecision {
+        let here = self.stripes.here();
+        here.add(&here.stripe.rejected, 1);
+        // The time is read after the decision, so it belongs to that decision or a later one.
+        PageDecision::Refuse { word, until: self.until(ticket).1 }
+    }
+
+    /// Counts a call that is refused under this decision because it cannot get a permit, and returns its rejection.
+    pub(crate) fn refuse_without_permit(&self, word: Word) -> Rejected {
+        let here = self.stripes.here();
+        here.add(&here.stripe.rejected, 1);
+        Rejected::by_page(word, self.until(self.ticket.load(Ordering::Acquire)).1)
+    }
+
+    /// Returns the current decision and what its permit is for, if the page says that.
+    pub(crate) fn purpose(&self) -> Option<(Word, Purpose)> {
+        self.word().and_then(|word| Some((word, self.page.purpose(word)?)))
+    }
+
+    /// Takes the turn to ask for a probe; `None` if another call has it.
+    pub(crate) fn take_probe_turn(&self) -> Option<ProbeTurn<'_>> {
+        let is_taken = self.is_asking_for_probe.swap(true, Ordering::Relaxed);
+        (!is_taken).then(|| ProbeTurn(&self.is_asking_for_probe))
+    }
+
+    /// Records the end of a call that had a permit. If it was a probe, the next call asks the agent, and so sees its
+    /// effect.
+    pub(crate) fn permit_ended(&self) {
+        if self.purpose().is_some_and(|(_, purpose)| purpose == Purpose::Probe) {
+            self.has_ended_probe.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Records that the agent is being asked. Its answer reflects all earlier reports.
+    pub(crate) fn asking(&self) {
+        self.has_ended_probe.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns the decision and its end by this process's clock, or 0 if the end is unknown.
+    #[inline(always)]
+    fn until(&self, ticket: u64) -> (Word, u64) {
+        let (word, until) = self.page.refusal(slot(ticket));
+        let ahead = self.ahead.load(Ordering::Relaxed);
+        (word, if until == 0 { 0 } else { until.wrapping_add_signed(ahead) })
+    }
+
+    /// Returns whether the call falls in the admitted share. The share is exact, apart from rounding.
+    fn draw(&self, share_ppm: u64) -> bool {
+        let before = self.drawn.fetch_add(share_ppm, Ordering::Relaxed);
+        before % ALL_PPM + share_ppm >= ALL_PPM
+    }
+
+    /// Counts a success. `took` is its latency in nanoseconds, if the caller measured it. If the service has left the
+    /// page meanwhile, as on a disconnect, the success is reported when it returns.
+    #[inline(always)]
+    pub(crate) fn succeeded(&self, pass: Pass, took: Option<u64>) {
+        let here = self.stripes.here();
+        if !self.still_counts(pass) {
+            return here.add(&here.stripe.ended_otherwise, 1);
+        }
+        if !pass.began.is_known() && (took.is_none() || self.slow_nanos.load(Ordering::Relaxed) == 0) {
+            return here.add(&here.stripe.untimed, 1);
+        }
+        let took = took.unwrap_or_else(|| pass.began.nanos()).min(CALL_US_MAX * 1_000);
+        if self.samples_left.load(Ordering::Relaxed) > 0 {
+            self.note_answer(took);
+        }
+        let slow = self.slow_nanos.load(Ordering::Relaxed);
+        if slow > 0 && took > slow {
+            here.add(&here.stripe.slow, 1);
+            here.add(&here.stripe.slow_nanos, took);
+        } else {
+            here.add(&here.stripe.fast, 1);
+            here.add(&here.stripe.fast_nanos, took);
+        }
+    }
+
+    #[cold]
+    fn note_answer(&self, nanos: u64) {
+        if self.is_judged_by_time() {
+            // Such a call did not use up a sample when it began.
+            self.spend_sample();
+        }
+        self.sample.store(nanos, Ordering::Relaxed);
+        self.answered(Duration::from_nanos(nanos));
+    }
+
+    /// Takes the latency of one success since the last read.
+    pub(crate) fn sample(&self) -> Option<u64> {
+        Some(self.sample.swap(0, Ordering::Relaxed)).filter(|nanos| *nanos > 0)
+    }
+
+    /// Records a response for hedge detection.
+    pub(crate) fn answered(&self, took: Duration) {
+        self.answered.note(Instant::now(), took);
+    }
+
+    /// Returns whether a call dropped after `took` was abandoned, rather than cancelled at once or hedged.
+    pub(crate) fn was_abandoned(&self, took: Duration) -> bool {
+        // A panic in the caller says nothing about the service.
+        !std::thread::panicking() && self.answered.was_abandoned(Instant::now(), took)
+    }
+
+    /// Builds the report for a call that the agent issued no permit for.
+    pub(crate) fn report(&self, call: CallReport) -> Request {
+        let entry = BatchEntry { service: self.path().to_owned(), call: call.fitting(), repeat: 1 };
+        Request::ReportBatch { entries: vec![entry] }
+    }
+
+    /// Counts the end of a page-admitted call that is not counted as a success.
+    #[inline(always)]
+    pub(crate) fn ended(&self) {
+        let here = self.stripes.here();
+        here.add(&here.stripe.ended_otherwise, 1);
+    }
+
+    /// Returns whether the breaker is still in the state that admitted the call. If not, the outcome is ignored.
+    #[inline(always)]
+    pub(crate) fn still_counts(&self, pass: Pass) -> bool {
+        self.page.word(slot(self.ticket.load(Ordering::Acquire))).is_as(pass.word)
+    }
+
+    /// Returns the policy's call timeout, if any.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        let timeout_us = self.timeout_us.load(Ordering::Relaxed);
+        (timeout_us > 0).then(|| Duration::from_micros(timeout_us))
+    }
+
+    /// Returns the policy's slow-call threshold, if any.
+    pub(crate) fn slow_after(&self) -> Option<Duration> {
+        let slow_nanos = self.slow_nanos.load(Ordering::Relaxed);
+        (slow_nanos > 0 && slow_nanos < NEVER_SLOW).then(|| Duration::from_nanos(slow_nanos))
+    }
+
+    /// Returns whether the policy judges latency.
+    pub(crate) fn is_judged_by_time(&self) -> bool {
+        self.slow_after().is_some()
+    }
+
+    pub(crate) fn sums(&self) -> Sums {
+        self.stripes.sums()
+    }
+
+    /// Returns the counts since the last read, and the totals. Only the background task calls this.
+    pub(crate) fn news(&self) -> (Sums, Sums) {
+        let sums = self.stripes.sums();
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        (sums.since(std::mem::replace(&mut *reported, sums)), sums)
+    }
+
+    /// Returns the current decision, if the slot still belongs to this service.
+    pub(crate) fn word(&self) -> Option<Word> {
+        let ticket = self.ticket.load(Ordering::Acquire);
+        Some(self.page.word(slot(ticket))).filter(|word| word.is_of(tenant(ticket)))
+    }
+
+    /// Like [`Self::word`], but also while the service is idle.
+    pub(crate) fn last_word(&self) -> Option<Word> {
+        let ticket = self.last_ticket.load(Ordering::Relaxed);
+        Some(self.page.word(slot(ticket))).filter(|word| word.is_of(tenant(ticket)))
+    }
+
+    /// Returns whether the page refuses all calls for a reason other than the probe budget.
+    pub(crate) fn is_open(&self) -> bool {
+        let refusal = self.last_word().filter(|word| word.lets_none_go()).and_then(|word| word.decision());
+        refusal.is_some_and(|decision| matches!(decision.state, State::Open | State::ForcedOpen))
+    }
+
+    /// Returns whether the slot still belongs to this service.
+    pub(crate) fn has_slot(&self) -> bool {
+        self.word().is_some()
+    }
+
+    /// Returns whether to request a slot: once per connection, and only if a page is attached.
+    pub(crate) fn wants_slot(&self, connection: u64) -> bool {
+        self.is_known && self.page.is_attached() && self.asked_on.swap(connection, Ordering::Relaxed) != connection
+    }
+
+    /// Stores the slot that the agent named. Returns whether the page decides from now on.
+    pub(crate) fn assign_slot(&self, at: &Located) -> bool {
+        let Located { place: slot, tenant, timeout_us, slow_us } = *at;
+        let is_timed = slow_us.is_some_and(|limit| limit > 0);
+        let known = (slot as usize) < PLACES_MAX && (1..=TENANT_MAX).contains(&tenant);
+        if !known || is_timed && ticks::ready().is_none() {
+            self.asked_on.store(0, Ordering::Relaxed);
+            return false;
+        }
+        let slow =
+            slow_us.filter(|limit| *limit > 0).map_or(0, |limit| limit.saturating_mul(1_000).min(NEVER_SLOW - 1));
+        self.slow_nanos.store(slow, Ordering::Relaxed);
+        self.samples_left.store(0, Ordering::Relaxed);
+        self.refill_samples();
+        self.ahead.store(self.page.ahead(), Ordering::Relaxed);
+        self.timeout_us.store(timeout_us.unwrap_or_default(), Ordering::Relaxed);
+        let ticket = u64::from(tenant) << TENANT_AT | u64::from(slot);
+        self.last_ticket.store(ticket, Ordering::Relaxed);
+        self.ticket.store(ticket, Ordering::Release);
+        true
+    }
+
+    /// Restores the last ticket if its slot still belongs to this service. Returns whether this call restored it; the
+    /// caller must then have the background task watch the service again.
+    pub(crate) fn resume(&self) -> bool {
+        let last = self.last_ticket.load(Ordering::Relaxed);
+        let is_resumed =
+            self.page.word(slot(last)).is_of(tenant(last)) && self.ticket.swap(last, Ordering::AcqRel) != last;
+        if is_resumed {
+            self.refill_samples();
+        }
+        is_resumed
+    }
+
+    /// Gives up the slot for good, because the agent no longer offers one.
+    pub(crate) fn forget_slot(&self) {
+        self.last_ticket.store(NO_TICKET, Ordering::Relaxed);
+        self.ticket.fetch_or(NO_TICKET, Ordering::Release);
+    }
+
+    /// Marks the service as watched, and returns whether it was not before.
+    pub(crate) fn start_watching(&self) -> bool {
+        !self.is_watched.swap(true, Ordering::Relaxed)
+    }
+
+    pub(crate) fn stop_watching(&self) {
+        self.is_watched.store(false, Ordering::Relaxed);
+        self.leave_page();
+    }
+
+    /// Revokes the ticket, so that calls ask the agent.
+    pub(crate) fn leave_page(&self) {
+        let ticket = self.ticket.load(Ordering::Acquire);
+        // Keep the slot: calls in flight still read it to see whether they count.
+        self.ticket.store(NO_TICKET | slot(ticket) as u64, Ordering::Release);
+        let (word, until) = self.until(ticket);
+        if word.is_of(tenant(ticket)) {
+            if word.lets_none_go() {
+                self.last_rejection.refused(Instant::now(), Rejected::by_page(word, until));
+            } else {
+                self.last_rejection.granted();
+            }
+        }
+        self.asked_on.store(0, Ordering::Relaxed);
+    }
+}
+
+#[inline]
+fn slot(ticket: u64) -> usize {
+    (ticket & u64::from(u32::MAX)) as usize
+}
+
+#[inline]
+fn tenant(ticket: u64) -> u32 {
+    (ticket >> TENANT_AT) as u32
+}
+
+const TENANT_AT: u32 = 40;
+
+/// A ticket whose tenant number matches no decision.
+const NO_TICKET: u64 = (TENANT_MAX as u64 + 1) << TENANT_AT;
+
+const ALL_PPM: u64 = 1_000_000;
+
+/// The slow-call threshold of calls that are timed only as samples.
+const NEVER_SLOW: u64 = u64::MAX;
+
+/// Calls timed between two reads of the counts, which are 5 ms apart under load. That is 10,000 a second, and costs a
+/// thousandth of one core.
+const SAMPLES_PER_READ: u32 = 50;
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn of_all_calls_exactly_the_share_goes_whoever_makes_them() {
+        for share_ppm in [1, 350_000, 500_000, 999_999] {
+            let entry = ServiceEntry::new("a", MappedPage::empty().unwrap(), WeakClient::default());
+            let picked = |calls| (0..calls).filter(|_| entry.draw(share_ppm)).count() as u64;
+            let together: u64 = thread::scope(|threads| {
+                let callers = [100_000, 250_001, 649_999].map(|calls| threads.spawn(move || picked(calls)));
+                callers.map(|caller| caller.join().unwrap()).into_iter().sum()
+            });
+            assert_eq!(together, share_ppm, "of a million");
+        }
+    }
+
+    #[test]
+    fn without_a_place_the_agent_is_asked() {
+        let entry = ServiceEntry::new("a", MappedPage::empty().unwrap(), WeakClient::default());
+        assert!(matches!(entry.decide(MeasuredBy::Library), PageDecision::Ask(Pick::Agent)));
+        assert!(!entry.assign_slot(&Located { place: u32::MAX, tenant: 1, timeout_us: None, slow_us: None }));
+        assert!(!entry.assign_slot(&Located { place: 1, tenant: 0, timeout_us: None, slow_us: None }));
+        assert!(entry.assign_slot(&Located { place: 1, tenant: 1, timeout_us: None, slow_us: None }));
+        assert!(
+            matches!(entry.decide(MeasuredBy::Library), PageDecision::Ask(Pick::Agent)),
+            "nobody has written there"
+        );
+        assert!(!entry.has_slot() && !entry.wants_slot(1), "no agent has handed over a page");
+    }
+}

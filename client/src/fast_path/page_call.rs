@@ -1,0 +1,100 @@
+//! Tracks a page-admitted call from its start to its report.
+
+use std::borrow::Borrow;
+use std::sync::Arc;
+
+use super::entry::ServiceEntry;
+use super::pass::{Began, Pass};
+use crate::wire::{CallReport, Outcome, micros};
+
+/// A page-admitted call in flight. If dropped without a report, it was cancelled or abandoned.
+#[derive(Debug)]
+pub(crate) struct PageCall<E: Borrow<Arc<ServiceEntry>>> {
+    entry: E,
+    pass: Pass,
+}
+
+impl<E: Borrow<Arc<ServiceEntry>>> PageCall<E> {
+    #[inline(always)]
+    pub(crate) fn new(entry: E, pass: Pass) -> Self {
+        Self { entry, pass }
+    }
+
+    #[inline(always)]
+    pub(crate) fn entry(&self) -> &Arc<ServiceEntry> {
+        self.entry.borrow()
+    }
+
+    #[inline(always)]
+    pub(crate) fn pass(&self) -> Pass {
+        self.pass
+    }
+
+    /// See [`ServiceEntry::succeeded`].
+    #[inline(always)]
+    pub(crate) fn succeeded(mut self, took: Option<u64>) {
+        self.entry().succeeded(self.pass, took);
+        self.pass.began = Began::OVER;
+    }
+
+    /// Returns the pass without ending the call; the new owner must end it.
+    pub(crate) fn into_pass(mut self) -> Pass {
+        let pass = self.pass;
+        self.pass.began = Began::OVER;
+        pass
+    }
+
+    /// Ends the call with this outcome.
+    pub(crate) fn report(mut self, call: CallReport) {
+        self.pass.report(self.entry(), call);
+        self.pass.began = Began::OVER;
+    }
+}
+
+impl<'s> PageCall<&'s Arc<ServiceEntry>> {
+    /// Returns the parts without ending the call; the new owner must end it.
+    pub(crate) fn hand_over(self) -> (&'s Arc<ServiceEntry>, Pass) {
+        let parts = (self.entry, self.pass);
+        std::mem::forget(self);
+        parts
+    }
+}
+
+impl<E: Borrow<Arc<ServiceEntry>>> Drop for PageCall<E> {
+    #[inline(always)]
+    fn drop(&mut self) {
+        if self.pass.began != Began::OVER {
+            self.pass.leave(self.entry());
+        }
+    }
+}
+
+impl Pass {
+    /// Ends the call with this outcome.
+    pub(crate) fn report(self, entry: &ServiceEntry, call: CallReport) {
+        if call.outcome == Outcome::Success {
+            return entry.succeeded(self, call.duration_us.map(|us| us.saturating_mul(1_000)));
+        }
+        entry.ended();
+        if let Some(call) = self.reportable(entry, call) {
+            entry.tell(call);
+        }
+    }
+
+    /// Returns the report to send, or `None` if the outcome does not count.
+    pub(crate) fn reportable(self, entry: &ServiceEntry, call: CallReport) -> Option<CallReport> {
+        let says_something = !matches!(call.outcome, Outcome::Ignored | Outcome::Cancelled) && entry.still_counts(self);
+        says_something.then(|| CallReport { duration_us: call.duration_us.or_else(|| self.took().map(micros)), ..call })
+    }
+
+    /// Ends a call that was dropped without a report. An untimed or very short call counts as cancelled.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn leave(self, entry: &ServiceEntry) {
+        entry.ended();
+        let Some(took) = self.took() else { return };
+        if entry.was_abandoned(took) && entry.still_counts(self) {
+            entry.tell(CallReport::of(Outcome::Abandoned).took(took));
+        }
+    }
+}

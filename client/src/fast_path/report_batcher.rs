@@ -1,0 +1,223 @@
+//! Batches the outcomes of page-admitted calls for the agent.
+//!
+//! Calling threads only count successes; this module reads the counts every few milliseconds while there are calls.
+//! Other outcomes arrive one by one and are sent at once, interleaved with the successes (see `weave`), so that the
+//! agent sees consecutive failures only where there were some. A batch waits until the previous one is acknowledged, so
+//! batches grow when the agent is busy.
+//!
+//! The agent also gets latency samples for its baseline, and the number of long-running calls, so that it knows what a
+//! killed process was waiting for.
+//!
+//! An idle service leaves the page once its calls have ended, so that an idle process never wakes up. Its next call
+//! checks the heartbeat and returns to the same slot. All services leave the page when the heartbeat stops. Calls then
+//! ask the agent, and so detect that it does not answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::entry::ServiceEntry;
+use super::interleave::weave;
+use super::liveness::BEAT_MAX;
+use super::long_running::{LongRunning, PendingCalls};
+use super::stripes::Sums;
+use crate::wire::{BATCH_MAX, BatchEntry, CallReport, FRAME_MAX, Request, UNDER_WAY_MAX, Used, Waiting, Word};
+
+/// The reports waiting to be sent.
+#[derive(Debug, Default)]
+pub(crate) struct ReportBatcher {
+    /// Outcomes that came one by one.
+    outcomes_queued: Vec<BatchEntry>,
+    watched: Vec<WatchedService>,
+    /// Messages that the agent has not acknowledged yet.
+    out: usize,
+    /// How long to wait before the counts are read again.
+    pause: Duration,
+    beat: Option<(u64, Instant)>,
+}
+
+/// A service whose calls the page decides.
+#[derive(Debug)]
+struct WatchedService {
+    entry: Arc<ServiceEntry>,
+    called: Instant,
+    /// The number of calls in flight last reported to the agent.
+    reported_under_way: u32,
+    lasting: PendingCalls,
+    /// The latest stay in a refusing state whose reason was requested.
+    asked_why: Option<u64>,
+}
+
+impl ReportBatcher {
+    /// Starts reading the counts of a service that now has a slot, unless they are read already.
+    pub(crate) fn watch(&mut self, now: Instant, entry: &Arc<ServiceEntry>) {
+        if !entry.start_watching() {
+            return;
+        }
+        self.pause = PAUSE_MIN;
+        let entry = Arc::clone(entry);
+        let lasting = PendingCalls::default();
+        self.watched.push(WatchedService { entry, called: now, reported_under_way: 0, lasting, asked_why: None });
+    }
+
+    /// Queues an outcome, and returns whether there was room.
+    pub(crate) fn take(&mut self, entry: BatchEntry) -> bool {
+        if let Some(last) =
+            self.outcomes_queued.last_mut().filter(|last| last.service == entry.service && last.call == entry.call)
+        {
+            last.repeat = last.repeat.saturating_add(entry.repeat);
+            return true;
+        }
+        let has_room = self.outcomes_queued.len() < QUEUED_MAX;
+        if has_room {
+            self.outcomes_queued.push(entry);
+        }
+        has_room
+    }
+
+    /// Returns whether outcomes are queued and can be sent now.
+    pub(crate) fn is_due(&self) -> bool {
+        self.out == 0 && !self.outcomes_queued.is_empty()
+    }
+
+    /// Returns the time until the counts are next read; `None` if no service uses the page.
+    pub(crate) fn pause(&self) -> Option<Duration> {
+        (!self.watched.is_empty()).then_some(self.pause)
+    }
+
+    /// Records that the agent answered a message, or that it could not be sent.
+    pub(crate) fn answered(&mut self) {
+        self.out = self.out.saturating_sub(1);
+    }
+
+    /// Returns up to [`WHY_MAX`] services that have started refusing calls, with their decisions.
+    pub(crate) fn refusing(&mut self) -> Vec<(String, Word)> {
+        let refusing = |watched: &mut WatchedService| {
+            let word = watched.entry.word().filter(|word| word.lets_none_go())?;
+            let is_new = watched.asked_why.replace(word.stay()) != Some(word.stay());
+            is_new.then(|| (watched.entry.path().to_owned(), word))
+        };
+        self.watched.iter_mut().filter_map(refusing).take(WHY_MAX).collect()
+    }
+
+    /// Checks the agent's heartbeat and returns the reports that are due.
+    pub(crate) fn look(&mut self, now: Instant, beat: u64) -> Vec<Request> {
+        match self.beat {
+            Some((before, since)) if before == beat && now - since >= BEAT_MAX => self.leave_page(),
+            Some((before, _)) if before == beat => {}
+            _ => self.beat = Some((beat, now)),
+        }
+        if self.out > 0 {
+            return Vec::new();
+        }
+        let requests = self.requests(now);
+        self.pause = if requests.is_empty() { (self.pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
+        requests
+    }
+
+    /// Builds all pending reports: page usage, long-running calls and outcomes.
+    pub(crate) fn requests(&mut self, now: Instant) -> Vec<Request> {
+        let (mut used, mut waiting, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
+        self.watched.retain_mut(|watched| {
+            let (news, sums) = watched.entry.news();
+            if news != Sums::default() {
+                watched.called = now;
+                watched.entry.refill_samples();
+            }
+            // A call that ran while the counts were read may be counted as ended but not as granted.
+            let mut under_way = count(sums.granted.saturating_sub(sums.ended())).min(UNDER_WAY_MAX);
+            let out = watched.lasting.look(now, sums.granted, sums.ended());
+            // The slot may have been reassigned; the next call then requests a new one.
+            let stays = (now - watched.called < IDLE_MAX || under_way > 0) && watched.entry.has_slot();
+            if !stays {
+                watched.entry.stop_watching();
+                under_way = 0;
+            }
+            let path = watched.entry.path();
+            waiting.extend(out.map(|LongRunning { calls, since }| Waiting {
+                service: path.to_owned(),
+                calls: count(calls).min(UNDER_WAY_MAX),
+                for_ms: u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX),
+            }));
+            let is_reported = std::mem::replace(&mut watched.reported_under_way, under_way) == under_way;
+            if news.granted + news.rejected > 0 || !is_reported {
+                let (granted, rejected) = (count(news.granted), count(news.rejected));
+                used.push(Used { service: path.to_owned(), granted, rejected, under_way });
+            }
+            let (others, rest) =
+                std::mem::take(&mut self.outcomes_queued).into_iter().partition(|entry| entry.service == path);
+            self.outcomes_queued = rest;
+            outcomes.append(&mut weave(successes(&watched.entry, news).collect(), others));
+            stays
+        });
+        // The rest belong to services that have left the page.
+        outcomes.append(&mut self.outcomes_queued);
+        let used = used.chunks(USED_MAX).map(|services| Request::TellUsed { services: services.to_vec() });
+        let waiting = waiting.chunks(USED_MAX).map(|services| Request::TellWaiting { services: services.to_vec() });
+        let outcomes =
+            super::frame_split::messages(outcomes).into_iter().map(|entries| Request::ReportBatch { entries });
+        let requests: Vec<Request> = used.chain(waiting).chain(outcomes).collect();
+        self.out += requests.len();
+        requests
+    }
+
+    /// Handles the end of the connection, and returns the number of outcomes lost.
+    pub(crate) fn end(&mut self) -> u64 {
+        let counted: u64 = self.watched.iter().map(|watched| watched.entry.news().0.successes()).sum();
+        let outcomes_queued: u64 = self.outcomes_queued.iter().map(|entry| u64::from(entry.repeat)).sum();
+        self.leave_page();
+        counted + outcomes_queued
+    }
+
+    fn leave_page(&mut self) {
+        self.watched.drain(..).for_each(|watched| watched.entry.stop_watching());
+    }
+}
+
+impl Drop for ReportBatcher {
+    /// Also runs if the task is aborted: a page whose heartbeat is not checked must not decide.
+    fn drop(&mut self) {
+        self.leave_page();
+    }
+}
+
+/// Returns the successes as up to four entries: untimed, fast, slow, and one latency sample for the baseline. Fast and
+/// slow calls carry their mean latency, so that the agent's counts and sums equal those of individual reports.
+fn successes(entry: &ServiceEntry, news: Sums) -> impl Iterator<Item = BatchEntry> + use<'_> {
+    let mean = |calls: u64, nanos: u64| Duration::from_nanos(nanos.checked_div(calls).unwrap_or_default());
+    let is_fast = |nanos: &u64| entry.slow_after().is_none_or(|limit| Duration::from_nanos(*nanos) <= limit);
+    let sample = entry.sample().filter(|nanos| news.fast > 0 && *nanos <= news.fast_nanos && is_fast(nanos));
+    let (others, nanos) = (news.fast - u64::from(sample.is_some()), news.fast_nanos - sample.unwrap_or_default());
+    let (untimed, fast) = if entry.is_judged_by_time() { (0, others) } else { (others, 0) };
+    let entries = [
+        (news.untimed + untimed, CallReport::success()),
+        (fast, CallReport::success().took(mean(others, nanos))),
+        (u64::from(sample.is_some()), CallReport::success().took(Duration::from_nanos(sample.unwrap_or_default()))),
+        (news.slow, CallReport::success().took(mean(news.slow, news.slow_nanos))),
+    ];
+    let entries = entries.into_iter().filter(|(calls, _)| *calls > 0);
+    entries.map(|(calls, call)| BatchEntry { service: entry.path().to_owned(), call, repeat: count(calls) })
+}
+
+fn count(calls: u64) -> u32 {
+    u32::try_from(calls).unwrap_or(u32::MAX)
+}
+
+/// How long successes wait. Negligible next to the judged spans, and at most 200 messages a second per client.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+
+/// How long they may wait after a time without calls.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// A service that is idle for this long leaves the page.
+const IDLE_MAX: Duration = Duration::from_secs(2);
+
+/// Services in a message: as many as fit in a frame with the longest names.
+const USED_MAX: usize = FRAME_MAX / 256;
+
+/// The most refusal reasons requested at a time, to spare the agent in a mass outage.
+const WHY_MAX: usize = 64;
+
+/// The most distinct outcomes queued: a few hundred kilobytes, or 100 ms of failures from the busiest client.
+const QUEUED_MAX: usize = 2 * BATCH_MAX;

@@ -1,0 +1,9 @@
+//! Many runs with one question: sweeps over seeds, comparisons of modes and detectors, and mutants.
+
+pub mod advice;
+pub mod compare;
+pub mod detectors;
+pub mod journal;
+pub mod mutants;
+pub mod runner;
+pub mod sweep;

@@ -1,0 +1,143 @@
+//! Measures the value of advice by running a month's incidents under each policy that agents may advise.
+//!
+//! The month first runs with the default policy, and the first agent gives its advice. The same month then runs with
+//! every policy, so that the advised one can be compared with the default and with the best.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::num::NonZeroUsize;
+use std::ops::ControlFlow;
+
+use breaker_agent::config::Config;
+use breaker_agent::core::name::ServiceName;
+use breaker_agent::replay::advice::{Advice, Candidate, POLICIES, ScoredCalls, ServiceCalls};
+
+use super::runner::{Runner, in_parallel};
+use crate::outcome::{Outcome, Remembered};
+use crate::output::table::Table;
+use crate::plan::{FabricKind, Mode};
+use crate::scenario::builtin::BuiltIn;
+use crate::scenario::file::Set;
+use crate::scenario::request::{Request, Source};
+use crate::seeds::Seeds;
+
+/// The results of one month.
+#[derive(Clone, Copy, Debug, Default)]
+struct Month {
+    unserved: f64,
+    failed: f64,
+    false_opens: f64,
+}
+
+/// The results of all months, summed by policy.
+#[derive(Debug, Default)]
+pub struct AdviceResults {
+    rows: Vec<(Mode, &'static str, Month)>,
+    /// Runs that crashed, with the error.
+    pub died: Vec<(Request, String)>,
+}
+
+/// Returns the policy that `breakerctl advise` would pick; `None` if the agent recorded no incident.
+pub fn advice(Remembered { service, past, incidents }: &Remembered) -> Option<&'static str> {
+    let calls = ServiceCalls::remembered(service, past, &incidents.incidents, &[])?;
+    let name = ServiceName::parse(service).ok()?;
+    let config = Config::default();
+    let calls = ScoredCalls::new(&name, &calls, &config);
+    let advice = Advice::of(&calls, &Candidate::layered(&config, &name), &mut |_| {});
+    Some(advice.change().unwrap_or(advice.present))
+}
+
+impl AdviceResults {
+    /// Runs one month per seed.
+    pub fn of(seeds: &Seeds, jobs: NonZeroUsize, runner: &Runner<'_>, progress: &mut dyn FnMut(usize, usize)) -> Self {
+        let request = |(mode, seed, policy): (Mode, u64, &str)| Request {
+            scenario: Source::BuiltIn(BuiltIn::named("month").expect("invariant: it is built in")),
+            hosts: None,
+            seed,
+            mode,
+            fabric: Some(FabricKind::Memory),
+            sets: vec![Set { path: "agent.circuit_breaker".to_owned(), value: policy.to_owned() }],
+        };
+        let of_seed = |seed| MODES.into_iter().flat_map(move |mode| POLICIES.map(|policy| (mode, seed, policy)));
+        let work: Vec<(Mode, u64, &'static str)> = seeds.iter().flat_map(of_seed).collect();
+        let (all, mut done, mut worth) = (work.len(), 0, Self::default());
+        let mut months: BTreeMap<(Mode, u64), BTreeMap<&'static str, Outcome>> = BTreeMap::new();
+        in_parallel(
+            jobs,
+            work,
+            |piece| runner(&request(*piece)),
+            |piece, ran| {
+                let (mode, seed, policy) = piece;
+                match ran {
+                    Ok(outcome) => drop(months.entry((mode, seed)).or_default().insert(policy, outcome)),
+                    Err(why) => worth.died.push((request(piece), why)),
+                }
+                done += 1;
+                progress(done, all);
+                ControlFlow::Continue(())
+            },
+        );
+        for mode in MODES {
+            let mut sums = ["the usual", "the advised", "the best"].map(|name| (mode, name, Month::default()));
+            for ((_, _), outcomes) in months.iter().filter(|((of, _), _)| *of == mode) {
+                let Some(usual) = outcomes.get(POLICIES[0]) else { continue };
+                let advised = usual.advised.as_deref().and_then(|policy| outcomes.get(policy)).unwrap_or(usual);
+                let best = outcomes.values().map(Month::of).min_by(|a, b| a.unserved.total_cmp(&b.unserved));
+                let months = [Month::of(usual), Month::of(advised), best.unwrap_or_default()];
+                sums.iter_mut().zip(months).for_each(|((_, _, sum), month)| sum.add(month));
+            }
+            worth.rows.extend(sums);
+        }
+        worth
+    }
+}
+
+impl Month {
+    fn of(outcome: &Outcome) -> Self {
+        let metric = |name: &str| outcome.metrics.get(name).copied().flatten().unwrap_or_default();
+        Self { unserved: metric("unserved_calls"), failed: metric("failed_calls"), false_opens: metric("false_opens") }
+    }
+
+    fn add(&mut self, other: Self) {
+        self.unserved += other.unserved;
+        self.failed += other.failed;
+        self.false_opens += other.false_opens;
+    }
+}
+
+impl fmt::Display for AdviceResults {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut table = Table::new(&["POLICY", "MODE", "UNSERVED", "FAILED", "FALSE OPENS"]);
+        for (mode, name, Month { unserved, failed, false_opens }) in &self.rows {
+            let numbers = [unserved, failed, false_opens].map(|number| format!("{number:.0}"));
+            table.row([(*name).to_owned(), mode.as_str().to_owned()].into_iter().chain(numbers).collect());
+        }
+        table.fmt(f)
+    }
+}
+
+/// Advice concerns one host's breaker; with gossip the cluster makes most decisions.
+const MODES: [Mode; 2] = [Mode::Local, Mode::Gossip];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advised_policy_is_judged_by_the_month_with_it() {
+        let outcome = |policy: &str| {
+            let unserved = [500.0, 400.0, 300.0][policy.len() % 3];
+            let metrics = [("unserved_calls", unserved), ("failed_calls", 1.0)];
+            let advised = Some(POLICIES[1].to_owned());
+            let metrics = metrics.map(|(name, value)| (name.to_owned(), Some(value))).into();
+            Outcome { metrics, advised, ..Outcome::default() }
+        };
+        let runner = |request: &Request| Ok(outcome(&request.sets[0].value));
+        let worth = AdviceResults::of(&Seeds::up_to(2), NonZeroUsize::MIN, &runner, &mut |_, _| {});
+        let unserved: Vec<f64> = worth.rows.iter().map(|(_, _, month)| month.unserved).collect();
+        let of = |policy: &str| 2.0 * [500.0, 400.0, 300.0][policy.len() % 3];
+        let expected = [of(POLICIES[0]), of(POLICIES[1]), 600.0];
+        assert_eq!(unserved, [expected, expected].concat());
+        assert!(worth.to_string().contains("the advised"), "{worth}");
+    }
+}

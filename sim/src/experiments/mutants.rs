@@ -1,0 +1,222 @@
+//! Each guard off in turn: does the simulator catch the damage?
+//!
+//! A guard that can be switched off unnoticed is useless or untested. Each has a list of scenarios that should expose
+//! it. Seeds are tried in order, each with every scenario, until a run breaks an invariant or bound that holds with the
+//! guard on. A run that also fails with the guard on proves nothing. A mutant with only such runs is unclear, which
+//! also counts as a failure.
+
+use std::fmt;
+use std::num::NonZeroUsize;
+use std::ops::ControlFlow;
+
+use super::runner::{Runner, in_parallel};
+use super::sweep::Progress;
+use crate::outcome::Outcome;
+use crate::output::table::{Indent, Table, wrapped};
+use crate::plan::{FabricKind, Mode};
+use crate::scenario::file::Set;
+use crate::scenario::request::{Request, Source};
+use crate::seeds::Seeds;
+
+/// The plan of a mutation test.
+#[derive(Debug)]
+pub struct Mutants {
+    /// Seeds to try, in order.
+    pub seeds: Seeds,
+    /// The number of parallel runs.
+    pub jobs: NonZeroUsize,
+}
+
+/// The results of all mutants.
+#[derive(Debug, Default)]
+pub struct MutantResults {
+    fates: Vec<(&'static str, MutantResult)>,
+}
+
+#[derive(Debug)]
+enum MutantResult {
+    /// A run fails with the guard off and passes with it on.
+    Caught { request: Request, by: String },
+    /// No seed showed it.
+    Survived,
+    /// A run failed with the guard on as well, or died.
+    Unclear { request: Request, why: String },
+}
+
+/// A scenario that should show what a guard is for, with values that make it likely.
+type Bait = (&'static str, &'static [(&'static str, &'static str)]);
+
+/// The scenarios that expose each guard. The swarm comes last: it targets no guard, and finds unforeseen cases.
+const BAITS: [(&str, &[Bait]); 11] = [
+    ("quorum", &[("sick-host", &[]), ("liars", &[]), SWARM]),
+    ("margin", &[("errors", A_QUARTER_FAILS), SWARM]),
+    ("silence", &[("errors", A_QUARTER_IS_SICK), SWARM]),
+    ("first_hand", &[("one-way", MOST_ARE_CUT_OFF), SWARM]),
+    ("sick_host", &[("sick-in-outage", &[]), SWARM]),
+    ("adoption", &[("quiet-caller", KNOWS_BY_OTHERS_ALONE)]),
+    ("reentry", &[("flapping", &[]), ("partition-during-recovery", &[]), SWARM]),
+    ("alerts", &[("outage", &[]), SWARM]),
+    ("probe_budget", &[("outage", A_MINUTE_LONG), SWARM]),
+    ("early_signal", &[("recovery-hang", &[])]),
+    ("outstanding", &[("recovery-hang", &[])]),
+];
+
+const SWARM: Bait = ("swarm", &[]);
+
+/// Far below the 50 % threshold, but every minute or two, ten of the twenty calls that a judgement needs fail by
+/// chance. The hosts' own breakers, which could also trip by chance, are set to wait longer.
+const A_QUARTER_FAILS: &[(&str, &str)] = &[
+    ("hosts", "10"),
+    ("callers.0.rate", "4/s"),
+    ("faults.0.service_errors.rate", "25%"),
+    ("agent.defaults.circuit_breaker.failure_criteria.sustained", "30s"),
+];
+
+/// Failing hosts one short of the quorum. Chance adds one, and the others are well and silent.
+const A_QUARTER_IS_SICK: &[(&str, &str)] = &[
+    ("duration", "50s"),
+    ("callers.0.rate", "4/s"),
+    ("faults.0.service_errors.rate", "10%"),
+    ("faults.1.sick_host", "25%"),
+    ("faults.1.for", "15s"),
+];
+
+/// More than enough for an opening. The others reach the service, and call it often enough to know at any time.
+const MOST_ARE_CUT_OFF: &[(&str, &str)] = &[
+    ("duration", "50s"),
+    ("callers.0.rate", "100/s"),
+    ("faults.0.one_way", "{from: 70%, to: [payments]}"),
+    ("expect", "{needless_rejections: 2000}"),
+];
+
+/// A host that rarely calls a service recovers late, unless it opened and probed along with the others. Early probes
+/// would hide that.
+const KNOWS_BY_OTHERS_ALONE: &[(&str, &str)] =
+    &[("agent.circuit_breaker.recovery_mode", "fixed"), ("expect", "{recovered_excess: 3s}")];
+
+/// Every host probes on its own, and each of these calls fails.
+const A_MINUTE_LONG: &[(&str, &str)] = &[("duration", "100s"), ("faults.0.for", "65s"), ("expect", "{probes: 1000}")];
+
+impl Mutants {
+    /// Tests every mutant.
+    pub fn run(self, runner: &Runner<'_>, progress: &mut dyn FnMut(Progress)) -> MutantResults {
+        let mut hunted = MutantResults::default();
+        let mut at = Progress { of: BAITS.len(), ..Progress::default() };
+        for (guard, baits) in BAITS {
+            progress(at);
+            let fate = self.hunt(guard, baits, runner);
+            at.done += 1;
+            at.failed += usize::from(!matches!(fate, MutantResult::Caught { .. }));
+            hunted.fates.push((guard, fate));
+        }
+        progress(at);
+        hunted
+    }
+
+    fn hunt(&self, guard: &str, baits: &[Bait], runner: &Runner<'_>) -> MutantResult {
+        let work: Vec<_> = self.seeds.iter().flat_map(|seed| baits.iter().map(move |bait| with(bait, seed))).collect();
+        let mut unclear = Vec::new();
+        // Run in waves of `jobs` and evaluate each in order, so that the table does not depend on machine speed.
+        for wave in work.chunks(self.jobs.get()) {
+            let mut found = Vec::new();
+            let numbered: Vec<_> = wave.iter().enumerate().collect();
+            in_parallel(
+                self.jobs,
+                numbered,
+                |(_, bait)| judge(guard, bait, runner),
+                |(index, _), fate| {
+                    found.extend(fate.map(|fate| (index, fate)));
+                    ControlFlow::Continue(())
+                },
+            );
+            found.sort_by_key(|(index, _)| *index);
+            for (_, fate) in found {
+                match fate {
+                    MutantResult::Caught { .. } => return fate,
+                    MutantResult::Survived | MutantResult::Unclear { .. } => unclear.push(fate),
+                }
+            }
+            if unclear.len() >= UNCLEAR_MAX {
+                break;
+            }
+        }
+        unclear.into_iter().next().unwrap_or(MutantResult::Survived)
+    }
+}
+
+/// A run that a mutant may fail in.
+fn with((scenario, sets): &Bait, seed: u64) -> Request {
+    let scenario = Source::named(scenario).expect("invariant: baits are built in");
+    let sets = sets.iter().map(|(path, value)| Set { path: (*path).to_owned(), value: (*value).to_owned() });
+    Request { scenario, hosts: None, seed, mode: Mode::Gossip, fabric: Some(FabricKind::Memory), sets: sets.collect() }
+}
+
+/// Returns what a run shows about a mutant; `None` if the run passes.
+fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResult> {
+    let mut mutant = bait.clone();
+    mutant.sets.push(Set { path: format!("guards.{guard}"), value: "off".to_owned() });
+    let unclear = |request: &Request, why: String| Some(MutantResult::Unclear { request: request.clone(), why });
+    let by = match runner(&mutant) {
+        Err(died) => return unclear(&mutant, died),
+        Ok(outcome) => damage(&outcome).next()?,
+    };
+    match runner(bait) {
+        Err(died) => unclear(bait, died),
+        // A failure that also occurs with the guard on is not the mutant's.
+        Ok(outcome) => match damage(&outcome).next() {
+            Some(also) => unclear(bait, format!("fails with the guard on as well: {also}")),
+            None => Some(MutantResult::Caught { request: mutant, by }),
+        },
+    }
+}
+
+/// Lists the damage that users would notice: healthy services refused, failed calls, late recovery and unmet bounds.
+/// Invariants that merely restate a guard are left out, since they do not show that it is needed.
+fn damage(outcome: &Outcome) -> impl Iterator<Item = String> {
+    let bound = |text: &String| text.split_whitespace().next().unwrap_or_default().to_owned();
+    let felt = outcome.broken().filter(|invariant| FELT.contains(&invariant.name.as_str()));
+    felt.map(|invariant| invariant.name.clone()).chain(outcome.unexpected.iter().map(bound))
+}
+
+impl MutantResults {
+    /// Whether every mutant was caught.
+    pub fn is_good(&self) -> bool {
+        self.fates.iter().all(|(_, fate)| matches!(fate, MutantResult::Caught { .. }))
+    }
+}
+
+impl fmt::Display for MutantResults {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut table = Table::new(&["guard", "scenario", "seed", "caught by"]);
+        for (guard, fate) in &self.fates {
+            let (request, by) = match fate {
+                MutantResult::Caught { request, by } => (Some(request), by.as_str()),
+                MutantResult::Survived => (None, "SURVIVED"),
+                MutantResult::Unclear { request, .. } => (Some(request), "UNCLEAR"),
+            };
+            let scenario = request.map_or_else(|| "-".to_owned(), |request| request.scenario.to_string());
+            let seed = request.map_or_else(|| "-".to_owned(), |request| request.seed.to_string());
+            table.row(vec![(*guard).to_owned(), scenario, seed, by.to_owned()]);
+        }
+        write!(f, "{table}")?;
+        for (guard, fate) in &self.fates {
+            match fate {
+                MutantResult::Survived => {}
+                MutantResult::Caught { request, .. } => writeln!(f, "\n{guard}: {request}")?,
+                MutantResult::Unclear { request, why } => {
+                    writeln!(f, "\n{guard}: {request}\n{}", wrapped(why, Indent::BELOW))?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Invariants about what becomes of calls.
+const FELT: [&str; 3] = ["S2", "L1", "L2"];
+
+/// Give up after this many runs that fail even with the guard on: something else needs fixing first.
+const UNCLEAR_MAX: usize = 10;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,77 @@
+//! A cluster-wide override is applied and lifted on all hosts, including those that start later.
+
+use breaker_client::wire::{Presence, ServiceStatus, State};
+use breaker_tests::harness::{Agent, Cluster, member, policy, wait_for};
+use rustix::process::Signal;
+
+fn is(agent: &Agent, service: &str, state: State) -> Option<ServiceStatus> {
+    Some(agent.service(service)).filter(|service| service.state == state)
+}
+
+#[test]
+fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_said() {
+    let mut cluster = Cluster::start(3, &policy("failure_threshold: 5"));
+    let said = cluster.agents[0].ctl(&["force-open", "pay", "--cluster", "--for", "1h", "--reason", "deploy"]).well();
+    assert!(said.out.starts_with("pay refuses every call in the cluster for 1h\napplied on "), "{}", said.out);
+    for agent in &cluster.agents {
+        let held =
+            wait_for("all to refuse it", || is(agent, "pay", State::ForcedOpen)).operator.expect("it is an operator's");
+        assert!(held.reason.expect("why").contains("deploy (for the whole cluster, said on a)"));
+        assert!(held.ends_in_ms.is_some_and(|ms| (3_500_000..=3_600_000).contains(&ms)), "{:?}", held.ends_in_ms);
+    }
+
+    // A local override affects only that host.
+    cluster.agents[2].ctl(&["force-close", "pay"]).well();
+    assert!(is(&cluster.agents[1], "pay", State::ForcedOpen).is_some());
+
+    let seed = cluster.agents[1].gossip_address();
+    cluster.agents[0].signal(Signal::TERM);
+    cluster.agents[0].wait_end(std::time::Duration::from_secs(5));
+    let late = member("late", Some(&cluster.ring), &[seed], &policy("failure_threshold: 5")).start();
+    wait_for("the newcomer to refuse it", || is(&late, "pay", State::ForcedOpen));
+    assert!(is(&cluster.agents[2], "pay", State::Closed).is_some(), "it was followed once");
+
+    late.ctl(&["force-close", "pay", "--cluster"]).well();
+    for agent in [&cluster.agents[1], &cluster.agents[2], &late] {
+        wait_for("all to let it go", || is(agent, "pay", State::Closed));
+    }
+}
+
+#[test]
+fn a_host_that_only_listens_does_not_follow() {
+    let first = member("a", None, &[], "").start();
+    let second = member("b", None, &[first.gossip_address()], "cluster: {authority: advisory}").start();
+    let third = member("c", None, &[first.gossip_address()], "").start();
+    wait_for("all to see each other", || (second.members().len() == 3 && third.members().len() == 3).then_some(()));
+    first.ctl(&["disable", "pay", "--cluster"]).well();
+    wait_for("the third to follow", || is(&third, "pay", State::Disabled));
+    assert_eq!(second.service("pay").state, State::Closed);
+    second.ctl(&["metrics-only", "pay", "--cluster"]).well();
+    wait_for("the others to follow the newer word", || {
+        is(&third, "pay", State::MetricsOnly).and(is(&first, "pay", State::MetricsOnly))
+    });
+}
+
+#[test]
+fn the_answer_counts_the_hosts_and_one_that_was_down_does_not_bring_a_revoked_override_back() {
+    let mut cluster = Cluster::start(3, "");
+    let mut absent = cluster.agents.pop().expect("there are three");
+    let first = &cluster.agents[0];
+    let command = |verb: &str| first.ctl(&["--format", "json", verb, "pay", "--cluster"]).well().json();
+    // On a busy machine a confirmation can come too late.
+    wait_for("all to confirm", || (command("force-open")["applied"] == 3).then_some(()));
+    absent.signal(Signal::STOP);
+    wait_for("it to be missed", || {
+        first.members().iter().any(|member| member.presence == Presence::Silent).then_some(())
+    });
+    absent.kill();
+    let answer =
+        wait_for("the others to confirm", || Some(command("force-close")).filter(|answer| answer["applied"] == 2));
+    assert_eq!((&answer["hosts"], &answer["unconfirmed"][0]), (&3.into(), &"c".into()), "{answer}");
+
+    absent.start_again();
+    wait_for("it to follow", || is(&absent, "pay", State::Closed));
+    assert!(cluster.agents.iter().all(|agent| is(agent, "pay", State::Closed).is_some()));
+    let events = first.ctl(&["events", "pay"]).well().out;
+    assert_eq!(events.lines().count(), 2, "it was opened and closed once: {events}");
+}

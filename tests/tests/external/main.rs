@@ -1,0 +1,12 @@
+//! Tests that need root or another program. `tests/second-tier` installs the prerequisites and runs them.
+
+mod dashboard;
+mod http;
+mod ipv6;
+mod prometheus;
+mod proxies;
+mod python;
+mod run;
+mod top;
+mod upgrade;
+mod users;

@@ -1,0 +1,59 @@
+//! What a proxy is answered that asks as nginx and Envoy do.
+
+use breaker_client::wire::State;
+use breaker_tests::harness::{Agent, HttpClient, Plan, policy, wait_for};
+use serde_json::json;
+
+/// The status, and the header that a refused or a permitted call has. An empty `service` sends no header.
+fn ask(agent: &Agent, path: &str, service: &str) -> (u16, String) {
+    let request = agent.http_socket().get(&format!("/v1/proxies/{path}"));
+    let response = if service.is_empty() { request } else { request.header(SERVICE, service) }.send();
+    let headers = ["retry-after", "x-breaker-permit"].map(|name| response.header(name).unwrap_or_default());
+    (response.status, headers.concat())
+}
+
+fn report(agent: &Agent, permit: &str) {
+    let response = agent.http_socket().post("/v1/report", &json!({"permit": permit, "outcome": "success"})).send();
+    assert_eq!(response.status, 200, "{response:?}");
+}
+
+const SERVICE: &str = "x-breaker-service";
+
+#[test]
+fn a_proxy_that_tells_nothing_is_given_no_permits() {
+    let config = policy("failure_threshold: 3, recovery_timeout: 1s, ramp: off");
+    let config = format!("{config}\nservices: {{checkout: {{circuit_breaker: {{enforce: 0%}}}}}}");
+    let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
+    let agent = Plan::new("web-07", &config).flags(&flags).start();
+    let none = String::new();
+    assert_eq!(ask(&agent, "nginx/acquire", "payments"), (200, none.clone()), "nobody knows it");
+    for service in ["payments", "checkout"].repeat(3) {
+        assert_ne!(agent.ctl(&["run", service, "--", "false"]).code, 0);
+    }
+    assert_eq!(ask(&agent, "nginx/ask", "payments"), (403, "1".to_owned()));
+    assert_eq!(ask(&agent, "envoy/ask", "payments"), (429, "1".to_owned()));
+    assert_eq!(ask(&agent, "nginx/ask", "checkout"), (200, none.clone()), "its policy refuses nothing");
+    wait_for("the service to be probed", || (agent.service("payments").state == State::HalfOpen).then_some(()));
+    assert_eq!(ask(&agent, "nginx/ask", "checkout"), (200, none.clone()));
+    for _ in 0..3 {
+        assert_eq!(ask(&agent, "nginx/ask", "payments"), (403, "1".to_owned()));
+        let (status, permit) = ask(&agent, "nginx/acquire", "payments");
+        assert!(status == 200 && !permit.is_empty(), "{status}");
+        report(&agent, &permit);
+    }
+    assert_eq!(ask(&agent, "nginx/ask", "payments"), (200, none));
+}
+
+/// A proxy takes 503 for a broken agent, and forwards the call.
+#[test]
+fn what_cannot_be_answered_refuses_no_call() {
+    let flags = ["--gossip-listen", "off", "--http-listen", "127.0.0.1:0"];
+    let agent = Plan::new("web-07", "unknown_services: refuse").flags(&flags).start();
+    assert_eq!(ask(&agent, "envoy/acquire", "payments").0, 200);
+    assert_eq!(ask(&agent, "envoy/acquire", "two words").0, 200);
+    assert_eq!(ask(&agent, "envoy/acquire", "").0, 200, "a route without a cluster");
+    let http = HttpClient::tcp(&agent.http());
+    let over_an_address = |path: &str| http.get(&format!("/v1/proxies/{path}")).header(SERVICE, "payments").send();
+    assert_eq!(over_an_address("nginx/acquire").status, 503, "there is only reading");
+    assert_eq!(over_an_address("envoy/health").status, 503);
+}

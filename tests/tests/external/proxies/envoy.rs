@@ -1,0 +1,131 @@
+//! Envoy obeys the agent, tells it of calls, and goes on when the agent is dead or silent.
+
+use std::process::Command;
+
+use breaker_client::wire::State;
+use breaker_tests::harness::{Ended, WebHealth, free_address, wait_for};
+use rustix::process::Signal;
+
+use super::ground::{
+    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, exchange, printed, without_an_agent_calls_go,
+};
+
+/// What a refused caller gets.
+const REFUSED: u16 = 429;
+
+pub(crate) fn envoy(places: &ProxyAddresses) -> Command {
+    envoy_with(places, &printed("envoy.md"))
+}
+
+pub(crate) fn envoy_with(places: &ProxyAddresses, config: &str) -> Command {
+    let ProxyAddresses { address, instances: [one, other], http, folder, .. } = places;
+    let with_port = |ip: String, port: u16| format!("address: {ip}, port_value: {port}");
+    let page = config
+        .replace("address: 127.0.0.1, port_value: 10000", &with_port(address.ip().to_string(), address.port()))
+        .replace("address: 10.0.0.5, port_value: 8080", &with_port(one.ip().to_string(), one.port()))
+        .replace("address: 10.0.0.6, port_value: 8080", &with_port(other.ip().to_string(), other.port()))
+        .replace("/run/breakerd/http.sock", &http.display().to_string());
+    let config = folder.join("envoy.yaml");
+    std::fs::write(&config, page).expect("the folder is the test's own");
+    let mut command = Command::new("envoy");
+    command.arg("--config-path").arg(config).args(["--concurrency", "2", "--log-level", "warning"]);
+    // Otherwise several on one host would share a piece of memory.
+    command.arg("--disable-hot-restart");
+    command
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn envoy_refuses_a_service_until_probes_succeed() {
+    a_service_is_refused_until_probes_succeed(&Ground::start(envoy), REFUSED);
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn an_instance_that_fails_gets_no_calls_until_it_is_well() {
+    let ground = Ground::start(envoy);
+    ground.instances[0].be(WebHealth::Failing);
+    let is_left_out = |ground: &Ground| {
+        let before = ground.answered()[0];
+        let all_well = (0..6).all(|_| ground.call().status == 200);
+        all_well && ground.answered()[0] == before
+    };
+    wait_for("the instance to be left out", || is_left_out(&ground).then_some(()));
+    assert_eq!(ground.state(), State::Closed, "the other one is well");
+    ground.instances[0].be(WebHealth::Well);
+    wait_for("the instance to be back", || {
+        ground.call();
+        (ground.agent.service(&ground.instance(0)).state == State::Closed).then_some(())
+    });
+    assert!(!is_left_out(&ground));
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn envoy_lets_calls_through_without_an_agent() {
+    let mut ground = Ground::start(envoy);
+    for signal in [Signal::STOP, Signal::KILL] {
+        ground.agent.ctl(&["force-open", &ground.instance(0)]).well();
+        wait_for("one instance to get no calls", || {
+            let before = ground.answered()[0];
+            (0..6).for_each(|_| assert_eq!(ground.call().status, 200));
+            (ground.answered()[0] == before).then_some(())
+        });
+        ground.agent.ctl(&["reset", &ground.instance(0)]).well();
+        let before = ground.answered()[0];
+        wait_for("the instance to be back", || {
+            (ground.call().status == 200 && ground.answered()[0] > before).then_some(())
+        });
+        ground.agent.ctl(&["force-open", "payments"]).well();
+        wait_for("calls to be refused", || (ground.call().status == REFUSED).then_some(()));
+        ground.agent.signal(signal);
+        without_an_agent_calls_go(&ground);
+        if signal == Signal::KILL {
+            ground.agent.kill();
+            ground.agent.start_again();
+            ground.agent.ctl(&["force-open", "payments"]).well();
+        } else {
+            ground.agent.signal(Signal::CONT);
+        }
+        wait_for("the agent to be obeyed again", || (ground.call().status == REFUSED).then_some(()));
+        ground.agent.ctl(&["reset", "payments"]).well();
+    }
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn envoy_asks_only_while_a_service_is_restricted() {
+    let admin = free_address();
+    let address = format!("{{socket_address: {{address: {}, port_value: {}}}}}", admin.ip(), admin.port());
+    let ground =
+        Ground::start(|places| envoy_with(places, &format!("admin: {{address: {address}}}\n{}", printed("envoy.md"))));
+    wait_for("Envoy to forward a call without asking", || {
+        assert_eq!(ground.call().status, 200);
+        let skipped = exchange(admin, "GET /stats?usedonly&filter=breakerd.disabled", &[], "");
+        skipped.contains("ext_authz.breakerd.disabled: ").then_some(())
+    });
+    ground.agent.ctl(&["force-open", "payments"]).well();
+    wait_for("calls to be refused", || (ground.call().status == REFUSED).then_some(()));
+}
+
+#[test]
+#[ignore = "needs Envoy and curl"]
+fn garbage_in_the_log_changes_nothing() {
+    let mut http = None;
+    let ground = Ground::start(|places| {
+        http = Some(places.http.clone());
+        envoy(places)
+    });
+    let http = http.expect("Envoy was started");
+    let post = |body: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["-sS", "--max-time", "10", "--data-binary", body, "--unix-socket"]).arg(&http);
+        Ended::of(curl.arg("http://agent/v1/proxies/envoy/log")).well().out
+    };
+    for garbage in ["", "\u{1}\n\u{7f}", "\n\u{8}\u{12}\u{6}\u{12}\u{4}*\u{2}\n", &"\n\u{7f}".repeat(9_000)] {
+        post(garbage);
+    }
+    assert!(post(&"x".repeat(70_000)).contains("\"status\":413"));
+    assert_eq!(ground.call().status, 200);
+    ground.wait_told();
+}

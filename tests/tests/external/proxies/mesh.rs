@@ -1,0 +1,303 @@
+//! Four hosts: two call a service by the library, one has HAProxy, and one has Envoy and nginx, which nobody has used yet. The
+//! service dies and comes back. Then the same proxies with nothing but their own checks.
+//!
+//! What is measured is written to standard error. The hosts are network namespaces.
+
+use std::io::{BufRead, BufReader, Write, stderr};
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use breaker_client::blocking::Client;
+use breaker_client::wire::State;
+use breaker_client::{Connector, Options};
+use breaker_tests::harness::{Folder, Hosts, Web, WebHealth, wait_for};
+
+use super::ground::{ProxyAddresses, end, printed};
+use super::haproxy::haproxy_with;
+use super::{envoy, nginx};
+
+/// A proxy on a host.
+struct Proxy {
+    name: &'static str,
+    host: usize,
+    door: SocketAddr,
+    /// How long it may take until it knows what the agent knows.
+    poll: Duration,
+    child: Child,
+    failed: AtomicU64,
+    /// When a call went well again, and how many did in the second from then on.
+    back: Mutex<(Option<Instant>, u64)>,
+}
+
+/// Ends what goes on, also where the test fails.
+struct Until<'a>(&'a AtomicBool);
+
+impl Drop for Until<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// What a death and a return came to, by the proxies.
+#[derive(Debug)]
+struct Figures {
+    /// Failed calls in the ten seconds after the service died, of each proxy.
+    failed: Vec<u64>,
+    /// Calls that each proxy sent in the second that began with its first good one after the service's return.
+    first_second: Vec<u64>,
+}
+
+impl Proxy {
+    fn start(
+        hosts: &Hosts,
+        folder: &Folder,
+        name: &'static str,
+        host: usize,
+        port: u16,
+        poll: Duration,
+        command: &Command,
+    ) -> Self {
+        let mut all = hosts.command(host, Path::new(command.get_program()));
+        let log = std::fs::File::create(folder.join(&format!("{name}.out"))).expect("the folder is the test's own");
+        all.args(command.get_args())
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().expect("it can be shared"))
+            .stderr(log);
+        let child = all.spawn().expect("`ip` runs");
+        let proxy =
+            Self { name, host, door: door(port), poll, child, failed: AtomicU64::new(0), back: Mutex::default() };
+        wait_for(name, || hosts.act(host, || TcpStream::connect(proxy.door).is_ok()).then_some(()));
+        proxy
+    }
+
+    fn call(&self) {
+        match status(self.door) {
+            None | Some(500) => drop(self.failed.fetch_add(1, Ordering::Relaxed)),
+            Some(200) => {
+                let (first, calls) = &mut *self.back();
+                if first.get_or_insert_with(Instant::now).elapsed() < Duration::from_secs(1) {
+                    *calls += 1;
+                }
+            }
+            Some(_) => {}
+        }
+    }
+
+    fn back(&self) -> MutexGuard<'_, (Option<Instant>, u64)> {
+        self.back.lock().expect("nobody panics with it")
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        end(&mut self.child);
+    }
+}
+
+#[test]
+#[ignore = "needs root, iproute2, HAProxy, Envoy and nginx"]
+fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_back() {
+    let folder = Folder::new();
+    let at = |name: &str| folder.join(name).display().to_string();
+    let haproxy_config =
+        format!("{POLICY}proxies: {{agent_check: {{listen: 7375}}, haproxy: {{stats: {}}}}}", at("stats.sock"));
+    let nginx_config = format!("{POLICY}proxies: {{nginx: {{log: {}}}}}", at("nginx.log"));
+    let hosts = Hosts::in_namespaces(&[POLICY, POLICY, &haproxy_config, &nginx_config]);
+    let instances = hosts.instances();
+    let addresses = instances
+        .each_ref()
+        .map(|web| web.url().trim_start_matches("http://").trim_end_matches('/').parse().expect("an address"));
+    let places = |port| ProxyAddresses {
+        address: door(port),
+        instances: addresses,
+        http: hosts.agents[3].plan().folder().join("a.http.sock"),
+        log: folder.join("nginx.log"),
+        agent_check: door(7_375),
+        folder: folder.join("."),
+    };
+    let start = |name, host, port, poll, command| Proxy::start(&hosts, &folder, name, host, port, poll, &command);
+    let guarded = [
+        start("HAProxy", 2, 8_081, Duration::from_secs(2), haproxy_with(&places(8_081), &printed("haproxy.md"))),
+        start("Envoy", 3, 10_000, Duration::from_millis(500), envoy::envoy(&places(10_000))),
+        start("nginx", 3, 8_082, Duration::from_millis(500), nginx::nginx(&places(8_082))),
+    ];
+    let stop = AtomicBool::new(false);
+    let with_agents = std::thread::scope(|scope| {
+        let (all, instances_at, until) = (&hosts, &addresses, &stop);
+        for host in [0, 1] {
+            scope.spawn(move || application(all, host, instances_at, until));
+        }
+        let _until = Until(&stop);
+        warm_up(&instances);
+        instances.iter().for_each(|web| web.be(WebHealth::Failing));
+        let refuses = |host: usize| hosts.agents[host].service("payments").state == State::Open;
+        wait_for("the first host to refuse", || (refuses(0) || refuses(1)).then_some(()));
+        let tripped = Instant::now();
+        for proxy in &guarded {
+            sleep((tripped + proxy.poll + SLACK).saturating_duration_since(Instant::now()));
+            let said: Vec<Option<u16>> = hosts.act(proxy.host, || (0..20).map(|_| status(proxy.door)).collect());
+            let reached = said.iter().filter(|said| **said == Some(500)).count();
+            assert!(reached <= PROBES_MAX, "{} sent {reached} of 20 calls: {said:?}", proxy.name);
+        }
+        instances.iter().for_each(|web| web.be(WebHealth::Well));
+        wait_for("the service to be back", || {
+            let is_closed = |agent: &breaker_tests::harness::Agent| agent.service("payments").state == State::Closed;
+            hosts.agents.iter().take(2).all(is_closed).then_some(())
+        });
+        // Each host knows of the proxies of all.
+        let said = ["HAProxy obeys on c", "nginx obeys on d"];
+        wait_for("the proxies to be known", || {
+            let status = hosts.agents[0].ctl(&["status"]).well().out;
+            said.iter().all(|said| status.contains(said)).then_some(())
+        });
+        dies_and_comes_back(&hosts, &guarded, &instances)
+    });
+    drop(guarded);
+    let unguarded = [
+        start("HAProxy", 2, 8_081, Duration::ZERO, alone(&folder, "haproxy", &addresses)),
+        start("Envoy", 3, 10_000, Duration::ZERO, alone(&folder, "envoy", &addresses)),
+        start("nginx", 3, 8_082, Duration::ZERO, alone(&folder, "nginx", &addresses)),
+    ];
+    let by_themselves = dies_and_comes_back(&hosts, &unguarded, &instances);
+    writeln!(stderr(), "HAProxy, Envoy, nginx with agents: {with_agents:?}\nby themselves: {by_themselves:?}")
+        .expect("standard error");
+    let sum = |calls: &[u64]| calls.iter().sum::<u64>();
+    assert!(sum(&with_agents.failed) < sum(&by_themselves.failed), "{with_agents:?} {by_themselves:?}");
+    assert!(sum(&with_agents.first_second) < sum(&by_themselves.first_second), "{with_agents:?} {by_themselves:?}");
+}
+
+/// Has all proxies called at a steady rate while the service dies and comes back.
+fn dies_and_comes_back(hosts: &Hosts, proxies: &[Proxy], instances: &[Web; 2]) -> Figures {
+    let stop = &AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _until = Until(stop);
+        for proxy in proxies {
+            scope.spawn(move || hosts.act(proxy.host, || go_on(stop, || proxy.call())));
+        }
+        warm_up(instances);
+        proxies.iter().for_each(|proxy| proxy.failed.store(0, Ordering::Relaxed));
+        instances.iter().for_each(|web| web.be(WebHealth::Failing));
+        sleep(DEAD_FOR);
+        let failed = proxies.iter().map(|proxy| proxy.failed.load(Ordering::Relaxed)).collect();
+        proxies.iter().for_each(|proxy| *proxy.back() = (None, 0));
+        instances.iter().for_each(|web| web.be(WebHealth::Well));
+        for proxy in proxies {
+            wait_for("the proxy to be back", || {
+                proxy.back().0.filter(|first| first.elapsed() > Duration::from_secs(1)).map(drop)
+            });
+        }
+        Figures { failed, first_second: proxies.iter().map(|proxy| proxy.back().1).collect() }
+    })
+}
+
+/// Waits while all goes well first.
+fn warm_up(instances: &[Web; 2]) {
+    let served = || instances.iter().map(Web::requests).sum::<u64>();
+    let before = served();
+    wait_for("calls that go well", || (served() >= before + WARM_CALLS).then_some(()));
+}
+
+/// An application that calls the service itself, guarded by the library.
+fn application(hosts: &Hosts, host: usize, instances: &[SocketAddr; 2], stop: &AtomicBool) {
+    let connector = Connector::path(&hosts.agents[host].socket());
+    let client = Client::connect_with(connector, &Options::default()).expect("a thread");
+    let (service, mut calls) = (client.service("payments"), 0);
+    hosts.act(host, || {
+        go_on(stop, || {
+            let Ok(permit) = service.acquire() else { return };
+            calls += 1;
+            match status(instances[calls % 2]) {
+                Some(200) => permit.success(),
+                _ => permit.failure("http_500"),
+            }
+        });
+    });
+}
+
+/// Calls again and again, until told to stop.
+fn go_on(stop: &AtomicBool, mut call: impl FnMut()) {
+    let mut next = Instant::now();
+    while !stop.load(Ordering::Relaxed) {
+        call();
+        next += Duration::from_secs(1) / RATE;
+        sleep(next.saturating_duration_since(Instant::now()));
+    }
+}
+
+/// The status of an answer; `None` if there is none.
+fn status(door: SocketAddr) -> Option<u16> {
+    let mut stream = TcpStream::connect(door).ok()?;
+    stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
+    stream.write_all(b"GET / HTTP/1.1\r\nHost: payments\r\nConnection: close\r\n\r\n").ok()?;
+    let mut line = String::new();
+    BufReader::new(stream).read_line(&mut line).ok()?;
+    line.split(' ').nth(1)?.parse().ok()
+}
+
+fn door(port: u16) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], port))
+}
+
+/// A proxy with its own checks, allowed to leave out all instances.
+fn alone(folder: &Folder, proxy: &str, [one, other]: &[SocketAddr; 2]) -> Command {
+    let text = match proxy {
+        "haproxy" => format!(
+            "defaults\n mode http\n timeout connect 1s\n timeout client 30s\n timeout server 10s\nlisten payments\n bind 127.0.0.1:8081\n \
+             option httpchk GET /\n server one {one} check\n server other {other} check\n"
+        ),
+        "nginx" => format!(
+            "daemon off;\npid {0}/pid2;\nerror_log {0}/error2.log;\nevents {{}}\nhttp {{\naccess_log off;\nupstream payments {{ server {one}; server \
+             {other}; }}\nserver {{ listen 127.0.0.1:8082; location / {{ proxy_pass http://payments; proxy_next_upstream error timeout \
+             http_500; }} }}\n}}\n",
+            folder.path().display()
+        ),
+        _ => {
+            let endpoint = |at: &SocketAddr| {
+                let (ip, port) = (at.ip(), at.port());
+                format!("{{endpoint: {{address: {{socket_address: {{address: {ip}, port_value: {port}}}}}}}}}")
+            };
+            let manager = "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
+            let router = "envoy.extensions.filters.http.router.v3.Router";
+            format!(
+                "static_resources:\n  listeners:\n  - address: {{socket_address: {{address: 127.0.0.1, port_value: 10000}}}}\n    filter_chains:\n    \
+                 - filters:\n      - name: http\n        typed_config:\n          \"@type\": type.googleapis.com/{manager}\n          stat_prefix: \
+                 alone\n          route_config: {{virtual_hosts: [{{name: all, domains: [\"*\"], routes: [{{match: {{prefix: /}}, route: {{cluster: \
+                 payments}}}}]}}]}}\n          http_filters: [{{name: router, typed_config: {{\"@type\": type.googleapis.com/{router}}}}}]\n  \
+                 clusters:\n  - name: payments\n    load_assignment: {{cluster_name: payments, endpoints: [{{lb_endpoints: [{}, {}]}}]}}\n    \
+                 outlier_detection: {{max_ejection_percent: 100, base_ejection_time: 10s}}\n    common_lb_config: {{healthy_panic_threshold: {{value: 0}}}}\n",
+                endpoint(one),
+                endpoint(other)
+            )
+        }
+    };
+    let file = folder.write(&format!("alone-{proxy}.yaml"), text);
+    let mut command = Command::new(proxy);
+    match proxy {
+        "haproxy" => command.args(["-db", "-f"]),
+        "nginx" => command.arg("-c"),
+        _ => command.args(["--disable-hot-restart", "--log-level", "warning", "--config-path"]),
+    };
+    command.arg(file);
+    command
+}
+
+const POLICY: &str = "circuit_breaker: {failure_threshold: 10}\n";
+
+/// Calls a second of each application, and to each proxy.
+const RATE: u32 = 50;
+
+/// Three seconds of calls by two applications.
+const WARM_CALLS: u64 = 300;
+
+const DEAD_FOR: Duration = Duration::from_secs(10);
+
+/// A busy machine is that much later.
+const SLACK: Duration = Duration::from_secs(1);
+
+/// The cluster probes the service meanwhile, and the probe may fall to a proxy.
+const PROBES_MAX: usize = 2;

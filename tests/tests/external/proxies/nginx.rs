@@ -1,0 +1,107 @@
+//! nginx obeys the agent, tells it of calls, and goes on when the agent is dead or silent.
+
+use std::os::unix::net::UnixDatagram;
+use std::process::Command;
+
+use breaker_tests::harness::{WebHealth, wait_for};
+use rustix::process::Signal;
+
+use super::ground::{
+    Ground, ProxyAddresses, a_service_is_refused_until_probes_succeed, printed, without_an_agent_calls_go,
+};
+
+/// What a refused caller gets.
+const REFUSED: u16 = 503;
+
+pub(crate) fn nginx(places: &ProxyAddresses) -> Command {
+    nginx_with(places, &printed("nginx.md"))
+}
+
+/// Runs nginx with the contents of its `http` block.
+pub(crate) fn nginx_with(places: &ProxyAddresses, config: &str) -> Command {
+    let ProxyAddresses { address, instances: [one, other], http, log, folder, .. } = places;
+    let folder = folder.display();
+    let page = config
+        .replace("listen 80;", &format!("listen {address};"))
+        .replace("10.0.0.5:8080", &one.to_string())
+        .replace("10.0.0.6:8080", &other.to_string())
+        .replace("/run/breakerd/http.sock", &http.display().to_string())
+        .replace("/run/breakerd/nginx.log", &log.display().to_string())
+        .replace("/var/log/nginx/access.log", &format!("{folder}/access.log"));
+    let places = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+    let places = places.map(|of| format!("{of}_temp_path {folder}/{of};\n")).concat();
+    // As root it would have its workers run as another user, whom the agent does not let in.
+    let user = if rustix::process::getuid().is_root() { "user root;\n" } else { "" };
+    let all = format!(
+        "daemon off;\npid {folder}/pid;\nerror_log {folder}/error.log;\n{user}events {{}}\nhttp {{\n{places}{page}}}\n"
+    );
+    std::fs::write(format!("{folder}/nginx.conf"), all).expect("the folder is the test's own");
+    let mut command = Command::new("nginx");
+    command.args(["-e", &format!("{folder}/error.log"), "-c", &format!("{folder}/nginx.conf")]);
+    command
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_refuses_a_service_until_probes_succeed() {
+    // Without retries, each call reaches the service once.
+    let config = printed("nginx.md").replace(" http_500;", ";");
+    a_service_is_refused_until_probes_succeed(&Ground::start(|places| nginx_with(places, &config)), REFUSED);
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_ejects_an_instance_that_answers_500() {
+    let ground = Ground::start(nginx);
+    ground.instances[0].be(WebHealth::Failing);
+    let before = ground.answered()[0];
+    assert_eq!([(); 20].map(|()| ground.call().status), [200; 20]);
+    assert_eq!(ground.answered()[0], before + 1);
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_is_shown_as_obeying_once_it_has_refused_a_call() {
+    let ground = Ground::start(nginx);
+    ground.wait_told();
+    let obeys = || ground.agent.ctl(&["status"]).well().out.contains("nginx obeys");
+    assert!(!obeys());
+    ground.agent.ctl(&["force-open", "payments"]).well();
+    wait_for("a refusal to be logged", || (ground.call().status == REFUSED && obeys()).then_some(()));
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_lets_calls_through_without_an_agent() {
+    let mut ground = Ground::start(nginx);
+    ground.agent.ctl(&["force-open", "payments"]).well();
+    wait_for("calls to be refused", || (ground.call().status == REFUSED).then_some(()));
+    ground.agent.signal(Signal::STOP);
+    without_an_agent_calls_go(&ground);
+    ground.agent.signal(Signal::CONT);
+    wait_for("the agent to be obeyed again", || (ground.call().status == REFUSED).then_some(()));
+    ground.agent.kill();
+    without_an_agent_calls_go(&ground);
+    ground.agent.start_again();
+    ground.agent.ctl(&["force-open", "payments"]).well();
+    wait_for("the agent to be obeyed again", || (ground.call().status == REFUSED).then_some(()));
+}
+
+#[test]
+#[ignore = "needs nginx"]
+fn garbage_in_the_log_changes_nothing() {
+    let mut log = None;
+    let ground = Ground::start(|places| {
+        log = Some(places.log.clone());
+        nginx(places)
+    });
+    let log = log.expect("nginx was started");
+    let socket = UnixDatagram::unbound().expect("there are sockets");
+    let long = vec![b'x'; 60_000];
+    for garbage in [&b""[..], b"\0\xff", b"<190>: ||||||", b"<190>: payments|1|a|b|c|d", &long] {
+        socket.send_to(garbage, &log).expect("the agent reads");
+    }
+    assert_eq!(ground.call().status, 200);
+    ground.wait_told();
+    assert_eq!(ground.agent.log().matches("in another format").count(), 1, "{}", ground.agent.log());
+}

@@ -1,0 +1,32 @@
+//! The proxy configurations that release acdfae3 printed keep working.
+
+use breaker_tests::harness::wait_for;
+
+use super::envoy::envoy_with;
+use super::ground::{Ground, a_service_is_refused_until_probes_succeed};
+use super::haproxy::haproxy_with;
+use super::nginx::nginx_with;
+
+#[test]
+#[ignore = "needs nginx"]
+fn nginx_with_auth_request() {
+    let ground = Ground::start(|places| nginx_with(places, include_str!("../../../data/acdfae3/nginx.conf")));
+    a_service_is_refused_until_probes_succeed(&ground, 503);
+}
+
+#[test]
+#[ignore = "needs Envoy"]
+fn envoy_without_runtime_discovery() {
+    let ground = Ground::start(|places| envoy_with(places, include_str!("../../../data/acdfae3/envoy.yaml")));
+    a_service_is_refused_until_probes_succeed(&ground, 429);
+}
+
+#[test]
+#[ignore = "needs HAProxy"]
+fn haproxy_with_a_second_backend() {
+    let mut ground = Ground::start(|places| haproxy_with(places, include_str!("../../../data/acdfae3/haproxy.cfg")));
+    ground.agent.ctl(&["force-open", "payments"]).well();
+    wait_for("calls to be refused", || (ground.call().status == 503).then_some(()));
+    ground.agent.kill();
+    wait_for("calls to be allowed", || (ground.call().status == 200).then_some(()));
+}

@@ -1,0 +1,106 @@
+//! A rolling upgrade: agents of an older release beside those of today judge a service together, and bring it back together.
+//!
+//! `tests/second-tier` builds the released agents, and names their directory in `BREAKERD_RELEASES`.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use breaker_client::wire::State;
+use breaker_tests::harness::{Agent, Folder, keyring, member, wait_for, wait_until};
+
+/// Own breakers that never trip: what opens is the cluster's doing.
+const POLICY: &str = "circuit_breaker: {failure_threshold: off, failure_criteria: {error_rate: off}}";
+
+/// Each agent has a call made that ends so, unless it refuses it.
+fn call(agents: &[Agent], how: &str) {
+    for agent in agents {
+        let code = agent.ctl(&["run", "pay", "--", how]).code;
+        assert!([0, 1, 75].contains(&code), "breakerctl ended with {code}");
+    }
+}
+
+/// The opening each agent is in.
+fn openings(agents: &[Agent]) -> Vec<Option<u64>> {
+    let opening = |agent: &Agent| agent.service("pay").cluster?.opening.map(|opening| opening.number);
+    agents.iter().map(opening).collect()
+}
+
+/// The agent of a released commit.
+fn released(commit: &str) -> PathBuf {
+    let releases = std::env::var_os("BREAKERD_RELEASES").expect("BREAKERD_RELEASES is not set: run tests/second-tier");
+    let breakerd = PathBuf::from(releases).join(commit).join("breakerd");
+    assert!(breakerd.is_file(), "{} is missing: run tests/second-tier", breakerd.display());
+    breakerd
+}
+
+#[test]
+#[ignore = "needs the agent of release 29c3c7d"]
+fn agents_of_29c3c7d_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("29c3c7d");
+}
+
+#[test]
+#[ignore = "needs the agent of release acdfae3"]
+fn agents_of_acdfae3_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("acdfae3");
+}
+
+fn trip_and_recover_together(commit: &str) {
+    let before = released(commit);
+    let folder = Folder::new();
+    let ring = keyring(&folder, "ring");
+    let mut agents: Vec<Agent> = Vec::new();
+    for node in ["old-a", "new-a", "old-b", "new-b"] {
+        let seeds: Vec<SocketAddr> = agents.first().map(Agent::gossip_address).into_iter().collect();
+        let plan = member(node, Some(&ring), &seeds, POLICY);
+        agents.push(if node.starts_with("old") { plan.run_by(&before) } else { plan }.start());
+    }
+    wait_for("all to see each other", || agents.iter().all(|agent| agent.members().len() == 4).then_some(()));
+
+    for _ in 0..20 {
+        call(&agents[..1], "false");
+        call(&agents[1..], "true");
+    }
+    assert_eq!(openings(&agents), [None; 4], "one host in trouble opens nothing for anybody");
+
+    let opened = wait_for("all to refuse a dead service", || {
+        call(&agents, "false");
+        let opened = openings(&agents);
+        opened.iter().all(Option::is_some).then_some(opened)
+    });
+    assert_eq!(opened, [Some(1); 4], "one opening for all");
+
+    wait_until("all to let calls through again", Duration::from_secs(60), || {
+        call(&agents, "true");
+        agents.iter().all(|agent| agent.service("pay").state == State::Closed).then_some(())
+    });
+    assert!(openings(&agents).iter().all(|number| number.is_none_or(|number| number == 1)), "no second opening");
+}
+
+#[test]
+#[ignore = "needs the agent of release acdfae3"]
+fn overrides_pass_between_agents_of_acdfae3_and_current_ones() {
+    let old = member("old", None, &[], "").run_by(&released("acdfae3")).start();
+    let new = member("new", None, &[old.gossip_address()], "").start();
+    let all_are = |agents: &[&Agent], state| {
+        wait_for("all to follow", || agents.iter().all(|agent| agent.service("pay").state == state).then_some(()));
+    };
+    let steps = [
+        (&old, "force-open", State::ForcedOpen),
+        (&old, "disable", State::Disabled),
+        (&new, "metrics-only", State::MetricsOnly),
+        (&old, "force-close", State::Closed),
+        (&new, "force-open", State::ForcedOpen),
+    ];
+    for (agent, verb, state) in steps {
+        agent.ctl(&[verb, "pay", "--cluster", "--reason", "upgrade"]).well();
+        all_are(&[&old, &new], state);
+    }
+    let late_old = member("late-old", None, &[new.gossip_address()], "").run_by(&released("acdfae3")).start();
+    let late_new = member("late-new", None, &[old.gossip_address()], "").start();
+    all_are(&[&late_old, &late_new], State::ForcedOpen);
+    late_new.ctl(&["disable", "pay", "--cluster", "--for", "5s"]).well();
+    all_are(&[&old, &new, &late_old], State::Disabled);
+    all_are(&[&old, &new, &late_old, &late_new], State::Closed);
+}
