@@ -14,12 +14,12 @@ use breaker_agent::core::calls::counts::Sample;
 use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Outcome};
-use breaker_agent::core::policy::{Policy, Ruling, Rulings};
+use breaker_agent::core::policy::{Policy, PolicyResolver, ResolvedPolicy};
 use breaker_agent::core::recovery::ramp::CallLimits;
 use breaker_agent::core::registry::{Answer, Ask, Registry, Settings};
 use breaker_agent::core::services::permits::Holder;
 use breaker_agent::core::services::users::Caller;
-use breaker_agent::core::services::{OpenEnds, SERVICES_MAX, Turn};
+use breaker_agent::core::services::{Context, OpenEnds, SERVICES_MAX};
 use breaker_agent::core::time::MonoTime;
 use criterion::{Criterion, criterion_group, criterion_main};
 use rand::SeedableRng;
@@ -35,9 +35,9 @@ struct Agent {
 /// One policy for all services.
 struct ForAll(Arc<Policy>);
 
-impl Rulings for ForAll {
-    fn ruling(&self, _: &ServiceName) -> Ruling {
-        Ruling { policy: self.0.clone(), is_admitted: true }
+impl PolicyResolver for ForAll {
+    fn resolve_policy(&self, _: &ServiceName) -> ResolvedPolicy {
+        ResolvedPolicy { policy: self.0.clone(), is_admitted: true }
     }
 }
 
@@ -62,10 +62,11 @@ impl Agent {
     /// Asks and reports, a microsecond after the last time. Whether the call was let through.
     fn call(&mut self, service: &str, call: &Call) -> bool {
         self.now = self.now + Duration::from_micros(1);
-        let mut turn = Turn { now: self.now, caller: Caller::User(0), rng: &mut self.rng, rulings: &self.policy };
+        let mut context =
+            Context { now: self.now, caller: Caller::User(0), rng: &mut self.rng, policies: &self.policy };
         let ask = Ask { service, holder: Holder::Connection(1), timeout: None, is_picked: false };
-        match self.registry.acquire(&mut turn, ask) {
-            Ok(Answer::Granted(granted)) => self.registry.report(&mut turn, granted.permit, call).is_ok(),
+        match self.registry.acquire(&mut context, ask) {
+            Ok(Answer::Granted(granted)) => self.registry.report(&mut context, granted.permit, call).is_ok(),
             Ok(Answer::Rejected(_) | Answer::Untracked) | Err(_) => false,
         }
     }

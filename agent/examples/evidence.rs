@@ -65,7 +65,7 @@ struct Host {
     own: OwnSpans,
     rate: u32,
     told: Spans,
-    told_at: Option<MonoTime>,
+    updated_at: Option<MonoTime>,
 }
 
 struct Push {
@@ -210,7 +210,7 @@ impl World {
         self.pushes.push_back(Push { due: self.now + DELAY, made: self.now, host, spans });
         while let Some(push) = self.pushes.pop_front_if(|push| push.due <= self.now) {
             self.hosts[push.host].told = push.spans;
-            self.hosts[push.host].told_at = Some(push.made);
+            self.hosts[push.host].updated_at = Some(push.made);
         }
         Some(self.judge())
     }
@@ -221,7 +221,7 @@ impl World {
         for (index, host) in self.hosts.iter_mut().enumerate() {
             if index == 0 || self.view == View::Pooled {
                 host.told = host.own.counted(now);
-                host.told_at = Some(now);
+                host.updated_at = Some(now);
             }
         }
         let hosts = self.hosts.iter().enumerate();
@@ -230,7 +230,7 @@ impl World {
     }
 
     fn voice<'a>(&self, host: &'a Host, myself: bool) -> Witness<'a> {
-        let waited = host.told_at.map_or(Duration::MAX, |at| self.now.since(at));
+        let waited = host.updated_at.map_or(Duration::MAX, |at| self.now.since(at));
         let delay = if self.view == View::Pooled && !myself { DELAY } else { Duration::ZERO };
         let age = waited.saturating_add(delay);
         Witness { spans: host.told, age, zone: None, rate: host.rate, standing: false, in_opening: false, myself }

@@ -78,7 +78,7 @@ struct Call {
 
 struct Host {
     ramp: Ramp,
-    heard: Vec<Option<(f64, Rate, Delays, Duration)>>,
+    last_contact: Vec<Option<(f64, Rate, Delays, Duration)>>,
 }
 
 struct World {
@@ -146,12 +146,12 @@ impl World {
         };
         // As the agents do: three tenths more than the fastest of three probes.
         let probes: Vec<f64> = (0..3).map(|_| world.takes() + world.latency()).collect();
-        let usual = Duration::from_secs_f64(probes.into_iter().fold(f64::MAX, f64::min) * 1.3);
+        let baseline = Duration::from_secs_f64(probes.into_iter().fold(f64::MAX, f64::min) * 1.3);
         for host in 0..case.hosts {
             let start = RampStart {
                 share: RampStart::first_share(Duration::from_secs_f64(case.away), demand, None),
                 steps: None,
-                usual,
+                baseline,
                 before: Duration::ZERO,
                 failing: Rate::default(),
                 harmless: RampStart::harmless_share(demand),
@@ -159,7 +159,7 @@ impl World {
                 credit: world.rng.next_u32(),
                 guards: Guards::ON,
             };
-            world.hosts.push(Host { ramp: Ramp::begin(MonoTime::START, start), heard: vec![None; case.hosts] });
+            world.hosts.push(Host { ramp: Ramp::begin(MonoTime::START, start), last_contact: vec![None; case.hosts] });
             let (first, look, tell) = (world.gap(), 0.0, world.rng.random::<f64>() * TELL_EVERY);
             world.plan(first, Event::Arrives(host));
             world.plan(look, Event::Looks(host));
@@ -247,14 +247,19 @@ impl World {
 
     fn looks(&mut self, host: usize) {
         let now = self.now;
-        let Host { ramp, heard } = &mut self.hosts[host];
-        let heard: Vec<PeerRamp> = heard
+        let Host { ramp, last_contact } = &mut self.hosts[host];
+        let last_contact: Vec<PeerRamp> = last_contact
             .iter()
             .flatten()
-            .map(|&(at, share, seen, usual)| PeerRamp { share, seen, usual, age: Duration::from_secs_f64(now - at) })
+            .map(|&(at, share, seen, baseline)| PeerRamp {
+                share,
+                seen,
+                baseline,
+                age: Duration::from_secs_f64(now - at),
+            })
             .collect();
         // The step is ignored, because no case here makes a ramp fail.
-        ramp.look(time(now), &heard);
+        ramp.look(time(now), &last_contact);
         let next = ramp.next_look().since(time(now));
         self.plan(next.as_secs_f64(), Event::Looks(host));
     }
@@ -262,11 +267,11 @@ impl World {
     fn tells(&mut self, host: usize) {
         self.plan(TELL_EVERY, Event::Tells(host));
         let (ramp, now) = (&self.hosts[host].ramp, self.now);
-        let told = Some((now, ramp.share(), ramp.seen(time(now)), ramp.usual()));
+        let told = Some((now, ramp.share(), ramp.seen(time(now)), ramp.baseline()));
         for _ in 0..5 {
             let to = self.rng.random_range(0..self.hosts.len());
             if to != host && to % self.case.groups == host % self.case.groups {
-                self.hosts[to].heard[host] = told;
+                self.hosts[to].last_contact[host] = told;
             }
         }
     }

@@ -28,10 +28,10 @@ use tokio_util::sync::CancellationToken;
 use self::connection::Route;
 use self::tls::{Protocol, TlsClients};
 use crate::config::{HealthCheck, Ping};
-use crate::mail::{Mail, PingError, PingOrder};
+use crate::mail::{Mail, PingError, PingRequest};
 
 /// Pings a service, and returns within a bounded time.
-pub type Pinger = Arc<dyn Fn(PingOrder) -> Pin<Box<dyn Future<Output = Result<(), PingError>> + Send>> + Send + Sync>;
+pub type Pinger = Arc<dyn Fn(PingRequest) -> Pin<Box<dyn Future<Output = Result<(), PingError>> + Send>> + Send + Sync>;
 
 /// Returns the pinger for real services. From now on, a task of the current runtime reaps all children of this process.
 ///
@@ -40,13 +40,13 @@ pub type Pinger = Arc<dyn Fn(PingOrder) -> Pin<Box<dyn Future<Output = Result<()
 pub fn over_the_network() -> io::Result<Pinger> {
     children::start_reaper()?;
     let clients = Arc::new(TlsClients::default());
-    Ok(Arc::new(move |order| Box::pin(ping(order.check, Arc::clone(&clients)))))
+    Ok(Arc::new(move |request| Box::pin(ping(request.check, Arc::clone(&clients)))))
 }
 
 /// Runs the requested pings with bounded concurrency until `stop` is cancelled.
 pub async fn run(
     pinger: Pinger,
-    mut orders: mpsc::Receiver<PingOrder>,
+    mut orders: mpsc::Receiver<PingRequest>,
     mailbox: mpsc::Sender<Mail>,
     stop: CancellationToken,
 ) {
@@ -56,17 +56,17 @@ pub async fn run(
             biased;
             () = stop.cancelled() => return,
             Some(_) = out.join_next() => {}
-            order = orders.recv(), if out.len() < AT_ONCE_MAX => {
-                let Some(order) = order else { return };
-                out.spawn(make(Arc::clone(&pinger), order, mailbox.clone()));
+            request = orders.recv(), if out.len() < AT_ONCE_MAX => {
+                let Some(request) = request else { return };
+                out.spawn(make(Arc::clone(&pinger), request, mailbox.clone()));
             }
         }
     }
 }
 
-async fn make(pinger: Pinger, order: PingOrder, mailbox: mpsc::Sender<Mail>) {
-    let service = order.service.clone();
-    let ended = pinger(order).await;
+async fn make(pinger: Pinger, request: PingRequest, mailbox: mpsc::Sender<Mail>) {
+    let service = request.service.clone();
+    let ended = pinger(request).await;
     mailbox.send(Mail::Pinged { service, ended }).await.ok();
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use crate::core::checks::CHECKS_MAX;
 use crate::core::name::ServiceName;
-use crate::core::policy::{Policy, Ruling, Rulings};
+use crate::core::policy::{Policy, PolicyResolver, ResolvedPolicy};
 
 use self::policy::layer::IN_A_POLICY;
 use self::policy::services::{Listed, Services};
@@ -98,9 +98,9 @@ pub enum Drills {
     Weekly,
 }
 
-impl Rulings for Config {
-    fn ruling(&self, service: &ServiceName) -> Ruling {
-        Ruling { policy: self.policy_of(service), is_admitted: self.admits(service) }
+impl PolicyResolver for Config {
+    fn resolve_policy(&self, service: &ServiceName) -> ResolvedPolicy {
+        ResolvedPolicy { policy: self.policy_of(service), is_admitted: self.admits(service) }
     }
 }
 
@@ -226,7 +226,7 @@ impl Config {
         let inner = section.and_then(|section| section.found("circuit_breaker"));
         let outer = top.found("circuit_breaker");
         if let (Some(outer), Some(inner)) = (&outer, &inner) {
-            let line = inner.place().line;
+            let line = inner.position().line;
             outer.complain(
                 findings,
                 format!("means the same as defaults.circuit_breaker (line {line}); write only one of them"),

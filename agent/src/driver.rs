@@ -44,7 +44,7 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::core::cluster::overrides::Orders;
+use crate::core::cluster::overrides::OverrideRegister;
 use crate::core::guards::Guards;
 use crate::core::name::ServiceName;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
@@ -53,7 +53,7 @@ use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
-use crate::mail::{ConnectionId, Mail, PastKind, PingOrder, Published, RaisedAlert, ToPeers};
+use crate::mail::{ConnectionId, HistoryKind, Mail, PingRequest, Published, RaisedAlert, ToPeers};
 use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
@@ -65,7 +65,7 @@ use engine::Engine;
 use events::Events;
 use failures::Failures;
 use history::{Histories, PendingQuery};
-use in_flight::UnderWay;
+use in_flight::InFlight;
 use in_flight::waiting::WaitingCalls;
 use keys::Keys;
 use limits::Limits;
@@ -112,7 +112,7 @@ pub struct Outlets {
     /// What gossip sends on the query plane.
     pub questions: mpsc::Sender<ToPeers>,
     /// `None` disables health checks.
-    pub pings: Option<mpsc::Sender<PingOrder>>,
+    pub pings: Option<mpsc::Sender<PingRequest>>,
     pub observer: Option<Observer>,
     /// Shared memory from which clients read decisions.
     pub page: Option<Page>,
@@ -137,7 +137,7 @@ pub struct Driver {
     /// The configuration at startup.
     started_with: Arc<Config>,
     connections: BTreeMap<ConnectionId, Connection>,
-    under_way: UnderWay,
+    in_flight: InFlight,
     waiting: WaitingCalls,
     proxies: Proxies,
     health_checks: HealthChecks,
@@ -146,7 +146,7 @@ pub struct Driver {
     warnings: Warnings,
     events: Events,
     ledger: Ledger,
-    orders: Orders,
+    overrides: OverrideRegister,
     /// When an order was last refused at the limit.
     overrides_refused_at: Option<MonoTime>,
     replicator: Replicator,
@@ -238,7 +238,7 @@ impl Driver {
         };
         let mut driver = Self {
             connections: BTreeMap::new(),
-            under_way: UnderWay::default(),
+            in_flight: InFlight::default(),
             waiting: WaitingCalls::default(),
             proxies: Proxies::default(),
             health_checks: HealthChecks::new(&identity.node, engine::seed(&config)),
@@ -247,7 +247,7 @@ impl Driver {
             warnings: Warnings::default(),
             events: Events::of(identity.incarnation),
             ledger: Ledger::default(),
-            orders: Orders::default(),
+            overrides: OverrideRegister::default(),
             overrides_refused_at: None,
             replicator: Replicator::default(),
             saving: Saving::default(),
@@ -314,10 +314,16 @@ impl Driver {
                 match request {
                     Request::Reload => self.reload(asker, ReplyTo::Question(answer)),
                     Request::Past { service, cluster } => {
-                        self.past(now, PastKind::Figures, service.as_deref(), cluster, ReplyTo::Question(answer));
+                        self.history(now, HistoryKind::Figures, service.as_deref(), cluster, ReplyTo::Question(answer));
                     }
                     Request::Incidents { service, cluster } => {
-                        self.past(now, PastKind::Incidents, service.as_deref(), cluster, ReplyTo::Question(answer));
+                        self.history(
+                            now,
+                            HistoryKind::Incidents,
+                            service.as_deref(),
+                            cluster,
+                            ReplyTo::Question(answer),
+                        );
                     }
                     request @ (Request::Operate { .. } | Request::Order { .. } | Request::ChangeKeys { .. }) => {
                         if let Some((reply_to, response)) = self.command(now, asker, request, ReplyTo::Question(answer))
@@ -326,8 +332,8 @@ impl Driver {
                         }
                     }
                     request => {
-                        let told = self.answer(now, asker, RequestFrame { id: 0, request });
-                        let unsent = told.and_then(|told| answer.send(told.response).err());
+                        let answered = self.answer(now, asker, RequestFrame { id: 0, request });
+                        let unsent = answered.and_then(|answered| answer.send(answered.response).err());
                         // The requester has gone, so the call will not be made.
                         if let Some(Response::Granted(Permit { id: Some(permit), .. })) = unsent {
                             self.answer(now, asker, RequestFrame { id: 0, request: Request::Cancel { permit } });
@@ -338,13 +344,13 @@ impl Driver {
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),
             Mail::Configure(read) => self.configure(now, read),
             Mail::Tune { service, policy } => self.tune(now, service, policy),
-            Mail::PastWanted { what, service, answer } => {
-                drop(answer.send(self.past_of(now, what, service.as_ref())));
+            Mail::HistoryWanted { what, service, answer } => {
+                drop(answer.send(self.history_of(now, what, service.as_ref())));
             }
             Mail::Gathered { number, pages } => self.gathered(number, pages),
             Mail::Gone { connection } => {
                 let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
-                self.under_way.end(connection);
+                self.in_flight.end(connection);
                 if let Some(gone) = self.connections.get_mut(&connection) {
                     gone.watch = None;
                 }
@@ -357,7 +363,7 @@ impl Driver {
             Mail::Saved { revision, result } => self.finish_save(now, revision, result),
             Mail::Pinged { service, ended } => self.health_checks.pinged(&mut self.engine, now, &service, &ended),
             Mail::Proxy(proxy, mail) => self.serve_proxy(now, proxy, mail),
-            Mail::Gossip(news) => self.hear(now, news),
+            Mail::Gossip(news) => self.receive(now, news),
         }
         self.carry_out(now);
     }
@@ -366,7 +372,7 @@ impl Driver {
     pub fn wake(&mut self, now: MonoTime) {
         self.advance(now);
         self.carry_out(now);
-        self.tell_watchers(&[]);
+        self.notify_watchers(&[]);
     }
 
     /// When [`Self::wake`] must be called, unless mail arrives first.
@@ -388,8 +394,8 @@ impl Driver {
     }
 
     fn advance(&mut self, now: MonoTime) {
-        let (registry, mut turn) = self.engine.turn(now);
-        registry.advance(&mut turn);
+        let (registry, mut context) = self.engine.context(now);
+        registry.advance(&mut context);
         self.drills.advance(&mut self.engine, now);
     }
 

@@ -24,7 +24,7 @@ mod tasks;
 mod wire;
 
 pub use setup::{AlertSource, GivenPeer, GossipSetup, Membership, QuestionSource};
-pub use wire::digest::WORD_MAX;
+pub use wire::digest::LABEL_MAX;
 // The parsers, for the fuzz targets.
 pub use roster::listing::Listing;
 pub use wire::compact::{compress, decompress};
@@ -258,7 +258,7 @@ impl Gossip {
         if self.peers.has_urgent_change(now) {
             self.gossip_now(chitchat, now);
         }
-        if self.driver.tell(&self.members, &mut self.peers, now).is_err() {
+        if self.driver.send(&self.members, &mut self.peers, now).is_err() {
             return Some(StopReason::Shutdown);
         }
         self.outnumber(self.peers.outnumbered_by().max(tasks.outnumbered_by())?, now)

@@ -11,21 +11,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{
-    GossipHealth, IncidentsPage, PastPage, ProxyState, Request, RequestFrame, Response, ResponseFrame,
+    GossipHealth, HistoryPage, IncidentsPage, ProxyState, Request, RequestFrame, Response, ResponseFrame,
 };
 use tokio::sync::{mpsc, oneshot};
 
 use crate::config::{HealthCheck, Update};
 use crate::core::checks::{Mark, Pings};
-use crate::core::cluster::overrides::{Order, Replication, Subject};
+use crate::core::cluster::overrides::{ClusterOverride, Replication, Subject};
 use crate::core::cluster::peers::Channel;
-use crate::core::digest::{Alert, FailureDigest, HostStatus, HostView, Liveness, Testimony};
+use crate::core::digest::{Alert, FailureDigest, HostStatus, HostView, Liveness, PeerReport};
 use crate::core::drill::DrillStatus;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
 use crate::history::metrics::MeasuresPage;
-use crate::seal::keyring::{KeyId, KeysWord, Ring};
+use crate::seal::keyring::{KeyId, KeyringStatus, Ring};
 use crate::storage::saved::Saved;
 
 pub use self::proxies::{
@@ -90,12 +90,12 @@ pub enum Mail {
         answer: oneshot::Sender<MeasuresPage>,
     },
     /// A peer requests this host's history of one service, or of all.
-    PastWanted { what: PastKind, service: Option<ServiceName>, answer: oneshot::Sender<PastAnswer> },
+    HistoryWanted { what: HistoryKind, service: Option<ServiceName>, answer: oneshot::Sender<HistoryAnswer> },
     /// What peers answered to a question.
     Gathered {
         /// The number of the question.
         number: u64,
-        pages: Vec<PastAnswer>,
+        pages: Vec<HistoryAnswer>,
     },
     /// The result of a ping that the driver requested.
     Pinged { service: ServiceName, ended: Result<(), PingError> },
@@ -117,13 +117,13 @@ pub enum ToPeers {
 pub struct PeerQuestion {
     /// Matches the answers to the question.
     pub number: u64,
-    pub what: PastKind,
+    pub what: HistoryKind,
     pub service: Option<ServiceName>,
 }
 
 /// Which part of the history is requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PastKind {
+pub enum HistoryKind {
     /// Figures of the last weeks.
     Figures,
     /// Periods in which calls were refused, and what they cost.
@@ -132,33 +132,33 @@ pub enum PastKind {
 
 /// The answer to a history query.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PastAnswer {
-    /// See [`PastKind::Figures`].
-    Figures(PastPage),
-    /// See [`PastKind::Incidents`].
+pub enum HistoryAnswer {
+    /// See [`HistoryKind::Figures`].
+    Figures(HistoryPage),
+    /// See [`HistoryKind::Incidents`].
     Incidents(IncidentsPage),
 }
 
-impl PastAnswer {
+impl HistoryAnswer {
     /// An empty answer that stands for `hosts` hosts that did not reply.
-    pub fn nothing(what: PastKind, hosts: u64) -> Self {
+    pub fn nothing(what: HistoryKind, hosts: u64) -> Self {
         match what {
-            PastKind::Figures => Self::Figures(PastPage { hosts, ..PastPage::default() }),
-            PastKind::Incidents => Self::Incidents(IncidentsPage { hosts, ..IncidentsPage::default() }),
+            HistoryKind::Figures => Self::Figures(HistoryPage { hosts, ..HistoryPage::default() }),
+            HistoryKind::Incidents => Self::Incidents(IncidentsPage { hosts, ..IncidentsPage::default() }),
         }
     }
 
-    pub fn what(&self) -> PastKind {
+    pub fn what(&self) -> HistoryKind {
         match self {
-            Self::Figures(_) => PastKind::Figures,
-            Self::Incidents(_) => PastKind::Incidents,
+            Self::Figures(_) => HistoryKind::Figures,
+            Self::Incidents(_) => HistoryKind::Incidents,
         }
     }
 }
 
 /// A request to ping a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PingOrder {
+pub struct PingRequest {
     pub service: ServiceName,
     pub check: HealthCheck,
 }
@@ -208,24 +208,24 @@ pub enum GossipNews {
     /// are peers, to refresh the ages.
     Members(Vec<MemberView>),
     /// A peer's digest of one service.
-    Heard {
-        testimony: Box<Testimony>,
+    Report {
+        peer_report: Box<PeerReport>,
         /// The plane it arrived on.
         way: Channel,
     },
     /// A peer's own status.
-    Said {
+    Status {
         host: HostId,
         /// The peer's incarnation when it sent the status.
         incarnation: u64,
-        word: HostStatus,
+        status: HostStatus,
     },
     /// A cluster-wide override that `relay` publishes for agents without the register.
-    Ordered { relay: HostId, order: Box<Order> },
+    Override { relay: HostId, cluster_override: Box<ClusterOverride> },
     /// A message from a peer's override register.
     Replication { from: SocketAddr, message: Box<Replication> },
     /// A peer's keys.
-    Keys { host: HostId, word: KeysWord },
+    Keys { host: HostId, status: KeyringStatus },
     /// A peer's ping results for an unhealthy service; `None` withdraws them.
     Pings { host: HostId, service: ServiceName, pings: Option<Pings> },
     /// Which services wait for which others at a peer.
@@ -233,7 +233,7 @@ pub enum GossipNews {
     /// The states of a peer's proxies.
     Proxies { host: HostId, proxies: BTreeMap<ProxyKind, ProxyState> },
     /// A peer's drill status; `None` withdraws it.
-    Drill { host: HostId, word: Option<Box<DrillStatus>> },
+    Drill { host: HostId, status: Option<Box<DrillStatus>> },
     /// The services that a peer health-checks.
     Checks {
         host: HostId,
@@ -256,7 +256,7 @@ pub struct MemberView {
     pub liveness: Liveness,
     /// The time since its last message was processed, or since it became known if there was none. Measured when this
     /// view was made.
-    pub heard: Duration,
+    pub last_contact: Duration,
     /// How many failure digests it publishes.
     pub digests: usize,
     pub agent: PeerAgent,
@@ -299,7 +299,12 @@ impl PeerAgent {
 impl MemberView {
     /// The part that the core needs.
     pub fn host(&self) -> HostView {
-        HostView { host: self.node.clone(), incarnation: self.incarnation, heard: self.heard, liveness: self.liveness }
+        HostView {
+            host: self.node.clone(),
+            incarnation: self.incarnation,
+            last_contact: self.last_contact,
+            liveness: self.liveness,
+        }
     }
 }
 
@@ -313,7 +318,7 @@ pub struct Published {
     /// `None` until the driver has published for the first time.
     pub agent: Option<AgentInfo>,
     /// The cluster-wide overrides that it publishes for agents without the register.
-    pub orders: BTreeMap<Subject, Order>,
+    pub overrides: BTreeMap<Subject, ClusterOverride>,
     /// The settings that should match on all hosts, as text.
     pub settings: Arc<str>,
     /// Its ping results for unhealthy services.

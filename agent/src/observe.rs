@@ -6,7 +6,7 @@
 //! **Invariant:** an observer only receives events; it cannot change what the agent does.
 
 use crate::core::breaker::notice::{HostNotice, Notice};
-use crate::core::digest::Testimony;
+use crate::core::digest::PeerReport;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
@@ -18,7 +18,7 @@ pub enum Observed<'a> {
     /// Something happened to the host.
     Host(&'a HostNotice),
     /// A peer's failure digest was received.
-    Heard(&'a Testimony),
+    Report(&'a PeerReport),
 }
 
 /// Called for each event, with the time on the agent's clock.

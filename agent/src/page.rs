@@ -19,12 +19,13 @@ use std::time::Duration;
 
 use breaker_client::wire::{
     Decision, FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_RESTRICTS,
-    PAGE_VERSION, PLACE_WORDS, PLACES_MAX, Purpose, Word, page_nanos, write_place,
+    PAGE_VERSION, Purpose, SLOT_WORDS, SLOTS_MAX, Word, page_nanos, write_slot,
 };
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, ftruncate, memfd_create};
 use rustix::mm::{MapFlags, ProtFlags, mmap, munmap};
 
 use crate::core::services::SERVICES_MAX;
+use crate::core::services::SlotId;
 use crate::core::time::MonoTime;
 
 /// The page of one agent.
@@ -36,8 +37,8 @@ pub struct Page {
     /// stops during suspend and the agent's does not.
     epoch: u64,
     next_beat: MonoTime,
-    /// The places of the services that may refuse calls, with or without a slot.
-    restricted: BTreeSet<u32>,
+    /// The slots of the services that may refuse calls, with or without a slot.
+    restricted: BTreeSet<SlotId>,
     /// Whether the configuration limits calls in flight, which also applies to services that are not tracked yet.
     has_caps: bool,
 }
@@ -69,7 +70,7 @@ impl Page {
         let seals = SealFlags::SHRINK | SealFlags::GROW | SealFlags::FUTURE_WRITE | SealFlags::SEAL;
         fcntl_add_seals(&page.memory, seals)?;
         page.at(1).store(PAGE_VERSION, Ordering::Relaxed);
-        page.at(2).store(PLACES_MAX as u64, Ordering::Relaxed);
+        page.at(2).store(SLOTS_MAX as u64, Ordering::Relaxed);
         page.at(PAGE_CLOCK).store(page.epoch, Ordering::Relaxed);
         page.at(PAGE_FEATURES).store(FEATURE_PURPOSE, Ordering::Relaxed);
         page.at(0).store(PAGE_MAGIC, Ordering::Release);
@@ -83,8 +84,8 @@ impl Page {
 
     /// Writes a slot's decision, and until when calls are refused. The page assigns the generation, which changes with
     /// the state or the tenant.
-    pub fn write(&mut self, place: u32, decision: &Decision, purpose: Purpose, until: Option<MonoTime>) {
-        let Some(index) = index(place) else { return };
+    pub fn write(&mut self, slot: SlotId, decision: &Decision, purpose: Purpose, until: Option<MonoTime>) {
+        let Some(index) = index(slot) else { return };
         let generation = match Word(self.at(index).load(Ordering::Relaxed)).decision() {
             Some(before) if before.tenant == decision.tenant && before.state == decision.state => before.generation,
             Some(before) => before.generation.wrapping_add(1),
@@ -92,15 +93,15 @@ impl Page {
         };
         let until = until.map_or(0, |until| self.epoch.wrapping_add(until.as_nanos()));
         let word = Word::new(&Decision { generation, ..*decision }).with_purpose(purpose);
-        write_place([self.at(index), self.at(index + 1)], word, until);
+        write_slot([self.at(index), self.at(index + 1)], word, until);
     }
 
     /// Records whether a service may refuse calls.
-    pub fn set_restricted(&mut self, place: u32, is_restricted: bool) {
+    pub fn set_restricted(&mut self, slot: SlotId, is_restricted: bool) {
         if is_restricted {
-            self.restricted.insert(place);
+            self.restricted.insert(slot);
         } else {
-            self.restricted.remove(&place);
+            self.restricted.remove(&slot);
         }
         self.write_restricts();
     }
@@ -116,15 +117,15 @@ impl Page {
     }
 
     /// Marks a slot as unused.
-    pub fn clear(&mut self, place: u32) {
-        if let Some(index) = index(place) {
+    pub fn clear(&mut self, slot: SlotId) {
+        if let Some(index) = index(slot) {
             self.at(index).store(Word::NOBODY.0, Ordering::Release);
         }
     }
 
     /// Whether a slot is in use, which means that a client has located its service.
-    pub fn is_taken(&self, place: u32) -> bool {
-        index(place).is_some_and(|index| self.at(index).load(Ordering::Relaxed) != Word::NOBODY.0)
+    pub fn is_taken(&self, slot: SlotId) -> bool {
+        index(slot).is_some_and(|index| self.at(index).load(Ordering::Relaxed) != Word::NOBODY.0)
     }
 
     /// Updates the heartbeat if it is due.
@@ -158,15 +159,15 @@ impl Drop for Page {
 }
 
 /// The index of a slot's first word.
-fn index(place: u32) -> Option<usize> {
-    let place = usize::try_from(place).ok().filter(|place| *place < PLACES_MAX)?;
-    Some(PAGE_HEADER + place * PLACE_WORDS)
+fn index(slot: SlotId) -> Option<usize> {
+    let slot = Some(slot.index()).filter(|slot| *slot < SLOTS_MAX)?;
+    Some(PAGE_HEADER + slot * SLOT_WORDS)
 }
 
 /// The heartbeat interval. Clients consider the agent gone after three missed beats.
 const BEAT_EVERY: Duration = Duration::from_millis(500);
 
-const _: () = assert!(SERVICES_MAX <= PLACES_MAX, "every service has a place");
+const _: () = assert!(SERVICES_MAX <= SLOTS_MAX, "every service has a place");
 
 #[cfg(test)]
 mod tests {
@@ -206,17 +207,17 @@ mod tests {
             tenant: 7,
         };
         let mut written = |decision: Decision| {
-            page.write(3, &decision, Purpose::Tracking, None);
-            Word(page.at(index(3).unwrap()).load(Ordering::Relaxed)).decision().unwrap()
+            page.write(SlotId(3), &decision, Purpose::Tracking, None);
+            Word(page.at(index(SlotId(3)).unwrap()).load(Ordering::Relaxed)).decision().unwrap()
         };
         assert_eq!(written(closed), closed);
         assert_eq!(written(Decision { retry: Retry::No, ..closed }).generation, 0);
         let open = Decision { share_ppm: 0, state: State::Open, ..closed };
         assert_eq!([written(open), written(open), written(closed)].map(|decision| decision.generation), [1, 1, 2]);
         assert_eq!(written(Decision { tenant: 8, ..closed }).generation, 3);
-        page.write(u32::MAX, &closed, Purpose::Tracking, None);
-        assert!(!page.is_taken(u32::MAX) && page.is_taken(3));
-        page.clear(3);
-        assert!(!page.is_taken(3));
+        page.write(SlotId(u32::MAX), &closed, Purpose::Tracking, None);
+        assert!(!page.is_taken(SlotId(u32::MAX)) && page.is_taken(SlotId(3)));
+        page.clear(SlotId(3));
+        assert!(!page.is_taken(SlotId(3)));
     }
 }

@@ -23,15 +23,15 @@ use serde::Serialize;
 use serde_json::{Number, Value};
 
 use crate::config::Config;
-use crate::core::breaker::state::{Action, Hold, StateKind};
+use crate::core::breaker::state::{Action, LocalOverride, StateKind};
 use crate::core::cluster::ClusterSettings;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Kind, Outcome};
-use crate::core::policy::{Rate, Rulings};
+use crate::core::policy::{PolicyResolver, Rate};
 use crate::core::registry::{Answer, Ask, Effects, PERMITS_MAX, Registry, Settings};
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
-use crate::core::services::{OpenEnds, SERVICES_MAX, Turn};
+use crate::core::services::{Context, OpenEnds, SERVICES_MAX};
 use crate::core::time::MonoTime;
 use step::{Op, Step, TraceLine};
 use trials::Enforced;
@@ -146,7 +146,7 @@ impl<'a> Replay<'a> {
         }
         let action = self.action(step)?;
         self.now = now;
-        self.with_turn(|registry, turn| registry.advance(turn));
+        self.with_context(|registry, context| registry.advance(context));
         let mut allowed = None;
         for _ in 0..step.repeat {
             allowed = self.act(&action);
@@ -157,7 +157,7 @@ impl<'a> Replay<'a> {
     /// What a step asks for, checked.
     fn action(&self, step: &Step) -> Result<StepAction, ReplayError> {
         let kind = step.kind.as_deref().map(Kind::parse).transpose()?;
-        let hold = |wait: Option<u64>| Hold {
+        let local_override = |wait: Option<u64>| LocalOverride {
             uid: 0,
             reason: None,
             until: wait.map(|ms| MonoTime::from_millis(step.at_ms) + Duration::from_millis(ms)),
@@ -182,11 +182,11 @@ impl<'a> Replay<'a> {
             Op::HalfOpen => return Ok(StepAction::HalfOpen),
             Op::Close => return Ok(StepAction::Operate(Action::ForceClose(None))),
             Op::Reset => return Ok(StepAction::Operate(Action::Reset(None))),
-            Op::ForceOpen => return Ok(StepAction::Operate(Action::ForceOpen(hold(step.for_ms)))),
-            Op::Disable => return Ok(StepAction::Operate(Action::Disable(hold(step.for_ms)))),
-            Op::MetricsOnly => return Ok(StepAction::Operate(Action::MetricsOnly(hold(step.for_ms)))),
+            Op::ForceOpen => return Ok(StepAction::Operate(Action::ForceOpen(local_override(step.for_ms)))),
+            Op::Disable => return Ok(StepAction::Operate(Action::Disable(local_override(step.for_ms)))),
+            Op::MetricsOnly => return Ok(StepAction::Operate(Action::MetricsOnly(local_override(step.for_ms)))),
         };
-        let duration = step.duration_ms.map(Duration::from_millis).or_else(|| self.usual_duration(step.op));
+        let duration = step.duration_ms.map(Duration::from_millis).or_else(|| self.default_duration(step.op));
         let call = Call { kind, duration, ..Call::of(outcome) };
         match &step.token {
             None => Ok(StepAction::AskAndReport(call)),
@@ -198,7 +198,7 @@ impl<'a> Replay<'a> {
     }
 
     /// The default duration of a call. For a slow call, it is long enough to count as slow.
-    fn usual_duration(&self, op: Op) -> Option<Duration> {
+    fn default_duration(&self, op: Op) -> Option<Duration> {
         let limit = self.config.policy_of(&self.service).conditions.slow_call_duration;
         (op == Op::Slow).then(|| limit + Duration::from_millis(1))
     }
@@ -224,13 +224,17 @@ impl<'a> Replay<'a> {
                 self.report(*permit, call);
                 None
             }
-            StepAction::Query => self.with_turn(|registry, turn| {
-                registry.query(turn.now, turn.caller, name, turn.rulings).ok().map(|verdict| verdict.is_ok())
+            StepAction::Query => self.with_context(|registry, context| {
+                registry.query(context.now, context.caller, name, context.policies).ok().map(|verdict| verdict.is_ok())
             }),
-            StepAction::Open(wait) => self.with_turn(|registry, turn| registry.open(turn, name, *wait).ok().and(None)),
-            StepAction::HalfOpen => self.with_turn(|registry, turn| registry.half_open(turn, name).ok().and(None)),
+            StepAction::Open(wait) => {
+                self.with_context(|registry, context| registry.open(context, name, *wait).ok().and(None))
+            }
+            StepAction::HalfOpen => {
+                self.with_context(|registry, context| registry.half_open(context, name).ok().and(None))
+            }
             StepAction::Operate(action) => {
-                self.with_turn(|registry, turn| registry.operate(turn, name, action.clone()).ok().and(None))
+                self.with_context(|registry, context| registry.operate(context, name, action.clone()).ok().and(None))
             }
         }
     }
@@ -238,9 +242,9 @@ impl<'a> Replay<'a> {
     /// Whether the call may go ahead, and its permit; at the agent's limit it may without one.
     fn ask(&mut self, holder: Holder) -> (bool, Option<PermitId>) {
         let service = self.service.clone();
-        self.with_turn(|registry, turn| {
+        self.with_context(|registry, context| {
             let ask = Ask { service: service.as_str(), holder, timeout: None, is_picked: false };
-            match registry.acquire(turn, ask) {
+            match registry.acquire(context, ask) {
                 Ok(Answer::Granted(granted)) => (true, Some(granted.permit)),
                 Ok(Answer::Untracked) => (true, None),
                 Ok(Answer::Rejected(_)) | Err(_) => (false, None),
@@ -251,15 +255,15 @@ impl<'a> Replay<'a> {
     fn report(&mut self, permit: Option<PermitId>, call: &Call) {
         if let Some(permit) = permit {
             // An expired permit is unknown and no longer counts.
-            self.with_turn(|registry, turn| registry.report(turn, permit, call).ok());
+            self.with_context(|registry, context| registry.report(context, permit, call).ok());
         }
     }
 
-    fn with_turn<T>(&mut self, act: impl FnOnce(&mut Registry, &mut Turn<'_>) -> T) -> T {
+    fn with_context<T>(&mut self, act: impl FnOnce(&mut Registry, &mut Context<'_>) -> T) -> T {
         let (now, caller) = (self.now, Caller::User(0));
         let enforced = Enforced(self.config);
-        let rulings: &dyn Rulings = if self.enforces_all { &enforced } else { self.config };
-        let done = act(&mut self.registry, &mut Turn { now, caller, rng: &mut self.rng, rulings });
+        let policies: &dyn PolicyResolver = if self.enforces_all { &enforced } else { self.config };
+        let done = act(&mut self.registry, &mut Context { now, caller, rng: &mut self.rng, policies });
         // A replay discards the effects.
         *self.registry.effects() = Effects::default();
         done

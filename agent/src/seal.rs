@@ -215,7 +215,7 @@ impl Seal {
             self.refuse(from, key.map_or(Refusal::Unheard, Refusal::OtherChoice), now);
             return if unread.begins() { self.hello(from, header, now, rng) } else { Opened::Nothing };
         }
-        self.contacts.heard(from, header.sender, now);
+        self.contacts.receive(from, header.sender, now);
         self.take(from, header, &unread, now, rng)
     }
 
@@ -281,14 +281,16 @@ impl Seal {
                 self.counters.seal_accepted.one();
                 self.greeted(header.sender, answers, now, rng)
             }
-            Ok(Body::Part { plane, place, bytes }) => match self.partials.add(header.sender, place, bytes, now) {
-                Rejoined::Malformed => self.refused(|c| &c.seal_malformed),
-                Rejoined::Waiting => self.refused(|c| &c.seal_accepted),
-                Rejoined::Whole(message) => {
-                    self.counters.seal_accepted.one();
-                    Opened::Message { plane, message }
+            Ok(Body::Part { plane, part_number, bytes }) => {
+                match self.partials.add(header.sender, part_number, bytes, now) {
+                    Rejoined::Malformed => self.refused(|c| &c.seal_malformed),
+                    Rejoined::Waiting => self.refused(|c| &c.seal_accepted),
+                    Rejoined::Whole(message) => {
+                        self.counters.seal_accepted.one();
+                        Opened::Message { plane, message }
+                    }
                 }
-            },
+            }
         }
     }
 
@@ -306,7 +308,7 @@ impl Seal {
     fn greeted(&mut self, sender: BootId, answers: u64, now: MonoTime, rng: &mut impl CryptoRng) -> Opened {
         let Some(contact) = self.contacts.answered(answers) else { return Opened::Nothing };
         // An agent may answer from another address than the one it is reached at; both lead to it.
-        self.contacts.heard(contact.to, sender, now);
+        self.contacts.receive(contact.to, sender, now);
         let again = contact.first.map(|(plane, message)| self.seal_parts(plane, contact.to, &message, rng));
         again.map_or(Opened::Nothing, Opened::Send)
     }
@@ -320,7 +322,7 @@ impl Seal {
         let places = (0..count).map(|index| PartNumber { message: number, index, count });
         places
             .zip(parts)
-            .map(|(place, bytes)| self.close(to, receiver, Body::Part { plane, place, bytes }, rng))
+            .map(|(part_number, bytes)| self.close(to, receiver, Body::Part { plane, part_number, bytes }, rng))
             .collect()
     }
 

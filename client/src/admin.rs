@@ -10,9 +10,9 @@ use crate::connection::watch::Watch;
 use crate::display::documents::Applied;
 use crate::error::AskError;
 use crate::wire::{
-    Action, BatchEntry, CallReport, DetailsPage, DrillReport, EventsPage, FallbackUse, Faults, Hold, IncidentsPage,
-    KeyChange, KeysPage, Member, Mesh, PastPage, PeerDigest, Permit, Pick, Receipt, Rejection, Reloaded, Request,
-    Response, ServiceLatency, ServiceUsual, StatusPage, Verdict, WithPeers,
+    Action, BatchEntry, CallReport, DetailsPage, DrillReport, EventsPage, FallbackUse, Faults, HistoryPage, Hold,
+    IncidentsPage, KeyChange, KeysPage, Member, Mesh, PeerDigest, Permit, Pick, Receipt, Rejection, Reloaded, Request,
+    Response, ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
 };
 
 /// An operator's action on one service of this host.
@@ -166,7 +166,7 @@ impl Client {
     ///
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
-    pub async fn usual(&self, service: Option<&str>) -> Result<Vec<ServiceUsual>, AskError> {
+    pub async fn baseline(&self, service: Option<&str>) -> Result<Vec<ServiceBaseline>, AskError> {
         let ask = |after| Request::Usual { service: service.map(str::to_owned), after, limit: PAGE_LIMIT };
         let read = |answer| match answer {
             Response::Usual(page) => Some((page.services, page.next)),
@@ -309,7 +309,7 @@ impl Client {
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
-    pub async fn tell_fallbacks(&self, uses: Vec<FallbackUse>) -> Result<(), AskError> {
+    pub async fn report_fallbacks(&self, uses: Vec<FallbackUse>) -> Result<(), AskError> {
         match self.ask(Request::TellFallbacks { uses }).await? {
             Response::Done => Ok(()),
             _ => Err(not_an_answer()),
@@ -320,7 +320,7 @@ impl Client {
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
-    pub async fn past(&self, service: Option<&str>, reach: Reach) -> Result<PastPage, AskError> {
+    pub async fn history(&self, service: Option<&str>, reach: Reach) -> Result<HistoryPage, AskError> {
         let request = Request::Past { service: service.map(str::to_owned), cluster: reach == Reach::Cluster };
         match self.ask(request).await? {
             Response::Past(page) => Ok(page),

@@ -46,7 +46,7 @@ impl OnAgentLoss {
             _ if !is_loss(why) => None,
             Self::Open => None,
             Self::Closed => Some(Rejected::without_agent(why.clone())),
-            Self::LastKnown(ttl) => last.heard_within(now, ttl),
+            Self::LastKnown(ttl) => last.known_within(now, ttl),
         }
     }
 }
@@ -73,7 +73,7 @@ impl LastRejection {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((now, rejected));
     }
 
-    fn heard_within(&self, now: Instant, ttl: Duration) -> Option<Rejected> {
+    fn known_within(&self, now: Instant, ttl: Duration) -> Option<Rejected> {
         let last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         last.as_ref().filter(|(at, _)| now.saturating_duration_since(*at) < ttl).map(|(_, rejected)| rejected.clone())
     }

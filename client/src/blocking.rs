@@ -70,7 +70,7 @@ impl Client {
     /// If the background thread cannot be started.
     pub fn connect_default() -> std::io::Result<Self> {
         let environment = crate::connection::socket_path::Environment::of_process();
-        Self::connect_with(Connector::default_places(&environment), &Options::default())
+        Self::connect_with(Connector::default_locations(&environment), &Options::default())
     }
 
     /// Creates a client with a custom connector and options.

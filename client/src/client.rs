@@ -70,7 +70,7 @@ impl Client {
     /// Creates a client that looks for the agent in the default locations (see [`crate::connection::socket_path`]).
     #[must_use]
     pub fn connect_default() -> Self {
-        Self::connect_with(Connector::default_places(&Environment::of_process()), &Options::default())
+        Self::connect_with(Connector::default_locations(&Environment::of_process()), &Options::default())
     }
 
     /// Creates a client that talks to the agent over `stream` and never reconnects.
@@ -123,7 +123,7 @@ impl Client {
     pub fn report_batch(&self, entries: Vec<BatchEntry>) {
         for entries in crate::fast_path::frame_split::messages(entries) {
             let calls = entries.iter().map(|entry| u64::from(entry.repeat)).sum();
-            self.tell(QueuedRequest::one_way(Request::ReportBatch { entries }, None, calls), Priority::Normal);
+            self.enqueue(QueuedRequest::one_way(Request::ReportBatch { entries }, None, calls), Priority::Normal);
         }
     }
 
@@ -253,18 +253,18 @@ impl Client {
 
     fn request(&self, request: Request, bound: Option<ConnectionNumber>, priority: Priority) -> PendingReply {
         let (caller, receiver) = oneshot::channel();
-        self.tell(QueuedRequest { request, bound, reply: ReplyTo::Caller(caller) }, priority);
+        self.enqueue(QueuedRequest { request, bound, reply: ReplyTo::Caller(caller) }, priority);
         PendingReply { receiver, queue: self.shared.queue.clone() }
     }
 
-    pub(crate) fn tell(&self, queued: QueuedRequest, priority: Priority) {
+    pub(crate) fn enqueue(&self, queued: QueuedRequest, priority: Priority) {
         self.shared.queue.send(queued, priority);
     }
 
     /// Requests a service's slot on the page.
     pub(crate) fn locate(&self, entry: &Arc<ServiceEntry>, bound: Option<ConnectionNumber>) {
         let request = Request::Locate { service: entry.path().to_owned() };
-        self.tell(QueuedRequest { request, bound, reply: ReplyTo::Locating(Arc::clone(entry)) }, Priority::Reserved);
+        self.enqueue(QueuedRequest { request, bound, reply: ReplyTo::Locating(Arc::clone(entry)) }, Priority::Reserved);
     }
 
     /// Keeps an outcome until the agent next answers.
@@ -276,7 +276,7 @@ impl Client {
         self.tally().reports_lost.add(added.lost);
         if added.is_first {
             // Its answer makes the background task send the backlog.
-            self.tell(QueuedRequest::one_way(QueuedRequest::flushing(), None, 0), Priority::Normal);
+            self.enqueue(QueuedRequest::one_way(QueuedRequest::flushing(), None, 0), Priority::Normal);
         }
     }
 }
@@ -297,14 +297,14 @@ impl ServiceEntry {
     }
 
     /// Queues an outcome for the agent.
-    pub(crate) fn tell(&self, call: CallReport) {
+    pub(crate) fn enqueue(&self, call: CallReport) {
         // Once the client is dropped there is no connection to report on.
         let Some(client) = self.client() else { return };
         if !client.shared.queue.has_room(Priority::Normal) {
             return client.report_later(self.path(), call);
         }
         let queued = QueuedRequest { request: self.report(call), bound: None, reply: ReplyTo::Gathered { calls: 1 } };
-        client.tell(queued, Priority::Normal);
+        client.enqueue(queued, Priority::Normal);
     }
 }
 

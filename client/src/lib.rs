@@ -38,6 +38,7 @@ mod connection;
 mod counters;
 pub mod deadline;
 mod display;
+mod earlier_names;
 pub mod encoding;
 mod error;
 mod fast_path;
@@ -55,12 +56,12 @@ pub use adapters::middleware;
 pub use admin::{Operation, Reach};
 pub use agent_loss::OnAgentLoss;
 pub use call::acquire::Acquire;
-pub use call::bulkhead::{Bulkhead, BulkheadSlot, BulkheadSlot as Place, Placed};
+pub use call::bulkhead::{Bulkhead, BulkheadPermit, BulkheadSlot};
 #[cfg(feature = "fallback")]
 pub use call::fallback;
 pub use call::nesting::EnclosingGuards;
 pub use call::permit::{Permit, Standing};
-pub use call::retry::Attempts;
+pub use call::retry::RetryPolicy;
 pub use call::service::Service;
 pub use client::Client;
 pub use connection::socket_path;
@@ -70,3 +71,6 @@ pub use counters::Counters;
 pub use display::{accounts, documents, duration, explain};
 pub use error::{AskError, CallError, Rejected};
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};
+
+// The names of earlier releases.
+pub use self::{BulkheadPermit as Placed, BulkheadSlot as Place, RetryPolicy as Attempts};

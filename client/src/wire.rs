@@ -44,6 +44,13 @@ pub use message::*;
 pub use page::*;
 pub use status::*;
 
+// The names of earlier releases.
+pub use self::{
+    BaselinePage as UsualPage, CALLS_IN_FLIGHT_MAX as UNDER_WAY_MAX, HistoryPage as PastPage,
+    RecordedEvent as PastEvent, SLOT_WORDS as PLACE_WORDS, SLOTS_MAX as PLACES_MAX, ServiceBaseline as ServiceUsual,
+    read_slot as read_place, write_slot as write_place,
+};
+
 use bytes::{Buf, BufMut, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio_util::codec::{Decoder, Encoder};

@@ -1,6 +1,6 @@
 //! The agent writes a slot of its page while a client reads it: every order in which that can happen, tried by `loom`.
 
-use breaker_client::wire::{SharedWord, Word, read_place, read_shared, write_place, write_shared};
+use breaker_client::wire::{SharedWord, Word, read_shared, read_slot, write_shared, write_slot};
 use loom::sync::Arc;
 use loom::sync::atomic::{AtomicU64, fence};
 use loom::thread;
@@ -25,13 +25,13 @@ fn a_decision_is_never_read_with_the_time_of_an_earlier_one() {
             let place = Arc::clone(&place);
             thread::spawn(move || {
                 for number in [2, 3] {
-                    write_place([&place[0], &place[1]], Word(number), number);
+                    write_slot([&place[0], &place[1]], Word(number), number);
                 }
             })
         };
         let mut before = 0;
         for _ in 0..2 {
-            let (Word(decision), time) = read_place([&place[0], &place[1]]);
+            let (Word(decision), time) = read_slot([&place[0], &place[1]]);
             assert!(time >= decision, "decision {decision} with the time of {time}");
             assert!(decision >= before, "decisions come in their order");
             before = decision;

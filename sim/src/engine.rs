@@ -15,12 +15,12 @@ use crate::cluster::Cluster;
 use crate::describe::{Names, time};
 use crate::fabric::{STEP, Traffic};
 use crate::faults::{self, Act, HostAct, Timeline};
-use crate::host::{PastIncarnation, Task};
+use crate::host::{EndedIncarnation, Task};
 use crate::outcome::{FaultOutcome, InvariantOutcome, Outcome};
 use crate::plan::{Command, Fault, FaultKind, Run, Scenario};
 use crate::scenario::{Broken, Failure};
 use crate::trace::Recorder;
-use crate::world::{Findings, HostChange, NetworkFacts, REST, Turn, World};
+use crate::world::{FaultEdge, Findings, HostChange, NetworkFacts, REST, World};
 
 /// Executes a run. `progress` gets the simulated time after every step.
 ///
@@ -62,7 +62,7 @@ struct Meter {
     /// The same when the first fault was about to begin.
     rested: Option<(Duration, Traffic)>,
     /// The traffic at the first trip, and once it had spread.
-    told: Option<Traffic>,
+    reported: Option<Traffic>,
     known: Option<Traffic>,
 }
 
@@ -122,11 +122,11 @@ impl<'a> Engine<'a> {
                 if let Some(fault) = self.run.scenario.faults.get(index) {
                     self.cluster.fabric.begin_fault(index, &fault.what);
                 }
-                self.world.fault(now, index, Turn::Begins);
+                self.world.fault(now, index, FaultEdge::Begins);
             }
             Act::End(index) => {
                 self.cluster.fabric.end_fault(index);
-                self.world.fault(now, index, Turn::Ends);
+                self.world.fault(now, index, FaultEdge::Ends);
             }
             Act::Ask(host) => {
                 if let Some(host) = self.cluster.hosts.get(host) {
@@ -207,10 +207,10 @@ impl<'a> Engine<'a> {
         if meter.rested.is_none() && now >= meter.rest_ends {
             meter.rested = Some((now, cluster.traffic()));
         }
-        if meter.told.is_none() && cluster.news.is_out() {
-            meter.told = Some(cluster.traffic());
+        if meter.reported.is_none() && cluster.news.is_out() {
+            meter.reported = Some(cluster.traffic());
         }
-        if meter.told.is_some() && meter.known.is_none() && cluster.news.spread(others).is_some() {
+        if meter.reported.is_some() && meter.known.is_none() && cluster.news.spread(others).is_some() {
             meter.known = Some(cluster.traffic());
         }
     }
@@ -231,7 +231,8 @@ impl<'a> Engine<'a> {
         let hosts = self.run.scenario.hosts().max(1);
         let (cost, seconds) = self.meter.rest(self.cluster.fabric.elapsed(), self.cluster.traffic());
         let per_host_s = |count: u64| count as f64 / hosts as f64 / seconds;
-        let lives: Vec<PastIncarnation> = self.cluster.hosts.iter().flat_map(|host| host.past_incarnations()).collect();
+        let lives: Vec<EndedIncarnation> =
+            self.cluster.hosts.iter().flat_map(|host| host.ended_incarnations()).collect();
         let mut counters: BTreeMap<String, u64> = BTreeMap::new();
         for (name, count) in lives.iter().flat_map(|life| &life.counters) {
             let sum = counters.entry(name.clone()).or_default();
@@ -306,7 +307,7 @@ impl<'a> Engine<'a> {
     fn spread(&self) -> BTreeMap<String, Option<f64>> {
         let hosts = self.run.scenario.hosts();
         let spread = self.cluster.news.spread(hosts.saturating_sub(1));
-        let cost = self.meter.told.zip(self.meter.known).map(|(told, known)| known.since(told));
+        let cost = self.meter.reported.zip(self.meter.known).map(|(reported, known)| known.since(reported));
         let per_host = |count: u64| count as f64 / hosts.max(1) as f64;
         [
             ("spread_p50_ms", spread.map(|spread| spread.known_ms.p50 as f64)),

@@ -121,9 +121,9 @@ impl Fabric {
         let seeds: Vec<_> = names.iter().map(|_| rng.random()).collect();
         let network = Network::new(plan.link, endpoint_ids.clone());
         let medium = Arc::new(Medium::new(plan.kind, Clock::default(), network, addresses, &seeds));
-        let port = |(place, name): (Endpoint, String)| {
-            let port = Port::new(&name, endpoint_ids[&place], Arc::clone(&medium), recorder.clone());
-            (place, Arc::new(port))
+        let port = |(endpoint, name): (Endpoint, String)| {
+            let port = Port::new(&name, endpoint_ids[&endpoint], Arc::clone(&medium), recorder.clone());
+            (endpoint, Arc::new(port))
         };
         let ports = names.into_iter().map(port).collect();
         let carrier = match simulation {
@@ -143,8 +143,8 @@ impl Fabric {
     }
 
     /// Returns an endpoint's port.
-    pub fn port(&self, place: &Endpoint) -> &Arc<Port> {
-        self.ports.get(place).expect("invariant: places are named when the fabric is made")
+    pub fn port(&self, endpoint: &Endpoint) -> &Arc<Port> {
+        self.ports.get(endpoint).expect("invariant: places are named when the fabric is made")
     }
 
     /// How many hosts there are.
@@ -163,18 +163,19 @@ impl Fabric {
         match &mut self.carrier {
             Carrier::Memory(memory) => memory.add(&machine.name(), software),
             Carrier::Turmoil(turmoil) => {
-                let here = |place: &Endpoint| match (machine, place) {
+                let here = |endpoint: &Endpoint| match (machine, endpoint) {
                     (Machine::Host(host), Endpoint::Host(other)) => host == *other,
                     (Machine::Services, Endpoint::Service(_)) => true,
                     (Machine::Host(_), Endpoint::Service(_)) | (Machine::Services, Endpoint::Host(_)) => false,
                 };
-                let socket_ids = self.ports.iter().filter(|(place, _)| here(place)).flat_map(|(place, port)| {
-                    let planes: &[Plane] = match place {
-                        Endpoint::Host(_) => &[Plane::Gossip, Plane::Calls],
-                        Endpoint::Service(_) => &[Plane::Calls],
-                    };
-                    planes.iter().map(|plane| port.socket_id(*plane))
-                });
+                let socket_ids =
+                    self.ports.iter().filter(|(endpoint, _)| here(endpoint)).flat_map(|(endpoint, port)| {
+                        let planes: &[Plane] = match endpoint {
+                            Endpoint::Host(_) => &[Plane::Gossip, Plane::Calls],
+                            Endpoint::Service(_) => &[Plane::Calls],
+                        };
+                        planes.iter().map(|plane| port.socket_id(*plane))
+                    });
                 turmoil.add(&machine.name(), socket_ids.collect(), software);
             }
         }

@@ -120,7 +120,7 @@ impl Timeline {
                 end
             }
             FaultKind::RollingRestart { every } => {
-                let turns = (0..hosts).zip(0_u32..).map(|(host, turn)| (host, fault.at + *every * turn));
+                let turns = (0..hosts).zip(0_u32..).map(|(host, edge)| (host, fault.at + *every * edge));
                 let mut last = fault.at;
                 for (host, at) in turns {
                     self.add(at, Act::Ask(host));

@@ -115,7 +115,7 @@ struct HostState {
     life: Option<AgentRun>,
     /// Where clients find the present agent.
     door: Option<Dialer>,
-    past: Vec<PastIncarnation>,
+    ended: Vec<EndedIncarnation>,
     /// The service that the agent is to be asked about.
     asked_about: Option<String>,
     remembered: Option<Remembered>,
@@ -138,7 +138,7 @@ struct AgentRun {
 
 /// A finished incarnation and its counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PastIncarnation {
+pub struct EndedIncarnation {
     /// Its network statistics.
     pub facts: IncarnationFacts,
     /// What the agent counted, by name.
@@ -154,7 +154,7 @@ impl Host {
             machine_lives: 0,
             life: None,
             door: None,
-            past: Vec::new(),
+            ended: Vec::new(),
             asked_about: None,
             remembered: None,
             keyring: None,
@@ -262,12 +262,12 @@ impl Host {
             accepted: counted(&life.counters, "seal_accepted"),
             spent: life.spent,
         };
-        state.past.push(PastIncarnation { facts, counters: life.counters });
+        state.ended.push(EndedIncarnation { facts, counters: life.counters });
     }
 
     /// Returns all finished incarnations, in order.
-    pub fn past_incarnations(&self) -> Vec<PastIncarnation> {
-        self.lock().past.clone()
+    pub fn ended_incarnations(&self) -> Vec<EndedIncarnation> {
+        self.lock().ended.clone()
     }
 
     /// Agents, one after the other, and the applications that ask them.
@@ -365,10 +365,10 @@ impl Host {
             let asked_about = self.lock().asked_about.take();
             if let Some(service) = asked_about {
                 let name = Some(service.as_str());
-                let past = client.past(name, Reach::Host).await;
+                let ended = client.history(name, Reach::Host).await;
                 let incidents = client.incidents(name, Reach::Host).await;
-                let known = past.ok().zip(incidents.ok());
-                self.lock().remembered = known.map(|(past, incidents)| Remembered { service, past, incidents });
+                let known = ended.ok().zip(incidents.ok());
+                self.lock().remembered = known.map(|(ended, incidents)| Remembered { service, past: ended, incidents });
             }
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use breaker_agent::core::breaker::notice::Notice;
 
 use breaker_agent::core::breaker::state::StateKind;
-use breaker_agent::core::digest::Testimony;
+use breaker_agent::core::digest::PeerReport;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::observe::Observed;
 
@@ -49,8 +49,8 @@ impl News {
                     known: BTreeMap::new(),
                 });
             }
-            Observed::Heard(testimony) => {
-                if let Some(story) = self.lock().as_mut().filter(|story| story.is_told_by(testimony)) {
+            Observed::Report(peer_report) => {
+                if let Some(story) = self.lock().as_mut().filter(|story| story.is_reported_by(peer_report)) {
                     story.known.entry(host).or_insert(at);
                 }
             }
@@ -101,10 +101,10 @@ impl Percentiles {
 }
 
 impl Story {
-    fn is_told_by(&self, testimony: &Testimony) -> bool {
-        let digest = &testimony.digest;
+    fn is_reported_by(&self, peer_report: &PeerReport) -> bool {
+        let digest = &peer_report.digest;
         let is_open = digest.flags.standing || digest.state == StateKind::Open;
-        is_open && digest.service == self.service && testimony.host.as_str() == host_name(self.host)
+        is_open && digest.service == self.service && peer_report.host.as_str() == host_name(self.host)
     }
 }
 

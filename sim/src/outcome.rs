@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use breaker_client::wire::{IncidentsPage, PastPage};
+use breaker_client::wire::{HistoryPage, IncidentsPage};
 use serde::{Deserialize, Serialize};
 
 use crate::metric::plain;
@@ -104,7 +104,7 @@ pub struct SideOutcome {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Remembered {
     pub service: String,
-    pub past: PastPage,
+    pub past: HistoryPage,
     /// When it was refused.
     pub incidents: IncidentsPage,
 }

@@ -189,7 +189,7 @@ pub enum Cuts {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Overrides a service or announces its deploy, for the whole cluster. It lasts as long as its fault.
-    Order { action: Action, service: String },
+    ClusterOverride { action: Action, service: String },
     /// Reloads the agent's configuration.
     Reload,
     /// Installs a new gossip key, makes it the primary key, and removes the old one.
@@ -342,7 +342,7 @@ impl Command {
 impl std::fmt::Display for Command {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Order { action, service } => {
+            Self::ClusterOverride { action, service } => {
                 let name = Self::ACTIONS.iter().find(|(_, known)| known == action).map_or("", |(name, _)| name);
                 write!(f, "{name} {service}")
             }

@@ -68,13 +68,13 @@ pub enum Event<'a> {
     /// The host is deaf, hears, is sick or well again.
     Host { condition: &'a str },
     /// The host started, crashed, was paused or resumed.
-    HostChange { turn: &'a str },
+    HostChange { edge: &'a str },
     /// A fault begins or ends.
     Fault {
         /// Its number, from 0.
         index: usize,
         /// Whether it begins or ends.
-        turn: &'a str,
+        edge: &'a str,
     },
 }
 
@@ -177,8 +177,8 @@ impl Event<'_> {
                 write!(line, "cluster\t{service}\t{step}\t{number}\t{why}")
             }
             Self::Host { condition } => write!(line, "host\t{condition}"),
-            Self::HostChange { turn } => write!(line, "lives\t{turn}"),
-            Self::Fault { index, turn } => write!(line, "fault\t{index}\t{turn}"),
+            Self::HostChange { edge } => write!(line, "lives\t{edge}"),
+            Self::Fault { index, edge } => write!(line, "fault\t{index}\t{edge}"),
         }
     }
 }

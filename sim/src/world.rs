@@ -35,7 +35,7 @@ mod metrics;
 mod odds;
 mod openings;
 mod oracle;
-pub(crate) mod orders;
+pub(crate) mod overrides;
 mod pings;
 mod plots;
 mod rejections;
@@ -49,7 +49,7 @@ pub(crate) mod truth;
 
 pub use facts::{Findings, IncarnationFacts, NetworkFacts, Spent, Status};
 pub use metrics::REST;
-pub use orders::Reply;
+pub use overrides::Reply;
 
 use callers::{Applications, CallsInFlight};
 use facts::WorldEvent;
@@ -68,7 +68,7 @@ pub type Clock = Arc<dyn Fn() -> Duration + Send + Sync>;
 
 /// A fault begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum FaultEdge {
     /// It is in force from now on.
     Begins,
     /// It is not in force any more.
@@ -134,23 +134,23 @@ impl World {
                 trace_events::host(&state.recorder, at, host, *notice);
                 state.happened(at, &WorldEvent::Host { host, notice: *notice });
             }
-            Observed::Heard(testimony) => state.happened(at, &WorldEvent::Heard { host, testimony }),
+            Observed::Report(peer_report) => state.happened(at, &WorldEvent::Report { host, peer_report }),
         }
     }
 
     /// Begins or ends a fault. Service faults, sick hosts and liars are applied here; the others only update the ground
     /// truth.
-    pub fn fault(&self, at: Duration, index: usize, turn: Turn) {
+    pub fn fault(&self, at: Duration, index: usize, edge: FaultEdge) {
         let mut state = self.lock();
-        trace_events::fault(&state.recorder, at, index, turn);
-        if turn == Turn::Begins {
+        trace_events::fault(&state.recorder, at, index, edge);
+        if edge == FaultEdge::Begins {
             let struck = state.struck(index);
             state.struck_before.insert(index, struck);
         }
-        state.facts.truth.turn(at, index, turn);
+        state.facts.truth.apply_edge(at, index, edge);
         state.condition(at);
         // The services have now finished the calls that were due under the fault.
-        if turn == Turn::Ends {
+        if edge == FaultEdge::Ends {
             state.count_bites(index);
         }
         state.happened(at, &WorldEvent::Fault);
@@ -169,20 +169,20 @@ impl World {
     }
 
     /// An operator sends a cluster-wide order to a host's agent. Returns its number, for [`World::replied`].
-    pub fn ordered(&self, host: usize, service: &str, action: Action, lasting: Option<Duration>) -> Option<usize> {
+    pub fn overridden(&self, host: usize, service: &str, action: Action, lasting: Option<Duration>) -> Option<usize> {
         let at = self.now();
         let facts = &mut self.lock().facts;
         let path = facts.roster.find(service)?;
-        Some(facts.orders.add(orders::Order { at, host, path, action, lasting, reply: None }))
+        Some(facts.overrides.add(overrides::ClusterOverride { at, host, path, action, lasting, reply: None }))
     }
 
     /// The agent answers an order.
-    pub fn replied(&self, order: Option<usize>, reply: Reply) {
-        let Some(order) = order else { return };
+    pub fn replied(&self, cluster_override: Option<usize>, reply: Reply) {
+        let Some(cluster_override) = cluster_override else { return };
         let at = self.now();
         let mut state = self.lock();
-        state.facts.orders.reply(order, reply);
-        state.happened(at, &WorldEvent::Replied { order });
+        state.facts.overrides.reply(cluster_override, reply);
+        state.happened(at, &WorldEvent::Replied { cluster_override });
     }
 
     /// An agent has accepted the command of an operator fault, which counts as a hit.

@@ -38,7 +38,7 @@ type Measure = Box<dyn FnMut(u64) -> Duration>;
 
 /// The same work done by the agent and by an echo.
 struct Pair {
-    place: SocketPlace,
+    placement: Placement,
     name: &'static str,
     /// Calls per iteration.
     calls: u64,
@@ -48,7 +48,7 @@ struct Pair {
 
 /// Where the servers are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SocketPlace {
+enum Placement {
     OneCore,
     TwoCores,
 }
@@ -58,19 +58,19 @@ fn main() {
     std::fs::create_dir(&directory).expect("the directory is new");
     let cores = servers::cores();
     let mut pairs = Vec::new();
-    for (place, core) in [SocketPlace::OneCore, SocketPlace::TwoCores].into_iter().zip(&cores) {
+    for (placement, core) in [Placement::OneCore, Placement::TwoCores].into_iter().zip(&cores) {
         let (agent, echo) = (directory.join(format!("agent{core}.sock")), directory.join(format!("echo{core}.sock")));
         // Threads inherit the CPU affinity of their parent.
         servers::stay_on(*core);
         servers::agent(agent.clone(), Config::default());
         servers::echo(echo.clone());
         servers::stay_on(cores[0]);
-        pairs.extend(pairs_at(place, &agent, &echo));
+        pairs.extend(pairs_at(placement, &agent, &echo));
     }
 
     let mut criterion = Criterion::default().configure_from_args();
-    for Pair { place, name, agent, echo, .. } in &mut pairs {
-        let mut group = criterion.benchmark_group(format!("{name}, {}", place.as_str()));
+    for Pair { placement, name, agent, echo, .. } in &mut pairs {
+        let mut group = criterion.benchmark_group(format!("{name}, {}", placement.as_str()));
         group.bench_function("agent", |bencher| bencher.iter_custom(&mut *agent));
         group.bench_function("echo", |bencher| bencher.iter_custom(&mut *echo));
         group.finish();
@@ -84,7 +84,7 @@ fn main() {
     std::fs::remove_dir_all(&directory).ok();
 }
 
-impl SocketPlace {
+impl Placement {
     fn as_str(self) -> &'static str {
         match self {
             Self::OneCore => "one core",
@@ -93,8 +93,8 @@ impl SocketPlace {
     }
 }
 
-fn pairs_at(place: SocketPlace, agent: &Path, echo: &Path) -> Vec<Pair> {
-    let pair = |name, calls, agent, echo| Pair { place, name, calls, agent, echo };
+fn pairs_at(placement: Placement, agent: &Path, echo: &Path) -> Vec<Pair> {
+    let pair = |name, calls, agent, echo| Pair { placement, name, calls, agent, echo };
     let echoes = |shapes: &[Shape], pipelined| -> Measure {
         let mut echoed = Exchanges::with_echo(echo, shapes, pipelined);
         Box::new(move |times| echoed.measure(times))

@@ -14,7 +14,7 @@ use breaker_agent::driver::Identity;
 use breaker_agent::http::Doors;
 use breaker_agent::page::Page;
 use breaker_agent::socket::listener::{Access, UnixSocket};
-use breaker_agent::socket::path::SocketPlace;
+use breaker_agent::socket::path::ListenPath;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
@@ -36,7 +36,7 @@ pub(crate) fn stay_on(core: usize) {
 pub(crate) fn agent(socket: PathBuf, config: Config) {
     serve(async move {
         let access = Access { mode: 0o600, owner: None, group: None };
-        let listener = UnixSocket::bind(&SocketPlace::given(socket), access).expect("the path is free");
+        let listener = UnixSocket::bind(&ListenPath::given(socket), access).expect("the path is free");
         let identity = Identity {
             node: "bench".to_owned(),
             zone: None,

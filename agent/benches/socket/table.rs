@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::{Measure, Pair, SocketPlace};
+use crate::{Measure, Pair, Placement};
 
 /// One line of the table.
 pub(crate) struct Row {
-    place: SocketPlace,
+    placement: Placement,
     name: &'static str,
     calls: u64,
     agent: Duration,
@@ -18,12 +18,12 @@ pub(crate) struct Row {
 impl Row {
     /// Lets agent and echo take turns.
     pub(crate) fn measure(pair: &mut Pair) -> Self {
-        let Pair { place, name, calls, agent, echo } = pair;
+        let Pair { placement, name, calls, agent, echo } = pair;
         let times = times_a_turn(agent);
         let turns: Vec<(Duration, Duration)> = (0..TURNS).map(|_| (agent(times), echo(times))).collect();
         let each = |took: Duration| took.div_f64(times as f64);
         Self {
-            place: *place,
+            placement: *placement,
             name,
             calls: *calls,
             agent: each(median(turns.iter().map(|turn| turn.0))),
@@ -49,10 +49,10 @@ impl Row {
 /// The table; it fits in a terminal of 80 columns.
 pub(crate) fn of(rows: &[Row]) -> String {
     let mut text = String::new();
-    let mut place = None;
+    let mut placement = None;
     for row in rows {
-        if place.replace(row.place) != Some(row.place) {
-            let (on, heads) = (row.place.as_str(), ["agent us", "echo us", "ratio", "agent /s", "echo /s"]);
+        if placement.replace(row.placement) != Some(row.placement) {
+            let (on, heads) = (row.placement.as_str(), ["agent us", "echo us", "ratio", "agent /s", "echo /s"]);
             let [agent, echo, ratio, agents, echoes] = heads;
             text += &format!("\n{on:<21} {agent:>8} {echo:>8} {ratio:>5} {agents:>8} {echoes:>8}\n");
         }

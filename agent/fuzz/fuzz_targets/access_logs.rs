@@ -4,9 +4,9 @@
 
 use std::sync::LazyLock;
 
-use breaker_agent::replay::advice::{Access, AccessFormat, AccessReader};
 use breaker_agent::config::Config;
 use breaker_agent::core::name::ServiceName;
+use breaker_agent::replay::advice::{Access, AccessFormat, AccessReader};
 use breaker_agent::replay::{Calls, Lines, Replay, warned};
 
 static CONFIG: LazyLock<Config> = LazyLock::new(Config::default);

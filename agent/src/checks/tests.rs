@@ -9,16 +9,16 @@ use super::*;
 use crate::config::Config;
 
 /// Returns the order to ping a service that has a check with these keys.
-fn order(keys: &str) -> PingOrder {
+fn request(keys: &str) -> PingRequest {
     let yaml = format!("services: {{web: {{circuit_breaker: {{health_check: {{{keys}}}}}}}}}");
     let config = Config::load(&yaml, "test.yaml").unwrap();
     let (service, check) = config.health_checks().first_key_value().unwrap();
-    PingOrder { service: service.clone(), check: check.clone() }
+    PingRequest { service: service.clone(), check: check.clone() }
 }
 
 /// Pings once, with a timeout that a busy machine keeps.
 async fn result(keys: &str) -> Result<(), PingError> {
-    over_the_network().unwrap()(order(&format!("{keys}, timeout: 20s"))).await
+    over_the_network().unwrap()(request(&format!("{keys}, timeout: 20s"))).await
 }
 
 async fn assert_fails(keys: &str, expected: &str) {
@@ -124,8 +124,8 @@ async fn a_silent_service_fails_at_the_timeout() {
     let (orders, ordered) = mpsc::channel(1);
     let (mailbox, mut mail) = mpsc::channel(1);
     tokio::spawn(run(over_the_network().unwrap(), ordered, mailbox, CancellationToken::new()));
-    let order = order(&format!("{}, timeout: 100ms", http("").await));
-    orders.send(order.clone()).await.unwrap();
+    let request = request(&format!("{}, timeout: 100ms", http("").await));
+    orders.send(request.clone()).await.unwrap();
     let Some(Mail::Pinged { service, ended }) = mail.recv().await else { panic!("no result was reported") };
-    assert_eq!((service, ended), (order.service, Err(failed("no answer within 100ms"))));
+    assert_eq!((service, ended), (request.service, Err(failed("no answer within 100ms"))));
 }

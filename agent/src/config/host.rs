@@ -99,7 +99,7 @@ impl SocketSettings {
         }
         if let Value::Scalar(_) | Value::List(_) = &found.node.value {
             if let Some(SocketPath(path)) = super::yaml::setting::Setting::read(found, findings) {
-                settings.path = Sourced { value: Some(path), source: source::Source::File(found.place()) };
+                settings.path = Sourced { value: Some(path), source: source::Source::File(found.position()) };
             }
             return settings;
         }

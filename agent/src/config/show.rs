@@ -75,7 +75,7 @@ impl Config {
         let mut page = Listing { notes, lines: Vec::new() };
         let complete = self.services.in_effect(service).completed_by(self.services.effective(service).layer());
         self.push_layer(&mut page, &["circuit_breaker"], &complete);
-        page.only_say(&[LEASE]);
+        page.only_list(&[LEASE]);
         page
     }
 
@@ -99,7 +99,7 @@ impl Config {
         let [defaults, listed @ ..] = self.services.layers() else { return page };
         let complete = defaults.written.clone().completed_by(self.services.defaults().layer());
         self.push_layer(&mut page, &["circuit_breaker"], &complete);
-        page.only_say(FOLLOWING);
+        page.only_list(FOLLOWING);
         for NamedLayer { name, written } in listed {
             let path = ["services", name, "circuit_breaker"];
             let before = page.lines.len();
@@ -186,7 +186,7 @@ impl Config {
         match origin {
             None => Source::Default.described(&self.file_name()),
             Some(Origin { layer: TUNED_LAYER, .. }) => "tune".to_owned(),
-            Some(Origin { place, .. }) => Source::File(place).described(&self.file_name()),
+            Some(Origin { position, .. }) => Source::File(position).described(&self.file_name()),
         }
     }
 
@@ -235,7 +235,7 @@ impl Listing {
     }
 
     /// Makes comments of these settings where they have their defaults.
-    fn only_say(&mut self, settings: &[[&str; 3]]) {
+    fn only_list(&mut self, settings: &[[&str; 3]]) {
         for line in &mut self.lines {
             line.is_comment = line.layer.is_none() && settings.iter().any(|path| line.path == *path);
         }

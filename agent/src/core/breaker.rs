@@ -38,7 +38,7 @@ use super::reason::Reason;
 use super::recovery::probe_history::ProbeHistory;
 use super::recovery::ramp::CallLimits;
 use super::time::MonoTime;
-use adaptive::Usual;
+use adaptive::FailureBaseline;
 use backoff::Backoff;
 use conditions::{Subset, SustainedTimers};
 use degraded::FailureRate;
@@ -46,7 +46,7 @@ use early_probes::EarlyProbes;
 pub use early_probes::REFUSALS as REFUSALS_PER_PROBE;
 use latest_failures::LatestFailures;
 use notice::Notice;
-use state::{Hold, Pace, State, StateKind};
+use state::{LocalOverride, Pace, State, StateKind};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Breaker {
@@ -60,9 +60,9 @@ pub struct Breaker {
     streak: Streak,
     pub sustained: SustainedTimers,
     /// The baseline failure rate, if the policy uses adaptive detection.
-    pub usual: Option<Box<Usual>>,
+    pub baseline: Option<Box<FailureBaseline>>,
     /// The announced deploy: its operator and its end.
-    pub deploy: Option<Box<Hold>>,
+    pub deploy: Option<Box<LocalOverride>>,
     backoff: Backoff,
     early: EarlyProbes,
     /// The latest probes of this host since it left Closed.
@@ -124,7 +124,7 @@ pub struct BeforeTrip {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RampInputs {
     /// The latency of the fastest successful probe.
-    pub usual: Duration,
+    pub baseline: Duration,
     /// The total demand of all hosts that recover together, in calls per 1,000 s.
     pub demand: u64,
     /// Whether a probe failed after one that succeeded.
@@ -175,7 +175,7 @@ impl Breaker {
             window: Window::new(policy.window, policy.conditions.kinds.len()),
             streak: Streak::default(),
             sustained: SustainedTimers::default(),
-            usual: policy.detection.map(|_| Box::default()),
+            baseline: policy.detection.map(|_| Box::default()),
             deploy: None,
             backoff: Backoff::default(),
             early: EarlyProbes::default(),
@@ -208,7 +208,7 @@ impl Breaker {
                 *probes = Tally::new(policy.conditions.kinds.len());
             }
         }
-        self.usual = policy.detection.map(|_| self.usual.take().unwrap_or_default());
+        self.baseline = policy.detection.map(|_| self.baseline.take().unwrap_or_default());
         begins_anew
     }
 
@@ -263,7 +263,7 @@ impl Breaker {
         if let State::Ramping(ramp) = &mut self.state {
             self.ramped = self.ramped.wrapping_add(1);
             // A timeout that is close to the baseline is not the limit of whole calls.
-            let timeout = limits.timeout.or(self.failures.timeout().map(|seen| seen.max(ramp.usual() * 2)));
+            let timeout = limits.timeout.or(self.failures.timeout().map(|seen| seen.max(ramp.baseline() * 2)));
             ramp.granted(now, self.ramped.into(), CallLimits { timeout, ..limits });
             return (Grant::Ramped(self.ramped), None);
         }
@@ -349,8 +349,8 @@ impl Breaker {
             Classified::Nowhere | Classified::Vanished(_) => return Settled::quietly(Disposition::Nowhere),
         };
         let begun = || now.before(sample.duration().unwrap_or_default());
-        let told = matches!(self.state, State::MetricsOnly { is_notified: true, .. });
-        if told || !self.sustained.is_idle() {
+        let reported = matches!(self.state, State::MetricsOnly { is_notified: true, .. });
+        if reported || !self.sustained.is_idle() {
             // A condition that lapsed as the window rolled restarts with this outcome. None can be due to trip, or its
             // deadline would have fired first.
             self.window.roll(now);
@@ -373,10 +373,10 @@ impl Breaker {
         }
         let is_deployed = self.deployed(now).is_some();
         let unusual = self
-            .usual
+            .baseline
             .as_mut()
             .zip(self.policy.detection)
-            .and_then(|(usual, sensitivity)| usual.note(now, sample.span(), sensitivity, is_deployed));
+            .and_then(|(baseline, sensitivity)| baseline.note(now, sample.span(), sensitivity, is_deployed));
         Settled { fate: Disposition::InWindow(sample), notice: self.look(now, unusual, rng) }
     }
 
@@ -384,7 +384,7 @@ impl Breaker {
     fn look(&mut self, now: MonoTime, unusual: Option<Reason>, rng: &mut dyn Rng) -> Option<Notice> {
         let mut reason = self.sustained.look(now, &self.policy, self.window.rolled(), self.streak.failures);
         // Parents use only the fixed conditions, because only those can identify a child to blame.
-        if !self.is_parent && self.usual.as_ref().is_some_and(|usual| usual.is_known()) {
+        if !self.is_parent && self.baseline.as_ref().is_some_and(|baseline| baseline.is_known()) {
             reason = unusual.or(reason.filter(|reason| !reason.is_of_failures()));
         }
         reason = self.relax(now, reason);

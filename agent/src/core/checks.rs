@@ -32,7 +32,7 @@ pub struct Checks {
     checked: BTreeMap<ServiceName, CheckState>,
     due: BTreeSet<(MonoTime, ServiceName)>,
     marks: BTreeMap<HostId, BTreeSet<Mark>>,
-    told: BTreeMap<(ServiceName, HostId), Pings>,
+    reported: BTreeMap<(ServiceName, HostId), Pings>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,7 +68,7 @@ struct CheckState {
     /// Whether the last ping could not start on this host.
     is_withdrawn: bool,
     number: u32,
-    told: Option<Pings>,
+    reported: Option<Pings>,
 }
 
 impl Checks {
@@ -86,8 +86,15 @@ impl Checks {
         self.checked.retain(|service, _| plans.contains_key(service));
         for (service, plan) in plans {
             let next = settled + part_of(plan.interval / LOOKS, rng);
-            let new =
-                CheckState { plan, next, was_others: false, is_out: false, is_withdrawn: false, number: 0, told: None };
+            let new = CheckState {
+                plan,
+                next,
+                was_others: false,
+                is_out: false,
+                is_withdrawn: false,
+                number: 0,
+                reported: None,
+            };
             self.checked.entry(service).or_insert(new).plan = plan;
         }
         self.due = self.checked.iter().map(|(service, checked)| (checked.next, service.clone())).collect();
@@ -118,7 +125,7 @@ impl Checks {
                 _ => now + interval / LOOKS,
             };
             if !is_mine {
-                checked.told = None;
+                checked.reported = None;
             }
             self.due.insert((checked.next, service));
         }
@@ -135,7 +142,7 @@ impl Checks {
     /// Records that a ping could not start on this host. Its earlier failures no longer count.
     pub fn withdraw(&mut self, service: &ServiceName) {
         if let Some(checked) = self.checked.get_mut(service) {
-            (checked.is_out, checked.is_withdrawn, checked.told) = (false, true, None);
+            (checked.is_out, checked.is_withdrawn, checked.reported) = (false, true, None);
         }
     }
 
@@ -147,26 +154,27 @@ impl Checks {
     /// Whether this host has a current problem with a service: its pings fail or cannot start.
     pub fn has_problem(&self, service: &ServiceName) -> bool {
         let checked = self.checked.get(service);
-        checked.is_some_and(|checked| checked.is_withdrawn || checked.told.is_some_and(|told| told.failed > 0))
+        checked
+            .is_some_and(|checked| checked.is_withdrawn || checked.reported.is_some_and(|reported| reported.failed > 0))
     }
 
     /// Records the result of a ping. Successes are published only during an outage.
-    pub fn ended(&mut self, service: &ServiceName, is_good: bool, is_in_trouble: bool) {
+    pub fn ended(&mut self, service: &ServiceName, is_good: bool, is_unhealthy: bool) {
         let Some(checked) = self.checked.get_mut(service) else { return };
         (checked.is_out, checked.is_withdrawn) = (false, false);
         checked.number = checked.number.wrapping_add(1);
         let CheckPlan { interval, unhealthy_after: needed } = checked.plan;
-        let before = checked.told.map_or(0, |told| told.failed);
+        let before = checked.reported.map_or(0, |reported| reported.failed);
         // Failures beyond the threshold add nothing, and each would be published.
         let failed = if is_good { 0 } else { (before + 1).min(needed) };
-        checked.told = match checked.told {
-            Some(told) if failed > 0 && told.failed == failed => Some(told),
-            _ => (failed > 0 || is_in_trouble).then_some(Pings { failed, needed, interval, number: checked.number }),
+        checked.reported = match checked.reported {
+            Some(reported) if failed > 0 && reported.failed == failed => Some(reported),
+            _ => (failed > 0 || is_unhealthy).then_some(Pings { failed, needed, interval, number: checked.number }),
         };
     }
 
-    pub fn told(&self) -> BTreeMap<ServiceName, Pings> {
-        self.checked.iter().filter_map(|(service, checked)| Some((service.clone(), checked.told?))).collect()
+    pub fn published(&self) -> BTreeMap<ServiceName, Pings> {
+        self.checked.iter().filter_map(|(service, checked)| Some((service.clone(), checked.reported?))).collect()
     }
 
     pub fn marks(&self) -> BTreeSet<Mark> {
@@ -176,7 +184,7 @@ impl Checks {
     /// Forgets former members. A silent member's reports are kept, because it will not send them again.
     pub fn retain_members(&mut self, peers: &Peers) {
         self.marks.retain(|host, _| peers.is_member(host));
-        self.told.retain(|(_, host), _| peers.is_member(host));
+        self.reported.retain(|(_, host), _| peers.is_member(host));
     }
 
     /// Records which services a peer checks.
@@ -185,18 +193,19 @@ impl Checks {
     }
 
     /// Records or removes a peer's ping results. Returns whether its last ping succeeded.
-    pub fn heard(&mut self, host: HostId, service: ServiceName, pings: Option<Pings>) -> bool {
+    pub fn receive(&mut self, host: HostId, service: ServiceName, pings: Option<Pings>) -> bool {
         match pings {
-            Some(pings) => self.told.insert((service, host), pings),
-            None => self.told.remove(&(service, host)),
+            Some(pings) => self.reported.insert((service, host), pings),
+            None => self.reported.remove(&(service, host)),
         };
         pings.is_some_and(|pings| pings.failed == 0)
     }
 
     /// Returns the services with a failing ping, here or on a live peer.
     pub fn complained_of(&self, peers: &Peers) -> BTreeSet<ServiceName> {
-        let own = self.checked.iter().filter(|(_, checked)| checked.told.is_some_and(|told| told.failed > 0));
-        let theirs = self.told.iter().filter(|((_, host), told)| told.failed > 0 && peers.is_live(host));
+        let own =
+            self.checked.iter().filter(|(_, checked)| checked.reported.is_some_and(|reported| reported.failed > 0));
+        let theirs = self.reported.iter().filter(|((_, host), reported)| reported.failed > 0 && peers.is_live(host));
         own.map(|(service, _)| service).chain(theirs.map(|((service, _), _)| service)).cloned().collect()
     }
 
@@ -227,17 +236,17 @@ impl Checks {
         service: &ServiceName,
         hosts: &[&HostId],
     ) -> impl Iterator<Item = Pings> {
-        let told = move |host: &&HostId| match **host == self.me {
-            true => self.checked.get(service)?.told,
+        let reported = move |host: &&HostId| match **host == self.me {
+            true => self.checked.get(service)?.reported,
             false => {
                 // A peer that was silent may have been cut off from the service too.
                 let back = peers.returned(host);
-                let pings = self.told.get(&(service.clone(), (*host).clone()));
+                let pings = self.reported.get(&(service.clone(), (*host).clone()));
                 // After two intervals the peer has pinged again, however long a ping takes.
                 pings.filter(|pings| back.is_none_or(|since| now.since(since) >= pings.interval * 2)).copied()
             }
         };
-        hosts.iter().filter_map(told).filter(|pings| pings.failed > 0)
+        hosts.iter().filter_map(reported).filter(|pings| pings.failed > 0)
     }
 
     /// The hosts whose turn it is to ping a service.

@@ -22,9 +22,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::breaker::notice::HostNotice;
-use super::digest::{HostView, Testimony};
+use super::digest::{HostView, PeerReport};
 use super::judgement::Judgement;
 use super::name::ServiceName;
+use super::services::SlotId;
 use super::services::{OpeningView, Services};
 use super::time::MonoTime;
 use decision::EligibleCallers;
@@ -43,18 +44,18 @@ pub struct Cluster {
     pub(super) peers: Peers,
     health: Health,
     /// Whether it hears fewer than half of all hosts, itself among them.
-    is_deaf: bool,
+    is_isolated: bool,
     /// The number of the last digest.
     sequence: u64,
     /// The serial number of the last probe.
     probes: u32,
     /// Places of services whose judgement may change with time alone.
-    watched: BTreeSet<u32>,
+    watched: BTreeSet<SlotId>,
     judge_at: Option<MonoTime>,
     examine_at: Option<MonoTime>,
     promises: Promises,
     /// Places of services that may have something to report.
-    pub(super) unwell: BTreeSet<u32>,
+    pub(super) unwell: BTreeSet<SlotId>,
 }
 
 /// A service as the cluster sees it from here.
@@ -63,9 +64,9 @@ pub struct ClusterView {
     /// The current judgement.
     pub judgement: Judgement,
     /// This host's latest opening, while it is still reported.
-    pub place: Option<OpeningView>,
+    pub opening: Option<OpeningView>,
     /// The newest digest of each peer, with its age now.
-    pub peers: Vec<Testimony>,
+    pub peers: Vec<PeerReport>,
 }
 
 impl Cluster {
@@ -74,22 +75,22 @@ impl Cluster {
     }
 
     /// Judges a service by all that is known now.
-    pub fn judge(&mut self, now: MonoTime, services: &Services, place: u32) -> Option<ClusterDecision> {
-        let service = services.at(place);
+    pub fn judge(&mut self, now: MonoTime, services: &Services, slot: SlotId) -> Option<ClusterDecision> {
+        let service = services.at(slot);
         if self.peers.of(&service.name).is_none() && self.settings.guards.quorum {
             return None;
         }
         let callers = EligibleCallers::of(self, now, &service.name, services);
-        let decision = callers.decide(now, place, service);
+        let decision = callers.decide(now, slot, service);
         if callers.may_change() {
-            self.judge_soon(now, place);
+            self.judge_soon(now, slot);
         }
         decision
     }
 
     /// Schedules a judgement of the service within a tenth of a second.
-    pub fn judge_soon(&mut self, now: MonoTime, place: u32) {
-        self.watched.insert(place);
+    pub fn judge_soon(&mut self, now: MonoTime, slot: SlotId) {
+        self.watched.insert(slot);
         self.judge_at = self.judge_at.or(Some(now + JUDGE_EVERY));
     }
 
@@ -99,20 +100,20 @@ impl Cluster {
     }
 
     /// Takes the services that are due to be judged again, the deepest first.
-    pub fn take_due(&mut self, now: MonoTime, services: &Services) -> Vec<u32> {
+    pub fn take_due(&mut self, now: MonoTime, services: &Services) -> Vec<SlotId> {
         let watched = self.judge_at.take_if(|at| *at <= now).map(|_| std::mem::take(&mut self.watched));
-        let mut places: Vec<u32> =
-            watched.into_iter().flatten().filter(|place| services.get(*place).is_some()).collect();
-        places.sort_by_key(|place| std::cmp::Reverse(services.path(*place).places().len()));
-        places
+        let mut slots: Vec<SlotId> =
+            watched.into_iter().flatten().filter(|slot| services.get(*slot).is_some()).collect();
+        slots.sort_by_key(|slot| std::cmp::Reverse(services.path(*slot).slots().len()));
+        slots
     }
 
     /// Replaces the list of members.
     pub fn update_members(&mut self, now: MonoTime, mut hosts: Vec<HostView>) -> Option<HostNotice> {
         hosts.retain(|view| view.host != self.settings.me);
         self.peers.update(now, hosts);
-        let was_deaf = std::mem::replace(&mut self.is_deaf, self.peers.hears_few(now));
-        (self.is_deaf != was_deaf).then_some(HostNotice::Deaf(self.is_deaf))
+        let was_isolated = std::mem::replace(&mut self.is_isolated, self.peers.reaches_few(now));
+        (self.is_isolated != was_isolated).then_some(HostNotice::Isolated(self.is_isolated))
     }
 
     /// The present judgement of a service; `None` if it is neither tracked here nor reported by a peer.
@@ -120,23 +121,23 @@ impl Cluster {
         let service = services.view(name);
         let reported = || ServiceName::parse(name).ok().filter(|name| self.peers.report_on(name));
         let name = service.map(|service| service.name.clone()).or_else(reported)?;
-        let peers = self.peers.of(&name).into_iter().flat_map(|known| known.testimonies());
+        let peers = self.peers.of(&name).into_iter().flat_map(|known| known.peer_reports());
         Some(ClusterView {
             judgement: EligibleCallers::of(self, now, &name, services).judged(),
-            place: service.and_then(|service| Some(service.reported_opening()?.view(now, &service.breaker))),
-            peers: peers.map(|told| Testimony { age: told.made.age(now), ..told.testimony.clone() }).collect(),
+            opening: service.and_then(|service| Some(service.reported_opening()?.view(now, &service.breaker))),
+            peers: peers.map(|latest| PeerReport { age: latest.made.age(now), ..latest.peer_report.clone() }).collect(),
         })
     }
 
     /// The peers that call a service and are neither sick nor overridden.
     fn fit_callers(&self, now: MonoTime, name: &ServiceName) -> impl Iterator<Item = CallingPeer<'_>> + use<'_> {
         let callers = self.peers.callers(now, name);
-        callers.filter(|caller| !(caller.is_held() || self.settings.guards.sick_host && caller.is_sick()))
+        callers.filter(|caller| !(caller.is_overridden() || self.settings.guards.sick_host && caller.is_outlier()))
     }
 
     /// Whether this host is excluded because it fails where others do not.
-    fn is_sick(&self) -> bool {
-        self.settings.guards.sick_host && self.health.is_sick()
+    fn is_outlier(&self) -> bool {
+        self.settings.guards.sick_host && self.health.is_outlier()
     }
 }
 

@@ -18,7 +18,7 @@ use super::recovery::probes::Probes;
 use super::recovery::ramp::Delays;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Testimony {
+pub struct PeerReport {
     pub host: HostId,
     pub incarnation: u64,
     /// The digest's age on arrival.
@@ -59,7 +59,7 @@ pub struct RampStatus {
     /// The delays and failures of its calls in the last quarter of a second.
     pub seen: Delays,
     /// Its estimate of the latency without a queue.
-    pub usual: Duration,
+    pub baseline: Duration,
 }
 
 /// Further facts about a host and a service. Only `standing` counts as a vote.
@@ -68,9 +68,9 @@ pub struct Flags {
     /// Its own breaker is Open, by the service's failures.
     pub standing: bool,
     /// The host is sick, so its evidence is excluded.
-    pub sick: bool,
+    pub outlier: bool,
     /// The host hears fewer than half of the others.
-    pub deaf: bool,
+    pub isolated: bool,
     /// The host joins nothing: it only testifies.
     pub advisory: bool,
     /// A client on the host asked for the service in the last ten seconds.
@@ -109,9 +109,9 @@ pub struct HostStatus {
     /// How often it calls its busiest services, in calls per 1,000 seconds, coarse; at most [`RATES_MAX`].
     pub rates: Vec<(ServiceName, u32)>,
     /// Its calls fail where others' succeed.
-    pub sick: bool,
+    pub outlier: bool,
     /// It hears fewer than half of the cluster.
-    pub deaf: bool,
+    pub isolated: bool,
 }
 
 /// What membership says of a peer.
@@ -121,7 +121,7 @@ pub struct HostView {
     /// [`ANY_LIFE`] if the member list was supplied from outside and has no incarnations.
     pub incarnation: u64,
     /// The time since its last message was processed, or since it became known.
-    pub heard: Duration,
+    pub last_contact: Duration,
     pub liveness: Liveness,
 }
 

@@ -21,7 +21,7 @@ use super::policy::Rate;
 use super::registry::{Answer, Ask, Effects, PERMITS_MAX, Registry, Settings};
 use super::services::permits::PermitId;
 use super::services::users::Caller;
-use super::services::{OpenEnds, Rejected, Service, Turn};
+use super::services::{Context, OpenEnds, Rejected, Service};
 use super::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -124,13 +124,13 @@ impl DrillPlan {
     /// Returns the name under which a drilled service is gossiped. An agent without drill support sees an unused
     /// service. It cannot collide with a real name, because it contains an invisible character.
     fn alias(&self, service: &ServiceName) -> Option<ServiceName> {
-        ServiceName::heard(&format!("{ALIAS}{:08x}:{service}", self.number)).ok()
+        ServiceName::from_peer(&format!("{ALIAS}{:08x}:{service}", self.number)).ok()
     }
 
     /// Returns the service behind an alias of this drill.
     pub fn meant_by(&self, alias: &ServiceName) -> Option<ServiceName> {
         let prefix = format!("{ALIAS}{:08x}:", self.number);
-        ServiceName::heard(alias.as_str().strip_prefix(&prefix)?).ok()
+        ServiceName::from_peer(alias.as_str().strip_prefix(&prefix)?).ok()
     }
 }
 
@@ -165,12 +165,12 @@ impl Drill {
 
     /// Decides what to inject into the call with the real permit `permit_of`. `can_wait` is whether its client supports
     /// a delay.
-    pub fn meet(&mut self, turn: &mut Turn<'_>, ask: Ask<'_>, can_wait: bool, permit_of: PermitId) -> Injected {
-        self.advance(turn);
+    pub fn meet(&mut self, context: &mut Context<'_>, ask: Ask<'_>, can_wait: bool, permit_of: PermitId) -> Injected {
+        self.advance(context);
         if !self.asks(ask.service) {
             return Injected::Goes(Duration::ZERO);
         }
-        let permit = match self.registry.acquire(turn, ask) {
+        let permit = match self.registry.acquire(context, ask) {
             Ok(Answer::Rejected(rejected)) => {
                 self.seen.refused += 1;
                 return Injected::Refused(rejected);
@@ -183,7 +183,7 @@ impl Drill {
         let delay = if is_failing { self.plan.delay } else { Duration::ZERO };
         let (outcome, after) = match ask.timeout.filter(|limit| delay >= *limit) {
             Some(limit) => (Outcome::Timeout, limit),
-            None if is_failing && is_drawn(turn.rng, self.plan.fail) => (Outcome::Failure, delay),
+            None if is_failing && is_drawn(context.rng, self.plan.fail) => (Outcome::Failure, delay),
             None => {
                 let delay = if can_wait { delay } else { Duration::ZERO };
                 self.shadows.insert(permit_of, ShadowCall { permit, delay });
@@ -192,7 +192,7 @@ impl Drill {
         };
         self.seen.failed += 1;
         if let Some(permit) = permit {
-            self.coming.insert((turn.now + after, permit), Call { duration: Some(after), ..Call::of(outcome) });
+            self.coming.insert((context.now + after, permit), Call { duration: Some(after), ..Call::of(outcome) });
         }
         Injected::Fails(after)
     }
@@ -201,22 +201,22 @@ impl Drill {
     /// delay. A call abandoned during the delay counts as cancelled.
     pub fn ended(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut Context<'_>,
         permit: PermitId,
         service: &str,
         call: &Call,
         out: Duration,
     ) -> (Call, Duration) {
-        self.advance(turn);
+        self.advance(context);
         let Some(ShadowCall { permit, delay }) = self.shadows.remove(&permit) else {
-            self.unasked(turn, service, call, 1);
+            self.unasked(context, service, call, 1);
             return (call.clone(), out);
         };
         if let Some(permit) = permit.filter(|_| self.is_on()) {
-            let call = self.registry.services().interpret(turn.now, service, call, out);
+            let call = self.registry.services().interpret(context.now, service, call, out);
             self.note_end(&call);
             // Its lease may be over.
-            self.registry.report(turn, permit, &call).ok();
+            self.registry.report(context, permit, &call).ok();
         }
         let waited_for_drill = call.outcome == Outcome::Abandoned && out <= delay;
         let outcome = if waited_for_drill { Outcome::Cancelled } else { call.outcome };
@@ -225,25 +225,25 @@ impl Drill {
     }
 
     /// Records calls made without a permit.
-    pub fn unasked(&mut self, turn: &mut Turn<'_>, service: &str, call: &Call, calls: u32) {
+    pub fn unasked(&mut self, context: &mut Context<'_>, service: &str, call: &Call, calls: u32) {
         if !self.is_on() || !self.plan.covers(service) {
             return;
         }
         self.seen.calls += u64::from(calls);
         // An invalid name was already rejected.
-        self.registry.report_unasked(turn, service, call, calls).ok();
+        self.registry.report_unasked(context, service, call, calls).ok();
     }
 
-    pub fn advance(&mut self, turn: &mut Turn<'_>) {
+    pub fn advance(&mut self, context: &mut Context<'_>) {
         if !self.is_on() {
             return;
         }
-        while let Some(first) = self.coming.first_entry().filter(|first| first.key().0 <= turn.now) {
+        while let Some(first) = self.coming.first_entry().filter(|first| first.key().0 <= context.now) {
             let ((at, permit), call) = first.remove_entry();
-            self.registry.report(&mut turn.of(at, Caller::Nobody), permit, &call).ok();
+            self.registry.report(&mut context.of(at, Caller::Nobody), permit, &call).ok();
         }
-        self.registry.advance(turn);
-        self.look(turn.now);
+        self.registry.advance(context);
+        self.look(context.now);
     }
 
     pub fn deadline(&self) -> Option<MonoTime> {
@@ -262,9 +262,9 @@ impl Drill {
     }
 
     /// Returns the status to publish, if any. Counts are included only once they are final.
-    pub fn word(&self, started_by: Option<Option<u32>>) -> Option<DrillStatus> {
-        let is_told = started_by.is_some() || self.is_drilled || self.seen.opened.is_some();
-        (is_told || matches!(self.stage, DrillStage::Broken(_))).then(|| DrillStatus {
+    pub fn status(&self, started_by: Option<Option<u32>>) -> Option<DrillStatus> {
+        let is_reported = started_by.is_some() || self.is_drilled || self.seen.opened.is_some();
+        (is_reported || matches!(self.stage, DrillStage::Broken(_))).then(|| DrillStatus {
             number: self.plan.number,
             plan: started_by.map(|uid| (self.plan.clone(), uid)),
             is_drilled: self.is_drilled,
@@ -278,15 +278,15 @@ impl Drill {
             return Vec::new();
         }
         let Self { registry, plan, .. } = self;
-        registry.digests(now, most).into_iter().filter_map(|digest| told(plan, digest)).collect()
+        registry.digests(now, most).into_iter().filter_map(|digest| aliased(plan, digest)).collect()
     }
 
     pub fn alerts(&mut self) -> Vec<Alert> {
         let Effects { alerts, host, decided, .. } = self.registry.effects();
         host.clear();
         decided.clear();
-        let told = |alert: Alert| Some(Alert { digest: told(&self.plan, alert.digest)?, ..alert });
-        std::mem::take(alerts).into_iter().filter_map(told).collect()
+        let aliased = |alert: Alert| Some(Alert { digest: aliased(&self.plan, alert.digest)?, ..alert });
+        std::mem::take(alerts).into_iter().filter_map(aliased).collect()
     }
 
     fn note_end(&mut self, call: &Call) {
@@ -330,7 +330,7 @@ fn is_drawn(rng: &mut dyn Rng, part: Rate) -> bool {
 }
 
 /// Renames a digest's service to its alias.
-fn told(plan: &DrillPlan, digest: FailureDigest) -> Option<FailureDigest> {
+fn aliased(plan: &DrillPlan, digest: FailureDigest) -> Option<FailureDigest> {
     Some(FailureDigest { service: plan.alias(&digest.service)?, ..digest })
 }
 
@@ -345,7 +345,7 @@ pub fn mark(host: &HostId) -> u32 {
 }
 
 /// Returns a reason to stop drilling a service if real calls are refused, or fail more than usual.
-pub fn trouble(now: MonoTime, view: &Service) -> Option<String> {
+pub fn real_failure(now: MonoTime, view: &Service) -> Option<String> {
     let (service, state) = (&view.name, view.state());
     if state != StateKind::Closed {
         return Some(format!("{service} is {}", state.as_str()));
@@ -353,10 +353,10 @@ pub fn trouble(now: MonoTime, view: &Service) -> Option<String> {
     let tally = view.breaker.tally(now);
     let (counts, ever) = (tally.counts(), view.totals.ended);
     let failed_before = (ever.failed + ever.timed_out).saturating_sub(counts.failed);
-    let usual = Rate::of(failed_before, ever.all().saturating_sub(counts.total)).map_or(0, Rate::ppm);
+    let baseline = Rate::of(failed_before, ever.all().saturating_sub(counts.total)).map_or(0, Rate::ppm);
     let now_ppm = Rate::of(counts.failed, counts.total).map_or(0, Rate::ppm);
-    let is_trouble = counts.failed >= FAILED_MIN && now_ppm >= FAILING.ppm().max(usual.saturating_mul(2));
-    is_trouble.then(|| format!("{} of {} calls to {service} really failed", counts.failed, counts.total))
+    let is_failing = counts.failed >= FAILED_MIN && now_ppm >= FAILING.ppm().max(baseline.saturating_mul(2));
+    is_failing.then(|| format!("{} of {} calls to {service} really failed", counts.failed, counts.total))
 }
 
 /// The longest name whose alias is still a valid name.

@@ -36,7 +36,7 @@ pub enum NameError {
 
 impl ServiceName {
     pub fn parse(text: &str) -> Result<Self, NameError> {
-        let name = Self::heard(text)?;
+        let name = Self::from_peer(text)?;
         match invisible_in(text) {
             Some(character) => Err(NameError::Invisible { character }),
             None => Ok(name),
@@ -61,7 +61,7 @@ impl ServiceName {
 
     /// Parses a name from a peer, allowing invisible characters. The peer's release may accept them, and its reports on
     /// other services must still get through.
-    pub fn heard(text: &str) -> Result<Self, NameError> {
+    pub fn from_peer(text: &str) -> Result<Self, NameError> {
         if text.is_empty() {
             return Err(NameError::Empty);
         }

@@ -45,7 +45,7 @@ pub struct Policy {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ruling {
+pub struct ResolvedPolicy {
     /// Its policy, admitted or not: the ancestors of an admitted service have breakers too.
     pub policy: Arc<Policy>,
     /// Whether clients may call it directly. Otherwise it exists only as the ancestor of admitted services.
@@ -53,8 +53,8 @@ pub struct Ruling {
 }
 
 /// Looks up a service's configuration, when it is first tracked and on a reload.
-pub trait Rulings {
-    fn ruling(&self, service: &ServiceName) -> Ruling;
+pub trait PolicyResolver {
+    fn resolve_policy(&self, service: &ServiceName) -> ResolvedPolicy;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

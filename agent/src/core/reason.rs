@@ -15,8 +15,8 @@ pub enum Reason {
     #[error("{} in a row (limit {threshold})", many(.failures, "failure"))]
     ConsecutiveFailures { failures: u64, threshold: u64 },
     /// The counts cover the calls since they last matched the baseline.
-    #[error("{failures} of {} failed, usually {usual} do", many(.calls, "call"))]
-    Unusual { failures: u64, calls: u64, usual: Rate },
+    #[error("{failures} of {} failed, usually {baseline} do", many(.calls, "call"))]
+    Unusual { failures: u64, calls: u64, baseline: Rate },
     #[error("{of} {} >= {threshold} ({part} of {total} calls)", rate(.part, .total))]
     Rate { of: RateOf, part: u64, total: u64, threshold: Rate },
     /// Of this kind or of all.
@@ -50,7 +50,7 @@ pub enum Reason {
     #[error("an operator's action{}", by(.0))]
     Operator(Option<Operator>),
     #[error("an operator's action has ended")]
-    OperatorHoldOver,
+    OverrideExpired,
     /// This host reached the judgement itself.
     #[error(
         "the cluster finds it failing: {failed} of {calls} calls of the last {span:?} failed on {failing_hosts} \
@@ -90,7 +90,7 @@ pub enum Reason {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operator {
     pub uid: u32,
-    pub said: Option<Arc<str>>,
+    pub comment: Option<Arc<str>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,7 +126,7 @@ impl Reason {
             Self::ProbeLeaseOver => "probe_lease_over",
             Self::MaxWaitOver => "max_wait_over",
             Self::Operator(_) => "operator",
-            Self::OperatorHoldOver => "operator_hold_over",
+            Self::OverrideExpired => "operator_hold_over",
             Self::ClusterOpened { .. } => "cluster_opened",
             Self::ClusterAdopted { .. } => "cluster_adopted",
             Self::ClusterHastened { .. } => "cluster_hastened",
@@ -174,11 +174,11 @@ fn of_kind(kind: &Option<Kind>) -> String {
     kind.as_ref().map(|kind| format!(" of kind {}", kind.as_str())).unwrap_or_default()
 }
 
-fn by(word: &Option<Operator>) -> String {
-    match word {
+fn by(operator: &Option<Operator>) -> String {
+    match operator {
         None => String::new(),
-        Some(Operator { uid, said: None }) => format!(" (uid {uid})"),
-        Some(Operator { uid, said: Some(said) }) => format!(" (uid {uid}: {said})"),
+        Some(Operator { uid, comment: None }) => format!(" (uid {uid})"),
+        Some(Operator { uid, comment: Some(comment) }) => format!(" (uid {uid}: {comment})"),
     }
 }
 

@@ -22,9 +22,10 @@ use super::cluster::peers::Peers;
 use super::cluster::{Cluster, ClusterSettings, ClusterView};
 use super::digest::{Alert, FailureDigest};
 use super::name::ServiceName;
+use super::services::SlotId;
 use super::services::permits::{Holder, PermitId, Permits};
 use super::services::users::Caller;
-use super::services::{OpenEnds, Rejected, Services, Turn, Unserved};
+use super::services::{Context, OpenEnds, Rejected, Services, Unserved};
 use super::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +65,7 @@ pub struct Effects {
     /// What happened to the host itself, in order.
     pub host: Vec<HostNotice>,
     /// Places of services whose outlook may have changed, or that were evicted.
-    pub decided: Vec<u32>,
+    pub decided: Vec<SlotId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -182,16 +183,16 @@ impl Registry {
 
     /// Fires all due timers in order, each at its own time.
     #[inline]
-    pub fn advance(&mut self, turn: &mut Turn<'_>) {
-        if self.deadline().is_some_and(|at| at <= turn.now) {
-            self.catch_up(turn);
+    pub fn advance(&mut self, context: &mut Context<'_>) {
+        if self.deadline().is_some_and(|at| at <= context.now) {
+            self.catch_up(context);
         }
     }
 
     #[cold]
-    fn catch_up(&mut self, turn: &mut Turn<'_>) {
-        while let Some(at) = self.deadline().filter(|at| *at <= turn.now) {
-            let mut then = turn.of(at, Caller::Nobody);
+    fn catch_up(&mut self, context: &mut Context<'_>) {
+        while let Some(at) = self.deadline().filter(|at| *at <= context.now) {
+            let mut then = context.of(at, Caller::Nobody);
             // Leases first: a probe whose caller has vanished is a failed probe, not one that HalfOpen waited for in vain.
             match self.permits.overdue_probe(at) {
                 Some(permit) => self.end_lease(&mut then, permit),
@@ -200,25 +201,25 @@ impl Registry {
         }
     }
 
-    /// The place of a service, which is created if need be; `None` if there is no room.
+    /// The slot of a service, which is created if need be; `None` if there is no room.
     #[inline]
-    fn resolve(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<Option<u32>, Unserved> {
+    fn resolve(&mut self, context: &mut Context<'_>, service: &str) -> Result<Option<SlotId>, Unserved> {
         match self.services.find(service) {
-            Some(place) => Unserved::unless(self.services.at(place).is_admitted).map(|()| Some(place)),
-            None => self.create(turn, service),
+            Some(slot) => Unserved::unless(self.services.at(slot).is_admitted).map(|()| Some(slot)),
+            None => self.create(context, service),
         }
     }
 
     #[cold]
-    fn create(&mut self, turn: &mut Turn<'_>, service: &str) -> Result<Option<u32>, Unserved> {
+    fn create(&mut self, context: &mut Context<'_>, service: &str) -> Result<Option<SlotId>, Unserved> {
         let name = ServiceName::parse(service).map_err(Unserved::Name)?;
-        Unserved::unless(turn.rulings.ruling(&name).is_admitted)?;
-        let created = self.create_evicting(turn, &name);
+        Unserved::unless(context.policies.resolve_policy(&name).is_admitted)?;
+        let created = self.create_evicting(context, &name);
         self.effects.decided.append(&mut self.services.vacated);
-        if let Some(place) = created {
+        if let Some(slot) = created {
             // Existing peer reports may open it at once.
-            let path = self.services.path(place);
-            path.places().iter().for_each(|place| self.consider(turn, *place));
+            let path = self.services.path(slot);
+            path.slots().iter().for_each(|slot| self.consider(context, *slot));
         }
         Ok(created)
     }

@@ -1,4 +1,4 @@
-//! The bounded store of tracked services. A service is found by name or by its *place*, its index in the store.
+//! The bounded store of tracked services. A service is found by name or by its [`SlotId`].
 //!
 //! Creating a service creates its ancestors. A full store evicts the least recently used idle service: one that is
 //! Closed, and has no opening, permit or child. An Open breaker is evicted only if it is abandoned (`disuse`), or a
@@ -15,6 +15,7 @@ mod path;
 pub mod permits;
 mod read;
 mod service;
+mod slot;
 mod snapshot;
 pub mod users;
 
@@ -25,7 +26,7 @@ use rand_core::Rng;
 use super::breaker::Refusal;
 use super::breaker::state::StateKind;
 use super::name::{NameError, ServiceName};
-use super::policy::Rulings;
+use super::policy::PolicyResolver;
 use super::time::MonoTime;
 use index::{HashSeed, NameIndex};
 use users::Caller;
@@ -35,30 +36,31 @@ pub use opening::OpeningView;
 pub use outlook::{Located, Outlook};
 pub use path::Path;
 pub use service::{OpenEnds, PermitPurpose, ProbeWait, Service};
+pub use slot::SlotId;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Services {
     slots: Vec<Option<Service>>,
-    free: Vec<u32>,
+    free: Vec<SlotId>,
     index: NameIndex,
-    names: BTreeMap<ServiceName, u32>,
+    names: BTreeMap<ServiceName, SlotId>,
     /// The eviction queue, ordered by last use at the time of queueing. `uses` numbers the uses.
-    eviction_queue: BTreeSet<(u64, u32)>,
+    eviction_queue: BTreeSet<(u64, SlotId)>,
     uses: u64,
-    deadlines: BTreeSet<(MonoTime, u32)>,
+    deadlines: BTreeSet<(MonoTime, SlotId)>,
     limit: usize,
     serial: u32,
-    /// Places freed by eviction since the registry last drained this list.
-    pub vacated: Vec<u32>,
+    /// Slots freed by eviction since the registry last drained this list.
+    pub vacated: Vec<SlotId>,
 }
 
 /// What every operation needs from outside.
-pub struct Turn<'a> {
+pub struct Context<'a> {
     pub now: MonoTime,
     /// On whose behalf it is done.
     pub caller: Caller,
     pub rng: &'a mut dyn Rng,
-    pub rulings: &'a dyn Rulings,
+    pub policies: &'a dyn PolicyResolver,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,61 +87,61 @@ impl Services {
         self.names.len()
     }
 
-    pub fn find(&self, name: &str) -> Option<u32> {
+    pub fn find(&self, name: &str) -> Option<SlotId> {
         self.index.get(name).copied()
     }
 
-    /// Returns the service at `place`, which must be occupied.
-    pub fn at(&self, place: u32) -> &Service {
-        self.slots[place as usize].as_ref().expect("invariant: only places of tracked services are kept")
+    /// Returns the service at `slot`, which must be occupied.
+    pub fn at(&self, slot: SlotId) -> &Service {
+        self.slots[slot.index()].as_ref().expect("invariant: only slots of tracked services are kept")
     }
 
-    pub fn get(&self, place: u32) -> Option<&Service> {
-        self.slots.get(place as usize)?.as_ref()
+    pub fn get(&self, slot: SlotId) -> Option<&Service> {
+        self.slots.get(slot.index())?.as_ref()
     }
 
     /// As [`Services::at`], to change it.
-    pub fn at_mut(&mut self, place: u32) -> &mut Service {
-        self.slots[place as usize].as_mut().expect("invariant: only places of tracked services are kept")
+    pub fn at_mut(&mut self, slot: SlotId) -> &mut Service {
+        self.slots[slot.index()].as_mut().expect("invariant: only slots of tracked services are kept")
     }
 
-    /// The place of a service and those of its ancestors.
-    pub fn path(&self, place: u32) -> Path {
-        Path::of(self, place)
+    /// The slot of a service and those of its ancestors.
+    pub fn path(&self, slot: SlotId) -> Path {
+        Path::of(self, slot)
     }
 
-    /// The places of all services below the one at `place`.
-    pub fn below(&self, place: u32) -> impl Iterator<Item = u32> + use<'_> {
-        let above = self.get(place).filter(|service| service.children > 0).map(|service| &service.name);
+    /// The slots of all services below the one at `slot`.
+    pub fn below(&self, slot: SlotId) -> impl Iterator<Item = SlotId> + use<'_> {
+        let above = self.get(slot).filter(|service| service.children > 0).map(|service| &service.name);
         let below = above.map(|above| {
-            let is_below = move |place: &u32| above.is_above(&self.at(*place).name);
+            let is_below = move |slot: &SlotId| above.is_above(&self.at(*slot).name);
             // Unrelated names with the same prefix may sort in between.
-            let begins_alike = move |place: &u32| self.at(*place).name.as_str().starts_with(above.as_str());
+            let begins_alike = move |slot: &SlotId| self.at(*slot).name.as_str().starts_with(above.as_str());
             self.after(Some(above)).take_while(begins_alike).filter(is_below)
         });
         below.into_iter().flatten()
     }
 
     /// Services whose name sorts after `after`, in order.
-    pub fn after(&self, after: Option<&ServiceName>) -> impl Iterator<Item = u32> + use<'_> {
+    pub fn after(&self, after: Option<&ServiceName>) -> impl Iterator<Item = SlotId> + use<'_> {
         use std::ops::Bound;
         let from = after.map_or(Bound::Unbounded, |name| Bound::Excluded(name.clone()));
-        self.names.range((from, Bound::Unbounded)).map(|(_, place)| *place)
+        self.names.range((from, Bound::Unbounded)).map(|(_, slot)| *slot)
     }
 
-    /// Everything that is tracked, by place.
-    pub fn taken(&self) -> impl Iterator<Item = (u32, &Service)> {
+    /// Everything that is tracked, by slot.
+    pub fn taken(&self) -> impl Iterator<Item = (SlotId, &Service)> {
         let slots = self.slots.iter().enumerate();
-        slots.filter_map(|(place, service)| Some((u32::try_from(place).ok()?, service.as_ref()?)))
+        slots.filter_map(|(slot, service)| Some((SlotId(u32::try_from(slot).ok()?), service.as_ref()?)))
     }
 
-    /// Returns the occupied places among the next `count` from `cursor`, and advances it. It wraps around.
-    pub fn scan(&self, cursor: &mut usize, count: usize) -> impl Iterator<Item = u32> + use<'_> {
+    /// Returns the occupied slots among the next `count` from `cursor`, and advances it. It wraps around.
+    pub fn scan(&self, cursor: &mut usize, count: usize) -> impl Iterator<Item = SlotId> + use<'_> {
         let (first, all) = (*cursor, self.slots.len().max(1));
         let count = count.min(all);
         *cursor = (first + count) % all;
-        let places = (first..first + count).filter_map(move |at| u32::try_from(at % all).ok());
-        places.filter(|place| self.get(*place).is_some())
+        let slots = (first..first + count).filter_map(move |at| u32::try_from(at % all).ok().map(SlotId));
+        slots.filter(|slot| self.get(*slot).is_some())
     }
 
     /// How many more services fit without an eviction.
@@ -148,29 +150,29 @@ impl Services {
     }
 
     /// Evicts a service at once, if it is idle.
-    pub fn evict(&mut self, place: u32) {
-        if self.is_idle(place) {
-            self.remove(place);
+    pub fn evict(&mut self, slot: SlotId) {
+        if self.is_idle(slot) {
+            self.remove(slot);
         }
     }
 
     /// Marks a service as used, and queues it for eviction if it is idle.
-    pub fn touch(&mut self, place: u32) {
+    pub fn touch(&mut self, slot: SlotId) {
         self.uses += 1;
-        let (last_use, is_idle) = (self.uses, self.is_idle(place));
-        let service = self.at_mut(place);
+        let (last_use, is_idle) = (self.uses, self.is_idle(slot));
+        let service = self.at_mut(slot);
         service.last_use = last_use;
         if is_idle && service.queued_at.is_none() {
             service.queued_at = Some(last_use);
-            self.eviction_queue.insert((last_use, place));
+            self.eviction_queue.insert((last_use, slot));
         }
     }
 
     /// Begins to track a service and its ancestors; `None` if there is no room and none can be made.
-    pub fn create(&mut self, now: MonoTime, name: &ServiceName, rulings: &dyn Rulings) -> Option<u32> {
+    pub fn create(&mut self, now: MonoTime, name: &ServiceName, policies: &dyn PolicyResolver) -> Option<SlotId> {
         let parent = match name.parent() {
             None => None,
-            Some(above) => Some(self.find(above.as_str()).or_else(|| self.create(now, &above, rulings))?),
+            Some(above) => Some(self.find(above.as_str()).or_else(|| self.create(now, &above, policies))?),
         };
         if let Some(parent) = parent {
             // The child is counted first, so that its parent cannot be evicted to make room.
@@ -183,84 +185,84 @@ impl Services {
             return None;
         }
         self.serial = self.serial.wrapping_add(1).max(1);
-        let service = Service::new(now, name.clone(), rulings.ruling(name), self.serial, parent);
+        let service = Service::new(now, name.clone(), policies.resolve_policy(name), self.serial, parent);
         Some(self.put(service))
     }
 
     /// Replaces a service's deadline.
-    pub fn arm(&mut self, place: u32, deadline: Option<MonoTime>) {
-        let service = self.at_mut(place);
+    pub fn arm(&mut self, slot: SlotId, deadline: Option<MonoTime>) {
+        let service = self.at_mut(slot);
         if service.armed == deadline {
             return;
         }
         if let Some(before) = std::mem::replace(&mut service.armed, deadline) {
-            self.deadlines.remove(&(before, place));
+            self.deadlines.remove(&(before, slot));
         }
         if let Some(deadline) = deadline {
-            self.deadlines.insert((deadline, place));
+            self.deadlines.insert((deadline, slot));
         }
     }
 
-    /// The earliest deadline and the place of its service.
-    pub fn deadline(&self) -> Option<(MonoTime, u32)> {
+    /// The earliest deadline and the slot of its service.
+    pub fn deadline(&self) -> Option<(MonoTime, SlotId)> {
         self.deadlines.first().copied()
     }
 
-    fn put(&mut self, service: Service) -> u32 {
+    fn put(&mut self, service: Service) -> SlotId {
         let name = service.name.clone();
-        let place = self.free.pop().unwrap_or_else(|| {
+        let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
-            u32::try_from(self.slots.len() - 1).expect("invariant: the limit fits in u32")
+            SlotId(u32::try_from(self.slots.len() - 1).expect("invariant: the limit fits in u32"))
         });
-        self.slots[place as usize] = Some(service);
-        self.index.insert(name.clone(), place);
-        self.names.insert(name, place);
-        self.touch(place);
-        place
+        self.slots[slot.index()] = Some(service);
+        self.index.insert(name.clone(), slot);
+        self.names.insert(name, slot);
+        self.touch(slot);
+        slot
     }
 
     /// Evicts one idle service. Returns whether there was one.
     fn evict_one(&mut self) -> bool {
-        while let Some((last_use, place)) = self.eviction_queue.pop_first() {
-            if !self.is_idle(place) {
-                self.at_mut(place).queued_at = None;
-            } else if self.at(place).last_use > last_use {
-                let last_use = self.at(place).last_use;
-                self.at_mut(place).queued_at = Some(last_use);
-                self.eviction_queue.insert((last_use, place));
+        while let Some((last_use, slot)) = self.eviction_queue.pop_first() {
+            if !self.is_idle(slot) {
+                self.at_mut(slot).queued_at = None;
+            } else if self.at(slot).last_use > last_use {
+                let last_use = self.at(slot).last_use;
+                self.at_mut(slot).queued_at = Some(last_use);
+                self.eviction_queue.insert((last_use, slot));
             } else {
-                self.remove(place);
+                self.remove(slot);
                 return true;
             }
         }
         false
     }
 
-    fn is_idle(&self, place: u32) -> bool {
-        let service = self.at(place);
+    fn is_idle(&self, slot: SlotId) -> bool {
+        let service = self.at(slot);
         service.in_flight == 0
             && service.children == 0
             && service.evidence.opening.is_none()
             && service.state() == StateKind::Closed
     }
 
-    fn remove(&mut self, place: u32) {
-        self.arm(place, None);
-        if let Some(at) = self.at(place).queued_at {
-            self.eviction_queue.remove(&(at, place));
+    fn remove(&mut self, slot: SlotId) {
+        self.arm(slot, None);
+        if let Some(at) = self.at(slot).queued_at {
+            self.eviction_queue.remove(&(at, slot));
         }
-        let name = self.at(place).name.clone();
+        let name = self.at(slot).name.clone();
         self.index.remove(&name);
         self.names.remove(&name);
-        let parent = self.at(place).parent;
-        self.slots[place as usize] = None;
-        self.free.push(place);
-        self.vacated.push(place);
+        let parent = self.at(slot).parent;
+        self.slots[slot.index()] = None;
+        self.free.push(slot);
+        self.vacated.push(slot);
         self.disown(parent);
     }
 
     /// Removes one child from a parent's count.
-    fn disown(&mut self, parent: Option<u32>) {
+    fn disown(&mut self, parent: Option<SlotId>) {
         if let Some(parent) = parent {
             self.at_mut(parent).children -= 1;
             self.touch(parent);
@@ -268,10 +270,10 @@ impl Services {
     }
 }
 
-impl Turn<'_> {
-    /// Returns this turn with another time and caller.
-    pub(super) fn of(&mut self, now: MonoTime, caller: Caller) -> Turn<'_> {
-        Turn { now, caller, rng: &mut *self.rng, rulings: self.rulings }
+impl Context<'_> {
+    /// Returns this context with another time and caller.
+    pub(super) fn of(&mut self, now: MonoTime, caller: Caller) -> Context<'_> {
+        Context { now, caller, rng: &mut *self.rng, policies: self.policies }
     }
 }
 

@@ -35,7 +35,7 @@ pub struct Warnings {
     /// When the idle ones were last forgotten.
     tidied_at: MonoTime,
     /// The waits that each peer has reported.
-    heard: BTreeMap<HostId, Waits>,
+    of_peers: BTreeMap<HostId, Waits>,
 }
 
 /// Completed calls with the same outcome.
@@ -105,8 +105,8 @@ impl Warnings {
             // A warning for a policy limit is ended by `limit`.
             None | Some(Warning { exceeded: Some(_), .. }) => None,
             Some(_) if score == Score::default() => self.end(name),
-            Some(warning) if now.since(warning.since) > NEW_USUAL => {
-                service.callers.values_mut().for_each(|link| link.usual.begin_anew());
+            Some(warning) if now.since(warning.since) > NEW_BASELINE => {
+                service.callers.values_mut().for_each(|link| link.baseline.begin_anew());
                 self.end(name)
             }
             Some(_) => None,
@@ -170,16 +170,16 @@ impl Warnings {
     }
 
     /// Replaces a peer's reported waits.
-    pub fn hear(&mut self, host: HostId, waits: Waits) {
+    pub fn receive(&mut self, host: HostId, waits: Waits) {
         if waits.is_empty() {
-            self.heard.remove(&host);
+            self.of_peers.remove(&host);
         } else {
-            self.heard.insert(host, waits);
+            self.of_peers.insert(host, waits);
         }
     }
 
     pub fn retain_members(&mut self, peers: &Peers) {
-        self.heard.retain(|host, _| peers.is_member(host));
+        self.of_peers.retain(|host, _| peers.is_member(host));
     }
 
     fn begin(&mut self, now: MonoTime, name: &str, failing: bool, exceeded: Option<Exceeded>) -> WarningChange {
@@ -226,7 +226,7 @@ impl Warnings {
     fn forget_idle(&mut self, now: MonoTime) {
         self.called.clear();
         self.services.retain(|name, service| {
-            service.callers.retain(|_, link| now.since(link.last_call) < NEW_USUAL);
+            service.callers.retain(|_, link| now.since(link.last_call) < NEW_BASELINE);
             for caller in service.callers.keys() {
                 self.called.entry(caller.clone()).or_default().insert(name.clone());
             }
@@ -252,7 +252,7 @@ const LINKS_MAX: usize = 10_000;
 const SILENCE: Duration = Duration::from_secs(60);
 
 /// A change that lasts this long becomes the new baseline.
-const NEW_USUAL: Duration = Duration::from_secs(60 * 60);
+const NEW_BASELINE: Duration = Duration::from_secs(60 * 60);
 
 #[cfg(test)]
 mod tests;

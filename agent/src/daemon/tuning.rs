@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use breaker_client::wire::{DrillReport, DrillState, IncidentReport, IncidentsPage, PastPage, Request, Response};
+use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentReport, IncidentsPage, Request, Response};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Se
         services.sort();
         services.dedup();
         for service in services.into_iter().filter(|service| config.tuning_for(service).is_some()) {
-            let Some((past, incidents, drills)) = remembered(&mailbox, &service).await else { return };
+            let Some((history, incidents, drills)) = remembered(&mailbox, &service).await else { return };
             let is_over = |report: &IncidentReport| report.incident.lasted_ms.is_some();
             let is_known = learned.get(&service).is_some_and(|known| is_alike(known, &incidents.incidents));
             if is_known || !incidents.incidents.iter().all(is_over) {
@@ -44,7 +44,7 @@ pub(super) async fn tune(config: watch::Receiver<Arc<Config>>, mailbox: mpsc::Se
             learned.insert(service.clone(), incidents.incidents.clone());
             let (config, name) = (Arc::clone(&config), service.clone());
             let chosen = tokio::task::spawn_blocking(move || {
-                let calls = ServiceCalls::remembered(name.as_str(), &past, &incidents.incidents, &drills)?;
+                let calls = ServiceCalls::remembered(name.as_str(), &history, &incidents.incidents, &drills)?;
                 best(&config, &name, &calls)
             });
             if let Ok(Some(policy)) = chosen.await
@@ -75,15 +75,15 @@ fn is_alike(known: &[IncidentReport], now: &[IncidentReport]) -> bool {
 async fn remembered(
     mailbox: &mpsc::Sender<Mail>,
     service: &ServiceName,
-) -> Option<(PastPage, IncidentsPage, Vec<DrillReport>)> {
+) -> Option<(HistoryPage, IncidentsPage, Vec<DrillReport>)> {
     let name = || Some(service.to_string());
-    let past = ask(mailbox, Request::Past { service: name(), cluster: false }).await;
+    let history = ask(mailbox, Request::Past { service: name(), cluster: false }).await;
     let incidents = ask(mailbox, Request::Incidents { service: name(), cluster: false }).await;
     let drills = ask(mailbox, Request::Drills).await;
-    match (past, incidents, drills) {
-        (Some(Response::Past(past)), Some(Response::Incidents(incidents)), Some(Response::Drills(mut drills))) => {
+    match (history, incidents, drills) {
+        (Some(Response::Past(history)), Some(Response::Incidents(incidents)), Some(Response::Drills(mut drills))) => {
             drills.retain(|drill| drill.state == DrillState::Over);
-            Some((past, incidents, drills))
+            Some((history, incidents, drills))
         }
         _ => None,
     }

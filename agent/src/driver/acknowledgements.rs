@@ -12,7 +12,7 @@ use breaker_client::wire::{FRAME_MAX, Member, Presence, Request, Response};
 use super::convert::encoding::{PAGE_RESERVE, page};
 use super::reload::ReplyTo;
 use super::{Asker, Driver};
-use crate::core::cluster::overrides::{Order, Replication, Subject};
+use crate::core::cluster::overrides::{ClusterOverride, Replication, Subject};
 use crate::core::digest::Liveness;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
@@ -38,7 +38,7 @@ struct Waiting {
 /// An order on its way to the peers.
 #[derive(Debug)]
 struct Push {
-    order: Order,
+    cluster_override: ClusterOverride,
     issued: MonoTime,
     unanswered: BTreeMap<HostId, SocketAddr>,
     applied: BTreeSet<HostId>,
@@ -57,7 +57,9 @@ impl Acknowledgements {
     /// Records a peer's answer to a push.
     pub(super) fn confirm(&mut self, host: &HostId, subject: &Subject, number: u64, is_applied: bool) {
         let pushes = self.waiting.iter_mut().filter_map(|waiting| waiting.push.as_mut());
-        for push in pushes.filter(|push| push.order.number == number && push.order.subject() == *subject) {
+        for push in
+            pushes.filter(|push| push.cluster_override.number == number && push.cluster_override.subject() == *subject)
+        {
             if push.unanswered.remove(host).is_some() && is_applied {
                 push.applied.insert(host.clone());
             }
@@ -76,13 +78,13 @@ impl Driver {
     ) -> Option<(ReplyTo, Response)> {
         let done = match request {
             Request::ChangeKeys { change, force } => self.change_keys(asker, &change, force).map(|page| (page, None)),
-            request => self.operate(now, asker, request).map(|order| (Response::Done, order)),
+            request => self.operate(now, asker, request).map(|cluster_override| (Response::Done, cluster_override)),
         };
-        let (response, order) = match done {
+        let (response, cluster_override) = match done {
             Ok(done) => done,
             Err(failure) => return Some((reply_to, Response::Failed(failure))),
         };
-        let push = order.map(|order| self.push_of(now, order));
+        let push = cluster_override.map(|cluster_override| self.push_of(now, cluster_override));
         let mut waiting =
             Waiting { reply_to: None, response, revision: self.saving.revision(), deadline: now + ANSWER_MAX, push };
         // Past the limit, the periodic exchange replicates the order, and the answer lists every peer as unconfirmed.
@@ -124,18 +126,18 @@ impl Driver {
         self.version(asker).is_none_or(|version| version >= DEFERRED_SINCE)
     }
 
-    fn push_of(&self, now: MonoTime, order: Order) -> Push {
+    fn push_of(&self, now: MonoTime, cluster_override: ClusterOverride) -> Push {
         let peers = self.engine.members.peers().iter();
         let peers = peers.filter(|peer| peer.liveness == Liveness::Live && peer.agent != PeerAgent::Legacy);
         let unanswered = peers.map(|peer| (peer.node.clone(), peer.address)).collect();
-        Push { order, issued: now, unanswered, applied: BTreeSet::new(), next_attempt: now }
+        Push { cluster_override, issued: now, unanswered, applied: BTreeSet::new(), next_attempt: now }
     }
 
     fn push_if_due(&self, now: MonoTime, push: &mut Push) {
         if now >= push.next_attempt && !push.unanswered.is_empty() {
             push.next_attempt = now + PUSH_INTERVAL;
-            let order = Order { age: now.since(push.issued), ..push.order.clone() };
-            let message = Replication::Push { order, cluster_ms: self.cluster_ms(now) };
+            let cluster_override = ClusterOverride { age: now.since(push.issued), ..push.cluster_override.clone() };
+            let message = Replication::Push { cluster_override, cluster_ms: self.cluster_ms(now) };
             self.replicate(push.unanswered.values().copied().collect(), message);
         }
     }

@@ -13,7 +13,7 @@ use crate::core::breaker::state::StateKind;
 use crate::core::checks::{Checks, Pings};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
-use crate::mail::{PingError, PingOrder};
+use crate::mail::{PingError, PingRequest};
 use crate::notices::{Source, notice};
 
 /// The health checks of this host.
@@ -55,8 +55,8 @@ impl HealthChecks {
         for service in self.checks.due(now, engine.registry.peers(), &mut engine.rng) {
             let check = self.written.get(&service).cloned();
             let sent = check.is_some_and(|check| {
-                let order = PingOrder { service: service.clone(), check };
-                engine.outlets.pings.as_ref().is_some_and(|pings| pings.try_send(order).is_ok())
+                let request = PingRequest { service: service.clone(), check };
+                engine.outlets.pings.as_ref().is_some_and(|pings| pings.try_send(request).is_ok())
             });
             if !sent {
                 engine.counters.health_checks_delayed.add(engine.outlets.pings.is_some().into());
@@ -79,13 +79,13 @@ impl HealthChecks {
             self.checks.withdraw(service);
             return engine.publish_soon();
         }
-        let is_in_trouble = is_in_trouble(engine, service);
+        let is_unhealthy = is_unhealthy(engine, service);
         engine.counters.health_checks.one();
         engine.counters.health_checks_failed.add(u64::from(ended.is_err()));
-        self.checks.ended(service, ended.is_ok(), is_in_trouble);
-        if ended.is_ok() && is_in_trouble {
-            let (registry, mut turn) = engine.turn(now);
-            registry.ping_succeeded(&mut turn, service);
+        self.checks.ended(service, ended.is_ok(), is_unhealthy);
+        if ended.is_ok() && is_unhealthy {
+            let (registry, mut context) = engine.context(now);
+            registry.ping_succeeded(&mut context, service);
         }
         self.judge(engine, now);
         engine.publish_soon();
@@ -131,7 +131,7 @@ impl HealthChecks {
     }
 
     /// Records a peer's ping results for a service.
-    pub(super) fn hear(
+    pub(super) fn receive(
         &mut self,
         engine: &mut Engine,
         now: MonoTime,
@@ -139,9 +139,9 @@ impl HealthChecks {
         service: &ServiceName,
         pings: Option<Pings>,
     ) {
-        if self.checks.heard(host, service.clone(), pings) {
-            let (registry, mut turn) = engine.turn(now);
-            registry.ping_succeeded(&mut turn, service);
+        if self.checks.receive(host, service.clone(), pings) {
+            let (registry, mut context) = engine.context(now);
+            registry.ping_succeeded(&mut context, service);
         }
         self.judge(engine, now);
     }
@@ -156,17 +156,17 @@ impl HealthChecks {
             if let Some(reason) = self.checks.illness(now, engine.registry.peers(), &service)
                 && well == before
             {
-                let (registry, mut turn) = engine.turn(now);
-                registry.pings_fail(&mut turn, &service, reason);
+                let (registry, mut context) = engine.context(now);
+                registry.pings_fail(&mut context, &service, reason);
             }
         }
     }
 }
 
 /// Whether the service is recovering here or reported by peers, so that a successful ping matters.
-fn is_in_trouble(engine: &Engine, service: &ServiceName) -> bool {
+fn is_unhealthy(engine: &Engine, service: &ServiceName) -> bool {
     let is_away = |view: &crate::core::services::Service| {
-        view.state() != StateKind::Closed && view.breaker.state().hold().is_none()
+        view.state() != StateKind::Closed && view.breaker.state().local_override().is_none()
     };
     engine.services().view(service.as_str()).is_some_and(is_away) || engine.registry.peers().report_on(service)
 }

@@ -9,34 +9,38 @@ use crate::mail::{GossipNews, MemberView};
 use crate::observe::Observed;
 
 impl Driver {
-    pub(super) fn hear(&mut self, now: MonoTime, news: GossipNews) {
-        if let GossipNews::Heard { testimony, way } = &news {
+    pub(super) fn receive(&mut self, now: MonoTime, news: GossipNews) {
+        if let GossipNews::Report { peer_report, way } = &news {
             self.engine.counters.testimonies_heard.one();
             if *way == Channel::Alert {
                 self.engine.counters.alerts_heard.one();
-                self.engine.counters.alerts_heard_age_us.add(super::convert::encoding::micros(testimony.age));
+                self.engine.counters.alerts_heard_age_us.add(super::convert::encoding::micros(peer_report.age));
             }
-            self.engine.observe(now, Observed::Heard(testimony));
+            self.engine.observe(now, Observed::Report(peer_report));
         }
-        let Some(news) = self.drills.hear(&mut self.engine, now, news) else { return };
-        let (registry, mut turn) = self.engine.turn(now);
+        let Some(news) = self.drills.receive(&mut self.engine, now, news) else { return };
+        let (registry, mut context) = self.engine.context(now);
         match news {
             // Already consumed by `drills.hear`.
             GossipNews::Drill { .. } => {}
-            GossipNews::Ordered { relay, order } => self.hear_legacy_order(now, &relay, *order),
-            GossipNews::Replication { from, message } => self.hear_replication(now, from, *message),
-            GossipNews::Keys { host, word } => self.hear_keys(host, word),
-            GossipNews::Heard { testimony, way } => registry.hear(&mut turn, &testimony, way),
-            GossipNews::Withdrawn { host, service } => registry.withdrawn(&mut turn, &host, &service),
-            GossipNews::Said { host, incarnation, word } => registry.hear_status(&mut turn, &host, incarnation, word),
-            GossipNews::Waits { host, waits } => self.warnings.hear(host, waits),
-            GossipNews::Proxies { host, proxies } => self.proxies.hear(host, proxies),
+            GossipNews::Override { relay, cluster_override } => {
+                self.receive_legacy_override(now, &relay, *cluster_override)
+            }
+            GossipNews::Replication { from, message } => self.receive_replication(now, from, *message),
+            GossipNews::Keys { host, status } => self.receive_keys(host, status),
+            GossipNews::Report { peer_report, way } => registry.receive(&mut context, &peer_report, way),
+            GossipNews::Withdrawn { host, service } => registry.withdrawn(&mut context, &host, &service),
+            GossipNews::Status { host, incarnation, status } => {
+                registry.receive_status(&mut context, &host, incarnation, status)
+            }
+            GossipNews::Waits { host, waits } => self.warnings.receive(host, waits),
+            GossipNews::Proxies { host, proxies } => self.proxies.receive(host, proxies),
             GossipNews::Checks { host, marks } => self.health_checks.checks.has(host, marks),
             GossipNews::Pings { host, service, pings } => {
-                self.health_checks.hear(&mut self.engine, now, host, &service, pings);
+                self.health_checks.receive(&mut self.engine, now, host, &service, pings);
             }
             GossipNews::Members(members) => {
-                registry.update_members(&mut turn, members.iter().map(MemberView::host).collect());
+                registry.update_members(&mut context, members.iter().map(MemberView::host).collect());
                 let peers = self.engine.registry.peers();
                 if let Some(keys) = &mut self.keys {
                     keys.update_members(now, self.engine.members.peers(), &members);

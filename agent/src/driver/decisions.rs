@@ -4,13 +4,14 @@
 //! effects, and applies to the service's descendants too.
 
 use breaker_client::wire::{
-    BATCH_MAX, Decision, Failure, FailureCode, Located, Permits, Purpose, Response, Retry, TENANT_MAX, UNDER_WAY_MAX,
-    Used,
+    BATCH_MAX, CALLS_IN_FLIGHT_MAX, Decision, Failure, FailureCode, Located, Permits, Purpose, Response, Retry,
+    TENANT_MAX, Used,
 };
 
 use super::Driver;
 use super::convert::{answers, encoding, evidence};
 use crate::core::name::top_of;
+use crate::core::services::SlotId;
 use crate::core::services::users::Caller;
 use crate::core::services::{Outlook, PermitPurpose};
 use crate::core::time::MonoTime;
@@ -19,17 +20,17 @@ use crate::mail::ConnectionId;
 impl Driver {
     /// Returns the service's slot on the page.
     pub(super) fn locate(&mut self, now: MonoTime, caller: Caller, service: &str) -> Result<Response, Failure> {
-        let (registry, mut turn) = self.engine.turn_of(now, caller);
-        let located = registry.locate(&mut turn, service).map_err(answers::failed)?;
+        let (registry, mut context) = self.engine.context_for(now, caller);
+        let located = registry.locate(&mut context, service).map_err(answers::failed)?;
         let none = || {
             let text = "this agent has no page, or cannot keep the service there: ask for each call".to_owned();
             answers::failure(FailureCode::Busy, text)
         };
         let located = located.filter(|_| self.engine.outlets.page.is_some()).ok_or_else(none)?;
         self.write_decisions(now);
-        let tenant = self.write_decision(now, located.place).ok_or_else(none)?;
+        let tenant = self.write_decision(now, located.slot).ok_or_else(none)?;
         Ok(Response::Located(Located {
-            place: located.place,
+            place: located.slot.0,
             tenant,
             timeout_us: located.timeout.map(encoding::micros),
             slow_us: located.slow.map(encoding::micros),
@@ -47,9 +48,12 @@ impl Driver {
             let text = format!("at most {BATCH_MAX} services are told of at once, these are {}", services.len());
             return Err(answers::failure(FailureCode::InvalidArgument, text));
         }
-        if let Some(Used { service, under_way, .. }) = services.iter().find(|used| used.under_way > UNDER_WAY_MAX) {
-            let text =
-                format!("{under_way} calls to {service} are said to be under way, at most {UNDER_WAY_MAX} can be");
+        if let Some(Used { service, under_way: in_flight, .. }) =
+            services.iter().find(|used| used.under_way > CALLS_IN_FLIGHT_MAX)
+        {
+            let text = format!(
+                "{in_flight} calls to {service} are said to be under way, at most {CALLS_IN_FLIGHT_MAX} can be"
+            );
             return Err(answers::failure(FailureCode::InvalidArgument, text));
         }
         // Validate all entries first, so that an invalid request changes nothing.
@@ -60,18 +64,18 @@ impl Driver {
                 .map_err(answers::failed)?
                 .ok();
         }
-        for Used { service, granted, rejected, under_way } in services {
+        for Used { service, granted, rejected, under_way: in_flight } in services {
             // An entry that only updates the calls in flight does not count as demand.
             if (*granted, *rejected) != (0, 0) {
-                let (registry, mut turn) = self.engine.turn(now);
-                let used = registry.used(&mut turn, service, *granted, *rejected);
+                let (registry, mut context) = self.engine.context(now);
+                let used = registry.used(&mut context, service, *granted, *rejected);
                 used.map_err(answers::failed)?;
             }
             if *rejected > 0 {
                 self.ledger.record_refused(&self.engine, &self.failures, now, service, *rejected);
             }
             if let Some(view) = self.engine.services().view(service) {
-                self.under_way.tell(connection, &view.name, *under_way);
+                self.in_flight.update(connection, &view.name, *in_flight);
             }
             self.engine.counters.calls_granted.add(u64::from(*granted));
             self.engine.counters.calls_rejected.add(u64::from(*rejected));
@@ -94,32 +98,32 @@ impl Driver {
         }
         decided.sort_unstable();
         decided.dedup();
-        for place in decided {
-            let is_restricted = self.engine.services().is_restricted(place);
+        for slot in decided {
+            let is_restricted = self.engine.services().is_restricted(slot);
             if let Some(page) = &mut self.engine.outlets.page {
-                page.set_restricted(place, is_restricted);
+                page.set_restricted(slot, is_restricted);
             }
-            let below: Vec<u32> = self.engine.services().below(place).collect();
-            for place in std::iter::once(place).chain(below) {
-                if self.engine.outlets.page.as_ref().is_some_and(|page| page.is_taken(place)) {
-                    self.write_decision(now, place);
+            let below: Vec<SlotId> = self.engine.services().below(slot).collect();
+            for slot in std::iter::once(slot).chain(below) {
+                if self.engine.outlets.page.as_ref().is_some_and(|page| page.is_taken(slot)) {
+                    self.write_decision(now, slot);
                 }
             }
         }
     }
 
     /// Writes one slot and returns its tenant number; `None` if the slot has no service.
-    fn write_decision(&mut self, now: MonoTime, place: u32) -> Option<u32> {
-        let outlook = self.engine.services().outlook(now, place);
+    fn write_decision(&mut self, now: MonoTime, slot: SlotId) -> Option<u32> {
+        let outlook = self.engine.services().outlook(now, slot);
         let mut decision = outlook.as_ref().map(|outlook| self.decision(now, outlook));
         if let Some(decision) = &mut decision
-            && self.drills.is_drilled(self.engine.services().name_at(place).as_str())
+            && self.drills.is_drilled(self.engine.services().name_at(slot).as_str())
         {
             decision.permits = Permits::Needed;
         }
         let page = self.engine.outlets.page.as_mut()?;
         let Some((decision, outlook)) = decision.zip(outlook) else {
-            page.clear(place);
+            page.clear(slot);
             return None;
         };
         let purpose = match outlook.purpose {
@@ -127,13 +131,13 @@ impl Driver {
             PermitPurpose::Limit => Purpose::Limit,
             PermitPurpose::Probe => Purpose::Probe,
         };
-        page.write(place, &decision, purpose, outlook.until);
+        page.write(slot, &decision, purpose, outlook.until);
         Some(decision.tenant)
     }
 
     fn decision(&self, now: MonoTime, outlook: &Outlook) -> Decision {
-        let place = self.engine.services().opening_view(now, outlook.by.as_str());
-        let evidence = evidence::whose(outlook.state, place.as_ref());
+        let opening = self.engine.services().opening_view(now, outlook.by.as_str());
+        let evidence = evidence::whose(outlook.state, opening.as_ref());
         Decision {
             share_ppm: outlook.share.ppm(),
             permits: if outlook.needs_permit { Permits::Needed } else { Permits::Needless },

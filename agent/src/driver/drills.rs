@@ -16,16 +16,16 @@ use super::engine::Engine;
 use super::history::Histories;
 use crate::config::Drills as Allowed;
 use crate::core::cluster::carriers::is_carrier;
-use crate::core::digest::{FailureDigest, Liveness, Testimony};
+use crate::core::digest::{FailureDigest, Liveness, PeerReport};
 use crate::core::drill::{
     DELAY_MAX, DRILLED_NAME_MAX, Drill, DrillCounts, DrillPlan, DrillStage, DrillStatus, Injected, LASTING_MAX,
-    RECOVERING_MAX, is_alias, mark, trouble,
+    RECOVERING_MAX, is_alias, mark, real_failure,
 };
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
 use crate::core::registry::Ask;
-use crate::core::services::Turn;
+use crate::core::services::Context;
 use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::time::{Moment, MonoTime};
@@ -36,7 +36,7 @@ use crate::mail::{GossipNews, MemberView, RaisedAlert};
 pub(super) struct Drills {
     ongoing: Option<Ongoing>,
     /// Finished drills with their start times, oldest first.
-    past: VecDeque<(Moment, DrillReport)>,
+    archived: VecDeque<(Moment, DrillReport)>,
     /// The latest drill that a peer has announced, until that peer is known to be live.
     announced: Option<(HostId, DrillStatus, MonoTime)>,
     /// The time of the last check for a weekly drill.
@@ -76,7 +76,7 @@ fn takes_part(engine: &Engine, host: &HostId) -> bool {
 impl Drills {
     /// Whether a service has had no drill for a week. An aborted drill is repeated the next day.
     fn is_due(&self, now: MonoTime, service: &ServiceName) -> bool {
-        let last = self.past.iter().rev().find(|(_, report)| report.service == service.as_str());
+        let last = self.archived.iter().rev().find(|(_, report)| report.service == service.as_str());
         last.is_none_or(|(began, report)| match report.state {
             DrillState::Broken { .. } => began.age(now) >= DAY / 2,
             DrillState::Failing | DrillState::Recovering | DrillState::Over => began.age(now) >= DAY * 13 / 2,
@@ -147,10 +147,10 @@ impl Drills {
 
     /// The last drills, the newest first.
     pub(super) fn list(&self, engine: &Engine, now: MonoTime) -> Response {
-        let past = self.finished(now);
+        let archived = self.finished(now);
         let me = engine.me();
         let ongoing = self.ongoing.iter().map(|ongoing| ongoing.report(now, &me));
-        Response::Drills(page(ongoing.chain(past), FRAME_MAX - PAGE_RESERVE, SHOWN_MAX).0)
+        Response::Drills(page(ongoing.chain(archived), FRAME_MAX - PAGE_RESERVE, SHOWN_MAX).0)
     }
 
     /// The drills to save, newest first. One that is still running is saved as ended by the restart.
@@ -165,14 +165,14 @@ impl Drills {
 
     /// The finished drills, newest first.
     fn finished(&self, now: MonoTime) -> Vec<DrillReport> {
-        let past = self.past.iter().rev();
-        past.map(|(began, report)| DrillReport { ago_ms: millis(began.age(now)), ..report.clone() }).collect()
+        let archived = self.archived.iter().rev();
+        archived.map(|(began, report)| DrillReport { ago_ms: millis(began.age(now)), ..report.clone() }).collect()
     }
 
     /// Restores drills that were saved `away` ago.
     pub(super) fn restore(&mut self, drills: Vec<DrillReport>, away: Duration) {
         let began = |drill: &DrillReport| Moment::before(MonoTime::START, away + Duration::from_millis(drill.ago_ms));
-        self.past = drills.into_iter().take(PAST_MAX).rev().map(|drill| (began(&drill), drill)).collect();
+        self.archived = drills.into_iter().take(FINISHED_MAX).rev().map(|drill| (began(&drill), drill)).collect();
     }
 
     /// Validates and begins a drill, or returns why it is not allowed.
@@ -205,7 +205,7 @@ impl Drills {
         }
         let view = engine.services().view(service.as_str());
         let view = view.ok_or_else(|| format!("nobody on this host has called {service} yet"))?;
-        if let Some(why) = trouble(now, view) {
+        if let Some(why) = real_failure(now, view) {
             return Err(why);
         }
         let hosts = draw_hosts(engine, now, &service, hosts);
@@ -221,13 +221,13 @@ impl Drills {
         let mut drill = Drill::begin(now, plan, engine.rng.next_u64(), settings);
         let (members, real, config) = (engine.members.views(), &engine.registry, &engine.config);
         let service = drill.plan.service.clone();
-        let turn = &mut Turn { now, caller: Caller::Nobody, rng: &mut engine.rng, rulings: &**config };
+        let context = &mut Context { now, caller: Caller::Nobody, rng: &mut engine.rng, policies: &**config };
         let services = &mut drill.registry;
-        services.update_members(turn, members);
-        services.learn_from(turn, real.services(), &service);
-        real.peers()
-            .words()
-            .for_each(|(host, incarnation, word)| services.hear_status(turn, host, incarnation, word.clone()));
+        services.update_members(context, members);
+        services.learn_from(context, real.services(), &service);
+        real.peers().statuses().for_each(|(host, incarnation, status)| {
+            services.receive_status(context, host, incarnation, status.clone())
+        });
         engine.registry.invalidate_decision(drill.plan.service.as_str());
         let present = engine.registry.peers().live().cloned().collect();
         self.ongoing = Some(Ongoing { drill, started: (host, uid), present, peer_statuses: BTreeMap::new() });
@@ -239,9 +239,9 @@ impl Drills {
         if !drill.is_on() {
             return;
         }
-        drill.advance(&mut engine.turn(now).1);
+        drill.advance(&mut engine.context(now).1);
         let (is_over, service) = (!drill.is_on(), drill.plan.service.clone());
-        let real = engine.services().view(service.as_str()).and_then(|view| trouble(now, view));
+        let real = engine.services().view(service.as_str()).and_then(|view| real_failure(now, view));
         let is_off = engine.config.drills.value == Allowed::Off;
         match real.or_else(|| is_off.then(|| format!("drills were switched off on {}", engine.identity.node))) {
             _ if is_over => self.over(engine),
@@ -289,9 +289,9 @@ impl Drills {
     fn archive(&mut self, engine: &Engine, now: MonoTime) {
         let Some(ongoing) = self.ongoing.take() else { return };
         let began = Moment::before(now, now.since(ongoing.drill.began));
-        self.past.push_back((began, ongoing.final_report(now, &engine.me())));
-        while self.past.len() > PAST_MAX {
-            self.past.pop_front();
+        self.archived.push_back((began, ongoing.final_report(now, &engine.me())));
+        while self.archived.len() > FINISHED_MAX {
+            self.archived.pop_front();
         }
     }
 
@@ -322,22 +322,22 @@ impl Drills {
         let ask = Ask { service, holder, timeout, is_picked: false };
         let can_wait = version.is_some_and(|version| version >= DELAYED_SINCE);
         let permit = PermitId::from_u64(*id);
-        let turn = &mut engine.turn_of(now, asker.caller()).1;
-        let met = drill.meet(turn, ask, can_wait, permit);
+        let context = &mut engine.context_for(now, asker.caller()).1;
+        let met = drill.meet(context, ask, can_wait, permit);
         let (wait, rejection) = match met {
             Injected::Goes(wait) => (wait, None),
             Injected::Fails(wait) => (wait, Some(failed(service))),
             Injected::Refused(rejected) => {
-                let place = drill.registry.services().opening_view(now, rejected.service.as_str());
-                let rejection = answers::rejection(&rejected, place.as_ref());
+                let opening = drill.registry.services().opening_view(now, rejected.service.as_str());
+                let rejection = answers::rejection(&rejected, opening.as_ref());
                 let text = format!("a drill is going on, and so {}", rejection.reason.text);
                 let reason = Reason { code: DRILL.to_owned(), text };
                 (Duration::ZERO, Some(Rejection { reason, ..rejection }))
             }
         };
         if rejection.is_some() {
-            let (registry, mut turn) = engine.turn_of(now, asker.caller());
-            registry.report(&mut turn, permit, &Call::of(Outcome::Cancelled)).ok();
+            let (registry, mut context) = engine.context_for(now, asker.caller());
+            registry.report(&mut context, permit, &Call::of(Outcome::Cancelled)).ok();
         }
         match (rejection, response) {
             (Some(rejection), _) if wait.is_zero() || !can_wait => Response::Rejected(rejection),
@@ -353,23 +353,23 @@ impl Drills {
     }
 
     /// Passes gossip news to the drill. Returns the news unless it concerns only drills.
-    pub(super) fn hear(&mut self, engine: &mut Engine, now: MonoTime, news: GossipNews) -> Option<GossipNews> {
-        if let GossipNews::Drill { host, word } = news {
+    pub(super) fn receive(&mut self, engine: &mut Engine, now: MonoTime, news: GossipNews) -> Option<GossipNews> {
+        if let GossipNews::Drill { host, status } = news {
             self.announced.take_if(|(starter, ..)| *starter == host);
-            if let Some(word) = word {
-                self.hear_status(engine, now, host, *word);
+            if let Some(status) = status {
+                self.receive_status(engine, now, host, *status);
             }
             return None;
         }
         let is_of_drill = match &news {
-            GossipNews::Heard { testimony, .. } => is_alias(&testimony.digest.service),
+            GossipNews::Report { peer_report, .. } => is_alias(&peer_report.digest.service),
             GossipNews::Withdrawn { service, .. } => is_alias(service),
             _ => false,
         };
         let Some(Ongoing { drill, present, .. }) = &mut self.ongoing else {
             return (!is_of_drill).then_some(news);
         };
-        forward(&mut engine.turn(now).1, drill, &news);
+        forward(&mut engine.context(now).1, drill, &news);
         if let GossipNews::Members(members) = &news {
             let is_live = |host: &&HostId| {
                 members.iter().any(|member| member.node == **host && member.liveness == Liveness::Live)
@@ -385,38 +385,38 @@ impl Drills {
     /// Begins the announced drill if its starter has turned out to be live.
     pub(super) fn begin_announced(&mut self, engine: &mut Engine, now: MonoTime) {
         self.announced.take_if(|(.., at)| now.since(*at) >= ANNOUNCED_FOR);
-        if let Some((host, word, _)) = self.announced.take_if(|(host, ..)| is_live(engine, host)) {
-            self.hear_status(engine, now, host, word);
+        if let Some((host, status, _)) = self.announced.take_if(|(host, ..)| is_live(engine, host)) {
+            self.receive_status(engine, now, host, status);
         }
     }
 
-    fn hear_status(&mut self, engine: &mut Engine, now: MonoTime, host: HostId, word: DrillStatus) {
+    fn receive_status(&mut self, engine: &mut Engine, now: MonoTime, host: HostId, status: DrillStatus) {
         let number = |ongoing: &Ongoing| ongoing.drill.plan.number;
-        let is_known = self.ongoing.as_ref().is_some_and(|ongoing| number(ongoing) == word.number)
-            || self.past.iter().any(|(_, report)| report.number == word.number);
+        let is_known = self.ongoing.as_ref().is_some_and(|ongoing| number(ongoing) == status.number)
+            || self.archived.iter().any(|(_, report)| report.number == status.number);
         let is_busy = self.ongoing.as_ref().is_some_and(|ongoing| ongoing.drill.is_on());
-        if let Some((plan, uid)) = word.plan.clone()
-            && word.stage == DrillStage::Failing
+        if let Some((plan, uid)) = status.plan.clone()
+            && status.stage == DrillStage::Failing
             && !is_known
             && !is_busy
             && engine.config.drills.value != Allowed::Off
         {
             // The last value of a starter that crashed says "failing" until gossip forgets it.
             if !is_live(engine, &host) {
-                self.announced = Some((host, word, now));
+                self.announced = Some((host, status, now));
                 return;
             }
             self.begin(engine, now, plan, host.clone(), uid);
             engine.publish_soon();
         }
-        let Some(ongoing) = self.ongoing.as_mut().filter(|ongoing| number(ongoing) == word.number) else {
+        let Some(ongoing) = self.ongoing.as_mut().filter(|ongoing| number(ongoing) == status.number) else {
             return;
         };
-        let broken = match &word.stage {
+        let broken = match &status.stage {
             DrillStage::Broken(why) => Some(why.clone()),
             DrillStage::Failing | DrillStage::Recovering | DrillStage::Over => None,
         };
-        ongoing.peer_statuses.insert(host, word);
+        ongoing.peer_statuses.insert(host, status);
         if let Some(why) = broken {
             self.break_off(engine, now, why);
         }
@@ -425,7 +425,7 @@ impl Drills {
     /// The drill status to publish to peers.
     pub(super) fn status(&self, engine: &Engine) -> Option<DrillStatus> {
         let Ongoing { drill, started, .. } = self.ongoing.as_ref()?;
-        drill.word((started.0 == engine.me()).then_some(started.1))
+        drill.status((started.0 == engine.me()).then_some(started.1))
     }
 
     /// The failure digests of the drill's registry, to publish to peers.
@@ -437,7 +437,7 @@ impl Drills {
 impl Ongoing {
     /// Whether any peer is still failing calls or recovering.
     fn waits_for_others(&self) -> bool {
-        self.peer_statuses.values().any(|word| matches!(word.stage, DrillStage::Failing | DrillStage::Recovering))
+        self.peer_statuses.values().any(|status| matches!(status.stage, DrillStage::Failing | DrillStage::Recovering))
     }
 
     /// The report once no peer is waited for any more.
@@ -455,7 +455,7 @@ impl Ongoing {
         let DrillPlan { number, service, fail, delay, lasting, hosts } = &drill.plan;
         let part = hosts.len() as u64 * 1_000_000 / (self.present.len() as u64 + 1);
         let mut known: BTreeMap<&HostId, (bool, DrillCounts)> =
-            peer_statuses.iter().map(|(host, word)| (host, (word.is_drilled, word.seen))).collect();
+            peer_statuses.iter().map(|(host, status)| (host, (status.is_drilled, status.seen))).collect();
         if drill.is_drilled || drill.seen.opened.is_some() {
             known.insert(me, (drill.is_drilled, drill.seen));
         }
@@ -501,26 +501,26 @@ fn is_live(engine: &Engine, host: &HostId) -> bool {
 }
 
 /// Forwards gossip news to the drill's registry.
-fn forward(turn: &mut Turn<'_>, drill: &mut Drill, news: &GossipNews) {
+fn forward(context: &mut Context<'_>, drill: &mut Drill, news: &GossipNews) {
     let meant = |name: &ServiceName| drill.plan.meant_by(name);
     match news {
-        GossipNews::Heard { testimony, way } => {
-            if let Some(service) = meant(&testimony.digest.service) {
-                let mut testimony: Testimony = (**testimony).clone();
-                testimony.digest.service = service;
-                drill.registry.hear(turn, &testimony, *way);
+        GossipNews::Report { peer_report, way } => {
+            if let Some(service) = meant(&peer_report.digest.service) {
+                let mut peer_report: PeerReport = (**peer_report).clone();
+                peer_report.digest.service = service;
+                drill.registry.receive(context, &peer_report, *way);
             }
         }
         GossipNews::Withdrawn { host, service } => {
             if let Some(service) = meant(service) {
-                drill.registry.withdrawn(turn, host, &service);
+                drill.registry.withdrawn(context, host, &service);
             }
         }
-        GossipNews::Said { host, incarnation, word } => {
-            drill.registry.hear_status(turn, host, *incarnation, word.clone());
+        GossipNews::Status { host, incarnation, status } => {
+            drill.registry.receive_status(context, host, *incarnation, status.clone());
         }
         GossipNews::Members(members) => {
-            drill.registry.update_members(turn, members.iter().map(MemberView::host).collect());
+            drill.registry.update_members(context, members.iter().map(MemberView::host).collect());
         }
         _ => {}
     }
@@ -544,7 +544,7 @@ fn failed(service: &str) -> Rejection {
 }
 
 /// Most drills remembered: more services than are drilled each week.
-const PAST_MAX: usize = 200;
+const FINISHED_MAX: usize = 200;
 
 /// How long an announced drill waits for a sign of life from its starter.
 const ANNOUNCED_FOR: Duration = Duration::from_secs(5);

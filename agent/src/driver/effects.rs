@@ -46,12 +46,12 @@ impl Driver {
         if self.events.total > before {
             self.engine.outlets.happened.send_replace(self.events.total);
         }
-        self.tell_watchers(events);
+        self.notify_watchers(events);
     }
 
-    pub(super) fn tell_watchers(&mut self, events: &[Event]) {
+    pub(super) fn notify_watchers(&mut self, events: &[Event]) {
         for connection in self.connections.values_mut() {
-            self.engine.counters.events_missed.add(connection.tell(events));
+            self.engine.counters.events_missed.add(connection.notify(events));
         }
     }
 }
@@ -72,16 +72,16 @@ impl Engine {
     fn log_host_notice(&mut self, notice: HostNotice) {
         self.publish_soon();
         match notice {
-            HostNotice::Deaf(true) => {
+            HostNotice::Isolated(true) => {
                 self.counters.became_deaf.one();
                 tracing::warn!("deaf: fewer than half of the peers are heard");
             }
-            HostNotice::Deaf(false) => tracing::warn!("no longer deaf"),
-            HostNotice::Sick(true) => {
+            HostNotice::Isolated(false) => tracing::warn!("no longer deaf"),
+            HostNotice::Outlier(true) => {
                 self.counters.became_sick.one();
                 tracing::warn!("sick: services fail here that peers find well; what this host says counts nowhere");
             }
-            HostNotice::Sick(false) => tracing::warn!("no longer sick"),
+            HostNotice::Outlier(false) => tracing::warn!("no longer sick"),
         }
     }
 
@@ -145,7 +145,7 @@ impl Engine {
 
 impl Connection {
     /// Sends events to a watcher, preceded by the count of those it missed. Returns how many were dropped.
-    fn tell(&mut self, events: &[Event]) -> u64 {
+    fn notify(&mut self, events: &[Event]) -> u64 {
         // Leave out events that the client's protocol version lacks.
         let events: Vec<_> = events.iter().filter(|event| event.since_version() <= self.version).collect();
         let Some(watcher) = self.watch.as_mut().filter(|watcher| watcher.missed > 0 || !events.is_empty()) else {

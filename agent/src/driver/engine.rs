@@ -20,7 +20,7 @@ use crate::core::guards::Guards;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::registry::Registry;
 use crate::core::services::users::Caller;
-use crate::core::services::{SERVICES_MAX, Services, Turn};
+use crate::core::services::{Context, SERVICES_MAX, Services};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
 use crate::notices::Notices;
@@ -62,14 +62,14 @@ impl Engine {
     }
 
     /// Returns the registry and the context for an operation that the agent starts itself.
-    pub(super) fn turn(&mut self, now: MonoTime) -> (&mut Registry, Turn<'_>) {
-        self.turn_of(now, Caller::Nobody)
+    pub(super) fn context(&mut self, now: MonoTime) -> (&mut Registry, Context<'_>) {
+        self.context_for(now, Caller::Nobody)
     }
 
     /// Returns the registry and the context for an operation on behalf of `caller`.
-    pub(super) fn turn_of(&mut self, now: MonoTime, caller: Caller) -> (&mut Registry, Turn<'_>) {
+    pub(super) fn context_for(&mut self, now: MonoTime, caller: Caller) -> (&mut Registry, Context<'_>) {
         let Self { registry, rng, config, .. } = self;
-        (registry, Turn { now, caller, rng, rulings: &**config })
+        (registry, Context { now, caller, rng, policies: &**config })
     }
 
     /// Returns the asker's uid, or an error if the asker is not an operator.

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, Failure, OpeningStep, PastEvent, Response};
+use breaker_client::wire::{Event, EventId, EventsPage, FRAME_MAX, Failure, OpeningStep, RecordedEvent, Response};
 
 use super::convert::answers;
 use super::convert::encoding::{PAGE_RESERVE, encoded_len, millis};
@@ -36,25 +36,26 @@ impl Events {
     }
 
     /// Returns the incarnation in the ids, the total number of events, and the retained events.
-    pub(super) fn saved(&self, now: MonoTime) -> (u64, u64, Vec<PastEvent>) {
+    pub(super) fn saved(&self, now: MonoTime) -> (u64, u64, Vec<RecordedEvent>) {
         let first = self.total + 1 - self.last.len() as u64;
-        let past = |(number, (at, event)): (u64, &(Moment, Event))| PastEvent {
+        let recorded = |(number, (at, event)): (u64, &(Moment, Event))| RecordedEvent {
             id: EventId { life: self.life, number },
             ago_ms: millis(at.age(now)),
             event: event.clone(),
         };
-        (self.life, self.total, (first..).zip(&self.last).map(past).collect())
+        (self.life, self.total, (first..).zip(&self.last).map(recorded).collect())
     }
 
     /// Restores events that were saved `away` ago, and continues their numbering.
-    pub(super) fn restore(&mut self, life: u64, total: u64, events: Vec<PastEvent>, away: Duration) {
+    pub(super) fn restore(&mut self, life: u64, total: u64, events: Vec<RecordedEvent>, away: Duration) {
         if life == 0 || (events.len() as u64) > total {
             return;
         }
-        let past =
-            |past: PastEvent| (Moment::before(MonoTime::START, away + Duration::from_millis(past.ago_ms)), past.event);
+        let recorded = |recorded: RecordedEvent| {
+            (Moment::before(MonoTime::START, away + Duration::from_millis(recorded.ago_ms)), recorded.event)
+        };
         (self.life, self.total) = (life, total);
-        self.last = events.into_iter().map(past).collect();
+        self.last = events.into_iter().map(recorded).collect();
     }
 
     pub(super) fn keep(&mut self, now: MonoTime, event: &Event) {
@@ -88,7 +89,8 @@ impl Events {
             if !is_of_it || !is_wanted(at) {
                 continue;
             }
-            let event = PastEvent { id: EventId { life, number }, ago_ms: millis(at.age(now)), event: event.clone() };
+            let event =
+                RecordedEvent { id: EventId { life, number }, ago_ms: millis(at.age(now)), event: event.clone() };
             let len = encoded_len(&event);
             if len > room || page.events.len() == limit {
                 page.more = true;

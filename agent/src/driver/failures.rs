@@ -17,7 +17,7 @@ use super::convert::encoding;
 use super::engine::Engine;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
-use crate::core::digest::Testimony;
+use crate::core::digest::PeerReport;
 use crate::core::name::{SEGMENTS_MAX, ServiceName};
 use crate::core::outcome::{Call, Cause, Kind, Outcome};
 use crate::core::policy::Policy;
@@ -119,19 +119,19 @@ impl Failures {
     pub(super) fn by_kind(&self, now: MonoTime, name: &ServiceName) -> Vec<KindCount> {
         let mut kinds: Vec<&KindFailures> = self.services.get(name).into_iter().flat_map(|of| &of.kinds).collect();
         kinds.sort_by_key(|kind| std::cmp::Reverse(kind.calls));
-        let told = |kind: &KindFailures| KindCount {
+        let reported = |kind: &KindFailures| KindCount {
             kind: kind.kind.clone(),
             calls: kind.calls,
             last_ms: encoding::millis(now.since(kind.last)),
             counts: kind.counts,
         };
-        kinds.into_iter().map(told).collect()
+        kinds.into_iter().map(reported).collect()
     }
 
     /// Where the service's current outage began: here, or on the peer that has been failing longest.
     pub(super) fn first(&self, engine: &Engine, now: MonoTime, name: &ServiceName) -> Option<FirstFailure> {
-        let in_trouble = engine.services().view(name.as_str()).is_some_and(|view| !is_well(now, view));
-        let own = self.services.get(name).filter(|_| in_trouble).and_then(|of| of.first.as_ref());
+        let is_unhealthy = engine.services().view(name.as_str()).is_some_and(|view| !is_well(now, view));
+        let own = self.services.get(name).filter(|_| is_unhealthy).and_then(|of| of.first.as_ref());
         let own = own.map(|first| (now.since(first.at), engine.identity.node.clone(), Some(first.kind.clone())));
         let heard =
             engine.registry.peers().report_on(name).then(|| engine.registry.cluster_view(now, name.as_str())).flatten();
@@ -145,7 +145,7 @@ impl Failures {
     pub(super) fn unseen(&self, engine: &Engine, name: &ServiceName) -> Vec<String> {
         let Some(of_service) = self.services.get(name) else { return Vec::new() };
         let policy = engine.config.policy_of(name);
-        let unseen = named(&policy).enumerate().filter(|(place, _)| !of_service.seen.contains(place));
+        let unseen = named(&policy).enumerate().filter(|(index, _)| !of_service.seen.contains(index));
         let unseen: BTreeSet<&str> = unseen.map(|(_, kind)| kind.as_str()).collect();
         unseen.into_iter().map(str::to_owned).collect()
     }
@@ -153,25 +153,25 @@ impl Failures {
 
 impl ServiceFailures {
     fn note(&mut self, now: MonoTime, policy: &Policy, was_well: bool, ended_before: u64, call: &Call, calls: u32) {
-        let Some(word) = kind_of(call) else { return };
+        let Some(label) = kind_of(call) else { return };
         if was_well || self.first.is_none() {
-            self.first = Some(OutageStart { at: now, kind: word.to_owned(), before: self.failed, ended_before });
+            self.first = Some(OutageStart { at: now, kind: label.to_owned(), before: self.failed, ended_before });
         }
         self.failed += u64::from(calls);
         let met = call.cause();
         let seen = named(policy).enumerate().filter(|(_, kind)| call.is_of(kind));
-        self.seen.extend(seen.map(|(place, _)| place));
+        self.seen.extend(seen.map(|(index, _)| index));
         let counts = matches!(policy.classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
-        let is_same = |known: &&mut KindFailures| known.met == met && (met.is_some() || known.kind == word);
+        let is_same = |known: &&mut KindFailures| known.met == met && (met.is_some() || known.kind == label);
         if let Some(known) = self.kinds.iter_mut().find(is_same) {
             (known.calls, known.last, known.counts) = (known.calls + u64::from(calls), now, counts);
             return;
         }
         if self.kinds.len() == KINDS_MAX {
-            let rarest = (0..KINDS_MAX).min_by_key(|place| (self.kinds[*place].calls, self.kinds[*place].last));
+            let rarest = (0..KINDS_MAX).min_by_key(|index| (self.kinds[*index].calls, self.kinds[*index].last));
             self.kinds.remove(rarest.unwrap_or_default());
         }
-        self.kinds.push(KindFailures { kind: word.to_owned(), met, calls: calls.into(), last: now, counts });
+        self.kinds.push(KindFailures { kind: label.to_owned(), met, calls: calls.into(), last: now, counts });
     }
 }
 
@@ -209,21 +209,21 @@ fn is_failing(failed: u64, calls: u64) -> bool {
 }
 
 /// A lower bound on how long a peer's own calls have been failing; `None` if they succeed or the peer is sick.
-fn failing_for(peer: &Testimony) -> Option<Duration> {
+fn failing_for(peer: &PeerReport) -> Option<Duration> {
     let digest = &peer.digest;
-    if digest.flags.sick {
+    if digest.flags.outlier {
         return None;
     }
     let standing = digest.flags.standing.then_some(digest.age);
     let fails = |index: &usize| is_failing(digest.spans[*index].failed.into(), digest.spans[*index].calls.into());
     // Take the longest failing span. Its first failure is older than the longest shorter span with fewer failures. Only
     // three quarters of that span are certain, because its oldest quarter is only partly counted.
-    let told = (0..SPANS).rev().find(fails).map(|longest| {
+    let reported = (0..SPANS).rev().find(fails).map(|longest| {
         let Span { failed, .. } = digest.spans[longest];
         let lacking = (0..longest).rev().find(|index| digest.spans[*index].failed < failed);
         lacking.map_or(Duration::ZERO, |index| span(index) / 4 * 3)
     });
-    Some(standing.max(told)? + peer.age)
+    Some(standing.max(reported)? + peer.age)
 }
 
 /// A trip within this time of an outage's first failure is attributed to that failure.

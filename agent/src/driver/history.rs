@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use breaker_client::wire::{
-    Failure, FallbackUse, Figures, Incident, IncidentsPage, PastPage, Response, STRETCHES, Stretch,
+    Failure, FallbackUse, Figures, HistoryPage, Incident, IncidentsPage, Response, STRETCHES, Stretch,
 };
 
 use super::Driver;
@@ -16,14 +16,14 @@ use crate::core::name::ServiceName;
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::history::incidents;
-use crate::history::metrics::Troubles;
-use crate::history::series::{self, Past};
-use crate::mail::{PastAnswer, PastKind, PeerQuestion, ToPeers};
+use crate::history::metrics::OutageStats;
+use crate::history::series::{self, Series};
+use crate::mail::{HistoryAnswer, HistoryKind, PeerQuestion, ToPeers};
 
 /// The history of each service that has one.
 #[derive(Debug, Default)]
 pub(super) struct Histories {
-    of: BTreeMap<ServiceName, Past>,
+    of: BTreeMap<ServiceName, Series>,
     /// The last service sampled; `None` at the start of a round.
     last_sampled: Option<ServiceName>,
     /// The number of the latest history query.
@@ -35,7 +35,7 @@ pub(super) struct Histories {
 pub(super) struct PendingQuery {
     waiting: ReplyTo,
     since: MonoTime,
-    own: PastAnswer,
+    own: HistoryAnswer,
 }
 
 impl Driver {
@@ -45,29 +45,35 @@ impl Driver {
             self.pending_queries.first_entry().filter(|first| now.since(first.get().since) > QUERY_TIMEOUT)
         {
             let number = *lost.key();
-            let silent = PastAnswer::nothing(lost.get().own.what(), self.engine.registry.peers().live().count() as u64);
+            let silent =
+                HistoryAnswer::nothing(lost.get().own.what(), self.engine.registry.peers().live().count() as u64);
             self.gathered(number, vec![silent]);
         }
         let clock = self.engine.unix_ms(now);
         let Self { engine, ledger, histories, failures, .. } = self;
         engine.prune(&mut histories.of);
         let after = histories.last_sampled.take();
-        for (place, view) in engine.services().views_after(after.as_ref()).enumerate() {
-            if place == SAMPLED_MAX {
+        for (index, view) in engine.services().views_after(after.as_ref()).enumerate() {
+            if index == SAMPLED_MAX {
                 return;
             }
             ledger.review(now, view, failures);
-            histories.note(clock, view, ledger.troubles_of(&view.name));
+            histories.note(clock, view, ledger.outage_stats_of(&view.name));
             histories.last_sampled = Some(view.name.clone());
         }
         histories.last_sampled = None;
     }
 
     /// This host's history of one service, or of all.
-    pub(super) fn past_of(&mut self, now: MonoTime, what: PastKind, service: Option<&ServiceName>) -> PastAnswer {
+    pub(super) fn history_of(
+        &mut self,
+        now: MonoTime,
+        what: HistoryKind,
+        service: Option<&ServiceName>,
+    ) -> HistoryAnswer {
         let reports = self.ledger.incidents(now, service, &self.failures);
-        if what == PastKind::Incidents {
-            return PastAnswer::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents: reports });
+        if what == HistoryKind::Incidents {
+            return HistoryAnswer::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents: reports });
         }
         let incidents: Vec<Incident> = reports.into_iter().map(|report| report.incident).collect();
         let clock = self.engine.unix_ms(now);
@@ -76,7 +82,7 @@ impl Driver {
         let asked = service.map(ServiceName::as_str);
         let opened = incidents.iter().map(|incident| incident.service.as_str());
         for view in asked.into_iter().chain(opened).filter_map(|name| engine.services().view(name)) {
-            histories.note(clock, view, ledger.troubles_of(&view.name));
+            histories.note(clock, view, ledger.outage_stats_of(&view.name));
         }
         // Include the service's instances, where most of its calls are counted.
         let is_wanted = |name: &ServiceName| service.is_none_or(|service| name == service || service.is_above(name));
@@ -84,15 +90,15 @@ impl Driver {
         let after = histories.of.range((from, Bound::Unbounded));
         let begins_alike = |name: &ServiceName| service.is_none_or(|of| name.as_str().starts_with(of.as_str()));
         let wanted = after.take_while(|(name, _)| begins_alike(name)).filter(|(name, _)| is_wanted(name));
-        let stretches = series::sum(wanted.flat_map(|(_, past)| past.stretches(clock)));
-        PastAnswer::Figures(PastPage { hosts: 1, answered: 1, stretches, incidents })
+        let stretches = series::sum(wanted.flat_map(|(_, history)| history.stretches(clock)));
+        HistoryAnswer::Figures(HistoryPage { hosts: 1, answered: 1, stretches, incidents })
     }
 
     /// Answers a history query: at once for this host, or after the peers have answered for the cluster.
-    pub(super) fn past(
+    pub(super) fn history(
         &mut self,
         now: MonoTime,
-        what: PastKind,
+        what: HistoryKind,
         service: Option<&str>,
         cluster: bool,
         waiting: ReplyTo,
@@ -101,7 +107,7 @@ impl Driver {
             Ok(service) => service,
             Err(failure) => return self.reply(waiting, Response::Failed(failure)),
         };
-        let own = self.past_of(now, what, service.as_ref());
+        let own = self.history_of(now, what, service.as_ref());
         self.histories.asked += 1;
         let number = self.histories.asked;
         let is_asked = cluster
@@ -121,7 +127,7 @@ impl Driver {
     }
 
     /// Completes a query after the peers have answered or timed out.
-    pub(super) fn gathered(&mut self, number: u64, pages: Vec<PastAnswer>) {
+    pub(super) fn gathered(&mut self, number: u64, pages: Vec<HistoryAnswer>) {
         if let Some(PendingQuery { waiting, own, .. }) = self.pending_queries.remove(&number) {
             self.reply(waiting, answer(std::iter::once(own).chain(pages)));
         }
@@ -141,18 +147,18 @@ impl Driver {
 }
 
 impl Histories {
-    pub(super) fn saved(&self, service: &ServiceName) -> Option<Past> {
+    pub(super) fn saved(&self, service: &ServiceName) -> Option<Series> {
         self.of.get(service).cloned()
     }
 
-    pub(super) fn restore(&mut self, service: ServiceName, past: Past) {
-        self.of.insert(service, past);
+    pub(super) fn restore(&mut self, service: ServiceName, history: Series) {
+        self.of.insert(service, history);
     }
 
-    fn note(&mut self, now: u64, view: &Service, troubles: Option<Troubles>) {
-        let figures = figures(view, troubles.unwrap_or_default());
-        if let Some(past) = self.of.get_mut(&view.name) {
-            past.note(now, figures);
+    fn note(&mut self, now: u64, view: &Service, outage_stats: Option<OutageStats>) {
+        let figures = figures(view, outage_stats.unwrap_or_default());
+        if let Some(history) = self.of.get_mut(&view.name) {
+            history.note(now, figures);
         } else if figures != Figures::default() {
             self.of.entry(view.name.clone()).or_default().note(now, figures);
         }
@@ -160,8 +166,8 @@ impl Histories {
 
     /// Whether the last full hour was the service's quietest of the day. Requires history from the previous day.
     pub(super) fn was_quiet(&self, engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
-        let Some(past) = self.of.get(service) else { return false };
-        let stretches: Vec<Stretch> = past.stretches(engine.unix_ms(now)).collect();
+        let Some(history) = self.of.get(service) else { return false };
+        let stretches: Vec<Stretch> = history.stretches(engine.unix_ms(now)).collect();
         let calls = |lasting: u64, ago: u64| {
             let of = |stretch: &&Stretch| (stretch.lasting_ms, stretch.ago) == (lasting, ago);
             stretches.iter().find(of).map_or(0, |stretch| stretch.figures.calls)
@@ -174,12 +180,12 @@ impl Histories {
 }
 
 /// Merges the answers of several hosts, which are all of the same kind.
-fn answer(told: impl IntoIterator<Item = PastAnswer>) -> Response {
+fn answer(reported: impl IntoIterator<Item = HistoryAnswer>) -> Response {
     let (mut figures, mut reports) = (Vec::new(), Vec::new());
-    for told in told {
-        match told {
-            PastAnswer::Figures(page) => figures.push(page),
-            PastAnswer::Incidents(page) => reports.push(page),
+    for reported in reported {
+        match reported {
+            HistoryAnswer::Figures(page) => figures.push(page),
+            HistoryAnswer::Incidents(page) => reports.push(page),
         }
     }
     if reports.is_empty() {
@@ -190,20 +196,20 @@ fn answer(told: impl IntoIterator<Item = PastAnswer>) -> Response {
 }
 
 /// The cumulative counts of a service.
-fn figures(view: &Service, troubles: Troubles) -> Figures {
+fn figures(view: &Service, outage_stats: OutageStats) -> Figures {
     let totals = view.totals;
     let [tried, answered] =
-        troubles.fallbacks.iter().fold([0; 2], |[a, b], [tried, answered]| [a + tried, b + answered]);
+        outage_stats.fallbacks.iter().fold([0; 2], |[a, b], [tried, answered]| [a + tried, b + answered]);
     Figures {
         calls: totals.ended.all(),
         failed: totals.ended.failed + totals.ended.timed_out,
         refused: totals.rejected,
-        spared_ppm: troubles.prevented_ppm,
+        spared_ppm: outage_stats.prevented_ppm,
         timed: totals.timed,
         took_us: totals.took_us,
-        trips: troubles.trips,
-        recovered: troubles.recovered,
-        recovering_ms: encoding::millis(troubles.recovering),
+        trips: outage_stats.trips,
+        recovered: outage_stats.recovered,
+        recovering_ms: encoding::millis(outage_stats.recovering),
         fallbacks: tried,
         answered,
     }

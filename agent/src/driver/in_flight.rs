@@ -12,16 +12,16 @@ use crate::mail::ConnectionId;
 
 /// Calls in flight, by connection and summed by service.
 #[derive(Debug, Default)]
-pub(super) struct UnderWay {
+pub(super) struct InFlight {
     reported: BTreeMap<ConnectionId, BTreeMap<ServiceName, u32>>,
     sums: BTreeMap<ServiceName, u64>,
     /// The number of counts stored, over all connections.
     len: usize,
 }
 
-impl UnderWay {
+impl InFlight {
     /// Sets a connection's count for a service. A new entry is ignored when the table is full.
-    pub(super) fn tell(&mut self, connection: ConnectionId, service: &ServiceName, calls: u32) {
+    pub(super) fn update(&mut self, connection: ConnectionId, service: &ServiceName, calls: u32) {
         let services = self.reported.entry(connection).or_default();
         let before = match services.entry(service.clone()) {
             Entry::Occupied(reported) if calls == 0 => {
@@ -29,9 +29,9 @@ impl UnderWay {
                 reported.remove()
             }
             Entry::Occupied(mut reported) => reported.insert(calls),
-            Entry::Vacant(place) if calls > 0 && self.len < ENTRIES_MAX => {
+            Entry::Vacant(vacant) if calls > 0 && self.len < ENTRIES_MAX => {
                 self.len += 1;
-                place.insert(calls);
+                vacant.insert(calls);
                 0
             }
             Entry::Vacant(_) => return,
@@ -90,22 +90,22 @@ mod tests {
         #[test]
         fn the_sum_is_what_each_that_is_still_there_told_last(steps in steps()) {
             let names = ["a", "b", "b/c"].map(|name| ServiceName::parse(name).unwrap());
-            let (mut under_way, mut reported) = (UnderWay::default(), [[0_u32; 3]; 3]);
+            let (mut in_flight, mut reported) = (InFlight::default(), [[0_u32; 3]; 3]);
             for step in steps {
                 match step {
                     Step::Tell(who, service, calls) => {
-                        under_way.tell(ConnectionId(who), &names[service], calls);
+                        in_flight.update(ConnectionId(who), &names[service], calls);
                         reported[who as usize][service] = calls;
                     }
                     Step::End(who) => {
-                        under_way.end(ConnectionId(who));
+                        in_flight.end(ConnectionId(who));
                         reported[who as usize] = [0; 3];
                     }
                 }
                 for (service, name) in names.iter().enumerate() {
-                    prop_assert_eq!(under_way.of(name), reported.iter().map(|of| u64::from(of[service])).sum::<u64>());
+                    prop_assert_eq!(in_flight.of(name), reported.iter().map(|of| u64::from(of[service])).sum::<u64>());
                 }
-                prop_assert_eq!(under_way.len, reported.iter().flatten().filter(|calls| **calls > 0).count());
+                prop_assert_eq!(in_flight.len, reported.iter().flatten().filter(|calls| **calls > 0).count());
             }
         }
     }

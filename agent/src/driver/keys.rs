@@ -18,7 +18,7 @@ use crate::core::digest::Liveness;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::mail::{MemberView, PublishedKeys};
-use crate::seal::keyring::{KeyId, Keyring, KeysWord, Ring};
+use crate::seal::keyring::{KeyId, Keyring, KeyringStatus, Ring};
 
 /// This host's keyring, and the keys that peers report.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ pub(super) struct Keys {
     released: Arc<Ring>,
     /// Keys removed here that some member may still use.
     retiring: BTreeSet<KeyId>,
-    heard: BTreeMap<HostId, KeysWord>,
+    of_peers: BTreeMap<HostId, KeyringStatus>,
     /// Members that gossip has forgotten although they never said goodbye, and since when.
     lost: BTreeMap<HostId, MonoTime>,
     /// Whether a change was made here. If so, this host relays changes even if it is not a carrier.
@@ -42,14 +42,22 @@ struct Holder<'a> {
     node: &'a HostId,
     liveness: Liveness,
     is_unsaved: bool,
-    keys: Option<&'a KeysWord>,
+    keys: Option<&'a KeyringStatus>,
 }
 
 impl Keys {
     pub(super) fn of(ring: Ring) -> Self {
         let ring = Arc::new(ring);
-        let (retiring, heard, lost) = Default::default();
-        Self { saving: Arc::clone(&ring), released: Arc::clone(&ring), ring, retiring, heard, lost, has_changed: false }
+        let (retiring, of_peers, lost) = Default::default();
+        Self {
+            saving: Arc::clone(&ring),
+            released: Arc::clone(&ring),
+            ring,
+            retiring,
+            of_peers,
+            lost,
+            has_changed: false,
+        }
     }
 
     /// The keys to publish. A few hosts, on which all agree, relay changes. Every host also does so for a while after
@@ -94,27 +102,28 @@ impl Keys {
         let room = LOST_MAX.saturating_sub(self.lost.len());
         self.lost.extend(vanished.take(room).map(|member| (member.node.clone(), now)));
         self.lost.retain(|host, since| !is_member(host) && now.since(*since) < LOST_FOR);
-        self.heard.retain(|host, _| is_member(host) || self.lost.contains_key(host));
+        self.of_peers.retain(|host, _| is_member(host) || self.lost.contains_key(host));
     }
 
     fn holders<'a>(&'a self, peers: &'a [MemberView]) -> impl Iterator<Item = Holder<'a>> {
         let is_unsaved = |peer: &MemberView| peer.agent.info().is_some_and(|info| info.is_unsaved);
         let members = peers.iter().map(move |peer| (&peer.node, peer.liveness, is_unsaved(peer)));
         let holders = members.chain(self.lost.keys().map(|node| (node, Liveness::Silent, false)));
-        holders.map(|(node, liveness, is_unsaved)| Holder { node, liveness, is_unsaved, keys: self.heard.get(node) })
+        holders.map(|(node, liveness, is_unsaved)| Holder { node, liveness, is_unsaved, keys: self.of_peers.get(node) })
     }
 
     /// Which keys this host and its live peers have.
     fn page(&self, peers: &[MemberView]) -> KeysPage {
         let live: Vec<Holder<'_>> = self.holders(peers).filter(|holder| holder.liveness == Liveness::Live).collect();
-        let own = self.ring.word(false);
-        let words: Vec<&KeysWord> = live.iter().filter_map(|holder| holder.keys).chain([&own]).collect();
-        let ids: BTreeSet<KeyId> = words.iter().flat_map(|word| word.keys.keys()).copied().collect();
-        let count = |is_so: &dyn Fn(&KeysWord) -> bool| words.iter().filter(|word| is_so(word)).count() as u64;
+        let own = self.ring.status(false);
+        let statuses: Vec<&KeyringStatus> = live.iter().filter_map(|holder| holder.keys).chain([&own]).collect();
+        let ids: BTreeSet<KeyId> = statuses.iter().flat_map(|status| status.keys.keys()).copied().collect();
+        let count =
+            |is_so: &dyn Fn(&KeyringStatus) -> bool| statuses.iter().filter(|status| is_so(status)).count() as u64;
         let status = |id: KeyId| KeyStatus {
             id: id.to_string(),
-            held_by: count(&|word| word.has(id)),
-            sealed_by: count(&|word| word.seals == id),
+            held_by: count(&|status| status.has(id)),
+            sealed_by: count(&|status| status.seals == id),
             missing: named(live.iter().filter(|holder| !holder.keeps(id))),
         };
         let keys = ids.into_iter().map(status).filter(|status| status.held_by > 0).collect();
@@ -136,7 +145,7 @@ impl Keys {
 impl Holder<'_> {
     /// Whether it has the key, also after a restart. Only a key from its keyring file has no change number.
     fn keeps(&self, id: KeyId) -> bool {
-        let is_filed = |keys: &KeysWord| keys.keys.get(&id).is_some_and(|(number, _)| *number == 0);
+        let is_filed = |keys: &KeyringStatus| keys.keys.get(&id).is_some_and(|(number, _)| *number == 0);
         self.keys.is_some_and(|keys| keys.has(id) && (!self.is_unsaved || is_filed(keys)))
     }
 }
@@ -198,17 +207,17 @@ impl Driver {
     }
 
     /// Records a peer's keys and applies any changes it relays.
-    pub(super) fn hear_keys(&mut self, host: HostId, word: KeysWord) {
+    pub(super) fn receive_keys(&mut self, host: HostId, status: KeyringStatus) {
         let Some(keys) = self.keys.as_mut() else { return };
         let mut ring = Ring::clone(&keys.ring);
-        if ring.hear(&word) {
+        if ring.receive(&status) {
             tracing::info!(%host, seals = %ring.seals(), "a peer passed on a change of the keys of gossip");
             keys.ring = Arc::new(ring);
             self.save_soon(None);
             self.engine.publish_soon();
         }
         if let Some(keys) = self.keys.as_mut() {
-            keys.heard.insert(host, word);
+            keys.of_peers.insert(host, status);
         }
     }
 }

@@ -175,7 +175,7 @@ const LIMITS: [Limit; 20] = [
     },
     Limit {
         code: "limit_calls_in_flight",
-        gauge: Gauge::Full(|driver| driver.under_way.is_full() || driver.waiting.is_full()),
+        gauge: Gauge::Full(|driver| driver.in_flight.is_full() || driver.waiting.is_full()),
         text: "clients report more calls in flight than the agent tracks, so the counts are too low",
     },
     Limit {

@@ -18,7 +18,7 @@ use crate::core::services::Service;
 use crate::core::time::{Moment, MonoTime};
 use crate::core::warnings::Warnings;
 use crate::history::incidents::INCIDENTS_MAX;
-use crate::history::metrics::{STATES, Troubles};
+use crate::history::metrics::{OutageStats, STATES};
 
 /// The accounts of all services that have one.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) struct Ledger {
 
 #[derive(Debug, Default)]
 struct Account {
-    troubles: Troubles,
+    outage_stats: OutageStats,
     /// The start of the current incident, if there is one.
     since: Option<Moment>,
     /// The failure rate at the trip, if known.
@@ -70,12 +70,12 @@ struct IncidentRecord {
 }
 
 impl Ledger {
-    pub(super) fn troubles_of(&self, service: &ServiceName) -> Option<Troubles> {
-        self.accounts.get(service).map(|account| account.troubles)
+    pub(super) fn outage_stats_of(&self, service: &ServiceName) -> Option<OutageStats> {
+        self.accounts.get(service).map(|account| account.outage_stats)
     }
 
-    pub(super) fn restore(&mut self, engine: &Engine, service: &ServiceName, troubles: Troubles) {
-        self.account(engine, service).troubles = troubles;
+    pub(super) fn restore(&mut self, engine: &Engine, service: &ServiceName, outage_stats: OutageStats) {
+        self.account(engine, service).outage_stats = outage_stats;
     }
 
     /// The recent incidents of one service or of all, newest first.
@@ -153,7 +153,7 @@ impl Ledger {
         tried: u64,
         answered: u64,
     ) {
-        let counts = &mut self.account(engine, service).troubles.fallbacks[kind as usize];
+        let counts = &mut self.account(engine, service).outage_stats.fallbacks[kind as usize];
         *counts = [counts[0].saturating_add(tried), counts[1].saturating_add(answered)];
     }
 
@@ -216,9 +216,9 @@ impl Ledger {
         let refuses = |view: &&Service| !matches!(view.state(), StateKind::Closed | StateKind::Disabled);
         let by = levels(service).filter_map(|path| engine.services().view(path)).find(refuses);
         let (Some(asked), Some(by)) = (engine.services().view(service), by) else { return };
-        let place = engine.services().opening_view(now, by.name.as_str());
+        let opening = engine.services().opening_view(now, by.name.as_str());
         let state = by.state();
-        let cause = match evidence::whose(state, place.as_ref()) {
+        let cause = match evidence::whose(state, opening.as_ref()) {
             Evidence::Own => 0,
             Evidence::Cluster => 1,
             Evidence::Hearsay => 2,
@@ -233,12 +233,12 @@ impl Ledger {
             _ => 0,
         };
         let calls = u64::from(calls);
-        let probes_failed = place.map_or(0, |place| u64::from(place.stay.probes.failures));
+        let probes_failed = opening.map_or(0, |opening| u64::from(opening.stay.probes.failures));
         let since = self.accounts.get(&by.name).and_then(|by| by.since);
         let account = self.account(engine, &asked.name);
         let spared_ppm = account.unconfirmed.spared(failed_ppm * calls, failed + probes_failed, since);
-        account.troubles.refused[cause] += calls;
-        account.troubles.prevented_ppm += spared_ppm;
+        account.outage_stats.refused[cause] += calls;
+        account.outage_stats.prevented_ppm += spared_ppm;
         engine.counters.failures_spared_ppm.add(spared_ppm);
         let account = self.account(engine, &by.name);
         account.refused = account.refused.and(Cost { failed: 0, refused: calls, spared_ppm });
@@ -311,12 +311,12 @@ impl Account {
     }
 
     fn changed(&mut self, change: &Transition, first: Option<FirstFailure>, first_cause: Option<String>, failed: u64) {
-        if let Some(place) = STATES.iter().position(|state| *state == change.to) {
-            self.troubles.entered[place] += 1;
+        if let Some(opening) = STATES.iter().position(|state| *state == change.to) {
+            self.outage_stats.entered[opening] += 1;
         }
         match change.to {
             StateKind::Open => {
-                self.troubles.trips += u64::from(self.since.is_none());
+                self.outage_stats.trips += u64::from(self.since.is_none());
                 self.begin(change.at, first, first_cause);
                 match &change.reason {
                     Reason::Rate { part, total, .. } => self.failed_ppm = share(*part, *total),
@@ -331,8 +331,8 @@ impl Account {
                 if let Some(lasted) = self.over(change.at, by_itself, failed)
                     && by_itself
                 {
-                    self.troubles.recovered += 1;
-                    self.troubles.recovering += lasted;
+                    self.outage_stats.recovered += 1;
+                    self.outage_stats.recovering += lasted;
                 }
             }
             // An override does not count as a recovery.

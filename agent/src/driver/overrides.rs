@@ -9,9 +9,9 @@ use super::convert::answers;
 use super::convert::encoding::millis;
 use super::engine::Engine;
 use super::{Asker, Driver};
-use crate::core::breaker::state::{Action, Hold};
+use crate::core::breaker::state::{Action, LocalOverride};
 use crate::core::cluster::Authority;
-use crate::core::cluster::overrides::{Command, Effect, ORDERS_MAX, Order, Subject, TooMany};
+use crate::core::cluster::overrides::{ClusterOverride, Command, Effect, OVERRIDES_MAX, Subject, TooMany};
 use crate::core::digest::Liveness;
 use crate::core::name::HostId;
 use crate::core::reason::Operator;
@@ -28,21 +28,21 @@ impl Driver {
         now: MonoTime,
         asker: Asker<'_>,
         request: Request,
-    ) -> Result<Option<Order>, Failure> {
+    ) -> Result<Option<ClusterOverride>, Failure> {
         let is_for_cluster = matches!(request, Request::Order { .. });
         let (Request::Operate { service, action, for_ms, reason } | Request::Order { service, action, for_ms, reason }) =
             request
         else {
             return Err(answers::failure(FailureCode::InvalidArgument, "this is not an override".to_owned()));
         };
-        let (command, hold) = command(&self.engine, now, asker, action, for_ms, reason.as_deref())?;
-        let order = Order {
+        let (command, local_override) = command(&self.engine, now, asker, action, for_ms, reason.as_deref())?;
+        let cluster_override = ClusterOverride {
             service: answers::name(&service)?,
             number: 0,
             host: self.engine.me(),
-            uid: hold.uid,
+            uid: local_override.uid,
             command,
-            reason: hold.reason.clone(),
+            reason: local_override.reason.clone(),
             age: Duration::ZERO,
             lasting: for_ms.map(Duration::from_millis),
             is_expired: false,
@@ -50,21 +50,22 @@ impl Driver {
             is_estimated: false,
         };
         if !is_for_cluster {
-            self.act(now, &service, command.action(hold))?;
-            self.save_soon(Some(order.service.clone()));
-            self.orders.record_local(now, order);
+            self.act(now, &service, command.action(local_override))?;
+            self.save_soon(Some(cluster_override.service.clone()));
+            self.overrides.record_local(now, cluster_override);
             return Ok(None);
         }
-        let order = self.orders.stamp(now, self.cluster_ms(now), order).map_err(|TooMany| {
-            self.overrides_refused_at = Some(now);
-            self.engine.publish_soon();
-            answers::failure(FailureCode::Busy, too_many())
-        })?;
-        self.act(now, &service, order.action(now))?;
-        self.save_soon(Some(order.service.clone()));
-        self.orders.record(now, order.clone());
+        let cluster_override =
+            self.overrides.stamp(now, self.cluster_ms(now), cluster_override).map_err(|TooMany| {
+                self.overrides_refused_at = Some(now);
+                self.engine.publish_soon();
+                answers::failure(FailureCode::Busy, too_many())
+            })?;
+        self.act(now, &service, cluster_override.action(now))?;
+        self.save_soon(Some(cluster_override.service.clone()));
+        self.overrides.record(now, cluster_override.clone());
         self.engine.publish_soon();
-        Ok(Some(order))
+        Ok(Some(cluster_override))
     }
 
     /// Applies, saves and publishes a change that came from a peer.
@@ -76,9 +77,9 @@ impl Driver {
 
     /// The periodic work: marks expired orders, retries those that could not be applied, and updates the notices.
     pub(super) fn maintain_overrides(&mut self, now: MonoTime) {
-        self.orders.expire(now);
+        self.overrides.expire(now);
         if let Some(cluster_ms) = self.confirmed_ms(now) {
-            self.orders.correct_ages(now, cluster_ms);
+            self.overrides.correct_ages(now, cluster_ms);
         }
         let unapplied = self.follow_register(now);
         self.reconcile(now);
@@ -89,13 +90,13 @@ impl Driver {
     }
 
     /// The orders to publish on the state plane. There are none unless a member lacks the register.
-    pub(super) fn legacy_orders(&self, now: MonoTime) -> BTreeMap<Subject, Order> {
+    pub(super) fn legacy_overrides(&self, now: MonoTime) -> BTreeMap<Subject, ClusterOverride> {
         let peers = self.engine.members.peers();
         if !peers.iter().any(|peer| peer.agent == PeerAgent::Legacy && peer.liveness != Liveness::Left) {
             return BTreeMap::new();
         }
         let others: Vec<HostId> = self.replicas().map(|peer| peer.node.clone()).collect();
-        self.orders.for_legacy_peers(now, &self.engine.me(), &others)
+        self.overrides.for_legacy_peers(now, &self.engine.me(), &others)
     }
 
     /// Applies the register's pending changes, if the cluster is authoritative here. Returns a description of one that
@@ -105,7 +106,7 @@ impl Driver {
             return None;
         }
         let mut unapplied = None;
-        for (subject, effect) in self.orders.pending(now) {
+        for (subject, effect) in self.overrides.pending(now) {
             let service = &subject.service;
             if let Some(action) = self.action_of(now, &subject, &effect) {
                 if let Err(failure) = self.act(now, service.as_str(), action) {
@@ -115,12 +116,12 @@ impl Driver {
                     }
                     continue;
                 }
-                if let Effect::Apply(Order { host, command, .. }) = &effect {
+                if let Effect::Apply(ClusterOverride { host, command, .. }) = &effect {
                     tracing::info!(%service, %host, ?command, "applied a cluster-wide override");
                 }
                 self.save_soon(Some(service.clone()));
             }
-            self.orders.settle(&subject, &effect);
+            self.overrides.settle(&subject, &effect);
         }
         unapplied
     }
@@ -128,31 +129,36 @@ impl Driver {
     /// What an effect changes on this host's breaker, if anything.
     fn action_of(&self, now: MonoTime, subject: &Subject, effect: &Effect) -> Option<Action> {
         let ended = match effect {
-            Effect::Apply(order) => return Some(order.action(now)),
+            Effect::Apply(cluster_override) => return Some(cluster_override.action(now)),
             Effect::Keep => return None,
             Effect::Lift(ended) => ended.as_ref(),
         };
         let breaker = &self.engine.services().view(subject.service.as_str())?.breaker;
         if subject.is_deploy {
-            return breaker.deployed(now).map(|hold| Action::Deploy(Hold { until: Some(now), ..hold.clone() }));
+            return breaker
+                .deployed(now)
+                .map(|local_override| Action::Deploy(LocalOverride { until: Some(now), ..local_override.clone() }));
         }
-        let hold = breaker.state().hold()?;
+        let local_override = breaker.state().local_override()?;
         Some(match ended {
-            Some(release) if !release.command.holds() => release.action(now),
+            Some(release) if !release.command.is_lasting() => release.action(now),
             _ => {
-                let said = Some("the cluster-wide override has ended".into());
-                Action::ForceClose(Some(Operator { uid: ended.map_or(hold.uid, |order| order.uid), said }))
+                let comment = Some("the cluster-wide override has ended".into());
+                Action::ForceClose(Some(Operator {
+                    uid: ended.map_or(local_override.uid, |cluster_override| cluster_override.uid),
+                    comment,
+                }))
             }
         })
     }
 
     fn act(&mut self, now: MonoTime, service: &str, action: Action) -> Result<Response, Failure> {
         let deploy = match &action {
-            Action::Deploy(hold) => deploy_status(now, hold),
+            Action::Deploy(local_override) => deploy_status(now, local_override),
             _ => None,
         };
-        let (registry, mut turn) = self.engine.turn(now);
-        let done = answers::operated(registry.operate(&mut turn, service, action))?;
+        let (registry, mut context) = self.engine.context(now);
+        let done = answers::operated(registry.operate(&mut context, service, action))?;
         if let Some(deploy) = deploy {
             let event = [Event::Deploy { service: service.to_owned(), deploy }];
             self.announce(now, &event);
@@ -163,7 +169,7 @@ impl Driver {
 
 fn too_many() -> String {
     format!(
-        "the limit of {ORDERS_MAX} cluster-wide overrides and deploys in force is reached: end some, or override their parent service"
+        "the limit of {OVERRIDES_MAX} cluster-wide overrides and deploys in force is reached: end some, or override their parent service"
     )
 }
 
@@ -175,10 +181,10 @@ fn command(
     action: WireAction,
     for_ms: Option<u64>,
     reason: Option<&str>,
-) -> Result<(Command, Hold), Failure> {
-    let hold = answers::hold(now, engine.operator(asker)?, for_ms, reason)?;
+) -> Result<(Command, LocalOverride), Failure> {
+    let local_override = answers::local_override(now, engine.operator(asker)?, for_ms, reason)?;
     let command = override_wire::read(action);
-    if for_ms.is_some() && !command.holds() {
+    if for_ms.is_some() && !command.is_lasting() {
         return Err(answers::endless());
     }
     if command == Command::Deploy && for_ms.is_none_or(|ms| ms > millis(DEPLOY_MAX)) {
@@ -187,11 +193,11 @@ fn command(
             "a deploy lasts a day at most, and for_ms says how long".to_owned(),
         ));
     }
-    Ok((command, hold))
+    Ok((command, local_override))
 }
 
 /// Converts a deploy to the protocol's type; `None` once it has ended.
-pub(super) fn deploy_status(now: MonoTime, Hold { uid, reason, until }: &Hold) -> Option<Deploy> {
+pub(super) fn deploy_status(now: MonoTime, LocalOverride { uid, reason, until }: &LocalOverride) -> Option<Deploy> {
     let ends_in_ms = millis(until.filter(|until| *until > now)?.since(now));
     Some(Deploy { uid: *uid, reason: reason.as_deref().map(str::to_owned), ends_in_ms })
 }

@@ -96,7 +96,7 @@ impl Proxies {
     }
 
     /// Records the states of a peer's proxies.
-    pub(super) fn hear(&mut self, host: HostId, proxies: BTreeMap<ProxyKind, ProxyState>) {
+    pub(super) fn receive(&mut self, host: HostId, proxies: BTreeMap<ProxyKind, ProxyState>) {
         self.theirs.insert(host, proxies);
     }
 

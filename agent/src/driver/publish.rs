@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::Driver;
 use crate::config::Drills;
 use crate::core::calls::spans::span;
-use crate::core::cluster::overrides::{Order, Subject};
+use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, Stay};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
@@ -18,7 +18,7 @@ use crate::mail::{AgentInfo, Published};
 impl Driver {
     /// Does the periodic housekeeping and rebuilds the published state. Wakes gossip if it has changed.
     pub(super) fn publish(&mut self, now: MonoTime) {
-        self.engine.registry.reclaim(now, RECLAIM_PLACES);
+        self.engine.registry.reclaim(now, RECLAIM_CELLS);
         self.sample_history(now);
         self.end_warnings(now);
         self.maintain_overrides(now);
@@ -33,19 +33,19 @@ impl Driver {
             .collect();
         let live: Vec<HostId> = self.engine.registry.peers().live().cloned().collect();
         let me = self.engine.me();
-        let orders = self.legacy_orders(now);
+        let overrides = self.legacy_overrides(now);
         let agent = Some(self.agent_info(now));
         let keys = self.keys.as_mut().map(|keys| keys.published(now, &me, &live, self.engine.members.peers()));
         let host = self.engine.registry.cluster().status();
         self.health_checks.judge(&mut self.engine, now);
         self.health_checks.update_notice(&self.engine, now);
-        let (pings, checks) = (self.health_checks.checks.told(), self.health_checks.checks.marks());
+        let (pings, checks) = (self.health_checks.checks.published(), self.health_checks.checks.marks());
         let (proxies, waits) = (self.proxies.states(now), self.warnings.waits(now));
         let (settings, drill) = (self.settings(), self.drills.status(&self.engine));
         let published =
-            Published { digests, host, agent, orders, settings, pings, checks, waits, proxies, drill, keys };
+            Published { digests, host, agent, overrides, settings, pings, checks, waits, proxies, drill, keys };
         self.engine.outlets.published.send_if_modified(|before| {
-            let modified = !says_the_same(before, &published);
+            let modified = !is_equivalent(before, &published);
             *before = published;
             modified
         });
@@ -58,7 +58,7 @@ impl Driver {
         let node = self.engine.identity.node.as_str();
         AgentInfo {
             full_name: (self.engine.me().as_str() != node).then(|| node.into()),
-            overrides: self.orders.checksum(),
+            overrides: self.overrides.checksum(),
             allows_drills: self.engine.config.drills.value != Drills::Off,
             is_unsaved: self.saving.has_failed(),
             clock_skew_s: self.clock_skew_s(now),
@@ -74,15 +74,17 @@ impl Driver {
 }
 
 /// Whether `after` differs from `before` only in higher ages and in sequence numbers.
-pub(super) fn says_the_same(before: &Published, after: &Published) -> bool {
+pub(super) fn is_equivalent(before: &Published, after: &Published) -> bool {
     let (earlier, later) = (&before.digests, &after.digests);
-    let orders = |published: &Published| -> Vec<(Subject, u64, HostId)> {
-        let of = |order: &Order| (order.subject(), order.number, order.host.clone());
-        published.orders.values().map(of).collect()
+    let overrides = |published: &Published| -> Vec<(Subject, u64, HostId)> {
+        let of = |cluster_override: &ClusterOverride| {
+            (cluster_override.subject(), cluster_override.number, cluster_override.host.clone())
+        };
+        published.overrides.values().map(of).collect()
     };
     before.host == after.host
         && before.agent == after.agent
-        && orders(before) == orders(after)
+        && overrides(before) == overrides(after)
         && before.settings == after.settings
         && before.keys == after.keys
         && before.pings == after.pings
@@ -104,7 +106,7 @@ fn only_older(before: &FailureDigest, after: &FailureDigest) -> bool {
 }
 
 /// Permit slots scanned at each publish. That takes a tenth of a millisecond and covers all within ten seconds.
-const RECLAIM_PLACES: usize = 16_384;
+const RECLAIM_CELLS: usize = 16_384;
 
 /// The publish interval while no state changes. Published counts can be this stale, and an idle agent wakes this often.
 pub(super) const PUBLISH_EVERY: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use super::Driver;
 use super::checks::HealthChecks;
 use super::engine::Engine;
 use super::failures::Failures;
-use super::in_flight::UnderWay;
+use super::in_flight::InFlight;
 use super::outage_ledger::Ledger;
 use super::proxies::Proxies;
 use crate::core::warnings::Warnings;
@@ -19,7 +19,7 @@ pub(super) use metrics::Selection;
 
 pub(super) struct Queries<'a> {
     engine: &'a Engine,
-    under_way: &'a UnderWay,
+    in_flight: &'a InFlight,
     failures: &'a Failures,
     warnings: &'a Warnings,
     ledger: &'a Ledger,
@@ -31,9 +31,9 @@ pub(super) struct Queries<'a> {
 
 impl Driver {
     pub(super) fn queries(&self) -> Queries<'_> {
-        let Self { engine, under_way, failures, warnings, ledger, health_checks, proxies, .. } = self;
+        let Self { engine, in_flight, failures, warnings, ledger, health_checks, proxies, .. } = self;
         let datagrams = self.datagrams.as_deref();
         let connections = self.connections.values().filter(|connection| connection.outbox.is_some()).count();
-        Queries { engine, under_way, failures, warnings, ledger, health_checks, proxies, datagrams, connections }
+        Queries { engine, in_flight, failures, warnings, ledger, health_checks, proxies, datagrams, connections }
     }
 }

@@ -14,7 +14,7 @@ use super::convert::answers;
 use super::{Asker, Driver};
 use crate::config::{Config, Update, redact_errors};
 use crate::core::name::ServiceName;
-use crate::core::services::SERVICES_MAX;
+use crate::core::services::{SERVICES_MAX, SlotId};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 use crate::notices::{Source, notice};
@@ -137,11 +137,11 @@ impl Driver {
     /// Takes the next step of a rollout, if one is due.
     pub(super) fn continue_rollout(&mut self, now: MonoTime) {
         let Some(mut rollout) = self.rollout.take_if(|rollout| rollout.due <= now) else { return };
-        let places = rollout.next..rollout.next + ROLLOUT_STEP;
-        (rollout.next, rollout.due) = (places.end, now + ROLLOUT_PAUSE);
-        let (registry, mut turn) = self.engine.turn(now);
-        rollout.windows_reset += registry.apply_policies(&mut turn, places);
-        if (rollout.next..).take(SERVICES_MAX).any(|place| registry.services().get(place).is_some()) {
+        let slots = rollout.next..rollout.next + ROLLOUT_STEP;
+        (rollout.next, rollout.due) = (slots.end, now + ROLLOUT_PAUSE);
+        let (registry, mut context) = self.engine.context(now);
+        rollout.windows_reset += registry.apply_policies(&mut context, slots.map(SlotId));
+        if (rollout.next..).take(SERVICES_MAX).any(|slot| registry.services().get(SlotId(slot)).is_some()) {
             self.rollout = Some(rollout);
             return;
         }

@@ -11,7 +11,7 @@ use rand::Rng;
 
 use super::Driver;
 use crate::core::cluster::overrides::clocks::{Clocks, SAMPLES_MAX, SKEW_MAX, agree};
-use crate::core::cluster::overrides::{Order, Replication};
+use crate::core::cluster::overrides::{ClusterOverride, Replication};
 use crate::core::digest::Liveness;
 use crate::core::fnv::Fnv;
 use crate::core::name::HostId;
@@ -47,7 +47,7 @@ impl Driver {
     /// Compares registers with one peer whose checksum differs, and refreshes the clock samples.
     pub(super) fn reconcile(&mut self, now: MonoTime) {
         if now >= self.replicator.next_comparison {
-            let checksum = self.orders.checksum();
+            let checksum = self.overrides.checksum();
             let differs = |peer: &&MemberView| peer.agent.info().is_some_and(|info| info.overrides != checksum);
             let peers: Vec<SocketAddr> = self.replicas().filter(differs).map(|peer| peer.address).collect();
             if !peers.is_empty() {
@@ -60,16 +60,21 @@ impl Driver {
         }
     }
 
-    pub(super) fn hear_replication(&mut self, now: MonoTime, from: SocketAddr, message: Replication) {
+    pub(super) fn receive_replication(&mut self, now: MonoTime, from: SocketAddr, message: Replication) {
         match message {
-            Replication::Push { order, cluster_ms } => self.hear_push(now, from, &order, cluster_ms),
+            Replication::Push { cluster_override, cluster_ms } => {
+                self.receive_push(now, from, &cluster_override, cluster_ms)
+            }
             Replication::Confirm { host, subject, number, is_applied } => {
                 self.acknowledgements.confirm(&host, &subject, number, is_applied);
             }
             Replication::Compare { sent, checksums } => {
                 // Begin at a varying shard, so that those in which the peer is ahead do not always fill the message.
-                let shards =
-                    self.orders.differences(now, &checksums, Fnv::of(&sent.as_nanos().to_le_bytes()).mixed() as usize);
+                let shards = self.overrides.differences(
+                    now,
+                    &checksums,
+                    Fnv::of(&sent.as_nanos().to_le_bytes()).mixed() as usize,
+                );
                 let (host, clock_ms) = (self.engine.me(), self.engine.unix_ms(now));
                 self.replicate(vec![from], Replication::Differences { host, sent, clock_ms, shards });
             }
@@ -77,7 +82,7 @@ impl Driver {
             Replication::Differences { sent, .. } if sent > now || now.since(sent) > ROUND_TRIP_MAX => {}
             Replication::Differences { host, sent, clock_ms, shards } => {
                 self.replicator.clocks.record(now, host, sent, clock_ms);
-                if shards.into_iter().filter_map(|shard| self.orders.merge(now, shard).then_some(())).count() > 0 {
+                if shards.into_iter().filter_map(|shard| self.overrides.merge(now, shard).then_some(())).count() > 0 {
                     self.register_changed(now);
                     self.compare_with(now, from);
                 }
@@ -86,9 +91,9 @@ impl Driver {
     }
 
     /// Merges an order from the state plane, unless its publisher has the register and so the exact one.
-    pub(super) fn hear_legacy_order(&mut self, now: MonoTime, relay: &HostId, order: Order) {
+    pub(super) fn receive_legacy_override(&mut self, now: MonoTime, relay: &HostId, cluster_override: ClusterOverride) {
         let is_legacy = self.engine.members.peer(relay).is_none_or(|peer| peer.agent.info().is_none());
-        if is_legacy && self.orders.merge_legacy(now, self.cluster_ms(now), relay, order) {
+        if is_legacy && self.overrides.merge_legacy(now, self.cluster_ms(now), relay, cluster_override) {
             self.register_changed(now);
         }
     }
@@ -115,26 +120,31 @@ impl Driver {
         Some(notice("clock_skew", text))
     }
 
-    fn hear_push(&mut self, now: MonoTime, from: SocketAddr, order: &Order, sender_ms: u64) {
-        if self.orders.is_applied(order).is_none() {
+    fn receive_push(&mut self, now: MonoTime, from: SocketAddr, cluster_override: &ClusterOverride, sender_ms: u64) {
+        if self.overrides.is_applied(cluster_override).is_none() {
             // The push may have been delayed, which falsifies its age. The answer to a comparison is timed.
             if !agree(sender_ms, self.cluster_ms(now)) {
                 return self.compare_with(now, from);
             }
-            if self.orders.merge_order(now, order.clone()) {
+            if self.overrides.merge_override(now, cluster_override.clone()) {
                 self.register_changed(now);
             }
         }
-        let (host, is_applied) = (self.engine.me(), self.orders.is_applied(order).unwrap_or(false));
+        let (host, is_applied) = (self.engine.me(), self.overrides.is_applied(cluster_override).unwrap_or(false));
         self.replicate(
             vec![from],
-            Replication::Confirm { host, subject: order.subject(), number: order.number, is_applied },
+            Replication::Confirm {
+                host,
+                subject: cluster_override.subject(),
+                number: cluster_override.number,
+                is_applied,
+            },
         );
     }
 
     fn compare_with(&mut self, now: MonoTime, peer: SocketAddr) {
         self.replicator.next_comparison = now + COMPARISON_PAUSE;
-        self.replicate(vec![peer], Replication::Compare { sent: now, checksums: self.orders.checksums() });
+        self.replicate(vec![peer], Replication::Compare { sent: now, checksums: self.overrides.checksums() });
     }
 
     /// Asks the same few peers for their clocks each time, so that few pairs of hosts need a handshake.

@@ -20,7 +20,7 @@ use crate::core::services::permits::{Holder, PermitId};
 use crate::core::services::users::Caller;
 use crate::core::services::{Rejected, Unserved};
 use crate::core::time::MonoTime;
-use crate::mail::{ConnectionId, PastKind};
+use crate::mail::{ConnectionId, HistoryKind};
 
 impl Driver {
     /// Handles a request. Returns `None` if the answer is deferred.
@@ -67,13 +67,25 @@ impl Driver {
             }
             Request::Past { service, cluster } => {
                 if let Some(connection) = asker.connection {
-                    self.past(now, PastKind::Figures, service.as_deref(), cluster, ReplyTo::Frame { connection, id });
+                    self.history(
+                        now,
+                        HistoryKind::Figures,
+                        service.as_deref(),
+                        cluster,
+                        ReplyTo::Frame { connection, id },
+                    );
                 }
                 return None;
             }
             Request::Incidents { service, cluster } => {
                 if let Some(connection) = asker.connection {
-                    self.past(now, PastKind::Incidents, service.as_deref(), cluster, ReplyTo::Frame { connection, id });
+                    self.history(
+                        now,
+                        HistoryKind::Incidents,
+                        service.as_deref(),
+                        cluster,
+                        ReplyTo::Frame { connection, id },
+                    );
                 }
                 return None;
             }
@@ -90,7 +102,7 @@ impl Driver {
                 self.queries().latency(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
             }
             Request::Usual { service, after, limit } => {
-                self.queries().usual(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
+                self.queries().baseline(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
             }
             Request::Events { service, after, within_ms, limit } => {
                 self.events.page(now, EventFilter { service: service.as_deref(), after, within_ms, limit })
@@ -114,8 +126,8 @@ impl Driver {
             Hold::Detached => Holder::User(asker.uid.ok_or_else(nobody)?),
         };
         let is_picked = pick == Pick::Client;
-        let (registry, mut turn) = self.engine.turn_of(now, asker.caller());
-        let answer = registry.acquire(&mut turn, Ask { service, holder, timeout, is_picked });
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
+        let answer = registry.acquire(&mut context, Ask { service, holder, timeout, is_picked });
         Ok(match answer {
             Ok(Answer::Granted(granted)) => {
                 self.engine.counters.calls_granted.one();
@@ -143,8 +155,8 @@ impl Driver {
     ) -> Result<Response, Failure> {
         let permit = PermitId::from_u64(permit);
         let theirs = self.engine.registry.permits().peek(permit).is_some_and(|permit| asker.may_use(permit.holder));
-        let told = if theirs { self.end_call(now, asker, permit, call) } else { None };
-        let Some(told) = told else {
+        let fate = if theirs { self.end_call(now, asker, permit, call) } else { None };
+        let Some(fate) = fate else {
             self.engine.counters.permits_unknown.one();
             return Err(answers::failure(
                 FailureCode::UnknownPermit,
@@ -152,7 +164,7 @@ impl Driver {
             ));
         };
         let mut receipt = Receipt::default();
-        self.count(&mut receipt, told, 1);
+        self.count(&mut receipt, fate, 1);
         Ok(Response::Reported(receipt))
     }
 
@@ -160,19 +172,21 @@ impl Driver {
     fn end_call(&mut self, now: MonoTime, asker: Asker<'_>, permit: PermitId, call: &Call) -> Option<ReportFate> {
         let (service, since) =
             (self.engine.registry.service_of(permit)?.clone(), self.engine.registry.permits().peek(permit)?.since);
-        let (_, mut turn) = self.engine.turn_of(now, asker.caller());
-        let ended =
-            self.drills.ongoing().map(|drill| drill.ended(&mut turn, permit, service.as_str(), call, now.since(since)));
+        let (_, mut context) = self.engine.context_for(now, asker.caller());
+        let ended = self
+            .drills
+            .ongoing()
+            .map(|drill| drill.ended(&mut context, permit, service.as_str(), call, now.since(since)));
         let (call, out) = ended.as_ref().map_or((call, now.since(since)), |(call, out)| (call, *out));
         let call = self.engine.services().interpret(now, service.as_str(), call, out);
         let failing = failing(&self.engine, now, service.as_str(), &call);
-        let (registry, mut turn) = self.engine.turn_of(now, asker.caller());
-        let told = registry.report(&mut turn, permit, &call).ok()?;
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
+        let fate = registry.report(&mut context, permit, &call).ok()?;
         self.watch_latency(now, asker, service.as_str(), &call, 1);
         if let Some(failing) = failing {
             self.failures.note(&self.engine, now, &failing, &call, 1);
         }
-        Some(told)
+        Some(fate)
     }
 
     /// Reports the calls for which a closed connection held permits as abandoned.
@@ -221,7 +235,7 @@ impl Driver {
         receipt: &mut Receipt,
     ) -> Result<(), Unserved> {
         if let Some(drill) = self.drills.ongoing() {
-            drill.unasked(&mut self.engine.turn_of(now, asker.caller()).1, service, call, calls);
+            drill.unasked(&mut self.engine.context_for(now, asker.caller()).1, service, call, calls);
         }
         match self.report_unasked(now, asker, service, call, calls)? {
             None => self.count(receipt, ReportFate::Untracked, calls.into()),
@@ -261,8 +275,8 @@ impl Driver {
     ) -> Result<Option<u32>, Unserved> {
         let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
         let failing = failing(&self.engine, now, service, &call);
-        let (registry, mut turn) = self.engine.turn_of(now, asker.caller());
-        let counted = registry.report_unasked(&mut turn, service, &call, calls)?;
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
+        let counted = registry.report_unasked(&mut context, service, &call, calls)?;
         self.watch_latency(now, asker, service, &call, calls);
         if let Some(failing) = failing {
             self.failures.note(&self.engine, now, &failing, &call, calls);
@@ -296,8 +310,8 @@ impl Driver {
 
     /// Builds a rejection with its evidence.
     fn rejection(&self, now: MonoTime, rejected: &Rejected) -> Rejection {
-        let place = self.engine.services().opening_view(now, rejected.service.as_str());
-        answers::rejection(rejected, place.as_ref())
+        let opening = self.engine.services().opening_view(now, rejected.service.as_str());
+        answers::rejection(rejected, opening.as_ref())
     }
 
     fn watch(&mut self, now: MonoTime, connection: ConnectionId, id: u32) -> Response {
@@ -316,9 +330,9 @@ impl Driver {
         Ok(Response::Fallback(answers::fallback(self.engine.config.fallback_for(&name), version)))
     }
 
-    fn count(&mut self, receipt: &mut Receipt, told: ReportFate, calls: u64) {
+    fn count(&mut self, receipt: &mut Receipt, fate: ReportFate, calls: u64) {
         self.engine.counters.outcomes_reported.add(calls);
-        match told {
+        match fate {
             ReportFate::Counted => receipt.counted += calls,
             ReportFate::Dropped => {
                 receipt.dropped += calls;

@@ -8,7 +8,7 @@ use super::convert::encoding::millis_up;
 use super::keys::Keys;
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
-use crate::core::cluster::overrides::{Command, Order};
+use crate::core::cluster::overrides::{ClusterOverride, Command};
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 use crate::mail::{SavePart, SavedPage};
@@ -72,7 +72,7 @@ impl Driver {
             return SavedPage { next, ..page };
         }
         let changed = std::mem::take(&mut self.saving.services);
-        saved.shards = self.orders.snapshots(now, *part == SavePart::Commands).iter().map(SavedShard::of).collect();
+        saved.shards = self.overrides.snapshots(now, *part == SavePart::Commands).iter().map(SavedShard::of).collect();
         if *part == SavePart::Agent {
             saved.node.clone_from(&self.engine.identity.node);
             saved.drills = self.drills.saved(&self.engine, now);
@@ -120,33 +120,38 @@ impl Driver {
 
     fn restore(&mut self, saved: Saved, away: Duration) {
         let now = MonoTime::START;
-        saved.shards.into_iter().for_each(|shard| self.orders.restore(shard.snapshot(away)));
+        saved.shards.into_iter().for_each(|shard| self.overrides.restore(shard.snapshot(away)));
         // After a crash, events since the last save are lost, and their ids must not be reused.
         let life = if saved.ended { saved.life } else { self.engine.identity.incarnation };
         self.events.restore(life, saved.told, saved.events, away);
         self.drills.restore(saved.drills, away);
         for mut service in saved.services {
-            let (past, incidents) = (service.past.take(), service.take_incidents());
-            let Some((kept, troubles)) = service.kept() else { continue };
-            if let Some(past) = past {
-                self.histories.restore(kept.service.clone(), *past);
+            let (history, incidents) = (service.past.take(), service.take_incidents());
+            let Some((kept, outage_stats)) = service.kept() else { continue };
+            if let Some(history) = history {
+                self.histories.restore(kept.service.clone(), *history);
             }
             self.ledger.restore_incidents(&self.engine, &kept.service, kept.totals.ended.all(), incidents, away);
-            if let Some(troubles) = troubles {
-                self.ledger.restore(&self.engine, &kept.service, troubles);
+            if let Some(outage_stats) = outage_stats {
+                self.ledger.restore(&self.engine, &kept.service, outage_stats);
             }
             self.adopt_override(&kept, away);
-            let (registry, mut turn) = self.engine.turn(now);
-            registry.restore(&mut turn, kept, away);
+            let (registry, mut context) = self.engine.context(now);
+            registry.restore(&mut context, kept, away);
         }
         // A breaker's snapshot has no deploy.
-        for subject in self.orders.deploys() {
-            let followed = self.orders.followed(now, &subject).filter(|(order, _)| order.is_in_force());
-            if let Some((order, is_for_cluster)) = followed {
-                let action = if is_for_cluster { order.action(now) } else { order.command.action(order.hold(now)) };
-                let (registry, mut turn) = self.engine.turn(now);
+        for subject in self.overrides.deploys() {
+            let followed =
+                self.overrides.followed(now, &subject).filter(|(cluster_override, _)| cluster_override.is_in_force());
+            if let Some((cluster_override, is_for_cluster)) = followed {
+                let action = if is_for_cluster {
+                    cluster_override.action(now)
+                } else {
+                    cluster_override.command.action(cluster_override.local_override(now))
+                };
+                let (registry, mut context) = self.engine.context(now);
                 // It fails only for a service that is no longer admitted.
-                registry.operate(&mut turn, subject.service.as_str(), action).ok();
+                registry.operate(&mut context, subject.service.as_str(), action).ok();
             }
         }
     }
@@ -154,8 +159,8 @@ impl Driver {
     /// Records an override that no saved command explains as a local one, because format 1 has no local commands. Older
     /// orders that arrive later then leave it alone.
     fn adopt_override(&mut self, kept: &Snapshot, away: Duration) {
-        let SnapshotState::Held { state, uid, said, left } = &kept.place else { return };
-        let order = Order {
+        let SnapshotState::Overridden { state, uid, comment, left } = &kept.state else { return };
+        let cluster_override = ClusterOverride {
             service: kept.service.clone(),
             number: 0,
             host: self.engine.me(),
@@ -165,21 +170,21 @@ impl Driver {
                 StateKind::MetricsOnly => Command::MetricsOnly,
                 _ => Command::ForceOpen,
             },
-            reason: said.clone(),
+            reason: comment.clone(),
             age: away,
             lasting: *left,
             is_expired: false,
             issued_ms: None,
             is_estimated: false,
         };
-        if !self.orders.explains(&order.subject()) {
-            self.orders.record_local(MonoTime::START, order);
+        if !self.overrides.explains(&cluster_override.subject()) {
+            self.overrides.record_local(MonoTime::START, cluster_override);
         }
     }
 
     fn saved_service(&self, now: MonoTime, snapshot: &Snapshot) -> SavedService {
         let name = &snapshot.service;
-        let mut service = SavedService::of(snapshot, self.ledger.troubles_of(name));
+        let mut service = SavedService::of(snapshot, self.ledger.outage_stats_of(name));
         service.past = self.histories.saved(name).map(Box::new);
         service.with_incidents(self.ledger.incidents(now, Some(name), &self.failures))
     }

@@ -59,7 +59,7 @@ struct Stand {
     published: watch::Receiver<Published>,
     alerts: mpsc::Receiver<RaisedAlert>,
     /// What is to be pinged.
-    pings: mpsc::Receiver<PingOrder>,
+    pings: mpsc::Receiver<PingRequest>,
     to_peers: mpsc::Receiver<ToPeers>,
     /// What an observer saw, and when.
     seen: Arc<Mutex<Vec<(MonoTime, String)>>>,
@@ -160,7 +160,7 @@ impl Stand {
         self.driver.apply(self.now, Mail::Gone { connection: client.id });
     }
 
-    fn hear(&mut self, news: crate::mail::GossipNews) {
+    fn receive(&mut self, news: crate::mail::GossipNews) {
         self.driver.apply(self.now, Mail::Gossip(news));
     }
 

@@ -1,7 +1,7 @@
 //! The alert plane: decides which news is pushed at once, relayed or suppressed.
 //!
 //! Alerts spread as a push epidemic. An *opening update* (a new opening or phase, or the trip of a host's own breaker)
-//! goes to [`FAN_OUT`] peers and testimony to [`FAN_OUT_TESTIMONY`], most of them random. Each receiver relays it once.
+//! goes to [`FAN_OUT`] peers and testimony to [`FAN_OUT_REPORT`], most of them random. Each receiver relays it once.
 //! With links of 1 to 3 ms and 5 % loss, a fan-out of six reaches 99 % of a hundred hosts within 10 ms; three never
 //! reaches the last 6 %. Nothing is acknowledged or resent: the state plane repairs losses.
 //!
@@ -48,7 +48,7 @@ use self::dedup::{Novelty, SeenAlerts};
 use self::kind::{AlertKind, FAN_OUT};
 use self::queue::{AlertQueue, QueuePosition, QueuedAlert};
 use self::wire::{AlertEntry, AlertMessage, Audience};
-use crate::core::digest::{Alert, FailureDigest, Testimony, Urgency};
+use crate::core::digest::{Alert, FailureDigest, PeerReport, Urgency};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
@@ -142,14 +142,14 @@ impl Alerts {
             self.refused_here.remove(&service);
         }
         let AlertSender { host, incarnation, .. } = self.me.clone();
-        let testimony = Testimony { host, incarnation, age: waited, digest };
-        let news = self.memory.take(&testimony, now);
-        let is_told = match urgency {
-            Urgency::Opening => news.of_opening.is_some() || testimony.digest.stay.is_none(),
+        let peer_report = PeerReport { host, incarnation, age: waited, digest };
+        let news = self.memory.take(&peer_report, now);
+        let is_reported = match urgency {
+            Urgency::Opening => news.of_opening.is_some() || peer_report.digest.stay.is_none(),
             Urgency::Failing | Urgency::Lone => !was_refused,
             Urgency::Poll => true,
         };
-        if !is_told {
+        if !is_reported {
             return self.counters.gossip_alerts_suppressed.one();
         }
         let is_short = self.datagrams.tokens(now, DATAGRAMS) < KEPT_FOR_OPENINGS + FAN_OUT as u32;
@@ -162,24 +162,24 @@ impl Alerts {
             Urgency::Lone => return self.counters.gossip_alerts_dropped.one(),
             Urgency::Poll => AlertKind::Poll,
         };
-        self.add(kind, testimony, None, now);
+        self.add(kind, peer_report, None, now);
     }
 
     /// Handles a message and returns its new testimony for the driver.
-    pub(super) fn receive(&mut self, came: ReceivedAlerts<'_>, now: MonoTime) -> Vec<Testimony> {
+    pub(super) fn receive(&mut self, came: ReceivedAlerts<'_>, now: MonoTime) -> Vec<PeerReport> {
         let mut news = Vec::new();
-        for told in wire::read(self.me.cluster, came.message) {
-            let Ok(AlertEntry { to, testimony }) = told else {
+        for reported in wire::read(self.me.cluster, came.message) {
+            let Ok(AlertEntry { to, peer_report }) = reported else {
                 self.counters.gossip_alerts_malformed.one();
                 continue;
             };
             self.counters.gossip_alerts_received.one();
-            if testimony.host == self.me.host {
-                self.hear_of_ourselves(testimony.incarnation);
+            if peer_report.host == self.me.host {
+                self.receive_own_name(peer_report.incarnation);
                 continue;
             }
-            let testimony = Testimony { age: testimony.age.saturating_add(came.waited), ..testimony };
-            news.extend(self.hear(AlertEntry { to, testimony }, came.from, now));
+            let peer_report = PeerReport { age: peer_report.age.saturating_add(came.waited), ..peer_report };
+            news.extend(self.receive_entry(AlertEntry { to, peer_report }, came.from, now));
         }
         news
     }
@@ -226,37 +226,37 @@ impl Alerts {
     }
 
     /// Handles a peer's testimony and returns it if it is the newest.
-    fn hear(&mut self, told: AlertEntry, from: SocketAddr, now: MonoTime) -> Option<Testimony> {
-        let testimony = told.testimony.clone();
-        let was_settled = self.is_settled(&testimony.digest.service, now);
-        let Novelty { is_fresh, of_opening } = self.memory.take(&testimony, now);
+    fn receive_entry(&mut self, reported: AlertEntry, from: SocketAddr, now: MonoTime) -> Option<PeerReport> {
+        let peer_report = reported.peer_report.clone();
+        let was_settled = self.is_settled(&peer_report.digest.service, now);
+        let Novelty { is_fresh, of_opening } = self.memory.take(&peer_report, now);
         if !is_fresh {
             return None;
         }
         let kind = of_opening.map_or(AlertKind::Failing, AlertKind::of);
-        let is_passed_on = match told.to {
+        let is_passed_on = match reported.to {
             _ if of_opening.is_some() => true,
-            Audience::All => !was_settled && !is_refused(&testimony.digest) && testimony.digest.ramp.is_none(),
+            Audience::All => !was_settled && !is_refused(&peer_report.digest) && peer_report.digest.ramp.is_none(),
             Audience::Listeners => false,
         };
         if is_passed_on {
-            self.add(kind, told.testimony, Some(from), now);
+            self.add(kind, reported.peer_report, Some(from), now);
         } else {
             self.counters.gossip_alerts_suppressed.one();
         }
-        Some(testimony)
+        Some(peer_report)
     }
 
-    fn add(&mut self, kind: AlertKind, testimony: Testimony, from: Option<SocketAddr>, now: MonoTime) {
+    fn add(&mut self, kind: AlertKind, peer_report: PeerReport, from: Option<SocketAddr>, now: MonoTime) {
         if self.view.chosen().is_empty() {
             return;
         }
-        if self.queue.add(kind, QueuedAlert { testimony, since: now, from }).is_some() {
+        if self.queue.add(kind, QueuedAlert { peer_report, since: now, from }).is_some() {
             self.counters.alert_overflowed();
         }
     }
 
-    fn hear_of_ourselves(&mut self, incarnation: u64) {
+    fn receive_own_name(&mut self, incarnation: u64) {
         if incarnation > self.me.incarnation && incarnation <= INCARNATION_MAX {
             self.outnumbered_by = self.outnumbered_by.max(Some(incarnation));
         }
@@ -281,20 +281,20 @@ impl Alerts {
             drawn.iter().copied().chain(beside).map(|peer| (peer, Vec::<AlertMessage>::new())).collect();
         let (mut sent, mut left) = (Vec::new(), tokens);
         for (turn, waiting) in self.queue.iter() {
-            let testimony = &waiting.testimony;
+            let peer_report = &waiting.peer_report;
             let held = now.since(waiting.since);
             if held > WAIT_MAX {
                 self.counters.gossip_alerts_late.one();
                 sent.push(turn);
                 continue;
             }
-            let Some(entry) = wire::entry(turn.kind.to(), testimony, held) else {
+            let Some(entry) = wire::entry(turn.kind.to(), peer_report, held) else {
                 self.counters.alert_overflowed();
                 sent.push(turn);
                 continue;
             };
             self.counters.gossip_digest_bytes_max.raise_to(entry.len());
-            let needs_it = |peer: &Neighbour| waiting.from != Some(peer.address) && testimony.host != peer.host;
+            let needs_it = |peer: &Neighbour| waiting.from != Some(peer.address) && peer_report.host != peer.host;
             let mut targets: Vec<_> = match turn.kind.to() {
                 Audience::All => mail[..drawn.len()].iter_mut().filter(|(peer, _)| needs_it(peer)).collect(),
                 Audience::Listeners => mail.iter_mut().filter(|(peer, _)| is_listener(peer)).collect(),
@@ -345,14 +345,14 @@ impl BatchDeadlines {
     fn reschedule<R: Rng>(&mut self, left: SentBatch, now: MonoTime, rng: &mut R) {
         let half = (DATAGRAMS_BURST - KEPT_FOR_OPENINGS) / 2;
         let missing = half.saturating_sub(left.tokens.saturating_sub(KEPT_FOR_OPENINGS));
-        let usual = rng.random_range(GATHER_MIN..=GATHER_USUAL);
+        let typical = rng.random_range(GATHER_MIN..=GATHER_TYPICAL);
         let unpaid = (FAN_OUT as u32 + TO_SPARE as u32).saturating_sub(left.tokens);
         if left.has_openings {
             let spent = KEPT_FOR_OPENINGS.saturating_sub(left.tokens);
-            self.opening = now + usual + GATHER_OPENINGS_MAX * spent / KEPT_FOR_OPENINGS;
+            self.opening = now + typical + GATHER_OPENINGS_MAX * spent / KEPT_FOR_OPENINGS;
         }
         self.opening = self.opening.max(now + DATAGRAMS.each * unpaid);
-        self.other = now + usual + (GATHER_MAX - GATHER_USUAL) * missing / half;
+        self.other = now + typical + (GATHER_MAX - GATHER_TYPICAL) * missing / half;
         self.listeners_only = now + GATHER_MAX;
     }
 }
@@ -362,7 +362,7 @@ const TO_SPARE: usize = 2;
 
 /// The batching delay: about one network hop, so that a burst of failures takes one datagram instead of ten.
 const GATHER_MIN: Duration = Duration::from_millis(1);
-const GATHER_USUAL: Duration = Duration::from_millis(2);
+const GATHER_TYPICAL: Duration = Duration::from_millis(2);
 
 /// The delay with the budget spent: the time to refill one fan-out of opening updates. Testimony needs less.
 const GATHER_MAX: Duration = Duration::from_millis(20);

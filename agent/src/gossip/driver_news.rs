@@ -64,23 +64,23 @@ impl DriverNews {
     }
 
     /// Sends as much pending news as the mailbox takes.
-    pub(super) fn tell(&mut self, members: &[MemberView], peers: &mut PeerTable, now: MonoTime) -> Result<(), Gone> {
+    pub(super) fn send(&mut self, members: &[MemberView], peers: &mut PeerTable, now: MonoTime) -> Result<(), Gone> {
         // Checked even without news, because gossip must stop when the driver is gone.
         if self.news.is_closed() {
             return Err(Gone);
         }
-        let told = self
-            .tell_health()
-            .and_then(|()| self.tell_members(members, now))
-            .and_then(|()| self.tell_changes(peers, now));
-        if told == Err(Stop::Gone) { Err(Gone) } else { Ok(()) }
+        let reported = self
+            .send_health()
+            .and_then(|()| self.send_members(members, now))
+            .and_then(|()| self.send_changes(peers, now));
+        if reported == Err(Stop::Gone) { Err(Gone) } else { Ok(()) }
     }
 
     /// Waits for `pause`, and meanwhile tries to send gossip's health.
     pub(super) async fn wait(&mut self, pause: Duration, shutdown: &CancellationToken) -> Waited {
         let end = Instant::now() + pause;
         while Instant::now() < end {
-            if self.tell_health() == Err(Stop::Gone) {
+            if self.send_health() == Err(Stop::Gone) {
                 return Waited::Shutdown;
             }
             tokio::select! {
@@ -92,32 +92,32 @@ impl DriverNews {
         if shutdown.is_cancelled() { Waited::Shutdown } else { Waited::Out }
     }
 
-    fn tell_health(&mut self) -> Result<(), Stop> {
+    fn send_health(&mut self) -> Result<(), Stop> {
         if let Some((health, incarnation)) = self.health {
-            self.send(GossipNews::Health { health, incarnation })?;
+            self.try_send(GossipNews::Health { health, incarnation })?;
             self.health = None;
         }
         Ok(())
     }
 
-    fn tell_members(&mut self, members: &[MemberView], now: MonoTime) -> Result<(), Stop> {
+    fn send_members(&mut self, members: &[MemberView], now: MonoTime) -> Result<(), Stop> {
         let are_aged = !members.is_empty() && now.since(self.members_at) >= AGES_EVERY;
         if are_aged || self.members_changed {
-            self.send(GossipNews::Members(members.to_vec()))?;
+            self.try_send(GossipNews::Members(members.to_vec()))?;
             (self.members_changed, self.members_at) = (false, now);
         }
         Ok(())
     }
 
-    fn tell_changes(&self, peers: &mut PeerTable, now: MonoTime) -> Result<(), Stop> {
+    fn send_changes(&self, peers: &mut PeerTable, now: MonoTime) -> Result<(), Stop> {
         while let Some(change) = peers.next_change(now) {
-            self.send(change)?;
+            self.try_send(change)?;
             peers.mark_delivered();
         }
         Ok(())
     }
 
-    fn send(&self, news: GossipNews) -> Result<(), Stop> {
+    fn try_send(&self, news: GossipNews) -> Result<(), Stop> {
         match self.news.try_send(Mail::Gossip(news)) {
             Ok(()) => Ok(()),
             Err(TrySendError::Full(_)) => Err(Stop::Full),

@@ -107,7 +107,7 @@ impl PeerTable {
         let before = std::mem::replace(&mut peer.progress, progress);
         // The first heartbeat seen does not count as an advance.
         if before.heartbeat > 0 && progress.heartbeat > before.heartbeat {
-            peer.heard = Some(now);
+            peer.last_contact = Some(now);
         }
         if peer.is_mute(now) {
             // If the peer returns, all its values are read again.
@@ -138,7 +138,7 @@ impl PeerTable {
     /// Updates `members`, which is sorted by id. Returns whether more than the ages changed.
     pub(super) fn show(&self, members: &mut Vec<MemberView>, now: MonoTime) -> bool {
         let is_alike = |(member, (node, peer)): (&mut MemberView, &(HostId, Peer))| {
-            member.heard = peer.silence(now);
+            member.last_contact = peer.silence(now);
             member.node == *node && peer.matches_view(member)
         };
         let changed = members.len() != self.peers.len() || !members.iter_mut().zip(self.peers.iter()).all(is_alike);
@@ -153,10 +153,12 @@ impl PeerTable {
         while let Some((node, change)) = self.changed.first() {
             let news = match (change, self.peers.get(node)) {
                 (PeerChange::Host, peer) => peer.and_then(|peer| peer.status_news(node)),
-                (PeerChange::Keys, peer) => {
-                    peer.and_then(|peer| peer.keys.clone()).map(|word| GossipNews::Keys { host: node.clone(), word })
+                (PeerChange::Keys, peer) => peer
+                    .and_then(|peer| peer.keys.clone())
+                    .map(|status| GossipNews::Keys { host: node.clone(), status }),
+                (PeerChange::ClusterOverride(subject), peer) => {
+                    peer.and_then(|peer| peer.overridden(node, subject, now))
                 }
-                (PeerChange::Order(subject), peer) => peer.and_then(|peer| peer.ordered(node, subject, now)),
                 (PeerChange::Pings(service), peer) => Some(GossipNews::Pings {
                     host: node.clone(),
                     service: service.clone(),
@@ -171,13 +173,13 @@ impl PeerTable {
                     proxies: peer.map(|peer| peer.proxies.clone()).unwrap_or_default(),
                 }),
                 (PeerChange::Drill, peer) => {
-                    Some(GossipNews::Drill { host: node.clone(), word: peer.and_then(|peer| peer.drill.clone()) })
+                    Some(GossipNews::Drill { host: node.clone(), status: peer.and_then(|peer| peer.drill.clone()) })
                 }
                 (PeerChange::Checks, peer) => {
                     Some(GossipNews::Checks { host: node.clone(), marks: peer.map(Peer::checks).unwrap_or_default() })
                 }
                 (PeerChange::Digest(service), peer) => Some(
-                    peer.and_then(|peer| peer.heard(node, service, now))
+                    peer.and_then(|peer| peer.report_news(node, service, now))
                         .unwrap_or_else(|| GossipNews::Withdrawn { host: node.clone(), service: service.clone() }),
                 ),
             };
@@ -196,7 +198,7 @@ impl PeerTable {
                 let said = peer.digests.get(service).and_then(|newest| newest.pending.as_ref());
                 said.is_some_and(|said| is_entry(&said.digest, said.age(now)))
             }
-            (PeerChange::Order(_) | PeerChange::Keys | PeerChange::Drill, _) => true,
+            (PeerChange::ClusterOverride(_) | PeerChange::Keys | PeerChange::Drill, _) => true,
             _ => false,
         })
     }
@@ -206,7 +208,7 @@ impl PeerTable {
         let Some((node, change)) = self.changed.pop_first() else { return };
         let Some(peer) = self.peers.get_mut(&node) else { return };
         match change {
-            PeerChange::Order(subject) => drop(peer.orders.remove(&subject)),
+            PeerChange::ClusterOverride(subject) => drop(peer.overrides.remove(&subject)),
             PeerChange::Digest(service) => {
                 drop(peer.digests.get_mut(&service).and_then(|newest| newest.pending.take()));
             }

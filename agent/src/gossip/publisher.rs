@@ -9,7 +9,7 @@
 
 mod each;
 mod host;
-mod orders;
+mod overrides;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use breaker_client::wire::ProxyState;
 
 use self::each::TrackedMap;
 use self::host::{HostWriting, Need};
-use self::orders::OrderWriting;
+use self::overrides::OverrideWriting;
 use super::wire::host_status::RoundedStatus;
 use super::wire::pings::lists;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Spans;
 use crate::core::checks::Pings;
-use crate::core::cluster::overrides::{Order, Subject};
+use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
 use crate::core::drill::DrillStatus;
 use crate::core::name::ServiceName;
@@ -33,7 +33,7 @@ use crate::core::recovery::probes::Probes;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
 use crate::mail::{AgentInfo, ProxyKind, Published};
-use crate::seal::keyring::KeysWord;
+use crate::seal::keyring::KeyringStatus;
 
 /// The values to publish, and those already written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,9 +44,9 @@ pub(super) struct Publisher {
     agent: TrackedValue<AgentInfo>,
     /// When `agent` was last written.
     agent_at: Option<MonoTime>,
-    orders: OrderWriting,
+    overrides: OverrideWriting,
     settings: TrackedValue<Arc<str>>,
-    keys: TrackedValue<KeysWord>,
+    keys: TrackedValue<KeyringStatus>,
     pings: TrackedMap<ServiceName, Pings>,
     /// Lists of what this host pings.
     checks: TrackedMap<usize, Vec<u8>>,
@@ -78,13 +78,13 @@ pub(super) enum Write {
     Agent(AgentInfo),
     Host(RoundedStatus),
     /// A cluster-wide override, and its age.
-    Order {
-        order: Order,
+    ClusterOverride {
+        cluster_override: ClusterOverride,
         held: Duration,
     },
     /// Stops relaying an override.
-    DropOrder(Subject),
-    Keys(KeysWord),
+    DropOverride(Subject),
+    Keys(KeyringStatus),
     /// The settings that should be the same on all hosts.
     Settings(Arc<str>),
     /// A service's ping results; `None` withdraws them.
@@ -102,8 +102,8 @@ impl Write {
     pub(super) fn is_urgent(&self) -> bool {
         match self {
             Self::Digest { digest, held } => is_entry(digest, *held),
-            Self::Order { .. } | Self::Keys(_) | Self::Drill(_) => true,
-            Self::Agent(_) | Self::Delete(_) | Self::Host(_) | Self::DropOrder(_) | Self::Settings(_) => false,
+            Self::ClusterOverride { .. } | Self::Keys(_) | Self::Drill(_) => true,
+            Self::Agent(_) | Self::Delete(_) | Self::Host(_) | Self::DropOverride(_) | Self::Settings(_) => false,
             Self::Pings(..) | Self::Checks(..) | Self::Proxies(_) | Self::Waits(_) => false,
         }
     }
@@ -148,7 +148,7 @@ impl Publisher {
     pub(super) fn want(&mut self, published: &Published, now: MonoTime) -> usize {
         self.host.want(RoundedStatus::of(&published.host));
         self.agent.wanted.clone_from(&published.agent);
-        self.orders.want(&published.orders, now);
+        self.overrides.want(&published.overrides, now);
         self.settings.wanted = Some(Arc::clone(&published.settings)).filter(|settings| !settings.is_empty());
         self.pings.wanted.clone_from(&published.pings);
         self.checks.wanted = lists(&published.checks).into_iter().enumerate().collect();
@@ -158,7 +158,7 @@ impl Publisher {
             Some(published.waits.clone()).filter(|waits| !waits.is_empty() || self.waits.written.is_some());
         self.drill.wanted =
             Some(published.drill.clone()).filter(|drill| drill.is_some() || self.drill.written.is_some());
-        self.keys.wanted = published.keys.as_ref().map(|keys| keys.ring.word(keys.passes_on));
+        self.keys.wanted = published.keys.as_ref().map(|keys| keys.ring.status(keys.passes_on));
         let chosen = self.choose(published);
         let left_out = published.digests.len() - chosen.len();
         let entered = |digest: &FailureDigest| now.since(MonoTime::START).saturating_sub(digest.age);
@@ -179,7 +179,7 @@ impl Publisher {
         }
         let write = self
             .next_agent(now)
-            .or_else(|| self.orders.next(now))
+            .or_else(|| self.overrides.next(now))
             .or_else(|| self.keys.next().map(Write::Keys))
             .or_else(|| self.drill.next().map(Write::Drill))
             .or_else(|| self.host_if(Need::Urgent, now))
@@ -204,7 +204,7 @@ impl Publisher {
         self.written.clear();
         self.host.restart(now);
         (self.agent.written, self.agent_at) = (None, None);
-        self.orders.restart();
+        self.overrides.restart();
         self.settings.written = None;
         self.keys.written = None;
         self.pings.restart();
@@ -278,9 +278,9 @@ impl<T> Default for TrackedValue<T> {
 impl<T: Clone + PartialEq> TrackedValue<T> {
     /// Returns the value if it changed, and marks it as written.
     fn next(&mut self) -> Option<T> {
-        let word = self.wanted.clone().filter(|word| self.written.as_ref() != Some(word))?;
-        self.written = Some(word.clone());
-        Some(word)
+        let status = self.wanted.clone().filter(|status| self.written.as_ref() != Some(status))?;
+        self.written = Some(status.clone());
+        Some(status)
     }
 }
 

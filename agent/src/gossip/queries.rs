@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use breaker_client::wire::{IncidentsPage, PastPage};
+use breaker_client::wire::{HistoryPage, IncidentsPage};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
@@ -23,7 +23,7 @@ use super::socket::Inbound;
 use super::wire::digest::{decode, encode};
 use super::wire::overrides::WireReplication;
 use crate::core::name::ServiceName;
-use crate::mail::{GossipNews, Mail, PastAnswer, PastKind, PeerQuestion, ToPeers};
+use crate::mail::{GossipNews, HistoryAnswer, HistoryKind, Mail, PeerQuestion, ToPeers};
 use crate::seal::{Plane, SealedTransport};
 
 /// The task that sends and answers queries.
@@ -39,8 +39,8 @@ pub(super) struct QueryTask {
 /// Append-only: variants are encoded by position.
 #[derive(Serialize, Deserialize)]
 enum QueryMessage {
-    Past { number: u64, service: Option<String> },
-    PastAnswer { number: u64, page: PastPage },
+    History { number: u64, service: Option<String> },
+    HistoryAnswer { number: u64, page: HistoryPage },
     Incidents { number: u64, service: Option<String> },
     IncidentsAnswer { number: u64, page: IncidentsPage },
     Replication(WireReplication),
@@ -48,10 +48,10 @@ enum QueryMessage {
 
 /// A query that awaits answers.
 struct PendingQuery {
-    what: PastKind,
+    what: HistoryKind,
     asked: usize,
     /// One answer per peer.
-    answers: BTreeMap<SocketAddr, PastAnswer>,
+    answers: BTreeMap<SocketAddr, HistoryAnswer>,
     until: Instant,
 }
 
@@ -65,7 +65,7 @@ impl QueryTask {
             let until = pending.values().map(|pending| pending.until).min();
             tokio::select! {
                 biased;
-                Some(inbound) = self.inbox.recv() => self.hear(&inbound, &mut pending).await,
+                Some(inbound) = self.inbox.recv() => self.receive(&inbound, &mut pending).await,
                 () = sleep_until(until.unwrap_or_else(Instant::now)), if until.is_some() => {}
                 Some(outgoing) = questions.recv() => match outgoing {
                     ToPeers::Question(question) => {
@@ -83,7 +83,7 @@ impl QueryTask {
             for (number, PendingQuery { what, asked, answers, .. }) in
                 pending.extract_if(.., |_, pending| is_over(pending))
             {
-                let missing = PastAnswer::nothing(what, asked.saturating_sub(answers.len()) as u64);
+                let missing = HistoryAnswer::nothing(what, asked.saturating_sub(answers.len()) as u64);
                 let pages = answers.into_values().chain([missing]).collect();
                 // If the mailbox is full, the driver answers on its own shortly afterwards.
                 let _ = self.news.try_send(Mail::Gathered { number, pages });
@@ -96,8 +96,8 @@ impl QueryTask {
         let peers: Vec<_> = self.live.borrow().iter().map(|peer| peer.address).collect();
         let service = service.map(|service| service.to_string());
         let message = match what {
-            PastKind::Figures => QueryMessage::Past { number, service },
-            PastKind::Incidents => QueryMessage::Incidents { number, service },
+            HistoryKind::Figures => QueryMessage::History { number, service },
+            HistoryKind::Incidents => QueryMessage::Incidents { number, service },
         };
         self.send(&peers, &message).await;
         (
@@ -112,23 +112,23 @@ impl QueryTask {
     }
 
     /// Answers a query or records an answer. Anything else is ignored.
-    async fn hear(&self, inbound: &Inbound, pending: &mut BTreeMap<u64, PendingQuery>) {
+    async fn receive(&self, inbound: &Inbound, pending: &mut BTreeMap<u64, PendingQuery>) {
         let received = &inbound.received;
         let Some(message) = received.message.strip_prefix(&self.cluster.bytes()) else { return };
         match decode(message) {
-            Ok(QueryMessage::Past { number, service }) => {
-                self.answer(received.from, number, PastKind::Figures, service).await;
+            Ok(QueryMessage::History { number, service }) => {
+                self.answer(received.from, number, HistoryKind::Figures, service).await;
             }
             Ok(QueryMessage::Incidents { number, service }) => {
-                self.answer(received.from, number, PastKind::Incidents, service).await;
+                self.answer(received.from, number, HistoryKind::Incidents, service).await;
             }
-            Ok(QueryMessage::PastAnswer { number, page }) => {
-                let page = PastPage { hosts: 1, answered: 1, ..page };
-                take(pending, number, received.from, PastAnswer::Figures(page));
+            Ok(QueryMessage::HistoryAnswer { number, page }) => {
+                let page = HistoryPage { hosts: 1, answered: 1, ..page };
+                take(pending, number, received.from, HistoryAnswer::Figures(page));
             }
             Ok(QueryMessage::IncidentsAnswer { number, page }) => {
                 let page = IncidentsPage { hosts: 1, answered: 1, ..page };
-                take(pending, number, received.from, PastAnswer::Incidents(page));
+                take(pending, number, received.from, HistoryAnswer::Incidents(page));
             }
             Ok(QueryMessage::Replication(message)) => {
                 if let Ok(message) = message.into_message() {
@@ -141,15 +141,15 @@ impl QueryTask {
     }
 
     /// Answers a question.
-    async fn answer(&self, to: SocketAddr, number: u64, what: PastKind, service: Option<String>) {
-        let Ok(service) = service.as_deref().map(ServiceName::heard).transpose() else { return };
+    async fn answer(&self, to: SocketAddr, number: u64, what: HistoryKind, service: Option<String>) {
+        let Ok(service) = service.as_deref().map(ServiceName::from_peer).transpose() else { return };
         let (answer, answered) = oneshot::channel();
-        if self.news.try_send(Mail::PastWanted { what, service, answer }).is_err() {
+        if self.news.try_send(Mail::HistoryWanted { what, service, answer }).is_err() {
             return;
         }
         let message = match answered.await {
-            Ok(PastAnswer::Figures(page)) => QueryMessage::PastAnswer { number, page },
-            Ok(PastAnswer::Incidents(page)) => QueryMessage::IncidentsAnswer { number, page },
+            Ok(HistoryAnswer::Figures(page)) => QueryMessage::HistoryAnswer { number, page },
+            Ok(HistoryAnswer::Incidents(page)) => QueryMessage::IncidentsAnswer { number, page },
             Err(_gone) => return,
         };
         self.send(&[to], &message).await;
@@ -165,11 +165,12 @@ impl QueryTask {
 }
 
 /// Records an answer if it matches a pending query.
-fn take(pending: &mut BTreeMap<u64, PendingQuery>, number: u64, from: SocketAddr, told: PastAnswer) {
-    let pending =
-        pending.get_mut(&number).filter(|pending| pending.what == told.what() && pending.answers.len() < pending.asked);
+fn take(pending: &mut BTreeMap<u64, PendingQuery>, number: u64, from: SocketAddr, reported: HistoryAnswer) {
+    let pending = pending
+        .get_mut(&number)
+        .filter(|pending| pending.what == reported.what() && pending.answers.len() < pending.asked);
     if let Some(pending) = pending {
-        pending.answers.insert(from, told);
+        pending.answers.insert(from, reported);
     }
 }
 

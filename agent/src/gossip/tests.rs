@@ -86,10 +86,10 @@ async fn an_agent_that_shuts_down_is_seen_to_leave_and_one_that_is_killed_to_fal
     a.until(|seen| seen.heard("b", "payments").is_none().then_some(())).await;
     assert!(asked.elapsed() <= INTERVAL * 2, "a goodbye is told at once: {:?}", asked.elapsed());
     c.kill().await;
-    assert!(a.until(|seen| seen.member("c")).await.heard < Duration::from_secs(2), "ages are told every second");
+    assert!(a.until(|seen| seen.member("c")).await.last_contact < Duration::from_secs(2), "ages are told every second");
     let silent = a.until(|seen| seen.member("c").filter(|c| c.liveness == Liveness::Silent)).await;
     assert_eq!(silent.incarnation, 1);
-    assert!(silent.heard >= Duration::from_secs(3), "{:?}", silent.heard);
+    assert!(silent.last_contact >= Duration::from_secs(3), "{:?}", silent.last_contact);
 }
 
 #[tokio::test(start_paused = true)]

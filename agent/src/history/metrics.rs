@@ -37,7 +37,7 @@ pub struct Measures {
     /// Calls under way.
     pub in_flight: u64,
     pub totals: Totals,
-    pub troubles: Troubles,
+    pub outage_stats: OutageStats,
     /// Which of its metrics may be exported.
     pub monitoring: Monitoring,
 }
@@ -45,13 +45,13 @@ pub struct Measures {
 impl Measures {
     /// Whether anything has happened to it.
     pub fn is_used(&self) -> bool {
-        self.totals != Totals::default() || self.troubles != Troubles::default()
+        self.totals != Totals::default() || self.outage_stats != OutageStats::default()
     }
 }
 
 /// The cumulative outage statistics of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Troubles {
+pub struct OutageStats {
     /// How often it entered each state, in the order of [`STATES`].
     pub entered: [u64; STATES.len()],
     /// Refused calls by whose evidence they were refused on, in the order of [`CAUSES`].

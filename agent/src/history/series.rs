@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use breaker_client::wire::{
-    Cost, FIGURES, Figures, IncidentReport, PastPage, STRETCHES, Stretch, from_bytes, to_bytes,
+    Cost, FIGURES, Figures, HistoryPage, IncidentReport, STRETCHES, Stretch, from_bytes, to_bytes,
 };
 use serde::Deserialize;
 
@@ -20,7 +20,7 @@ use super::incidents::merge_overlapping;
 /// The history of one service. It deserializes from format 1 of the state file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "FirstFormat")]
-pub struct Past {
+pub struct Series {
     /// The cumulative counts at the last sample.
     before: [u64; FIGURES],
     /// The bucket of each row that was last added to.
@@ -39,7 +39,7 @@ struct FirstFormat {
     stretches: Vec<(usize, u64, [u64; FIGURES])>,
 }
 
-impl Past {
+impl Series {
     /// Samples the cumulative counts and adds their increase to the current buckets. `now` is in milliseconds since
     /// 1970, here and below.
     pub fn note(&mut self, now: u64, counted: Figures) {
@@ -71,7 +71,7 @@ impl Past {
         [encode(&(self.before, self.current)), minutes, hours, days, weeks]
     }
 
-    /// Restores one of [`Past::parts`]. Returns `None` if it is invalid.
+    /// Restores one of [`Series::parts`]. Returns `None` if it is invalid.
     pub fn restore_part(&mut self, part: usize, bytes: &[u8]) -> Option<()> {
         match part.checked_sub(1) {
             None => (self.before, self.current) = from_bytes(bytes).ok()?,
@@ -108,21 +108,21 @@ impl Past {
     }
 }
 
-impl From<FirstFormat> for Past {
+impl From<FirstFormat> for Series {
     fn from(FirstFormat { before, stretches }: FirstFormat) -> Self {
-        let mut past = Self { before, ..Self::default() };
+        let mut history = Self { before, ..Self::default() };
         let buckets_of =
             |row| stretches.iter().filter(move |bucket| bucket.0 == row).map(|bucket| (bucket.1, bucket.2));
         for row in 0..ROWS {
             let mut buckets: Vec<TimeBucket> = buckets_of(row).collect();
-            past.current[row] = buckets.pop();
-            past.set_finished(row, &buckets);
+            history.current[row] = buckets.pop();
+            history.set_finished(row, &buckets);
         }
         // The earliest files have no weeks.
-        if past.current[ROWS - 1].is_none() {
-            buckets_of(ROWS - 2).for_each(|(day, figures)| past.add(ROWS - 1, day / 7, figures));
+        if history.current[ROWS - 1].is_none() {
+            buckets_of(ROWS - 2).for_each(|(day, figures)| history.add(ROWS - 1, day / 7, figures));
         }
-        past
+        history
     }
 }
 
@@ -141,8 +141,8 @@ pub fn sum(stretches: impl IntoIterator<Item = Stretch>) -> Vec<Stretch> {
 }
 
 /// Merges the pages of several hosts: adds up buckets by age, and merges overlapping incidents.
-pub fn together(pages: impl IntoIterator<Item = PastPage>) -> PastPage {
-    let mut all = PastPage::default();
+pub fn together(pages: impl IntoIterator<Item = HistoryPage>) -> HistoryPage {
+    let mut all = HistoryPage::default();
     let (mut stretches, mut incidents) = (Vec::new(), Vec::new());
     for page in pages {
         (all.hosts, all.answered) = (all.hosts + page.hosts, all.answered + page.answered);
@@ -157,7 +157,7 @@ pub fn together(pages: impl IntoIterator<Item = PastPage>) -> PastPage {
 
 const ROWS: usize = STRETCHES.len();
 
-/// The number of [`Past::parts`].
+/// The number of [`Series::parts`].
 pub const PARTS: usize = ROWS + 1;
 
 /// Buckets kept beyond a row's period, so that those of a wrong clock displace none that are still shown.

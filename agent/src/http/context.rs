@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use breaker_client::wire::{
-    DetailsPage, EventId, EventsPage, Member, Mesh, PeerDigest, Reason, Request, Response, ServiceLatency,
-    ServiceUsual, StatusPage, Verdict, WithPeers,
+    DetailsPage, EventId, EventsPage, Member, Mesh, PeerDigest, Reason, Request, Response, ServiceBaseline,
+    ServiceLatency, StatusPage, Verdict, WithPeers,
 };
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::yield_now;
@@ -119,7 +119,11 @@ impl ApiContext {
     }
 
     /// Returns the baselines of one service, or of all.
-    pub(super) async fn usual(&self, asker: Asker, service: Option<String>) -> Result<Vec<ServiceUsual>, Problem> {
+    pub(super) async fn baseline(
+        &self,
+        asker: Asker,
+        service: Option<String>,
+    ) -> Result<Vec<ServiceBaseline>, Problem> {
         let ask = |after| Request::Usual { service: service.clone(), after, limit: PAGE };
         let read = |answer| match answer {
             Response::Usual(page) => Some((page.services, page.next)),

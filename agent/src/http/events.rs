@@ -14,7 +14,7 @@ use axum::response::sse::{Event as Line, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response as Answer};
 use breaker_client::documents::{EventDocument, EventsDocument};
 use breaker_client::text::visible_json;
-use breaker_client::wire::{Event, EventId, PastEvent};
+use breaker_client::wire::{Event, EventId, RecordedEvent};
 use futures_util::{Stream, stream};
 
 use super::admission::Class;
@@ -62,7 +62,7 @@ struct EventStream {
     service: Option<String>,
     /// The last event fetched, including those in `waiting`.
     upto: EventId,
-    waiting: VecDeque<PastEvent>,
+    waiting: VecDeque<RecordedEvent>,
     /// Missed events not yet reported to the client.
     missed: u64,
 }
@@ -70,20 +70,20 @@ struct EventStream {
 impl EventStream {
     fn lines(self) -> impl Stream<Item = Result<Line, Infallible>> {
         stream::unfold(self, |mut reader| async move {
-            let past = reader.next().await?;
-            let document = serde_json::to_string(&EventDocument::past(&past, wall_clock())).unwrap_or_default();
-            Some((Ok(Line::default().id(past.id.to_string()).data(visible_json(&document))), reader))
+            let recorded = reader.next().await?;
+            let document = serde_json::to_string(&EventDocument::past(&recorded, wall_clock())).unwrap_or_default();
+            Some((Ok(Line::default().id(recorded.id.to_string()).data(visible_json(&document))), reader))
         })
     }
 
     /// The next event; none when the agent stops.
-    async fn next(&mut self) -> Option<PastEvent> {
+    async fn next(&mut self) -> Option<RecordedEvent> {
         loop {
             if self.missed > 0 {
                 let events = std::mem::take(&mut self.missed);
                 let id =
                     self.waiting.front().map_or(self.upto, |next| EventId { number: next.id.number - 1, ..next.id });
-                return Some(PastEvent { id, ago_ms: 0, event: Event::Missed { events } });
+                return Some(RecordedEvent { id, ago_ms: 0, event: Event::Missed { events } });
             }
             if let Some(event) = self.waiting.pop_front() {
                 return Some(event);

@@ -145,17 +145,17 @@ impl Scrape {
         })?;
         let help = "Refused calls, by whose evidence they were refused on.";
         self.encode_counters(to, "not_permitted_calls", help, "evidence", |service| {
-            CAUSES.into_iter().zip(service.troubles.refused).collect()
+            CAUSES.into_iter().zip(service.outage_stats.refused).collect()
         })?;
         self.encode_counters(to, "transitions", "Changes of the breaker's state, by the new one.", "to", |service| {
-            let entered = STATES.into_iter().zip(service.troubles.entered);
+            let entered = STATES.into_iter().zip(service.outage_stats.entered);
             // The count for Open is always exported, even while it is zero.
-            let told = entered.filter(|(state, times)| *state == StateKind::Open || *times > 0);
-            told.map(|(state, times)| (state.as_str(), times)).collect()
+            let reported = entered.filter(|(state, times)| *state == StateKind::Open || *times > 0);
+            reported.map(|(state, times)| (state.as_str(), times)).collect()
         })?;
-        let fallbacks = |service: &Measures, place: usize| -> Vec<_> {
-            let used = FALLBACKS.into_iter().zip(service.troubles.fallbacks).filter(|(_, [tried, _])| *tried > 0);
-            used.map(|(kind, counts)| (kind, counts[place])).collect()
+        let fallbacks = |service: &Measures, index: usize| -> Vec<_> {
+            let used = FALLBACKS.into_iter().zip(service.outage_stats.fallbacks).filter(|(_, [tried, _])| *tried > 0);
+            used.map(|(kind, counts)| (kind, counts[index])).collect()
         };
         let help = "Fallbacks that clients tried, by kind.";
         self.encode_counters(to, "fallbacks", help, "kind", |service| fallbacks(service, 0))?;
@@ -164,12 +164,12 @@ impl Scrape {
         let help = "Calls let through that a fully enforced policy would have refused.";
         self.encode_sums(to, "would_refuse_calls", help, |service| service.totals.would_refuse as f64)?;
         let help = "How often the service came back by itself, from open to closed.";
-        self.encode_sums(to, "recoveries", help, |service| service.troubles.recovered as f64)?;
+        self.encode_sums(to, "recoveries", help, |service| service.outage_stats.recovered as f64)?;
         let help = "How long that took, all together.";
-        self.encode_sums(to, "recovery_seconds", help, |service| service.troubles.recovering.as_secs_f64())?;
+        self.encode_sums(to, "recovery_seconds", help, |service| service.outage_stats.recovering.as_secs_f64())?;
         let help =
             "Failed calls that refusing has spared, estimated: refused calls times the failed share at the opening.";
-        self.encode_sums(to, "failed_calls_prevented", help, |service| service.troubles.prevented_ppm as f64 / 1e6)
+        self.encode_sums(to, "failed_calls_prevented", help, |service| service.outage_stats.prevented_ppm as f64 / 1e6)
     }
 
     fn encode_latency(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {

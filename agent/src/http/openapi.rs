@@ -4,7 +4,7 @@ use axum::response::Response as Answer;
 use breaker_client::documents::{
     AnswerDocument, AppliedDocument, ChangedKeysDocument, EventsDocument, ExplainedDocument, StatusDocument,
 };
-use breaker_client::wire::{IncidentsPage, KeysPage, PastPage, Receipt, Reloaded};
+use breaker_client::wire::{HistoryPage, IncidentsPage, KeysPage, Receipt, Reloaded};
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
@@ -55,7 +55,7 @@ pub(super) fn openapi() -> Value {
     });
     path("/v1/history", "get", {
         let parameters = parameters::<PastOf>(all);
-        reads::<PastPage>(all, "history", "What services have been through in the last five weeks.", &parameters)
+        reads::<HistoryPage>(all, "history", "What services have been through in the last five weeks.", &parameters)
     });
     path("/v1/incidents", "get", {
         let parameters = parameters::<PastOf>(all);

@@ -118,7 +118,7 @@ impl Service {
             warning: measures.warning.clone(),
             calls: measures.totals.ended.all(),
             refused: measures.totals.rejected,
-            spared: measures.troubles.prevented_ppm as f64 / 1e6,
+            spared: measures.outage_stats.prevented_ppm as f64 / 1e6,
         }
     }
 }

@@ -81,10 +81,10 @@ async fn services(
     let page = context.services(asker, after.clone(), limit, peers).await?;
     let details = context.details(asker, after, &page).await?;
     let (mesh, latency) = (context.mesh(asker, None).await?, context.latency(asker, None).await?);
-    let usual = context.usual(asker, None).await?;
+    let baseline = context.baseline(asker, None).await?;
     let document = move || {
         let document = StatusDocument::new(&page, &details, None).beside(&mesh);
-        json(&document.with_latency(&latency).with_usual(&usual))
+        json(&document.with_latency(&latency).with_baselines(&baseline))
     };
     off_thread(document).await
 }
@@ -98,20 +98,20 @@ async fn service(
     let request = Request::Status { service: Some(service.clone()), after: None, limit: 1, peers: WithPeers::Yes };
     let page = context.status(asker, request).await?;
     let details = context.details_of(asker, &service).await?;
-    let past = context.events(asker, Some(&service), None, None, EVENTS).await?;
+    let recorded = context.events(asker, Some(&service), None, None, EVENTS).await?;
     let hosts = context.hosts(asker, &service).await?;
     let mesh = context.mesh(asker, Some(service.clone())).await?;
     let latency = context.latency(asker, Some(service.clone())).await?;
-    let usual = context.usual(asker, Some(service.clone())).await?;
+    let baseline = context.baseline(asker, Some(service.clone())).await?;
     let refusal = match context.verdict(asker, &service).await? {
         Verdict::Refused(refusal) => Some(refusal),
         Verdict::Allowed(_) => None,
     };
     let status = page.services.first().ok_or_else(Problem::bug)?;
-    let explanation = explain(status, details.services.first(), refusal.as_ref(), &past.events);
+    let explanation = explain(status, details.services.first(), refusal.as_ref(), &recorded.events);
     let document = StatusDocument::new(&page, &details, refusal.as_ref()).beside(&mesh);
-    let document = document.with_latency(&latency).with_usual(&usual);
-    json(&ExplainedDocument::new(document, &explanation, &hosts, &past.events, wall_clock()))
+    let document = document.with_latency(&latency).with_baselines(&baseline);
+    json(&ExplainedDocument::new(document, &explanation, &hosts, &recorded.events, wall_clock()))
 }
 
 async fn acquire(

@@ -36,11 +36,11 @@ impl DriverHandle {
         question: impl FnOnce(oneshot::Sender<T>) -> ProxyMail,
     ) -> Result<T, Stopped> {
         let (answer, answered) = oneshot::channel();
-        self.tell(proxy, question(answer)).await;
+        self.send(proxy, question(answer)).await;
         answered.await.map_err(|_closed| Stopped)
     }
 
-    pub(crate) async fn tell(&self, proxy: ProxyId, mail: ProxyMail) {
+    pub(crate) async fn send(&self, proxy: ProxyId, mail: ProxyMail) {
         self.mailbox.send(Mail::Proxy(proxy, mail)).await.ok();
     }
 }

@@ -97,7 +97,7 @@ impl ProxyLog {
 
     async fn batch(&mut self, uid: Option<u32>) -> &mut Gathered {
         while self.batches.len() >= SENDERS_MAX && !self.batches.contains_key(&uid) {
-            self.tell().await;
+            self.flush().await;
         }
         self.due.get_or_insert_with(|| Instant::now() + FLUSH_EVERY);
         self.batches.entry(uid).or_default()
@@ -120,7 +120,7 @@ impl ProxyLog {
     }
 
     /// Sends all batches. A user is forgotten after an empty one.
-    pub async fn tell(&mut self) {
+    pub async fn flush(&mut self) {
         for (uid, Gathered { calls, gated, .. }) in std::mem::take(&mut self.batches) {
             if !calls.is_empty() {
                 self.batches.insert(uid, Gathered::default());
@@ -210,7 +210,11 @@ mod tests {
     }
 
     fn told(gathered: &mut Gathered) -> Vec<(String, CallReport, u32)> {
-        gathered.calls.drain(..).map(|told| (told.target.name().to_string(), told.call, told.calls)).collect()
+        gathered
+            .calls
+            .drain(..)
+            .map(|reported| (reported.target.name().to_string(), reported.call, reported.calls))
+            .collect()
     }
 
     #[test]
@@ -258,7 +262,7 @@ mod tests {
         log.take(Some(2), "", Some(calls(3))).await;
         let mut batches = Vec::new();
         while tokio::time::timeout(Duration::from_secs(3_600), log.due()).await.is_ok() {
-            log.tell().await;
+            log.flush().await;
         }
         while let Ok(Mail::Proxy(proxy, ProxyMail::Calls(calls))) = mails.try_recv() {
             batches.push((proxy.uid.unwrap(), calls.len()));

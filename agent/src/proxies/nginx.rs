@@ -50,7 +50,7 @@ async fn read_log(endpoints: &NginxEndpoints, gates: &GatePublisher, driver: Dri
     let (mut has_read, mut registered) = (false, None);
     loop {
         if log.is_due() {
-            log.tell().await;
+            log.flush().await;
         }
         let result = match receive(&endpoints.log, &mut datagram) {
             Ok((len, uid)) => {

@@ -30,14 +30,14 @@ impl Replay<'_> {
         let answer = instance.and_then(|instance| {
             let name = format!("{}/{instance}", self.service);
             let ask = Ask { service: &name, holder: Holder::User(0), timeout: None, is_picked: false };
-            self.with_turn(|registry, turn| registry.acquire(turn, ask).ok())
+            self.with_context(|registry, context| registry.acquire(context, ask).ok())
         });
         match answer {
             Some(Answer::Granted(granted)) => self.report(Some(granted.permit), call),
             Some(Answer::Rejected(_)) if self.has_usable_instance() => {}
             Some(Answer::Rejected(_) | Answer::Untracked) | None => {
                 let service = self.service.clone();
-                self.with_turn(|registry, turn| registry.report_unasked(turn, service.as_str(), call, 1).ok());
+                self.with_context(|registry, context| registry.report_unasked(context, service.as_str(), call, 1).ok());
             }
         }
     }

@@ -195,12 +195,12 @@ impl Columns {
     }
 
     fn of(names: &StringRecord) -> Option<Self> {
-        let place = |wanted: &str| names.iter().position(|name| plain_name(name) == wanted);
+        let index = |wanted: &str| names.iter().position(|name| plain_name(name) == wanted);
         let mut needed = [0; 4];
         for (column, name) in needed.iter_mut().zip(NEEDED) {
-            *column = place(name)?;
+            *column = index(name)?;
         }
-        Some(Self { needed, failed: place(FAILED) })
+        Some(Self { needed, failed: index(FAILED) })
     }
 }
 

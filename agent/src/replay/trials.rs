@@ -10,7 +10,7 @@ use super::Replay;
 use crate::config::Config;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
-use crate::core::policy::{Policy, Rate, Ruling, Rulings};
+use crate::core::policy::{Policy, PolicyResolver, Rate, ResolvedPolicy};
 use crate::core::time::MonoTime;
 
 /// The policies of a configuration, with every service admitted and every refusal enforced.
@@ -36,7 +36,7 @@ impl<'a> Replay<'a> {
     /// Adds refused calls, which brings the next early probe forward by as many calls.
     pub(crate) fn add_refused(&mut self, calls: u32) {
         let service = self.service.clone();
-        self.with_turn(|registry, turn| registry.used(turn, service.as_str(), 0, calls).ok());
+        self.with_context(|registry, context| registry.used(context, service.as_str(), 0, calls).ok());
     }
 
     /// Records a call that bypassed the breaker. Returns its outcome as the core sees it: an abandoned call is either
@@ -45,14 +45,14 @@ impl<'a> Replay<'a> {
         self.now = now;
         let service = self.service.clone();
         let outcome = self.registry.services().interpret(now, service.as_str(), call, Duration::ZERO).outcome;
-        self.with_turn(|registry, turn| registry.report_unasked(turn, service.as_str(), call, 1).ok());
+        self.with_context(|registry, context| registry.report_unasked(context, service.as_str(), call, 1).ok());
         outcome
     }
 }
 
-impl Rulings for Enforced<'_> {
-    fn ruling(&self, service: &ServiceName) -> Ruling {
+impl PolicyResolver for Enforced<'_> {
+    fn resolve_policy(&self, service: &ServiceName) -> ResolvedPolicy {
         let policy = Policy { enforce: Rate::ALL, ..Policy::clone(&self.0.policy_of(service)) };
-        Ruling { policy: Arc::new(policy), is_admitted: true }
+        ResolvedPolicy { policy: Arc::new(policy), is_admitted: true }
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Contacts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct KnownBoot {
     boot: BootId,
-    heard: MonoTime,
+    last_contact: MonoTime,
 }
 
 /// A recently sent message, identified by the counter of its first datagram.
@@ -56,12 +56,12 @@ impl Contacts {
     }
 
     /// Records the boot id at the address.
-    pub(super) fn heard(&mut self, address: SocketAddr, boot: BootId, now: MonoTime) {
+    pub(super) fn receive(&mut self, address: SocketAddr, boot: BootId, now: MonoTime) {
         if self.known.len() >= ADDRESSES_MAX && !self.known.contains_key(&address) {
-            let oldest = self.known.iter().min_by_key(|(_, known)| known.heard).map(|(address, _)| *address);
+            let oldest = self.known.iter().min_by_key(|(_, known)| known.last_contact).map(|(address, _)| *address);
             oldest.and_then(|address| self.known.remove(&address));
         }
-        self.known.insert(address, KnownBoot { boot, heard: now });
+        self.known.insert(address, KnownBoot { boot, last_contact: now });
     }
 
     /// Records a sent message whose first datagram has the counter `number`.
@@ -144,7 +144,7 @@ mod tests {
     fn as_many_addresses_are_known_as_allowed_and_the_longest_unheard_makes_room() {
         let mut contacts = Contacts::default();
         for number in 0..=ADDRESSES_MAX {
-            contacts.heard(address(number), boot(), MonoTime::from_millis(number as u64));
+            contacts.receive(address(number), boot(), MonoTime::from_millis(number as u64));
             assert_eq!(contacts.at(address(0)).is_some(), number < ADDRESSES_MAX);
         }
         assert_eq!(contacts.known.len(), ADDRESSES_MAX);
@@ -179,7 +179,7 @@ mod tests {
     fn only_a_first_message_is_kept_to_be_sent_again() {
         let mut contacts = Contacts::default();
         contacts.sent(address(1), 1, Plane::State, b"first", MonoTime::START);
-        contacts.heard(address(1), boot(), MonoTime::START);
+        contacts.receive(address(1), boot(), MonoTime::START);
         contacts.sent(address(1), 2, Plane::State, b"later", MonoTime::START);
         assert_eq!(contacts.answered(1).unwrap().first, Some((Plane::State, b"first".to_vec())));
         assert_eq!(contacts.answered(2).unwrap().first, None);

@@ -30,7 +30,7 @@ pub(super) struct Header {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Body<'a> {
     /// A part of a message.
-    Part { plane: Plane, place: PartNumber, bytes: &'a [u8] },
+    Part { plane: Plane, part_number: PartNumber, bytes: &'a [u8] },
     /// An answer to a datagram that named a stale boot id.
     Hello { answers: u64 },
 }
@@ -71,7 +71,7 @@ pub(super) fn write(header: Header, body: Body<'_>) -> Vec<u8> {
     text.extend_from_slice(&header.counter.to_le_bytes());
     text.extend_from_slice(&header.receiver.map_or(0, |boot| boot.0.get()).to_le_bytes());
     match body {
-        Body::Part { place: PartNumber { message, index, count }, bytes, .. } => {
+        Body::Part { part_number: PartNumber { message, index, count }, bytes, .. } => {
             text.extend_from_slice(&message.to_le_bytes());
             text.extend_from_slice(&[index, count]);
             text.extend_from_slice(bytes);
@@ -100,7 +100,7 @@ pub(super) struct UnparsedBody<'a> {
 impl<'a> UnparsedBody<'a> {
     /// Whether this is a message's first part. Only that gets a hello, so there is one per message and none per hello.
     pub(super) fn begins(&self) -> bool {
-        matches!(self.read(), Ok(Body::Part { place, .. }) if place.index == 0)
+        matches!(self.read(), Ok(Body::Part { part_number, .. }) if part_number.index == 0)
     }
 
     pub(super) fn read(&self) -> Result<Body<'a>, BodyError> {
@@ -113,8 +113,8 @@ impl<'a> UnparsedBody<'a> {
         let plane = Plane::of(self.plane).ok_or(BodyError::UnknownPlane)?;
         let (message, rest) = self.body.split_first_chunk().ok_or(BodyError::Malformed)?;
         let (&[index, count], bytes) = rest.split_first_chunk().ok_or(BodyError::Malformed)?;
-        let place = PartNumber { message: u32::from_le_bytes(*message), index, count };
-        Ok(Body::Part { plane, place, bytes })
+        let part_number = PartNumber { message: u32::from_le_bytes(*message), index, count };
+        Ok(Body::Part { plane, part_number, bytes })
     }
 }
 

@@ -9,7 +9,7 @@
 
 mod ring;
 
-pub use ring::{Choice, KeysWord, Ring, RingError, SharedKey};
+pub use ring::{Choice, KeyringStatus, Ring, RingError, SharedKey};
 
 use std::fmt;
 use std::io::{self, Read};

@@ -47,19 +47,19 @@ struct Partial {
 
 impl Partials {
     /// Adds a part. A message of one part never waits.
-    pub(super) fn add(&mut self, sender: BootId, place: PartNumber, part: &[u8], now: MonoTime) -> Rejoined {
-        if !fits(place, part) {
+    pub(super) fn add(&mut self, sender: BootId, part_number: PartNumber, part: &[u8], now: MonoTime) -> Rejoined {
+        if !fits(part_number, part) {
             return Rejoined::Malformed;
         }
-        if place.count == 1 {
+        if part_number.count == 1 {
             return Rejoined::Whole(part.to_vec());
         }
-        let key = (sender, place.message);
-        let partial = self.partials.entry(key).or_insert_with(|| Partial::new(place.count, now));
-        if partial.count != place.count {
+        let key = (sender, part_number.message);
+        let partial = self.partials.entry(key).or_insert_with(|| Partial::new(part_number.count, now));
+        if partial.count != part_number.count {
             return Rejoined::Malformed;
         }
-        partial.put(place.index, part);
+        partial.put(part_number.index, part);
         if partial.missing() > 0 {
             return Rejoined::Waiting;
         }
@@ -107,8 +107,8 @@ impl Partial {
 }
 
 /// Whether a part can be one of [`split`]'s.
-fn fits(place: PartNumber, part: &[u8]) -> bool {
-    let (index, count) = (usize::from(place.index), usize::from(place.count));
+fn fits(part_number: PartNumber, part: &[u8]) -> bool {
+    let (index, count) = (usize::from(part_number.index), usize::from(part_number.count));
     let is_last = index + 1 == count;
     index < count
         && count <= PARTS_MAX
@@ -162,9 +162,13 @@ mod tests {
             (place(1, 1, 2), &[][..]),
             (place(1, last - 1, last), &whole[..rest + 1]),
         ];
-        for (place, part) in cannot_be {
+        for (part_number, part) in cannot_be {
             let mut partials = Partials::default();
-            assert_eq!(partials.add(sender(1), place, part, MonoTime::START), Rejoined::Malformed, "{place:?}");
+            assert_eq!(
+                partials.add(sender(1), part_number, part, MonoTime::START),
+                Rejoined::Malformed,
+                "{part_number:?}"
+            );
             assert_eq!(partials, Partials::default());
         }
         let longest = place(1, last - 1, last);

@@ -23,7 +23,7 @@ impl ReplayWindow {
         } else if self.newest - counter >= WINDOW {
             return false;
         }
-        let (word, bit) = place(counter);
+        let (word, bit) = bit_of(counter);
         let fresh = self.seen[word] & bit == 0;
         self.seen[word] |= bit;
         fresh
@@ -33,14 +33,14 @@ impl ReplayWindow {
         let steps = (counter - self.newest).min(WINDOW);
         for ahead in 1..=steps {
             // Wrapping, because a peer chooses the counter and `u64::MAX` must not cause a panic.
-            let (word, bit) = place(self.newest.wrapping_add(ahead));
+            let (word, bit) = bit_of(self.newest.wrapping_add(ahead));
             self.seen[word] &= !bit;
         }
         self.newest = counter;
     }
 }
 
-fn place(counter: u64) -> (usize, u64) {
+fn bit_of(counter: u64) -> (usize, u64) {
     let at = (counter % WINDOW) as usize;
     (at / 64, 1 << (at % 64))
 }

@@ -33,7 +33,7 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use super::path::SocketPlace;
+use super::path::ListenPath;
 use claim::Claim;
 use file::SocketFile;
 
@@ -121,10 +121,10 @@ impl UnixSocket {
     ///
     /// # Errors
     /// [`BindError`]. Only an unwritable location is skipped. A live agent or any other obstacle fails at once.
-    pub fn bind_first(places: &[SocketPlace], access: Access) -> Result<Self, BindError> {
+    pub fn bind_first(places: &[ListenPath], access: Access) -> Result<Self, BindError> {
         let mut tried = Vec::new();
-        for place in places {
-            match Self::bind(place, access) {
+        for location in places {
+            match Self::bind(location, access) {
                 Err(error) if error.cannot_be_written() => tried.push(error),
                 other => {
                     for error in tried.iter().filter(|error| matches!(error, BindError::OthersLock { .. })) {
@@ -136,15 +136,15 @@ impl UnixSocket {
         }
         match tried.pop() {
             Some(only) if tried.is_empty() => Err(only),
-            last => Err(BindError::NoPlace { tried: tried.into_iter().chain(last).collect() }),
+            last => Err(BindError::NoLocation { tried: tried.into_iter().chain(last).collect() }),
         }
     }
 
     /// Binds one place and listens. Call it within a tokio runtime.
-    pub fn bind(place: &SocketPlace, access: Access) -> Result<Self, BindError> {
-        let claim = Claim::new(place)?;
-        let (file, listener) = file::listen(&place.path, access)?;
-        Ok(Self::new(place.path.clone(), Some(OwnedPath { file, access, claim }), listener))
+    pub fn bind(location: &ListenPath, access: Access) -> Result<Self, BindError> {
+        let claim = Claim::new(location)?;
+        let (file, listener) = file::listen(&location.path, access)?;
+        Ok(Self::new(location.path.clone(), Some(OwnedPath { file, access, claim }), listener))
     }
 
     pub fn path(&self) -> &Path {

@@ -10,7 +10,7 @@ use breaker_client::socket_path::{self as client, Environment, SYSTEM_SOCKET};
 
 /// Where a socket may be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SocketPlace {
+pub struct ListenPath {
     pub path: PathBuf,
     /// How to treat the directory it is in.
     pub directory: Directory,
@@ -28,7 +28,7 @@ pub enum Directory {
     Private,
 }
 
-impl SocketPlace {
+impl ListenPath {
     /// An explicitly configured path.
     pub fn given(path: PathBuf) -> Self {
         Self { path, directory: Directory::AsFound }
@@ -37,12 +37,12 @@ impl SocketPlace {
     /// The locations to try if none is configured, best first. Never empty.
     pub fn defaults(environment: &Environment) -> Vec<Self> {
         let named = environment.socket.as_ref().is_some_and(|path| !path.is_empty());
-        let place = |candidate: &client::Place| match candidate.path() {
+        let location = |candidate: &client::Place| match candidate.path() {
             path if named => Self::given(path.to_path_buf()),
             path if path == Path::new(SYSTEM_SOCKET) => Self { path: path.to_path_buf(), directory: Directory::Shared },
             path => Self { path: path.to_path_buf(), directory: Directory::Private },
         };
-        environment.candidates().iter().map(place).collect()
+        environment.candidates().iter().map(location).collect()
     }
 }
 
@@ -61,13 +61,13 @@ mod tests {
             ("/run/user/7/breakerd/agent.sock", Directory::Private),
             ("/tmp/breakerd-7/agent.sock", Directory::Private),
         ];
-        let expected = expected.map(|(path, directory)| SocketPlace { path: path.into(), directory });
-        assert_eq!(SocketPlace::defaults(&environment()), expected);
+        let expected = expected.map(|(path, directory)| ListenPath { path: path.into(), directory });
+        assert_eq!(ListenPath::defaults(&environment()), expected);
     }
 
     #[test]
     fn the_variable_of_our_own_leaves_no_other_place_and_its_directory_alone() {
         let given = Environment { socket: Some("/srv/b.sock".into()), ..environment() };
-        assert_eq!(SocketPlace::defaults(&given), [SocketPlace::given("/srv/b.sock".into())]);
+        assert_eq!(ListenPath::defaults(&given), [ListenPath::given("/srv/b.sock".into())]);
     }
 }

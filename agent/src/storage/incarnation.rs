@@ -11,7 +11,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use super::replace::{USUAL, replace};
+use super::replace::{DEFAULT_MODE, replace};
 
 /// Takes the next incarnation from the file at `path` and writes it there.
 ///
@@ -50,7 +50,7 @@ fn read(path: &Path) -> io::Result<Option<u64>> {
 }
 
 fn store(path: &Path, incarnation: u64) -> io::Result<()> {
-    replace(path, &format!("{incarnation}\n"), USUAL)
+    replace(path, &format!("{incarnation}\n"), DEFAULT_MODE)
 }
 
 fn invalid(path: &Path) -> io::Error {

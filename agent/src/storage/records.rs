@@ -16,7 +16,7 @@
 
 use std::collections::BTreeMap;
 
-use breaker_client::wire::{DrillReport, IncidentReport, PastEvent};
+use breaker_client::wire::{DrillReport, IncidentReport, RecordedEvent};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +58,7 @@ pub(super) fn encode(mut page: Saved, has_agent: bool) -> Vec<Record> {
         page.drills.iter_mut().for_each(|drill| to_time(&mut drill.ago_ms, at_ms));
         records.push(Record::json("drills".to_owned(), &page.drills));
         page.events.iter_mut().for_each(|event| to_time(&mut event.ago_ms, at_ms));
-        let chunk_of = |event: &PastEvent| event.id.number / EVENTS_PER_RECORD;
+        let chunk_of = |event: &RecordedEvent| event.id.number / EVENTS_PER_RECORD;
         for chunk in page.events.chunk_by(|one, other| chunk_of(one) == chunk_of(other)) {
             records.push(Record::json(format!("events/{:020}", chunk_of(&chunk[0])), &chunk));
         }
@@ -129,7 +129,7 @@ impl Decoder {
                 self.saved.drills.iter_mut().for_each(|drill| to_age(&mut drill.ago_ms, at_ms));
             }
             ("events", _) => {
-                let mut events: Vec<PastEvent> = from_json(value)?;
+                let mut events: Vec<RecordedEvent> = from_json(value)?;
                 events.iter_mut().for_each(|event| to_age(&mut event.ago_ms, at_ms));
                 self.saved.events.append(&mut events);
             }

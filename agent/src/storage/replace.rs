@@ -47,4 +47,4 @@ pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
 pub const PRIVATE: u32 = 0o600;
 
 /// The default mode, restricted only by the umask.
-pub const USUAL: u32 = 0o666;
+pub const DEFAULT_MODE: u32 = 0o666;

@@ -6,18 +6,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use breaker_client::wire::{Action, Cost, DrillReport, Incident, IncidentReport, PastEvent};
+use breaker_client::wire::{Action, Cost, DrillReport, Incident, IncidentReport, RecordedEvent};
 use serde::{Deserialize, Serialize};
 
-use crate::core::breaker::adaptive::{Hour, UsualSnapshot};
+use crate::core::breaker::adaptive::{BaselineSnapshot, Hour};
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::{OutcomeCounts, Totals};
-use crate::core::cluster::overrides::{Order, ShardSnapshot, ShardState, Subject};
+use crate::core::cluster::overrides::{ClusterOverride, ShardSnapshot, ShardState, Subject};
 use crate::core::name::{HostId, ServiceName};
-use crate::history::metrics::Troubles;
-use crate::history::series::Past;
+use crate::history::metrics::OutageStats;
+use crate::history::series::Series;
 use crate::override_wire;
 
 /// The saved state, or a page of it.
@@ -34,13 +34,13 @@ pub struct Saved {
     #[serde(skip)]
     pub removed: Vec<ServiceName>,
     /// The override register.
-    #[serde(rename = "orders", deserialize_with = "orders_of_first_format")]
+    #[serde(rename = "orders", deserialize_with = "overrides_of_first_format")]
     pub shards: Vec<SavedShard>,
     /// The incarnation in the events' ids.
     pub life: u64,
     /// The total number of events so far.
     pub told: u64,
-    pub events: Vec<PastEvent>,
+    pub events: Vec<RecordedEvent>,
     /// The last drills, the newest first.
     pub drills: Vec<DrillReport>,
 }
@@ -52,7 +52,7 @@ pub struct SavedService {
     #[serde(skip_serializing_if = "Option::is_none")]
     away_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    held: Option<SavedHold>,
+    held: Option<SavedOverride>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
     openings: u32,
@@ -63,29 +63,29 @@ pub struct SavedService {
     took: [u64; 2],
     /// Its history over the last weeks.
     #[serde(skip_serializing)]
-    pub past: Option<Box<Past>>,
+    pub past: Option<Box<Series>>,
     #[serde(skip_serializing)]
     incidents: Vec<Incident>,
     /// The first cause and the cost of each incident.
     #[serde(skip_serializing)]
     costs: Vec<(Option<String>, Cost)>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    troubles: Option<Troubles>,
+    troubles: Option<OutageStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    usual: Option<SavedUsual>,
+    usual: Option<SavedBaseline>,
 }
 
 /// A service's baseline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-struct SavedUsual {
+struct SavedBaseline {
     /// For each hour of the last day, newest first: calls, failures, and the highest score that caused no trip.
     hours: Vec<[u64; 3]>,
     known_ms: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct SavedHold {
+struct SavedOverride {
     state: SavedState,
     uid: u32,
     said: Option<String>,
@@ -107,15 +107,15 @@ enum SavedState {
 pub struct SavedShard {
     pub(super) index: usize,
     horizon: u64,
-    orders: Vec<SavedOrder>,
+    orders: Vec<SavedClusterOverride>,
     /// Services, each with whether the subject is its deploy.
     pending: Vec<(String, bool)>,
-    local: Vec<SavedOrder>,
+    local: Vec<SavedClusterOverride>,
 }
 
 /// An override.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct SavedOrder {
+struct SavedClusterOverride {
     service: String,
     number: u64,
     host: String,
@@ -131,20 +131,20 @@ struct SavedOrder {
 }
 
 impl SavedService {
-    pub fn of(kept: &Snapshot, troubles: Option<Troubles>) -> Self {
-        let Snapshot { service, place, reason, openings, row, window, totals, usual } = kept;
+    pub fn of(kept: &Snapshot, outage_stats: Option<OutageStats>) -> Self {
+        let Snapshot { service, state, reason, openings, row, window, totals, baseline } = kept;
         let (mut away_ms, mut held) = (None, None);
-        match place {
+        match state {
             SnapshotState::Closed => {}
             SnapshotState::Away { left } => away_ms = Some(millis(*left)),
-            SnapshotState::Held { state, uid, said, left } => {
+            SnapshotState::Overridden { state, uid, comment, left } => {
                 let state = match state {
                     StateKind::Disabled => SavedState::Disabled,
                     StateKind::MetricsOnly => SavedState::MetricsOnly,
                     _ => SavedState::ForcedOpen,
                 };
-                let said = said.as_deref().map(str::to_owned);
-                held = Some(SavedHold { state, uid: *uid, said, left_ms: left.map(millis) });
+                let comment = comment.as_deref().map(str::to_owned);
+                held = Some(SavedOverride { state, uid: *uid, said: comment, left_ms: left.map(millis) });
             }
         }
         let Counts { total, failed, slow, timeouts, host_faults, timed, duration_us } = *window;
@@ -174,8 +174,8 @@ impl SavedService {
             past: None,
             incidents: Vec::new(),
             costs: Vec::new(),
-            troubles,
-            usual: usual.as_ref().map(SavedUsual::of),
+            troubles: outage_stats,
+            usual: baseline.as_ref().map(SavedBaseline::of),
         }
     }
 
@@ -186,7 +186,7 @@ impl SavedService {
 
     /// The length of its baseline's history, if it has one.
     pub(super) fn known_ms(&mut self) -> Option<&mut u64> {
-        self.usual.as_mut().map(|usual| &mut usual.known_ms)
+        self.usual.as_mut().map(|baseline| &mut baseline.known_ms)
     }
 
     pub fn with_incidents(self, reports: Vec<IncidentReport>) -> Self {
@@ -203,16 +203,16 @@ impl SavedService {
     }
 
     /// Converts to a snapshot and outage statistics; `None` if the name is invalid.
-    pub fn kept(self) -> Option<(Snapshot, Option<Troubles>)> {
-        let place = match (self.held, self.away_ms) {
-            (Some(held), _) => SnapshotState::Held {
+    pub fn kept(self) -> Option<(Snapshot, Option<OutageStats>)> {
+        let state = match (self.held, self.away_ms) {
+            (Some(held), _) => SnapshotState::Overridden {
                 state: match held.state {
                     SavedState::ForcedOpen => StateKind::ForcedOpen,
                     SavedState::Disabled => StateKind::Disabled,
                     SavedState::MetricsOnly => StateKind::MetricsOnly,
                 },
                 uid: held.uid,
-                said: held.said.map(Arc::from),
+                comment: held.said.map(Arc::from),
                 left: held.left_ms.map(Duration::from_millis),
             },
             (None, Some(left)) => SnapshotState::Away { left: Duration::from_millis(left) },
@@ -225,31 +225,31 @@ impl SavedService {
         let [known, took_us] = self.took;
         let kept = Snapshot {
             service: ServiceName::parse(&self.name).ok()?,
-            place,
+            state,
             reason: self.reason.map(Arc::from),
             openings: self.openings,
             row: self.row,
             window: Counts { total, failed, slow, timeouts, host_faults, timed, duration_us },
             totals: Totals { granted, rejected, would_refuse, dropped, unasked, ended, timed: known, took_us },
-            usual: self.usual.map(SavedUsual::kept),
+            baseline: self.usual.map(SavedBaseline::kept),
         };
         Some((kept, self.troubles))
     }
 }
 
-impl SavedUsual {
-    fn of(usual: &UsualSnapshot) -> Self {
+impl SavedBaseline {
+    fn of(baseline: &BaselineSnapshot) -> Self {
         let hour = |hour: &Hour| [hour.calls, hour.failures, hour.highest.into()];
-        Self { hours: usual.hours.iter().map(hour).collect(), known_ms: millis(usual.known_for) }
+        Self { hours: baseline.hours.iter().map(hour).collect(), known_ms: millis(baseline.known_for) }
     }
 
-    fn kept(self) -> UsualSnapshot {
+    fn kept(self) -> BaselineSnapshot {
         let hour = |[calls, failures, highest]: [u64; 3]| Hour {
             calls,
             failures,
             highest: u32::try_from(highest).unwrap_or(u32::MAX),
         };
-        UsualSnapshot {
+        BaselineSnapshot {
             hours: self.hours.into_iter().map(hour).collect(),
             known_for: Duration::from_millis(self.known_ms),
         }
@@ -261,27 +261,29 @@ impl SavedShard {
         Self {
             index: state.index,
             horizon: state.horizon,
-            orders: state.orders.iter().map(SavedOrder::of).collect(),
+            orders: state.overrides.iter().map(SavedClusterOverride::of).collect(),
             pending: pending.iter().map(|subject| (subject.service.to_string(), subject.is_deploy)).collect(),
-            local: local.iter().map(SavedOrder::of).collect(),
+            local: local.iter().map(SavedClusterOverride::of).collect(),
         }
     }
 
     /// Converts to a snapshot that has aged by `away`. Entries with an invalid service name are left out.
     pub fn snapshot(self, away: Duration) -> ShardSnapshot {
-        let aged = |orders: Vec<SavedOrder>| orders.into_iter().filter_map(|order| order.order(away)).collect();
+        let aged = |overrides: Vec<SavedClusterOverride>| {
+            overrides.into_iter().filter_map(|cluster_override| cluster_override.cluster_override(away)).collect()
+        };
         let subject = |(service, is_deploy): &(String, bool)| {
-            Some(Subject { service: ServiceName::heard(service).ok()?, is_deploy: *is_deploy })
+            Some(Subject { service: ServiceName::from_peer(service).ok()?, is_deploy: *is_deploy })
         };
         ShardSnapshot {
-            state: ShardState { index: self.index, horizon: self.horizon, orders: aged(self.orders) },
+            state: ShardState { index: self.index, horizon: self.horizon, overrides: aged(self.orders) },
             pending: self.pending.iter().filter_map(subject).collect(),
             local: aged(self.local),
         }
     }
 
     pub(super) fn ages_ms(&mut self) -> impl Iterator<Item = &mut u64> {
-        self.orders.iter_mut().chain(&mut self.local).map(|order| &mut order.age_ms)
+        self.orders.iter_mut().chain(&mut self.local).map(|cluster_override| &mut cluster_override.age_ms)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -290,29 +292,29 @@ impl SavedShard {
 }
 
 /// Format 1 has one list of orders. They are sorted into their shards when they are restored.
-fn orders_of_first_format<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<SavedShard>, D::Error> {
+fn overrides_of_first_format<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<SavedShard>, D::Error> {
     Ok(vec![SavedShard { orders: Vec::deserialize(input)?, ..SavedShard::default() }])
 }
 
-impl SavedOrder {
-    fn of(order: &Order) -> Self {
+impl SavedClusterOverride {
+    fn of(cluster_override: &ClusterOverride) -> Self {
         Self {
-            service: order.service.to_string(),
-            number: order.number,
-            host: order.host.to_string(),
-            uid: order.uid,
-            command: override_wire::written(order.command),
-            reason: order.reason.as_deref().map(str::to_owned),
-            age_ms: millis(order.age),
-            lasting_ms: order.lasting.map(millis),
-            is_expired: order.is_expired,
-            issued_ms: order.issued_ms,
+            service: cluster_override.service.to_string(),
+            number: cluster_override.number,
+            host: cluster_override.host.to_string(),
+            uid: cluster_override.uid,
+            command: override_wire::written(cluster_override.command),
+            reason: cluster_override.reason.as_deref().map(str::to_owned),
+            age_ms: millis(cluster_override.age),
+            lasting_ms: cluster_override.lasting.map(millis),
+            is_expired: cluster_override.is_expired,
+            issued_ms: cluster_override.issued_ms,
         }
     }
 
-    fn order(self, away: Duration) -> Option<Order> {
-        Some(Order {
-            service: ServiceName::heard(&self.service).ok()?,
+    fn cluster_override(self, away: Duration) -> Option<ClusterOverride> {
+        Some(ClusterOverride {
+            service: ServiceName::from_peer(&self.service).ok()?,
             number: self.number,
             host: HostId::new(&self.host),
             uid: self.uid,

@@ -8,7 +8,7 @@ use breaker_agent::core::policy::{AfterMaxWait, BackoffPlan, Jitter, Policy, Ver
 use breaker_agent::core::registry::{Answer, ReportFate, UnknownPermit};
 use breaker_agent::core::services::permits::Holder;
 
-use crate::support::{CLIENT, S, Stand, hold, probed};
+use crate::support::{CLIENT, S, Stand, local_override, probed};
 
 fn in_half_open(policy: Policy) -> Stand {
     let mut stand = Stand::new(policy);
@@ -41,7 +41,7 @@ fn f01_a_probe_that_is_ignored_cancelled_or_lost_leaves_its_permit_to_the_next()
 #[test]
 fn f01_a_probe_that_another_rule_refuses_never_takes_the_permit() {
     let mut stand = Stand::new(probed(Verdict::Successes(1)));
-    stand.open(S).half_open(S).operate("payments/a", Action::ForceOpen(hold(None)));
+    stand.open(S).half_open(S).operate("payments/a", Action::ForceOpen(local_override(None)));
     for _ in 0..10 {
         assert_eq!(stand.refused("payments/a").state, StateKind::ForcedOpen);
     }

@@ -58,7 +58,7 @@ fn f22_a_full_registry_lets_calls_through_and_forgets_nothing_that_is_held_shut(
 #[test]
 fn f22_a_full_registry_still_refuses_what_an_ancestor_refuses() {
     let mut stand = Stand::with(Policy::default(), Settings { services_max: 1, ..settings() });
-    stand.operate("payments", Action::ForceOpen(crate::support::hold(None)));
+    stand.operate("payments", Action::ForceOpen(crate::support::local_override(None)));
     assert_eq!(stand.refused("payments/a").state, StateKind::ForcedOpen);
     assert!(!stand.would_allow("payments/a"));
     assert_eq!(stand.registry.services().tracked(), 1);

@@ -7,7 +7,7 @@ use breaker_agent::core::outcome::Outcome::{Cancelled, Failure, Ignored, Success
 use breaker_agent::core::outcome::{Call, Origin};
 use breaker_agent::core::policy::{Policy, WindowShape};
 
-use crate::support::{S, Stand, half_of, hold, three_in_a_row};
+use crate::support::{S, Stand, half_of, local_override, three_in_a_row};
 
 fn over_time(bucket_ms: u64, buckets: usize, minimum: u64) -> Policy {
     let mut policy = half_of(1, minimum);
@@ -123,7 +123,7 @@ fn f18_failures_with_successes_between_them_are_not_consecutive() {
 #[test]
 fn f19_our_own_refusals_never_reach_a_window() {
     let mut stand = Stand::new(three_in_a_row());
-    stand.operate(S, Action::ForceOpen(hold(None)));
+    stand.operate(S, Action::ForceOpen(local_override(None)));
     for _ in 0..1_000 {
         stand.refused("payments/a");
         stand.refused(S);

@@ -17,7 +17,7 @@ use proptest::prelude::*;
 
 use crate::model::{DETACHED, Disposition, Model};
 use crate::steps::{Step, any_policy, any_step, call_of};
-use crate::support::{S, Stand, hold, settings};
+use crate::support::{S, Stand, local_override, settings};
 
 struct Pair {
     real: Stand,
@@ -77,7 +77,7 @@ impl Pair {
             Step::Unasked(done) => {
                 let fate = self.model.report_unasked(now, *done);
                 let call = call_of(*done);
-                let told = self.real.turn(|registry, turn| registry.report_unasked(turn, S, &call, 1));
+                let told = self.real.context(|registry, context| registry.report_unasked(context, S, &call, 1));
                 prop_assert_eq!(told == Ok(Some(0)), fate == Disposition::Dropped);
             }
             Step::Lose(holder) => {
@@ -88,7 +88,9 @@ impl Pair {
                 self.real.wait_ms(*ms).advance();
                 self.model.advance(self.real.now);
             }
-            Step::Hold(..) | Step::ForceClose | Step::Reset | Step::Open(_) | Step::HalfOpen => self.operate(step),
+            Step::LocalOverride(..) | Step::ForceClose | Step::Reset | Step::Open(_) | Step::HalfOpen => {
+                self.operate(step)
+            }
         }
         Ok(())
     }
@@ -97,13 +99,13 @@ impl Pair {
         let now = self.real.now;
         self.model.advance(now);
         match step {
-            Step::Hold(state, for_ms) => {
+            Step::LocalOverride(state, for_ms) => {
                 let until = for_ms.map(|ms| now + Duration::from_millis(ms));
                 self.model.force(now, *state, until);
                 let action = match state {
-                    StateKind::ForcedOpen => Action::ForceOpen(hold(until)),
-                    StateKind::Disabled => Action::Disable(hold(until)),
-                    _ => Action::MetricsOnly(hold(until)),
+                    StateKind::ForcedOpen => Action::ForceOpen(local_override(until)),
+                    StateKind::Disabled => Action::Disable(local_override(until)),
+                    _ => Action::MetricsOnly(local_override(until)),
                 };
                 self.real.operate(S, action);
             }
@@ -120,7 +122,7 @@ impl Pair {
             Step::Open(ms) => {
                 let wait = ms.map(Duration::from_millis);
                 self.model.open(now, wait, "operator");
-                let opened = self.real.turn(|registry, turn| registry.open(turn, S, wait));
+                let opened = self.real.context(|registry, context| registry.open(context, S, wait));
                 assert!(opened.is_ok());
             }
             _ => unreachable!("not an operator's step"),
@@ -137,7 +139,7 @@ impl Pair {
                 prop_assert_eq!(*out, model.out());
                 Some(*deadline)
             }
-            state => state.hold().and_then(|hold| hold.until),
+            state => state.local_override().and_then(|local_override| local_override.until),
         };
         prop_assert_eq!(until, model.until);
         let (counts, live) = (self.real.counts(S), model.live(now));
@@ -187,7 +189,7 @@ proptest! {
     fn of_n_refusals_exactly_the_share_is_enforced_rounded_down(ppm in 0_u32..=1_000_000, refusals in 1_u64..500) {
         let share = Rate::from_ppm(ppm).expect("at most all");
         let mut stand = Stand::new(Policy { enforce: share, ..Policy::default() });
-        stand.operate(S, Action::ForceOpen(hold(None)));
+        stand.operate(S, Action::ForceOpen(local_override(None)));
         let mut enforced = 0;
         for n in 1..=refusals {
             let would_allow = stand.would_allow(S);

@@ -6,7 +6,7 @@ use breaker_agent::core::registry::{Answer, Settings};
 use breaker_agent::core::services::permits::PermitId;
 use proptest::prelude::*;
 
-use crate::support::{Stand, hold, settings, three_in_a_row};
+use crate::support::{Stand, local_override, settings, three_in_a_row};
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -95,7 +95,7 @@ proptest! {
                 }
                 Step::ForceOpen(at) => {
                     lru.touch(NAMES[at], idle);
-                    stand.operate(NAMES[at], Action::ForceOpen(hold(None)));
+                    stand.operate(NAMES[at], Action::ForceOpen(local_override(None)));
                 }
                 Step::ForceClose(at) => {
                     lru.touch(NAMES[at], idle);
@@ -118,7 +118,7 @@ proptest! {
 fn one_idle_service_among_thousands_that_are_held_shut_is_found_at_once() {
     let mut stand = Stand::with(three_in_a_row(), Settings { services_max: 5_000, ..settings() });
     for number in 0..4_999 {
-        stand.operate(&format!("held-{number}"), Action::ForceOpen(hold(None)));
+        stand.operate(&format!("held-{number}"), Action::ForceOpen(local_override(None)));
     }
     for number in 0..100 {
         assert!(matches!(stand.ask(&format!("idle-{number}")), Answer::Granted(_)));
@@ -172,7 +172,7 @@ fn a_service_whose_permits_nobody_reports_can_go_when_their_leases_are_over() {
 #[test]
 fn a_child_there_was_no_room_for_does_not_keep_its_parent() {
     let mut stand = Stand::with(three_in_a_row(), Settings { services_max: 2, ..settings() });
-    stand.operate("held", Action::ForceOpen(hold(None))).call("a", Outcome::Success);
+    stand.operate("held", Action::ForceOpen(local_override(None))).call("a", Outcome::Success);
     assert_eq!(stand.ask("a/b"), Answer::Untracked);
     stand.permit("c");
     assert!(stand.registry.services().view("a").is_none());

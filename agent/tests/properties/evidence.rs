@@ -158,7 +158,7 @@ proptest! {
     fn fewer_than_three_in_ten_callers_however_loud_trip_nothing(
         bar in any_bar(),
         well in prop::collection::vec((any_steps(), any_rate()), 3..40),
-        sick in prop::collection::vec((any_steps(), any::<bool>()), 1..12),
+        outlier in prop::collection::vec((any_steps(), any::<bool>()), 1..12),
     ) {
         let fewer = (3 * well.len() - 1) / 7;
         let witness = |spans, rate, standing| OwnedWitness {
@@ -166,8 +166,8 @@ proptest! {
         };
         let well = well.iter().map(|(steps, rate)| witness(spans_of(&steps.map(|(good, _)| (good, 0))), *rate, false));
         // Loud: more than once in the shortest span.
-        let sick = sick.iter().take(fewer).map(|(steps, standing)| witness(spans_of(steps), 100_000, *standing));
-        let told: Vec<OwnedWitness> = well.chain(sick).collect();
+        let outlier = outlier.iter().take(fewer).map(|(steps, standing)| witness(spans_of(steps), 100_000, *standing));
+        let told: Vec<OwnedWitness> = well.chain(outlier).collect();
         let judged = judged(&with_quorum(bar), &told);
         prop_assert!(!judged.trips, "{judged:?}");
     }

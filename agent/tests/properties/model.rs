@@ -158,13 +158,13 @@ impl Model {
     fn look(&mut self, now: MonoTime, row: u64) -> Option<&'static str> {
         let error_rate = self.policy.conditions.error_rate;
         let minimum = self.policy.minimum_throughput;
-        let hold = conditions(&self.policy, &self.live(now), row, minimum, error_rate);
+        let local_override = conditions(&self.policy, &self.live(now), row, minimum, error_rate);
         let asked = self.policy.conditions.sustained.unwrap_or_default();
-        for (since, holds) in self.since.iter_mut().zip(&hold) {
+        for (since, holds) in self.since.iter_mut().zip(&local_override) {
             *since = holds.map(|_| since.unwrap_or(now));
         }
         let long = self.since.iter().map(|since| since.is_some_and(|since| now.since(since) >= asked));
-        hold.iter().zip(long).find_map(|(holds, long)| holds.filter(|_| long))
+        local_override.iter().zip(long).find_map(|(holds, long)| holds.filter(|_| long))
     }
 
     fn enter(&mut self, now: MonoTime, to: StateKind, until: Option<MonoTime>, why: &'static str) {
@@ -481,8 +481,8 @@ impl Model {
             Verdict::Successes(_) => (call.outcome != Outcome::Success).then_some(if_failed),
             Verdict::Permits(n) if (probes.len() as u64) < n => None,
             Verdict::Permits(_) => {
-                let hold = conditions(&self.policy, &probes, 0, 1, error_rate.or(Some(Rate::percent(50))));
-                hold.into_iter().flatten().find(|name| !name.ends_with("count"))
+                let local_override = conditions(&self.policy, &probes, 0, 1, error_rate.or(Some(Rate::percent(50))));
+                local_override.into_iter().flatten().find(|name| !name.ends_with("count"))
             }
         };
         let (Verdict::Permits(enough) | Verdict::Successes(enough)) = self.policy.half_open.verdict;

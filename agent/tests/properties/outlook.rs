@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::policy::Rate;
 use breaker_agent::core::registry::Settings;
+use breaker_agent::core::services::SlotId;
 use breaker_agent::core::services::{OpenEnds, Outlook};
 use proptest::prelude::*;
 
@@ -15,26 +16,26 @@ use crate::support::settings;
 
 /// The shared page of an agent whose services are all followed by a client.
 #[derive(Default)]
-struct Page(BTreeMap<u32, Outlook>);
+struct Page(BTreeMap<SlotId, Outlook>);
 
-const PLACES: u32 = 8;
+const SLOTS: u32 = 8;
 
 impl Page {
     fn write(&mut self, run: &mut Run) {
-        for place in std::mem::take(&mut run.stand.effects.decided) {
+        for slot in std::mem::take(&mut run.stand.effects.decided) {
             let registry = &run.stand.registry;
-            let below: Vec<u32> = registry.services().below(place).collect();
-            for place in std::iter::once(place).chain(below) {
-                match registry.services().outlook(run.stand.now, place) {
-                    Some(outlook) => drop(self.0.insert(place, outlook)),
-                    None => drop(self.0.remove(&place)),
+            let below: Vec<SlotId> = registry.services().below(slot).collect();
+            for slot in std::iter::once(slot).chain(below) {
+                match registry.services().outlook(run.stand.now, slot) {
+                    Some(outlook) => drop(self.0.insert(slot, outlook)),
+                    None => drop(self.0.remove(&slot)),
                 }
             }
         }
         // A new client reads the current outlook.
-        for place in 0..PLACES {
-            if let Some(outlook) = run.stand.registry.services().outlook(run.stand.now, place) {
-                self.0.entry(place).or_insert(outlook);
+        for slot in (0..SLOTS).map(SlotId) {
+            if let Some(outlook) = run.stand.registry.services().outlook(run.stand.now, slot) {
+                self.0.entry(slot).or_insert(outlook);
             }
         }
     }
@@ -42,18 +43,18 @@ impl Page {
 
 proptest! {
     #[test]
-    fn what_stands_on_the_page_is_what_holds(policy in any_policy(), services in 3..PLACES as usize, steps in any_steps()) {
+    fn what_stands_on_the_page_is_what_holds(policy in any_policy(), services in 3..SLOTS as usize, steps in any_steps()) {
         let settings = Settings { services_max: services, open_ends: OpenEnds::InTime, ..settings() };
         let (mut run, mut page) = (Run::new(policy, settings), Page::default());
         for (at, step) in &steps {
             run.step(NAMES[*at], step);
             run.stand.advance();
             page.write(&mut run);
-            for place in 0..PLACES {
-                let holds = run.stand.registry.services().outlook(run.stand.now, place);
-                let told = page.0.get(&place);
+            for slot in (0..SLOTS).map(SlotId) {
+                let holds = run.stand.registry.services().outlook(run.stand.now, slot);
+                let told = page.0.get(&slot);
                 let plain = |outlook: &Outlook| (outlook.share, outlook.needs_permit, outlook.purpose, outlook.may_retry, outlook.state, outlook.serial);
-                prop_assert_eq!(told.map(plain), holds.as_ref().map(plain), "place {} after {:?}", place, step);
+                prop_assert_eq!(told.map(plain), holds.as_ref().map(plain), "{:?} after {:?}", slot, step);
             }
         }
     }
@@ -67,10 +68,10 @@ proptest! {
             run.stand.advance();
             for name in NAMES {
                 let now = run.stand.now;
-                let located = run.stand.turn(|registry, turn| registry.locate(turn, name));
+                let located = run.stand.context(|registry, context| registry.locate(context, name));
                 let Ok(Some(located)) = located else { continue };
-                let outlook = run.stand.registry.services().outlook(now, located.place).expect("it was just found");
-                let answer = run.stand.turn(|registry, turn| registry.query(turn.now, turn.caller, name, turn.rulings));
+                let outlook = run.stand.registry.services().outlook(now, located.slot).expect("it was just found");
+                let answer = run.stand.context(|registry, context| registry.query(context.now, context.caller, name, context.policies));
                 let answer = answer.expect("every name is served");
                 // Between probes the share is zero, and that must not hold back a probe.
                 if !outlook.needs_permit || outlook.share == Rate::percent(0) {

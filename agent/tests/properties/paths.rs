@@ -12,7 +12,7 @@ use breaker_agent::core::policy::{Policy, Rate, Verdict, WindowShape};
 use breaker_agent::core::time::MonoTime;
 use proptest::prelude::*;
 
-use crate::support::{Stand, hold, probed, three_in_a_row};
+use crate::support::{Stand, local_override, probed, three_in_a_row};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -230,7 +230,7 @@ proptest! {
     fn one_child_that_fails_never_opens_its_parent_for_healthy_siblings(
         (window, thresholds) in any_policies(),
         held in prop::option::of(prop_oneof![
-            Just(Action::Disable(hold(None))), Just(Action::MetricsOnly(hold(None))), Just(Action::ForceClose(None)),
+            Just(Action::Disable(local_override(None))), Just(Action::MetricsOnly(local_override(None))), Just(Action::ForceClose(None)),
         ]),
         steps in prop::collection::vec((prop_oneof![4 => 1_usize..4, 1 => 4_usize..6], 0_u64..300), 0..200),
     ) {

@@ -15,7 +15,7 @@ use breaker_agent::core::time::MonoTime;
 use proptest::prelude::*;
 
 use crate::steps::{Step, any_policy, any_step, call_of};
-use crate::support::{Stand, hold, settings};
+use crate::support::{Stand, local_override, settings};
 
 pub(crate) const NAMES: [&str; 6] = ["a", "a/b", "a/b/c", "a/d", "e", "e/f"];
 
@@ -79,12 +79,12 @@ impl Run {
             Step::Unasked(done) => drop(self.stand.report_unasked(name, done.outcome)),
             Step::Lose(holder) => drop(self.stand.lose(Holder::Connection(*holder))),
             Step::Wait(ms) => drop(self.stand.wait_ms(*ms)),
-            Step::Hold(state, ms) => {
-                let hold = hold(ms.map(|ms| now + Duration::from_millis(ms)));
+            Step::LocalOverride(state, ms) => {
+                let local_override = local_override(ms.map(|ms| now + Duration::from_millis(ms)));
                 let action = match state {
-                    StateKind::ForcedOpen => Action::ForceOpen(hold),
-                    StateKind::Disabled => Action::Disable(hold),
-                    _ => Action::MetricsOnly(hold),
+                    StateKind::ForcedOpen => Action::ForceOpen(local_override),
+                    StateKind::Disabled => Action::Disable(local_override),
+                    _ => Action::MetricsOnly(local_override),
                 };
                 self.stand.operate(name, action);
             }
@@ -242,11 +242,11 @@ proptest! {
             let told = tell(100);
             prop_assert_eq!(&tell(100), &told);
             prop_assert_eq!(&tell(1)[..], told.get(..1).unwrap_or(&told));
-            let in_trouble = |state| matches!(state, StateKind::Open | StateKind::HalfOpen);
+            let is_unhealthy = |state| matches!(state, StateKind::Open | StateKind::HalfOpen);
             for (name, state, ..) in reserved(&run.stand) {
                 let failed = state == StateKind::Closed && run.stand.counts(&name).failed > 0;
-                let is_told = told.iter().any(|digest| digest.service.as_str() == name);
-                prop_assert!(is_told || !failed && !in_trouble(state), "{}", name);
+                let is_reported = told.iter().any(|digest| digest.service.as_str() == name);
+                prop_assert!(is_reported || !failed && !is_unhealthy(state), "{}", name);
             }
         }
     }

@@ -27,7 +27,7 @@ pub(crate) enum Step {
     Unasked(Done),
     Lose(u64),
     Wait(u64),
-    Hold(StateKind, Option<u64>),
+    LocalOverride(StateKind, Option<u64>),
     ForceClose,
     Reset,
     Open(Option<u64>),
@@ -45,7 +45,7 @@ pub(crate) fn any_step() -> impl Strategy<Value = Step> {
         2 => any_done().prop_map(Step::Unasked),
         1 => (0_u64..3).prop_map(Step::Lose),
         10 => any_wait().prop_map(Step::Wait),
-        1 => (holds, for_ms).prop_map(|(state, ms)| Step::Hold(state, ms)),
+        1 => (holds, for_ms).prop_map(|(state, ms)| Step::LocalOverride(state, ms)),
         1 => prop_oneof![Just(Step::ForceClose), Just(Step::Reset), Just(Step::HalfOpen)],
         1 => prop::option::of(1_u64..5_000).prop_map(Step::Open),
     ]

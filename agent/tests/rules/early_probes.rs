@@ -64,7 +64,7 @@ fn a_fixed_wait_and_an_operators_wait_are_kept() {
 #[test]
 fn calls_that_the_page_refused_earn_a_probe() {
     let mut stand = tripped(Recovery::Adaptive);
-    stand.wait_ms(100).turn(|registry, turn| registry.used(turn, S, 0, 11)).unwrap();
+    stand.wait_ms(100).context(|registry, context| registry.used(context, S, 0, 11)).unwrap();
     assert!(stand.would_allow(S));
 }
 

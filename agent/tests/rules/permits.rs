@@ -8,7 +8,7 @@ use breaker_agent::core::policy::Verdict;
 use breaker_agent::core::registry::{Answer, ReportFate, UnknownPermit};
 use breaker_agent::core::time::MonoTime;
 
-use crate::support::{CLIENT, S, Stand, hold, probed, three_in_a_row};
+use crate::support::{CLIENT, S, Stand, local_override, probed, three_in_a_row};
 
 fn in_state(state: StateKind) -> Stand {
     let mut stand = Stand::new(probed(Verdict::Permits(5)));
@@ -17,9 +17,9 @@ fn in_state(state: StateKind) -> Stand {
         StateKind::Closed => &mut stand,
         StateKind::Open => stand.open(S),
         StateKind::HalfOpen => stand.half_open(S),
-        StateKind::ForcedOpen => stand.operate(S, Action::ForceOpen(hold(None))),
-        StateKind::Disabled => stand.operate(S, Action::Disable(hold(None))),
-        StateKind::MetricsOnly => stand.operate(S, Action::MetricsOnly(hold(None))),
+        StateKind::ForcedOpen => stand.operate(S, Action::ForceOpen(local_override(None))),
+        StateKind::Disabled => stand.operate(S, Action::Disable(local_override(None))),
+        StateKind::MetricsOnly => stand.operate(S, Action::MetricsOnly(local_override(None))),
         StateKind::Ramping => unreachable!("its policy has no ramp"),
     };
     assert_eq!(stand.state(S), state);
@@ -61,11 +61,11 @@ fn an_outcome_of_an_earlier_generation_is_dropped_and_counted_in_every_state() {
             StateKind::Open => stand.open(S),
             StateKind::HalfOpen => stand.half_open(S),
             _ => {
-                let hold = hold(None);
+                let local_override = local_override(None);
                 let action = match later.state(S) {
-                    StateKind::ForcedOpen => Action::ForceOpen(hold),
-                    StateKind::Disabled => Action::Disable(hold),
-                    _ => Action::MetricsOnly(hold),
+                    StateKind::ForcedOpen => Action::ForceOpen(local_override),
+                    StateKind::Disabled => Action::Disable(local_override),
+                    _ => Action::MetricsOnly(local_override),
                 };
                 stand.operate(S, action)
             }
@@ -121,8 +121,8 @@ fn who_is_still_there_keeps_a_permit_however_long_the_call_takes() {
         let mut stand = Stand::new(policy);
         match state {
             StateKind::HalfOpen => drop(stand.open(S).half_open(S)),
-            StateKind::Disabled => drop(stand.operate(S, Action::Disable(hold(None)))),
-            StateKind::MetricsOnly => drop(stand.operate(S, Action::MetricsOnly(hold(None)))),
+            StateKind::Disabled => drop(stand.operate(S, Action::Disable(local_override(None)))),
+            StateKind::MetricsOnly => drop(stand.operate(S, Action::MetricsOnly(local_override(None)))),
             _ => {}
         }
         let permit = stand.permit(S);

@@ -10,7 +10,7 @@ use breaker_agent::core::registry::{Answer, Settings};
 use breaker_agent::core::services::OpenEnds;
 use breaker_agent::core::time::MonoTime;
 
-use crate::support::{S, Stand, hold, probed, settings, three_in_a_row};
+use crate::support::{S, Stand, local_override, probed, settings, three_in_a_row};
 
 fn in_time(policy: Policy) -> Stand {
     Stand::with(policy, Settings { open_ends: OpenEnds::InTime, ..settings() })
@@ -107,9 +107,9 @@ fn a_transition_to_the_state_it_is_in_tells_nobody_and_keeps_the_generation() {
     type Act = fn(&mut Stand) -> &mut Stand;
     let acts: [Act; 6] = [
         |stand| stand.operate(S, Action::ForceClose(None)),
-        |stand| stand.operate(S, Action::ForceOpen(hold(None))),
-        |stand| stand.operate(S, Action::Disable(hold(None))),
-        |stand| stand.operate(S, Action::MetricsOnly(hold(None))),
+        |stand| stand.operate(S, Action::ForceOpen(local_override(None))),
+        |stand| stand.operate(S, Action::Disable(local_override(None))),
+        |stand| stand.operate(S, Action::MetricsOnly(local_override(None))),
         |stand| stand.open(S),
         |stand| stand.half_open(S),
     ];

@@ -11,7 +11,7 @@ use breaker_agent::core::registry::{Answer, Settings};
 use breaker_agent::core::services::OpenEnds;
 use breaker_agent::core::time::MonoTime;
 
-use crate::support::{S, Stand, hold, settings, three_in_a_row};
+use crate::support::{S, Stand, local_override, settings, three_in_a_row};
 
 /// Room for four services.
 fn in_time(policy: Policy) -> Stand {
@@ -29,7 +29,7 @@ fn tripped(policy: Policy, names: &[&str]) -> Stand {
 fn restarted(before: &Stand, away: Duration) -> Stand {
     let mut stand = in_time(three_in_a_row());
     for kept in before.registry.services().kept(before.now, None, 10).0 {
-        stand.turn(|registry, turn| registry.restore(turn, kept, away));
+        stand.context(|registry, context| registry.restore(context, kept, away));
     }
     stand
 }
@@ -43,7 +43,7 @@ const DEAD: [&str; 4] = ["a", "b", "c", "d"];
 #[test]
 fn after_an_override_it_closes_after_ten_seconds_without_calls() {
     let mut stand = in_time(three_in_a_row());
-    stand.operate(S, Action::ForceOpen(hold(Some(MonoTime::from_millis(2_000)))));
+    stand.operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(2_000)))));
     assert_eq!(stand.at_ms(11_999).advance().state(S), StateKind::HalfOpen);
     assert_eq!(stand.at_ms(12_000).advance().state(S), StateKind::Closed);
     assert_eq!(stand.registry.deadline(), None);
@@ -54,7 +54,7 @@ fn after_an_override_the_maximum_wait_opens_nothing_if_no_call_was_tried() {
     let mut policy = three_in_a_row();
     policy.half_open.max_wait = Duration::from_secs(3);
     let mut stand = in_time(policy);
-    stand.operate(S, Action::ForceOpen(hold(Some(MonoTime::from_millis(2_000)))));
+    stand.operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(2_000)))));
     assert_eq!(stand.at_ms(5_000).advance().state(S), StateKind::Closed);
 }
 
@@ -63,7 +63,7 @@ fn a_failing_health_check_keeps_it_open_and_it_closes_when_that_stops() {
     let mut stand = in_time(three_in_a_row());
     for second in 0..4_000 {
         let reason = Reason::ChecksFail { failed: 3, hosts: 1 };
-        stand.at_ms(second * 1_000).turn(|registry, turn| registry.pings_fail(turn, &name(), reason));
+        stand.at_ms(second * 1_000).context(|registry, context| registry.pings_fail(context, &name(), reason));
     }
     assert_eq!(stand.path_of_states(), [(StateKind::Closed, StateKind::Open)]);
     assert_eq!(stand.wait_ms(10_000).advance().state(S), StateKind::Closed);
@@ -73,7 +73,7 @@ fn a_failing_health_check_keeps_it_open_and_it_closes_when_that_stops() {
 fn a_successful_ping_closes_only_an_unused_breaker() {
     let mut stand = tripped(three_in_a_row(), &[S]);
     for (ms, state) in [(9_999, StateKind::HalfOpen), (10_000, StateKind::Closed)] {
-        stand.at_ms(ms).turn(|registry, turn| registry.ping_succeeded(turn, &name()));
+        stand.at_ms(ms).context(|registry, context| registry.ping_succeeded(context, &name()));
         assert_eq!(stand.state(S), state, "{ms}");
     }
 }
@@ -117,7 +117,7 @@ fn services_in_use_do_not_evict_each_other_while_abandoned_ones_remain() {
 fn a_new_instance_does_not_evict_its_own_service_or_an_override() {
     let mut stand = tripped(three_in_a_row(), &[S]);
     for name in &DEAD[1..] {
-        stand.operate(name, Action::ForceOpen(hold(None)));
+        stand.operate(name, Action::ForceOpen(local_override(None)));
     }
     stand.at_ms(100_000).ask("payments/a");
     assert!(DEAD[1..].iter().chain(&[S]).all(|name| stand.state(name) != StateKind::Closed));

@@ -11,18 +11,18 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::Refusal;
 use breaker_agent::core::breaker::notice::{Notice, Transition};
-use breaker_agent::core::breaker::state::{Action, Hold, StateKind};
+use breaker_agent::core::breaker::state::{Action, LocalOverride, StateKind};
 use breaker_agent::core::calls::counts::Counts;
 use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Outcome};
 use breaker_agent::core::policy::{
-    BackoffPlan, HalfOpen, Jitter, Policy, RampPlan, Recovery, Ruling, Rulings, Verdict, WindowShape,
+    BackoffPlan, HalfOpen, Jitter, Policy, PolicyResolver, RampPlan, Recovery, ResolvedPolicy, Verdict, WindowShape,
 };
 use breaker_agent::core::registry::{Answer, Ask, Effects, Registry, ReportFate, Settings, UnknownPermit};
 use breaker_agent::core::services::permits::{Holder, PermitId};
 use breaker_agent::core::services::users::Caller;
-use breaker_agent::core::services::{OpenEnds, Turn};
+use breaker_agent::core::services::{Context, OpenEnds};
 use breaker_agent::core::time::MonoTime;
 
 use dice::Dice;
@@ -43,10 +43,10 @@ pub(crate) struct Stand {
 #[derive(Clone, Debug, PartialEq)]
 struct Policies(BTreeMap<String, Arc<Policy>>, Arc<Policy>);
 
-impl Rulings for Policies {
-    fn ruling(&self, service: &ServiceName) -> Ruling {
+impl PolicyResolver for Policies {
+    fn resolve_policy(&self, service: &ServiceName) -> ResolvedPolicy {
         let policy = Arc::clone(self.0.get(service.as_str()).unwrap_or(&self.1));
-        Ruling { policy, is_admitted: true }
+        ResolvedPolicy { policy, is_admitted: true }
     }
 }
 
@@ -81,9 +81,9 @@ impl Stand {
     }
 
     /// Does something with the registry, in a turn at the present time.
-    pub(crate) fn turn<T>(&mut self, act: impl FnOnce(&mut Registry, &mut Turn<'_>) -> T) -> T {
+    pub(crate) fn context<T>(&mut self, act: impl FnOnce(&mut Registry, &mut Context<'_>) -> T) -> T {
         let Self { registry, now, caller, rng, policies, .. } = self;
-        let done = act(registry, &mut Turn { now: *now, caller: *caller, rng, rulings: policies });
+        let done = act(registry, &mut Context { now: *now, caller: *caller, rng, policies: policies });
         let Effects { notices, alerts, host, decided } = std::mem::take(registry.effects());
         self.notices.extend(notices);
         self.effects.alerts.extend(alerts);
@@ -105,7 +105,7 @@ impl Stand {
     }
 
     pub(crate) fn advance(&mut self) -> &mut Self {
-        self.turn(|registry, turn| registry.advance(turn));
+        self.context(|registry, context| registry.advance(context));
         self
     }
 
@@ -114,7 +114,7 @@ impl Stand {
     }
 
     pub(crate) fn ask_as(&mut self, service: &str, holder: Holder, timeout: Option<Duration>) -> Answer {
-        self.turn(|registry, turn| registry.acquire(turn, Ask { service, holder, timeout, is_picked: false }))
+        self.context(|registry, context| registry.acquire(context, Ask { service, holder, timeout, is_picked: false }))
             .expect("every name is served")
     }
 
@@ -147,12 +147,12 @@ impl Stand {
     }
 
     pub(crate) fn report_call(&mut self, permit: PermitId, call: &Call) -> Result<ReportFate, UnknownPermit> {
-        self.turn(|registry, turn| registry.report(turn, permit, call))
+        self.context(|registry, context| registry.report(context, permit, call))
     }
 
     pub(crate) fn report_unasked(&mut self, service: &str, outcome: Outcome) -> ReportFate {
         let call = Call::of(outcome);
-        let told = self.turn(|registry, turn| registry.report_unasked(turn, service, &call, 1));
+        let told = self.context(|registry, context| registry.report_unasked(context, service, &call, 1));
         match told.expect("every name is served") {
             Some(0) => ReportFate::Dropped,
             Some(_) => ReportFate::Counted,
@@ -185,7 +185,7 @@ impl Stand {
 
     /// A holder is gone, and abandons all of its calls.
     pub(crate) fn lose(&mut self, holder: Holder) -> &mut Self {
-        self.turn(|registry, turn| registry.advance(turn));
+        self.context(|registry, context| registry.advance(context));
         while let Some(permit) = self.registry.permits().any_of(holder) {
             self.report(permit, Outcome::Abandoned).expect("it is out");
         }
@@ -193,17 +193,17 @@ impl Stand {
     }
 
     pub(crate) fn operate(&mut self, service: &str, action: Action) -> &mut Self {
-        self.turn(|registry, turn| registry.operate(turn, service, action)).expect("served");
+        self.context(|registry, context| registry.operate(context, service, action)).expect("served");
         self
     }
 
     pub(crate) fn open(&mut self, service: &str) -> &mut Self {
-        self.turn(|registry, turn| registry.open(turn, service, None)).expect("served");
+        self.context(|registry, context| registry.open(context, service, None)).expect("served");
         self
     }
 
     pub(crate) fn half_open(&mut self, service: &str) -> &mut Self {
-        self.turn(|registry, turn| registry.half_open(turn, service)).expect("served");
+        self.context(|registry, context| registry.half_open(context, service)).expect("served");
         self
     }
 
@@ -266,8 +266,8 @@ pub(crate) fn half_of(size: usize, minimum: u64) -> Policy {
 }
 
 /// An override that lasts until `until`.
-pub(crate) fn hold(until: Option<MonoTime>) -> Hold {
-    Hold { uid: 1_000, reason: Some("maintenance".into()), until }
+pub(crate) fn local_override(until: Option<MonoTime>) -> LocalOverride {
+    LocalOverride { uid: 1_000, reason: Some("maintenance".into()), until }
 }
 
 /// Small enough for a test to stand on.

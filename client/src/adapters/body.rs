@@ -56,13 +56,13 @@ enum BodyKind {
 }
 
 /// Wraps a response so that its call is reported when the body ends. `said` is the outcome according to the headers.
-pub(crate) fn guard<B>(answer: Response<B>, said: CallReport, held: HeldPermit) -> Response<GuardedBody<B>> {
+pub(crate) fn guard<B>(answer: Response<B>, report: CallReport, held: HeldPermit) -> Response<GuardedBody<B>> {
     let headers = answer.headers();
     // A failure is final, and so is a gRPC status in the headers.
-    let is_over = said.outcome != Outcome::Success || grpc_status(headers).is_some() || is_stream(&answer);
+    let is_over = report.outcome != Outcome::Success || grpc_status(headers).is_some() || is_stream(&answer);
     let content = if is_grpc(headers) { BodyKind::Grpc } else { BodyKind::Plain };
     let call = if is_over {
-        held.report(said);
+        held.report(report);
         None
     } else {
         Some(StreamingCall { held: Some(held), content, has_begun: false, waiting: None, established: None })
@@ -108,7 +108,7 @@ impl<B: Body> Body for GuardedBody<B> {
         let mut this = self.project();
         let frame = this.body.as_mut().poll_frame(context);
         let Some(call) = this.call.as_mut() else { return frame };
-        let said = match &frame {
+        let report = match &frame {
             Poll::Pending => {
                 call.waiting.get_or_insert_with(Instant::now);
                 call.poll_established(context);
@@ -124,8 +124,8 @@ impl<B: Body> Body for GuardedBody<B> {
             Poll::Ready(Some(Ok(_))) => None,
         };
         (call.has_begun, call.waiting) = (true, None);
-        if let Some(said) = said {
-            call.end(said);
+        if let Some(report) = report {
+            call.end(report);
         }
         frame
     }
@@ -156,9 +156,9 @@ impl StreamingCall {
         }
     }
 
-    fn end(&mut self, said: CallReport) {
+    fn end(&mut self, report: CallReport) {
         if let Some(held) = self.held.take() {
-            held.report(said);
+            held.report(report);
         }
     }
 

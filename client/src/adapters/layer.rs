@@ -54,7 +54,7 @@ pub trait Over<T> {
 #[derive(Debug)]
 pub struct EndingCall {
     held: HeldPermit,
-    said: CallReport,
+    report: CallReport,
 }
 
 /// A call is over when it is answered.
@@ -70,7 +70,7 @@ impl<T> Over<T> for AnyAnswer {
 
     #[inline]
     fn hand_on(answer: T, call: EndingCall) -> T {
-        call.held.report(call.said);
+        call.held.report(call.report);
         answer
     }
 }
@@ -79,7 +79,7 @@ impl<B> Over<Response<B>> for WholeAnswer {
     type Answer = Response<GuardedBody<B>>;
 
     fn hand_on(answer: Response<B>, call: EndingCall) -> Self::Answer {
-        body::guard(answer, call.said, call.held)
+        body::guard(answer, call.report, call.held)
     }
 }
 
@@ -232,18 +232,18 @@ impl<S: Service<R, Response = T, Error = E>, R, T, E, O: Over<T>> Future for Gua
                             let Some((limit, over)) = limit else { return Poll::Pending };
                             ready!(over.as_mut().poll(context));
                             if let Some(held) = scope.take().map(Scope::into_permit) {
-                                let said = deadline::cut_off(*limit, held.call_timeout(), held.slow_after());
-                                held.report(said);
+                                let report = deadline::cut_off(*limit, held.call_timeout(), held.slow_after());
+                                held.report(report);
                             }
                             return Poll::Ready(Err(CallError::Timeout(*limit)));
                         }
                     };
                     let held = scope.take().expect("invariant: it was just polled").into_permit();
-                    let said = (this.classify)(&ended);
+                    let report = (this.classify)(&ended);
                     return Poll::Ready(match ended {
-                        Ok(answer) => Ok(O::hand_on(answer, EndingCall { held, said })),
+                        Ok(answer) => Ok(O::hand_on(answer, EndingCall { held, report })),
                         Err(error) => {
-                            held.report(said);
+                            held.report(report);
                             Err(CallError::Failed(error))
                         }
                     });

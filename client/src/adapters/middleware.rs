@@ -54,11 +54,11 @@ impl Middleware for BreakerMiddleware {
         let own = held.call_timeout();
         let ran = run_within(held, own, async { next.run(request, extensions).await }).await;
         let (held, ended) = ran.map_err(|limit| ours(CallError::Timeout(limit)))?;
-        let said = classify(&ended);
+        let report = classify(&ended);
         match ended {
-            Ok(answer) if said.outcome == Outcome::Success => Ok(guard(answer, said, held)),
+            Ok(answer) if report.outcome == Outcome::Success => Ok(guard(answer, report, held)),
             ended => {
-                held.report(said);
+                held.report(report);
                 ended
             }
         }
@@ -66,10 +66,10 @@ impl Middleware for BreakerMiddleware {
 }
 
 /// Wraps the response so that the call is reported when its body ends.
-fn guard(answer: Response, said: CallReport, held: HeldPermit) -> Response {
+fn guard(answer: Response, report: CallReport, held: HeldPermit) -> Response {
     // The round trip through `http::Response` loses the URL unless it is stored as an extension.
     let address = http::Response::builder().url(answer.url().clone()).body(()).map(|empty| empty.into_parts().0);
-    let mut answer = body::guard(http::Response::<Body>::from(answer), said, held);
+    let mut answer = body::guard(http::Response::<Body>::from(answer), report, held);
     if let Ok(address) = address {
         answer.extensions_mut().extend(address.extensions);
     }

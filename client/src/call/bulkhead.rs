@@ -29,21 +29,21 @@ pub struct Bulkhead {
 
 /// A call that both the bulkhead and the breaker admitted.
 #[derive(Debug)]
-pub struct Placed<'s> {
+pub struct BulkheadPermit<'s> {
     /// The permit for reporting the outcome.
     pub permit: Permit<'s>,
     /// Keep this until the call has ended.
     pub place: BulkheadSlot,
 }
 
-/// A slot in a [`Bulkhead`], released on drop. Also exported as `Place`.
+/// A slot in a [`Bulkhead`], released on drop.
 #[derive(Debug)]
 pub struct BulkheadSlot(#[expect(dead_code, reason = "held, not read")] OwnedSemaphorePermit);
 
 impl Service {
     /// Limits this service to `most` concurrent calls. A call waits up to `wait` for a free slot.
     #[must_use]
-    pub fn at_most(&self, most: u32, wait: Duration) -> Bulkhead {
+    pub fn bulkhead(&self, most: u32, wait: Duration) -> Bulkhead {
         let slots = Arc::new(Semaphore::new(usize::try_from(most).unwrap_or(Semaphore::MAX_PERMITS)));
         Bulkhead { service: self.clone(), slots, most, wait }
     }
@@ -60,20 +60,20 @@ impl Bulkhead {
     ///
     /// # Errors
     /// [`Rejected`] if no slot became free in time, or the breaker refuses.
-    pub async fn acquire(&self) -> Result<Placed<'_>, Rejected> {
-        self.place(self.service.acquire()).await
+    pub async fn acquire(&self) -> Result<BulkheadPermit<'_>, Rejected> {
+        self.admit(self.service.acquire()).await
     }
 
-    async fn place<'s>(&self, acquire: Acquire<'s>) -> Result<Placed<'s>, Rejected> {
-        let place = match Arc::clone(&self.slots).try_acquire_owned() {
-            Ok(place) => place,
+    async fn admit<'s>(&self, acquire: Acquire<'s>) -> Result<BulkheadPermit<'s>, Rejected> {
+        let slot = match Arc::clone(&self.slots).try_acquire_owned() {
+            Ok(slot) => slot,
             Err(_) => {
                 let wait = deadline::remaining().map_or(self.wait, |time| time.min(self.wait));
                 let freed = timeout(wait, Arc::clone(&self.slots).acquire_owned()).await;
                 freed.ok().and_then(Result::ok).ok_or(Rejected::saturated(self.most))?
             }
         };
-        Ok(Placed { permit: acquire.await?, place: BulkheadSlot(place) })
+        Ok(BulkheadPermit { permit: acquire.await?, place: BulkheadSlot(slot) })
     }
 
     /// As [`Service::call`].
@@ -85,8 +85,8 @@ impl Bulkhead {
         future: impl Future<Output = Result<T, E>>,
         classify: impl FnOnce(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>> {
-        let placed = self.place(self.service.acquire().for_guard()).await;
-        let Placed { permit, place: _place } = placed.map_err(CallError::Rejected)?;
+        let admitted = self.admit(self.service.acquire().for_guard()).await;
+        let BulkheadPermit { permit, place: _slot } = admitted.map_err(CallError::Rejected)?;
         if deadline::is_over() {
             permit.cancel();
             return Err(CallError::Timeout(Duration::ZERO));

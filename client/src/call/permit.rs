@@ -531,7 +531,7 @@ impl BoxedPermit {
                 match asked.recipient {
                     Recipient::Agent(Ticket { id, connection }) => {
                         let request = ending(&self.entry, id, asked.granted_at, call);
-                        self.client.tell(QueuedRequest::one_way(request, Some(connection), 1), Priority::Always);
+                        self.client.enqueue(QueuedRequest::one_way(request, Some(connection), 1), Priority::Always);
                     }
                     Recipient::Backlog => self.client.report_later(self.entry.path(), timed(call, asked.granted_at)),
                     Recipient::Guard(delegate) => delegate.report(timed(call, asked.granted_at)),

@@ -17,7 +17,7 @@ use crate::wire::{CallReport, Outcome};
 
 /// How often a call is tried, and how long it waits in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Attempts {
+pub struct RetryPolicy {
     /// The maximum number of attempts, including the first.
     pub most: u32,
     /// The longest wait before the first retry. It doubles with each retry.
@@ -26,13 +26,13 @@ pub struct Attempts {
     pub pause_max: Duration,
 }
 
-impl Default for Attempts {
+impl Default for RetryPolicy {
     fn default() -> Self {
         Self { most: 3, pause: Duration::from_millis(50), pause_max: Duration::from_secs(1) }
     }
 }
 
-impl Attempts {
+impl RetryPolicy {
     /// Returns the wait after `attempt`. `random` is uniform over `u32`.
     fn wait(&self, attempt: u32, random: u32) -> Duration {
         let longest = self.pause.saturating_mul(1_u32.checked_shl(attempt).unwrap_or(u32::MAX)).min(self.pause_max);
@@ -46,9 +46,9 @@ impl Service {
     ///
     /// # Errors
     /// [`CallError`] of the last attempt.
-    pub async fn call_again<T, E, F>(
+    pub async fn call_with_retry<T, E, F>(
         &self,
-        attempts: Attempts,
+        policy: RetryPolicy,
         mut make: impl FnMut() -> F,
         classify: impl Fn(&Result<T, E>) -> CallReport,
     ) -> Result<T, CallError<E>>
@@ -75,9 +75,9 @@ impl Service {
                 Outcome::Success | Outcome::Ignored | Outcome::Cancelled | Outcome::Abandoned => false,
             };
             attempt += 1;
-            let pause = attempts.wait(attempt - 1, self.client().random());
+            let pause = policy.wait(attempt - 1, self.client().random());
             let is_in_time = deadline::remaining().is_none_or(|time| time > pause);
-            let may_go = is_worth_it && may_retry && is_in_time && attempt < attempts.most;
+            let may_go = is_worth_it && may_retry && is_in_time && attempt < policy.most;
             if !may_go || !self.entry().budget().spend() {
                 return ended;
             }
@@ -100,7 +100,7 @@ mod tests {
         for _ in 0..20 {
             let began = tokio::time::Instant::now();
             let hangs = || std::future::pending::<Result<(), ()>>();
-            let ended = service.call_again(Attempts::default(), hangs, |_| CallReport::success());
+            let ended = service.call_with_retry(RetryPolicy::default(), hangs, |_| CallReport::success());
             let ended = deadline::within(Duration::from_millis(200), ended).await;
             assert!(matches!(ended, Err(CallError::Timeout(_))));
             assert!(began.elapsed() <= Duration::from_millis(200), "{:?}", began.elapsed());
@@ -111,19 +111,20 @@ mod tests {
     async fn no_attempt_starts_after_the_deadline() {
         let client = Client::connect_with(Connector::path("/nowhere".as_ref()), &Options::default());
         let service = client.service("payments");
-        let ended = service.call_again(Attempts::default(), || async { Ok::<(), ()>(()) }, |_| CallReport::success());
+        let ended =
+            service.call_with_retry(RetryPolicy::default(), || async { Ok::<(), ()>(()) }, |_| CallReport::success());
         let ended = deadline::within(Duration::ZERO, ended).await;
         assert!(matches!(ended, Err(CallError::Timeout(Duration::ZERO))), "{ended:?}");
     }
 
     #[test]
     fn waits_are_drawn_from_nothing_to_a_limit_that_doubles() {
-        let attempts = Attempts::default();
-        let longest = |attempt| attempts.wait(attempt, u32::MAX);
+        let policy = RetryPolicy::default();
+        let longest = |attempt| policy.wait(attempt, u32::MAX);
         assert_eq!(
             [0, 1, 4, 5, 31, 32, u32::MAX].map(longest),
             [50, 100, 800, 1_000, 1_000, 1_000, 1_000].map(Duration::from_millis)
         );
-        assert_eq!(attempts.wait(3, 0), Duration::ZERO);
+        assert_eq!(policy.wait(3, 0), Duration::ZERO);
     }
 }

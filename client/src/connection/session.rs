@@ -121,7 +121,7 @@ impl Session {
                 // After the queue is drained, so that its outcomes share a batch.
                 () = ready(()), if has_room && self.gather.is_due() => {
                     let requests = self.gather.requests(Instant::now());
-                    self.tell(requests);
+                    self.send_reports(requests);
                 }
                 written = self.writer.write_buf(&mut self.out), if !self.out.is_empty() => {
                     note_written(written)?;
@@ -141,7 +141,7 @@ impl Session {
                 () = &mut look, if has_room && self.gather.pause().is_some() => {
                     let now = Instant::now();
                     let requests = self.gather.look(now, self.liveness.page().beat());
-                    self.tell(requests);
+                    self.send_reports(requests);
                     self.ask_why();
                     look.as_mut().reset(now + self.gather.pause().unwrap_or_default());
                 }
@@ -175,7 +175,7 @@ impl Session {
     }
 
     /// Sends batched reports.
-    fn tell(&mut self, requests: Vec<Request>) {
+    fn send_reports(&mut self, requests: Vec<Request>) {
         for request in requests {
             let calls = match &request {
                 Request::ReportBatch { entries } => entries.iter().map(|entry| u64::from(entry.repeat)).sum(),
@@ -232,7 +232,7 @@ impl Session {
     fn send_all_reports(&mut self) {
         self.batch_backlog();
         let requests = self.gather.requests(Instant::now());
-        self.tell(requests);
+        self.send_reports(requests);
     }
 
     fn send(&mut self, queued: QueuedRequest) {

@@ -95,13 +95,13 @@ impl Connector {
     /// Connects to the socket at `path`.
     #[must_use]
     pub fn path(path: &Path) -> Self {
-        Self::places(vec![SocketLocation::Own(path.to_owned())], u32::MAX)
+        Self::locations(vec![SocketLocation::Own(path.to_owned())], u32::MAX)
     }
 
     /// Connects to the first location in `environment` where an agent listens.
     #[must_use]
-    pub fn default_places(environment: &Environment) -> Self {
-        Self::places(environment.candidates(), environment.uid)
+    pub fn default_locations(environment: &Environment) -> Self {
+        Self::locations(environment.candidates(), environment.uid)
     }
 
     /// Uses `stream` for one connection and never reconnects.
@@ -113,10 +113,10 @@ impl Connector {
         })
     }
 
-    fn places(places: Vec<SocketLocation>, uid: u32) -> Self {
-        let places: Arc<[SocketLocation]> = places.into();
+    fn locations(locations: Vec<SocketLocation>, uid: u32) -> Self {
+        let locations: Arc<[SocketLocation]> = locations.into();
         let open = Arc::new(move || -> Connecting {
-            let answering = first_that_answers(Arc::clone(&places), uid);
+            let answering = first_that_answers(Arc::clone(&locations), uid);
             Box::pin(async move { answering.await.map(AgentStream::Unix) })
         });
         let service = std::env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
@@ -215,20 +215,20 @@ impl AsyncWrite for AgentStream {
     }
 }
 
-async fn first_that_answers(places: Arc<[SocketLocation]>, uid: u32) -> io::Result<UnixStream> {
+async fn first_that_answers(locations: Arc<[SocketLocation]>, uid: u32) -> io::Result<UnixStream> {
     let mut failures = Vec::new();
-    for place in places.iter() {
-        match connect(place, uid).await {
+    for location in locations.iter() {
+        match connect(location, uid).await {
             Ok(stream) => return Ok(stream),
-            Err(error) => failures.push((place.path().to_owned(), error)),
+            Err(error) => failures.push((location.path().to_owned(), error)),
         }
     }
     Err(all_failed(&failures))
 }
 
-async fn connect(place: &SocketLocation, uid: u32) -> io::Result<UnixStream> {
-    let stream = UnixStream::connect(place.path()).await?;
-    if let SocketLocation::Shared(path) = place {
+async fn connect(location: &SocketLocation, uid: u32) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect(location.path()).await?;
+    if let SocketLocation::Shared(path) = location {
         let owner = stream.peer_cred()?.uid();
         if owner != uid && owner != ROOT {
             let stranger = format!("its agent is run by uid {owner}, neither this user nor root");

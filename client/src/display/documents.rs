@@ -9,9 +9,13 @@ use serde::Serialize;
 
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, Event, EventsPage, FirstFailure, HostProxy, KeysPage,
-    KindCount, Known, LimitExceeded, Member, Mesh, PastEvent, PeerDigest, Permit, Presence, Quantiles, Reason,
-    Rejection, Retry, ServiceDetails, ServiceLatency, ServiceStatus, ServiceUsual, Standing, StatusPage, WarningStatus,
+    KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason, RecordedEvent,
+    Rejection, Retry, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, Standing, StatusPage,
+    WarningStatus,
 };
+
+// The name of earlier releases.
+pub use self::baseline_of as usual_of;
 
 /// An agent and its services.
 #[derive(Debug, Serialize)]
@@ -276,16 +280,16 @@ impl<'a> StatusDocument<'a> {
 
     /// Adds baselines.
     #[must_use]
-    pub fn with_usual(self, usual: &'a [ServiceUsual]) -> Self {
-        let services = self.services.into_iter().map(|service| service.with_usual(usual)).collect();
+    pub fn with_baselines(self, baseline: &'a [ServiceBaseline]) -> Self {
+        let services = self.services.into_iter().map(|service| service.with_baselines(baseline)).collect();
         Self { services, ..self }
     }
 }
 
 impl<'a> ServiceDocument<'a> {
-    fn with_usual(self, usual: &'a [ServiceUsual]) -> Self {
-        let Some(found) = usual_of(usual, &self.status.service) else { return self };
-        let ServiceUsual { service: _, failing_ppm, exceeded, deploy } = found;
+    fn with_baselines(self, baseline: &'a [ServiceBaseline]) -> Self {
+        let Some(found) = baseline_of(baseline, &self.status.service) else { return self };
+        let ServiceBaseline { service: _, failing_ppm, exceeded, deploy } = found;
         Self { usually_failing_ppm: *failing_ppm, exceeded: *exceeded, deploy: deploy.as_ref(), ..self }
     }
 
@@ -303,12 +307,12 @@ impl<'a> ExplainedDocument<'a> {
         status: StatusDocument<'a>,
         explanation: &'a [String],
         hosts: &'a [PeerDigest],
-        events: &'a [PastEvent],
+        events: &'a [RecordedEvent],
         now: SystemTime,
     ) -> Option<Self> {
         let service = status.services.into_iter().next()?;
         let last = &events[events.len().saturating_sub(EVENTS_SHOWN)..];
-        let events = last.iter().map(|past| EventDocument::past(past, now)).collect();
+        let events = last.iter().map(|recorded| EventDocument::past(recorded, now)).collect();
         Some(Self { service, explanation, hosts, events })
     }
 }
@@ -317,7 +321,7 @@ impl<'a> EventsDocument<'a> {
     /// Converts a page of past events. `now` is the wall-clock time.
     #[must_use]
     pub fn new(page: &'a EventsPage, now: SystemTime) -> Self {
-        let events = page.events.iter().map(|past| EventDocument::past(past, now)).collect();
+        let events = page.events.iter().map(|recorded| EventDocument::past(recorded, now)).collect();
         Self { events, missed: page.missed, next: page.upto.to_string() }
     }
 }
@@ -331,8 +335,8 @@ impl<'a> EventDocument<'a> {
 
     /// Something that has happened a while ago.
     #[must_use]
-    pub fn past(past: &'a PastEvent, now: SystemTime) -> Self {
-        Self { id: Some(past.id.to_string()), ..Self::now(&past.event, past.at(now)) }
+    pub fn past(recorded: &'a RecordedEvent, now: SystemTime) -> Self {
+        Self { id: Some(recorded.id.to_string()), ..Self::now(&recorded.event, recorded.at(now)) }
     }
 }
 
@@ -382,20 +386,20 @@ const EVENTS_SHOWN: usize = 20;
 /// Finds the details of a service.
 #[must_use]
 pub fn details_of<'a>(details: &'a DetailsPage, service: &str) -> Option<&'a ServiceDetails> {
-    let place = details.services.binary_search_by(|details| details.service.as_str().cmp(service));
-    place.ok().and_then(|place| details.services.get(place))
+    let index = details.services.binary_search_by(|details| details.service.as_str().cmp(service));
+    index.ok().and_then(|index| details.services.get(index))
 }
 
 /// Finds the latency of a service.
 #[must_use]
 pub fn latency_of<'a>(latency: &'a [ServiceLatency], service: &str) -> Option<&'a ServiceLatency> {
-    let place = latency.binary_search_by(|latency| latency.service.as_str().cmp(service));
-    place.ok().and_then(|place| latency.get(place))
+    let index = latency.binary_search_by(|latency| latency.service.as_str().cmp(service));
+    index.ok().and_then(|index| latency.get(index))
 }
 
 /// Finds the baseline of a service.
 #[must_use]
-pub fn usual_of<'a>(usual: &'a [ServiceUsual], service: &str) -> Option<&'a ServiceUsual> {
-    let place = usual.binary_search_by(|usual| usual.service.as_str().cmp(service));
-    place.ok().and_then(|place| usual.get(place))
+pub fn baseline_of<'a>(baseline: &'a [ServiceBaseline], service: &str) -> Option<&'a ServiceBaseline> {
+    let index = baseline.binary_search_by(|baseline| baseline.service.as_str().cmp(service));
+    index.ok().and_then(|index| baseline.get(index))
 }

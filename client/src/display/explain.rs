@@ -5,7 +5,7 @@
 
 use crate::text::brief;
 use crate::wire::{
-    Event, Evidence, OpeningStep, PastEvent, PeerDigest, Phase, Reason, Recovery, Rejection, ServiceDetails,
+    Event, Evidence, OpeningStep, PeerDigest, Phase, Reason, RecordedEvent, Recovery, Rejection, ServiceDetails,
     ServiceStatus, ShareChange, State,
 };
 
@@ -16,7 +16,7 @@ pub fn explain(
     service: &ServiceStatus,
     details: Option<&ServiceDetails>,
     refusal: Option<&Rejection>,
-    events: &[PastEvent],
+    events: &[RecordedEvent],
 ) -> Vec<String> {
     let above = refusal.filter(|refusal| refusal.service != service.service);
     let sentences = [
@@ -59,8 +59,9 @@ fn what(service: &ServiceStatus, details: Option<&ServiceDetails>) -> String {
 }
 
 /// Whether its calls are unusual, and which service began it.
-fn warning(service: &ServiceStatus, events: &[PastEvent]) -> Option<String> {
-    let last = events.iter().rev().find(|past| matches!(past.event, Event::Warning { .. } | Event::TooSlow { .. }))?;
+fn warning(service: &ServiceStatus, events: &[RecordedEvent]) -> Option<String> {
+    let last =
+        events.iter().rev().find(|recorded| matches!(recorded.event, Event::Warning { .. } | Event::TooSlow { .. }))?;
     let ago = brief(last.ago_ms);
     let (what, first_cause) = match &last.event {
         Event::Warning { first_cause, failing: true, over: false, .. } => {
@@ -79,9 +80,9 @@ fn warning(service: &ServiceStatus, events: &[PastEvent]) -> Option<String> {
 }
 
 /// Whether it is being deployed.
-fn deployed(events: &[PastEvent]) -> Option<String> {
-    let deploys = events.iter().rev().filter_map(|past| match &past.event {
-        Event::Deploy { deploy, .. } => Some((past.ago_ms, deploy)),
+fn deployed(events: &[RecordedEvent]) -> Option<String> {
+    let deploys = events.iter().rev().filter_map(|recorded| match &recorded.event {
+        Event::Deploy { deploy, .. } => Some((recorded.ago_ms, deploy)),
         _ => None,
     });
     let (ago, deploy) = deploys.take(1).find(|(ago, deploy)| *ago < deploy.ends_in_ms)?;
@@ -90,7 +91,7 @@ fn deployed(events: &[PastEvent]) -> Option<String> {
 }
 
 /// Since when, and why.
-fn why(service: &ServiceStatus, events: &[PastEvent]) -> Option<String> {
+fn why(service: &ServiceStatus, events: &[RecordedEvent]) -> Option<String> {
     if let Some(operator) = &service.operator {
         let said = operator.reason.as_ref().map(|said| format!(", who said: {said}")).unwrap_or_default();
         return Some(format!("That was user {}, {} ago{said}.", operator.uid, brief(service.since_ms)));
@@ -106,13 +107,13 @@ fn why(service: &ServiceStatus, events: &[PastEvent]) -> Option<String> {
         return Some(format!("{calls}{closed}."));
     }
     // Find the latest trip, ignoring failed probes.
-    let opened = events.iter().rev().find_map(|past| match &past.event {
+    let opened = events.iter().rev().find_map(|recorded| match &recorded.event {
         Event::Transition {
             from: State::Closed | State::Ramping | State::MetricsOnly,
             to: State::Open,
             reason,
             ..
-        } => Some((past.ago_ms, reason)),
+        } => Some((recorded.ago_ms, reason)),
         _ => None,
     });
     let now = || service.reason.as_ref().map(|reason| (service.since_ms, reason));
@@ -152,16 +153,16 @@ fn first(details: Option<&ServiceDetails>) -> Option<String> {
 }
 
 /// Describes the latest step or setback of the recovery.
-fn held_back(service: &ServiceStatus, events: &[PastEvent]) -> Option<String> {
+fn held_back(service: &ServiceStatus, events: &[RecordedEvent]) -> Option<String> {
     if !matches!(service.state, State::Open | State::HalfOpen | State::Ramping) {
         return None;
     }
     events
         .iter()
         .rev()
-        .find_map(|past| {
-            let ago = brief(past.ago_ms);
-            match &past.event {
+        .find_map(|recorded| {
+            let ago = brief(recorded.ago_ms);
+            match &recorded.event {
                 Event::Share { share_ppm, why, .. } if service.state == State::Ramping => Some(match why {
                     ShareChange::Borne => format!("It got its share {ago} ago, because its calls went well."),
                     ShareChange::Delay => {

@@ -29,7 +29,7 @@ use crate::agent_loss::LastRejection;
 use crate::error::Rejected;
 use crate::options::MeasuredBy;
 use crate::wire::{
-    BatchEntry, CALL_US_MAX, CallReport, Located, PLACES_MAX, Pick, Purpose, Request, State, TENANT_MAX, Word,
+    BatchEntry, CALL_US_MAX, CallReport, Located, Pick, Purpose, Request, SLOTS_MAX, State, TENANT_MAX, Word,
 };
 
 /// The state shared by all handles of one service.
@@ -401,7 +401,7 @@ impl ServiceEntry {
     pub(crate) fn assign_slot(&self, at: &Located) -> bool {
         let Located { place: slot, tenant, timeout_us, slow_us } = *at;
         let is_timed = slow_us.is_some_and(|limit| limit > 0);
-        let known = (slot as usize) < PLACES_MAX && (1..=TENANT_MAX).contains(&tenant);
+        let known = (slot as usize) < SLOTS_MAX && (1..=TENANT_MAX).contains(&tenant);
         if !known || is_timed && ticks::ready().is_none() {
             self.asked_on.store(0, Ordering::Relaxed);
             return false;

@@ -24,7 +24,7 @@ use rustix::mm::{MapFlags, ProtFlags, mmap, mmap_anonymous, munmap};
 
 use crate::wire::{
     FEATURE_PURPOSE, PAGE_BEAT, PAGE_CLOCK, PAGE_FEATURES, PAGE_HEADER, PAGE_MAGIC, PAGE_MAX, PAGE_RESTRICTS,
-    PAGE_VERSION, PLACE_WORDS, PLACES_MAX, Purpose, SharedWord, Word, page_nanos, read_place,
+    PAGE_VERSION, Purpose, SLOT_WORDS, SLOTS_MAX, SharedWord, Word, page_nanos, read_slot,
 };
 
 /// A read-only view of the page. Clones share the mapping.
@@ -117,17 +117,17 @@ impl MappedPage {
         if agents == 0 || ahead.unsigned_abs() < SAME_CLOCK { 0 } else { ahead }
     }
 
-    /// Returns the decision in a slot below [`PLACES_MAX`].
+    /// Returns the decision in a slot below [`SLOTS_MAX`].
     #[inline(always)]
     pub(crate) fn word(&self, slot: usize) -> Word {
-        Word(self.at(PAGE_HEADER + slot % PLACES_MAX * PLACE_WORDS))
+        Word(self.at(PAGE_HEADER + slot % SLOTS_MAX * SLOT_WORDS))
     }
 
     /// Returns the decision and its retry time, in nanoseconds of the host's monotonic clock; 0 if unknown.
     #[inline(always)]
     pub(crate) fn refusal(&self, slot: usize) -> (Word, u64) {
-        let index = PAGE_HEADER + slot % PLACES_MAX * PLACE_WORDS;
-        read_place([self.shared(index), self.shared(index + 1)])
+        let index = PAGE_HEADER + slot % SLOTS_MAX * SLOT_WORDS;
+        read_slot([self.shared(index), self.shared(index + 1)])
     }
 
     #[inline(always)]
@@ -182,14 +182,14 @@ mod tests {
     fn a_page_is_shown_until_the_next_and_then_nothing_of_it_is_left() {
         let page = MappedPage::empty().unwrap();
         assert!(!page.is_attached() && page.word(3) == Word::NOBODY);
-        let mut words = vec![0; PAGE_HEADER + 4 * PLACE_WORDS];
+        let mut words = vec![0; PAGE_HEADER + 4 * SLOT_WORDS];
         (words[0], words[1], words[PAGE_BEAT]) = (PAGE_MAGIC, PAGE_VERSION, 5);
         (words[PAGE_HEADER + 6], words[PAGE_HEADER + 7]) = (11, 12);
         page.attach(Some(&memory(&words, PAGE_MAX, SealFlags::SHRINK))).unwrap();
         assert_eq!((page.is_attached(), page.beat(), page.refusal(3)), (true, 5, (Word(11), 12)));
         // Another agent may have a smaller page.
         page.attach(Some(&memory(&words[..PAGE_HEADER], 4_096, SealFlags::SHRINK))).unwrap();
-        assert_eq!((page.is_attached(), page.word(3), page.word(PLACES_MAX - 1)), (true, Word::NOBODY, Word::NOBODY));
+        assert_eq!((page.is_attached(), page.word(3), page.word(SLOTS_MAX - 1)), (true, Word::NOBODY, Word::NOBODY));
         page.attach(None).unwrap();
         assert!(!page.is_attached());
     }

@@ -77,7 +77,7 @@ impl Pass {
         }
         entry.ended();
         if let Some(call) = self.reportable(entry, call) {
-            entry.tell(call);
+            entry.enqueue(call);
         }
     }
 
@@ -94,7 +94,7 @@ impl Pass {
         entry.ended();
         let Some(took) = self.took() else { return };
         if entry.was_abandoned(took) && entry.still_counts(self) {
-            entry.tell(CallReport::of(Outcome::Abandoned).took(took));
+            entry.enqueue(CallReport::of(Outcome::Abandoned).took(took));
         }
     }
 }

@@ -22,7 +22,7 @@ use super::interleave::weave;
 use super::liveness::BEAT_MAX;
 use super::long_running::{LongRunning, PendingCalls};
 use super::stripes::Sums;
-use crate::wire::{BATCH_MAX, BatchEntry, CallReport, FRAME_MAX, Request, UNDER_WAY_MAX, Used, Waiting, Word};
+use crate::wire::{BATCH_MAX, BatchEntry, CALLS_IN_FLIGHT_MAX, CallReport, FRAME_MAX, Request, Used, Waiting, Word};
 
 /// The reports waiting to be sent.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ struct WatchedService {
     entry: Arc<ServiceEntry>,
     called: Instant,
     /// The number of calls in flight last reported to the agent.
-    reported_under_way: u32,
+    reported_in_flight: u32,
     lasting: PendingCalls,
     /// The latest stay in a refusing state whose reason was requested.
     asked_why: Option<u64>,
@@ -58,7 +58,7 @@ impl ReportBatcher {
         self.pause = PAUSE_MIN;
         let entry = Arc::clone(entry);
         let lasting = PendingCalls::default();
-        self.watched.push(WatchedService { entry, called: now, reported_under_way: 0, lasting, asked_why: None });
+        self.watched.push(WatchedService { entry, called: now, reported_in_flight: 0, lasting, asked_why: None });
     }
 
     /// Queues an outcome, and returns whether there was room.
@@ -126,7 +126,7 @@ impl ReportBatcher {
                 watched.entry.refill_samples();
             }
             // A call that ran while the counts were read may be counted as ended but not as granted.
-            let mut under_way = count(sums.granted.saturating_sub(sums.ended())).min(UNDER_WAY_MAX);
+            let mut under_way = count(sums.granted.saturating_sub(sums.ended())).min(CALLS_IN_FLIGHT_MAX);
             let out = watched.lasting.look(now, sums.granted, sums.ended());
             // The slot may have been reassigned; the next call then requests a new one.
             let stays = (now - watched.called < IDLE_MAX || under_way > 0) && watched.entry.has_slot();
@@ -137,10 +137,10 @@ impl ReportBatcher {
             let path = watched.entry.path();
             waiting.extend(out.map(|LongRunning { calls, since }| Waiting {
                 service: path.to_owned(),
-                calls: count(calls).min(UNDER_WAY_MAX),
+                calls: count(calls).min(CALLS_IN_FLIGHT_MAX),
                 for_ms: u64::try_from((now - since).as_millis()).unwrap_or(u64::MAX),
             }));
-            let is_reported = std::mem::replace(&mut watched.reported_under_way, under_way) == under_way;
+            let is_reported = std::mem::replace(&mut watched.reported_in_flight, under_way) == under_way;
             if news.granted + news.rejected > 0 || !is_reported {
                 let (granted, rejected) = (count(news.granted), count(news.rejected));
                 used.push(Used { service: path.to_owned(), granted, rejected, under_way });

@@ -8,17 +8,17 @@ use crate::text::brief_us;
 
 /// A page of baselines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UsualPage {
+pub struct BaselinePage {
     /// Services of which there is something to say, in order of name.
-    pub services: Vec<ServiceUsual>,
+    pub services: Vec<ServiceBaseline>,
     /// Where the next page begins; `None` on the last.
     pub next: Option<String>,
 }
 
 /// What is usual of a service, and what is not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
-pub struct ServiceUsual {
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "ServiceUsual"))]
+pub struct ServiceBaseline {
     /// Its path.
     pub service: String,
     /// The share of its calls that usually fail at this time of the day, in parts per million, where its policy judges by that and

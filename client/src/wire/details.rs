@@ -114,7 +114,7 @@ impl Request {
         }
         let is_deploy =
             matches!(self, Self::Operate { action: Action::Deploy, .. } | Self::Order { action: Action::Deploy, .. });
-        if version < USUAL_SINCE && (is_deploy || matches!(self, Self::Usual { .. } | Self::Incidents { .. })) {
+        if version < BASELINE_SINCE && (is_deploy || matches!(self, Self::Usual { .. } | Self::Incidents { .. })) {
             return None;
         }
         if version < DRILLS_SINCE && matches!(self, Self::Drill { .. } | Self::EndDrill | Self::Drills) {
@@ -157,7 +157,7 @@ const MESH_SINCE: u16 = 9;
 const LATENCY_SINCE: u16 = 10;
 
 /// The protocol version that added baselines and deploys.
-const USUAL_SINCE: u16 = 11;
+const BASELINE_SINCE: u16 = 11;
 
 /// The version of the protocol that brought drills.
 const DRILLS_SINCE: u16 = 13;

@@ -187,7 +187,7 @@ pub struct EventId {
 
 /// Something that has happened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct PastEvent {
+pub struct RecordedEvent {
     /// Its id.
     pub id: EventId,
     /// Milliseconds since then.
@@ -200,7 +200,7 @@ pub struct PastEvent {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct EventsPage {
     /// The events.
-    pub events: Vec<PastEvent>,
+    pub events: Vec<RecordedEvent>,
     /// Events that were asked for and are no longer kept.
     pub missed: u64,
     /// The last event examined: the cursor for the next page.
@@ -209,7 +209,7 @@ pub struct EventsPage {
     pub more: bool,
 }
 
-impl PastEvent {
+impl RecordedEvent {
     /// When it happened, if the clock shows `now`.
     #[must_use]
     pub fn at(&self, now: SystemTime) -> SystemTime {

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 /// What a service, or all of them, have been through.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
-pub struct PastPage {
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "PastPage"))]
+pub struct HistoryPage {
     /// Hosts that were asked, the one that answers included.
     pub hosts: u64,
     /// Hosts whose figures are in it.

@@ -6,9 +6,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{
-    BatchEntry, CallReport, Delayed, DetailsPage, DrillReport, Event, EventId, EventsPage, Evidence, FallbackRule,
-    FallbackUse, Faults, IncidentsPage, JudgementStatus, KeyChange, KeysPage, LatencyPage, Located, Member, Mesh,
-    PastPage, PeerDigest, Pick, StatusPage, Used, UsualPage, Waiting,
+    BaselinePage, BatchEntry, CallReport, Delayed, DetailsPage, DrillReport, Event, EventId, EventsPage, Evidence,
+    FallbackRule, FallbackUse, Faults, HistoryPage, IncidentsPage, JudgementStatus, KeyChange, KeysPage, LatencyPage,
+    Located, Member, Mesh, PeerDigest, Pick, StatusPage, Used, Waiting,
 };
 
 /// One request with the id its answer will carry.
@@ -336,13 +336,13 @@ pub enum Response {
     /// Which hosts have which keys of gossip. Since version 8.
     Keys(KeysPage),
     /// What services have been through. Since version 8.
-    Past(PastPage),
+    Past(HistoryPage),
     /// The proxies of all hosts, and what health checks say. Since version 9.
     Mesh(Mesh),
     /// How long calls take. Since version 10.
     Latency(LatencyPage),
     /// Baselines. Since version 11.
-    Usual(UsualPage),
+    Usual(BaselinePage),
     /// Times in which calls were refused. Since version 11.
     Incidents(IncidentsPage),
     /// The answer to an acquire that holds once the caller has waited. Since version 13.

@@ -50,13 +50,13 @@ pub const FEATURE_PURPOSE: u64 = 1;
 pub const PAGE_RESTRICTS: usize = 6;
 
 /// Words of a slot: the decision, and when calls may be tried again.
-pub const PLACE_WORDS: usize = 2;
+pub const SLOT_WORDS: usize = 2;
 
 /// Most slots a page has. Services beyond are asked for over the socket.
-pub const PLACES_MAX: usize = 16_384;
+pub const SLOTS_MAX: usize = 16_384;
 
 /// Bytes of the largest page.
-pub const PAGE_MAX: usize = (PAGE_HEADER + PLACES_MAX * PLACE_WORDS) * size_of::<u64>();
+pub const PAGE_MAX: usize = (PAGE_HEADER + SLOTS_MAX * SLOT_WORDS) * size_of::<u64>();
 
 /// A service's slot on the page, and the limits that apply to all its calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,12 +80,12 @@ pub struct Used {
     pub granted: u32,
     /// Calls that were refused.
     pub rejected: u32,
-    /// All admitted calls still in flight; at most [`UNDER_WAY_MAX`].
+    /// All admitted calls still in flight; at most [`CALLS_IN_FLIGHT_MAX`].
     pub under_way: u32,
 }
 
 /// More calls than any process has in flight. A larger value would only distort the displayed sum.
-pub const UNDER_WAY_MAX: u32 = 1 << 20;
+pub const CALLS_IN_FLIGHT_MAX: u32 = 1 << 20;
 
 /// Which side samples the calls when only a share is admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -290,7 +290,7 @@ pub fn write_shared(store: impl FnOnce(Ordering)) {
 }
 
 /// Writes a slot so that a reader of the decision also sees its time, or that of a later one.
-pub fn write_place<S: SharedWord>([decision, time]: [&S; PLACE_WORDS], word: Word, until: u64) {
+pub fn write_slot<S: SharedWord>([decision, time]: [&S; SLOT_WORDS], word: Word, until: u64) {
     time.write(until);
     decision.write(word.0);
 }
@@ -298,7 +298,7 @@ pub fn write_place<S: SharedWord>([decision, time]: [&S; PLACE_WORDS], word: Wor
 /// Reads both words of a slot.
 #[inline(always)]
 #[must_use]
-pub fn read_place<S: SharedWord>([decision, time]: [&S; PLACE_WORDS]) -> (Word, u64) {
+pub fn read_slot<S: SharedWord>([decision, time]: [&S; SLOT_WORDS]) -> (Word, u64) {
     let word = Word(decision.read());
     (word, time.read())
 }

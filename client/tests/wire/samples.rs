@@ -4,15 +4,16 @@
 //! line in the golden files.
 
 use breaker_client::wire::{
-    Action, AgentStatus, Authority, BatchEntry, CallReport, CheckedService, ClusterStatus, Cost, Counter, Delayed,
-    Deploy, DetailsPage, DigestFlags, DrillHost, DrillReport, DrillState, Entry, Event, EventId, EventsPage, Evidence,
-    Failure, FailureCode, FallbackKind, FallbackRule, FallbackUse, Faults, Figures, FirstFailure, GossipHealth,
-    Greeting, Hold, HostProxy, Incident, IncidentReport, IncidentsPage, JudgementStatus, KeyChange, KeyStatus, KeyText,
-    KeysPage, KindCount, Known, LatencyPage, LimitExceeded, Located, Member, Mesh, OpeningStatus, OpeningStep,
-    Operator, Origin, Outcome, PastEvent, PastPage, PeerDigest, PeerOpening, Permit, Phase, Pick, Presence, ProxyKind,
-    ProxyState, Quantile, Quantiles, Reason, Receipt, Recovery, Rejection, Reloaded, Request, Response, Retry, Scope,
-    ServiceDetails, ServiceLatency, ServiceStatus, ServiceUsual, ShareChange, SpanCounts, Standing, State, StatusPage,
-    Stretch, Used, UsualPage, VERSIONS, Verdict, VersionRange, Waiting, WarningStatus, WindowStatus, WithPeers,
+    Action, AgentStatus, Authority, BaselinePage, BatchEntry, CallReport, CheckedService, ClusterStatus, Cost, Counter,
+    Delayed, Deploy, DetailsPage, DigestFlags, DrillHost, DrillReport, DrillState, Entry, Event, EventId, EventsPage,
+    Evidence, Failure, FailureCode, FallbackKind, FallbackRule, FallbackUse, Faults, Figures, FirstFailure,
+    GossipHealth, Greeting, HistoryPage, Hold, HostProxy, Incident, IncidentReport, IncidentsPage, JudgementStatus,
+    KeyChange, KeyStatus, KeyText, KeysPage, KindCount, Known, LatencyPage, LimitExceeded, Located, Member, Mesh,
+    OpeningStatus, OpeningStep, Operator, Origin, Outcome, PeerDigest, PeerOpening, Permit, Phase, Pick, Presence,
+    ProxyKind, ProxyState, Quantile, Quantiles, Reason, Receipt, RecordedEvent, Recovery, Rejection, Reloaded, Request,
+    Response, Retry, Scope, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, ShareChange, SpanCounts,
+    Standing, State, StatusPage, Stretch, Used, VERSIONS, Verdict, VersionRange, Waiting, WarningStatus, WindowStatus,
+    WithPeers,
 };
 
 pub(crate) fn hellos() -> Vec<(&'static str, [u8; 8])> {
@@ -295,7 +296,7 @@ pub(crate) fn responses() -> Vec<Response> {
     responses.extend(steps());
     responses.extend(shares());
     responses.extend([Response::Details(DetailsPage::default()), Response::Details(details())]);
-    let past = PastEvent { id: EventId { life: 300, number: 8 }, ago_ms: 5, event: Event::Missed { events: 1 } };
+    let past = RecordedEvent { id: EventId { life: 300, number: 8 }, ago_ms: 5, event: Event::Missed { events: 1 } };
     let page = EventsPage { events: vec![past], missed: 2, upto: EventId { life: 300, number: 9 }, more: true };
     responses.extend([Response::Events(EventsPage::default()), Response::Events(page), Response::Hosts(Vec::new())]);
     let reloaded = Reloaded { changed: vec!["a: 1 -> 2".into()], restart: vec!["b: 1 -> 2".into()] };
@@ -316,7 +317,7 @@ pub(crate) fn responses() -> Vec<Response> {
         first_cause: Some("c".into()),
         cost: Cost { failed: 300, refused: 7, spared_ppm: 70_000 },
     };
-    let past = PastPage {
+    let past = HistoryPage {
         hosts: 3,
         answered: 2,
         stretches: vec![Stretch { lasting_ms: 300_000, ago: 1, figures }],
@@ -347,13 +348,13 @@ pub(crate) fn responses() -> Vec<Response> {
     }));
     let exceeded = |quantile, is_critical| LimitExceeded { quantile, limit_us: 500_000, took_us: 612_000, is_critical };
     let deploy = Deploy { uid: 7, reason: Some("1.2".into()), ends_in_ms: 600_000 };
-    let usual = ServiceUsual {
+    let baseline = ServiceBaseline {
         service: "b".into(),
         failing_ppm: Some(10_000),
         exceeded: Some(exceeded(Quantile::P50, true)),
         deploy: Some(deploy.clone()),
     };
-    responses.push(Response::Usual(UsualPage { services: vec![usual], next: Some("b".into()) }));
+    responses.push(Response::Usual(BaselinePage { services: vec![baseline], next: Some("b".into()) }));
     responses.extend([Quantile::P95, Quantile::P99].map(|quantile| {
         let exceeded = exceeded(quantile, false);
         Response::Event(Event::TooSlow { service: "b".into(), first_cause: "a".into(), exceeded })

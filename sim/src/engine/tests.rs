@@ -115,10 +115,10 @@ fn every_fault_of_hosts_and_network_strikes() {
         if fabric == FabricKind::Memory {
             faults.push(FaultKind::Pause { hosts: vec![0] });
         }
-        let faults = faults.into_iter().zip(1..).map(|(what, turn)| {
+        let faults = faults.into_iter().zip(1..).map(|(what, edge)| {
             let lasts =
                 (!matches!(what, FaultKind::RollingRestart { .. } | FaultKind::Crash { .. })).then_some(millis(1_500));
-            Fault { at: millis(1_000 + 200 * turn), lasts, what }
+            Fault { at: millis(1_000 + 200 * edge), lasts, what }
         });
         let plan = plan(fabric, 3, faults.collect());
         let (recorder, mut progress) = (Recorder::hashing(), |_| {});

@@ -80,10 +80,14 @@ impl AdviceResults {
         for mode in MODES {
             let mut sums = ["the usual", "the advised", "the best"].map(|name| (mode, name, Month::default()));
             for ((_, _), outcomes) in months.iter().filter(|((of, _), _)| *of == mode) {
-                let Some(usual) = outcomes.get(POLICIES[0]) else { continue };
-                let advised = usual.advised.as_deref().and_then(|policy| outcomes.get(policy)).unwrap_or(usual);
+                let Some(default_outcome) = outcomes.get(POLICIES[0]) else { continue };
+                let advised = default_outcome
+                    .advised
+                    .as_deref()
+                    .and_then(|policy| outcomes.get(policy))
+                    .unwrap_or(default_outcome);
                 let best = outcomes.values().map(Month::of).min_by(|a, b| a.unserved.total_cmp(&b.unserved));
-                let months = [Month::of(usual), Month::of(advised), best.unwrap_or_default()];
+                let months = [Month::of(default_outcome), Month::of(advised), best.unwrap_or_default()];
                 sums.iter_mut().zip(months).for_each(|((_, _, sum), month)| sum.add(month));
             }
             worth.rows.extend(sums);

@@ -72,7 +72,7 @@ pub struct RuleScore {
 }
 
 pub fn services() -> impl Iterator<Item = Service> {
-    let even = |rate| [0, 1, 5, 20].map(|usual| Service { rate, usual, days: Days::Even });
+    let even = |rate| [0, 1, 5, 20].map(|baseline| Service { rate, usual: baseline, days: Days::Even });
     let odd = |days| [1, 100].map(|rate| Service { rate, usual: 1, days });
     let odd = [Days::Rhythm, Days::BadNights].into_iter().flat_map(odd);
     [1, 100, 10_000].into_iter().flat_map(even).chain(odd)
@@ -82,16 +82,20 @@ impl Service {
     /// Returns the calls to learn from: a tenth of the judged calls, and two days if there is a daily pattern.
     fn calls_to_learn(self) -> u64 {
         let two_days = if self.days == Days::Even { 0 } else { u64::from(self.rate) * 2 * 24 * 3_600 };
-        two_days.max(USUAL_CALLS / 10)
+        two_days.max(BASELINE_CALLS / 10)
     }
 
     /// Scores every rule on each degradation that is clearly above the baseline.
     pub fn play(self) -> Vec<Row> {
-        let troubles = [Degradation::Fails(20), Degradation::Fails(50), Degradation::Fails(100), Degradation::Creeps];
+        let degradations =
+            [Degradation::Fails(20), Degradation::Fails(50), Degradation::Fails(100), Degradation::Creeps];
         let worst = if self.days == Days::BadNights { BAD_NIGHT } else { self.usual };
         let is_more = |trouble: &Degradation| !matches!(trouble, Degradation::Fails(failing) if *failing < worst + 15);
-        let mut rows: Vec<Row> =
-            troubles.into_iter().filter(is_more).map(|trouble| Row { service: self, trouble, found: vec![] }).collect();
+        let mut rows: Vec<Row> = degradations
+            .into_iter()
+            .filter(is_more)
+            .map(|trouble| Row { service: self, trouble, found: vec![] })
+            .collect();
         for (name, mut rule) in Rule::all() {
             let mut calls = CallGenerator {
                 service: self,
@@ -100,15 +104,15 @@ impl Service {
                 burst: 0,
                 next_burst: MonoTime::START,
             };
-            calls.usual_times(&mut rule, self.calls_to_learn());
-            let (learned, false_trips) = (calls.now, calls.usual_times(&mut rule, USUAL_CALLS));
+            calls.baseline_trips(&mut rule, self.calls_to_learn());
+            let (learned, false_trips) = (calls.now, calls.baseline_trips(&mut rule, BASELINE_CALLS));
             let months = calls.now.since(learned).as_secs_f64() / MONTH.as_secs_f64();
             let counted = f64::from(false_trips) / months;
             let a_month = f64::from(self.rate) * MONTH.as_secs_f64();
             let in_a_row =
                 rule.most_in_a_row().map_or(0.0, |most| (f64::from(self.usual) / 100.0).powi(most) * a_month);
             for row in &mut rows {
-                let (failed, seconds) = calls.troubles(&rule, row.trouble);
+                let (failed, seconds) = calls.degradations(&rule, row.trouble);
                 row.found.push(RuleScore { rule: name, failed, seconds, false_trips: counted.max(in_a_row) });
             }
         }
@@ -143,7 +147,7 @@ impl CallGenerator {
     }
 
     /// Returns whether the next normal call fails.
-    fn usual(&mut self) -> bool {
+    fn baseline(&mut self) -> bool {
         self.pass();
         if self.service.days == Days::Rhythm && self.now > self.next_burst {
             self.burst = self.rng.random_range(2..=12);
@@ -151,20 +155,20 @@ impl CallGenerator {
         }
         let is_burst = self.burst > 0;
         self.burst = self.burst.saturating_sub(1);
-        is_burst || self.fails(self.usual_percent())
+        is_burst || self.fails(self.baseline_percent())
     }
 
     /// Returns the current baseline failure rate, in percent.
-    fn usual_percent(&self) -> f64 {
+    fn baseline_percent(&self) -> f64 {
         let is_bad = self.service.days == Days::BadNights && self.is_night();
         f64::from(if is_bad { BAD_NIGHT } else { self.service.usual })
     }
 
     /// Counts a rule's false trips in `calls` normal calls.
-    fn usual_times(&mut self, rule: &mut Rule, calls: u64) -> u32 {
+    fn baseline_trips(&mut self, rule: &mut Rule, calls: u64) -> u32 {
         let mut false_trips = 0;
         for _ in 0..calls {
-            let fails = self.usual();
+            let fails = self.baseline();
             if rule.trips(self.now, fails, &mut self.rng) {
                 false_trips += 1;
                 rule.close(self.now);
@@ -174,17 +178,20 @@ impl CallGenerator {
     }
 
     /// After how many failed calls a rule trips, and how long that takes, on average.
-    fn troubles(&mut self, rule: &Rule, trouble: Degradation) -> (Option<f64>, f64) {
+    fn degradations(&mut self, rule: &Rule, trouble: Degradation) -> (Option<f64>, f64) {
         let (mut failed, mut lasted) = (Some(0), Duration::ZERO);
-        for _ in 0..TROUBLES {
+        for _ in 0..DEGRADATIONS {
             let mut rule = rule.clone();
             // Fill the windows with normal calls first.
-            self.usual_times(&mut rule, u64::from(self.service.rate) * 40 + 200);
+            self.baseline_trips(&mut rule, u64::from(self.service.rate) * 40 + 200);
             let (found, took) = self.trouble(&mut rule, trouble);
             failed = failed.zip(found).map(|(sum, failed)| sum + failed);
             lasted += took;
         }
-        (failed.map(|failed| f64::from(failed) / f64::from(TROUBLES)), lasted.as_secs_f64() / f64::from(TROUBLES))
+        (
+            failed.map(|failed| f64::from(failed) / f64::from(DEGRADATIONS)),
+            lasted.as_secs_f64() / f64::from(DEGRADATIONS),
+        )
     }
 
     fn trouble(&mut self, rule: &mut Rule, trouble: Degradation) -> (Option<u32>, Duration) {
@@ -192,10 +199,12 @@ impl CallGenerator {
         loop {
             self.pass();
             let lasts = self.now.since(began);
-            let usual = self.usual_percent();
+            let baseline = self.baseline_percent();
             let failing = match trouble {
                 Degradation::Fails(failing) => failing.into(),
-                Degradation::Creeps => usual + (100.0 - usual) * (lasts.as_secs_f64() / CREEPS.as_secs_f64()).min(1.0),
+                Degradation::Creeps => {
+                    baseline + (100.0 - baseline) * (lasts.as_secs_f64() / CREEPS.as_secs_f64()).min(1.0)
+                }
             };
             let fails = self.fails(failing);
             failed += u32::from(fails);
@@ -218,7 +227,7 @@ pub fn titles() -> String {
 impl fmt::Display for Row {
     /// Failed calls until each rule trips, in brackets where it trips falsely more than once a month.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Service { rate, usual, days } = self.service;
+        let Service { rate, usual: baseline, days } = self.service;
         let days = match days {
             Days::Even => "",
             Days::Rhythm => " in bursts",
@@ -228,7 +237,7 @@ impl fmt::Display for Row {
             Degradation::Fails(failing) => format!("{failing} %"),
             Degradation::Creeps => "more and more".to_owned(),
         };
-        write!(f, "{:<34}", format!("{rate}, {usual} %{days}, {then}"))?;
+        write!(f, "{:<34}", format!("{rate}, {baseline} %{days}, {then}"))?;
         for found in &self.found {
             let failed = found.failed.map_or("never".to_owned(), |failed| format!("{failed:.1}"));
             let shown = if found.false_trips > BUDGET { format!("({failed})") } else { failed };
@@ -239,10 +248,10 @@ impl fmt::Display for Row {
 }
 
 /// Normal calls judged, after a tenth as many for learning: ten months at one call a second.
-const USUAL_CALLS: u64 = 26_000_000;
+const BASELINE_CALLS: u64 = 26_000_000;
 
 /// How many times each service fails.
-const TROUBLES: u32 = 20;
+const DEGRADATIONS: u32 = 20;
 
 /// The failure rate in a bad night, in percent.
 const BAD_NIGHT: u32 = 15;
@@ -275,8 +284,8 @@ mod tests {
             next_burst: MonoTime::START,
         };
         let needed = Rule::all().map(|(name, mut rule)| {
-            assert_eq!(calls.usual_times(&mut rule, 10_000), 0, "{name}");
-            (name, calls.troubles(&rule, Degradation::Fails(100)).0)
+            assert_eq!(calls.baseline_trips(&mut rule, 10_000), 0, "{name}");
+            (name, calls.degradations(&rule, Degradation::Fails(100)).0)
         });
         assert_eq!(needed[0], ("adaptive", Some(3.0)));
         assert_eq!(needed[1], ("fixed", Some(10.0)));

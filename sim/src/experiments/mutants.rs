@@ -50,7 +50,7 @@ type Bait = (&'static str, &'static [(&'static str, &'static str)]);
 const BAITS: [(&str, &[Bait]); 11] = [
     ("quorum", &[("sick-host", &[]), ("liars", &[]), SWARM]),
     ("margin", &[("errors", A_QUARTER_FAILS), SWARM]),
-    ("silence", &[("errors", A_QUARTER_IS_SICK), SWARM]),
+    ("silence", &[("errors", FAULTY_QUARTER), SWARM]),
     ("first_hand", &[("one-way", MOST_ARE_CUT_OFF), SWARM]),
     ("sick_host", &[("sick-in-outage", &[]), SWARM]),
     ("adoption", &[("quiet-caller", KNOWS_BY_OTHERS_ALONE)]),
@@ -73,7 +73,7 @@ const A_QUARTER_FAILS: &[(&str, &str)] = &[
 ];
 
 /// Failing hosts one short of the quorum. Chance adds one, and the others are well and silent.
-const A_QUARTER_IS_SICK: &[(&str, &str)] = &[
+const FAULTY_QUARTER: &[(&str, &str)] = &[
     ("duration", "50s"),
     ("callers.0.rate", "4/s"),
     ("faults.0.service_errors.rate", "10%"),

@@ -50,7 +50,7 @@ fn read(output: &Output) -> Ran {
     let lines: Vec<_> = said.lines().filter(|line| !line.starts_with(AGAIN)).collect();
     let said = lines.join("\n");
     let said = said.trim().trim_start_matches("breaker-sim: ");
-    let last = said.char_indices().rev().nth(SAID_MAX).map_or(0, |(at, _)| at);
+    let last = said.char_indices().rev().nth(STDERR_MAX).map_or(0, |(at, _)| at);
     let said = &said[last..];
     Err(if said.is_empty() { format!("no result, {}", output.status) } else { said.to_owned() })
 }
@@ -94,7 +94,7 @@ pub fn in_parallel<T: Send, R: Send>(
 pub const AGAIN: &str = "run it again: ";
 
 /// How much of the end of a crashed process's output is kept.
-const SAID_MAX: usize = 2_000;
+const STDERR_MAX: usize = 2_000;
 
 #[cfg(test)]
 mod tests {
@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(read(&output("", died)), Err("a panic".to_owned()));
         assert_eq!(read(&output("{\"scen", "")), Err("no result, exit status: 1".to_owned()));
         let long = read(&output("", &"ä".repeat(5_000))).unwrap_err();
-        assert_eq!(long.chars().count(), SAID_MAX + 1);
+        assert_eq!(long.chars().count(), STDERR_MAX + 1);
     }
 
     #[test]
@@ -143,17 +143,17 @@ mod tests {
 
     #[test]
     fn the_caller_is_told_nothing_more_once_it_has_enough() {
-        let mut told = 0;
+        let mut reported = 0;
         in_parallel(
             NonZeroUsize::MIN,
             (0..1_000).collect(),
             |_| (),
             |_, ()| {
-                told += 1;
-                if told == 3 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                reported += 1;
+                if reported == 3 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             },
         );
-        assert_eq!(told, 3);
+        assert_eq!(reported, 3);
     }
 
     #[test]

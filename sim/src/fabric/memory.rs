@@ -143,7 +143,7 @@ impl Executor {
             let polled = catch_unwind(AssertUnwindSafe(|| life.borrow_mut().as_mut().poll(context)));
             match polled {
                 Ok(polled) => polled.map(|ended| ended.and(Err(format!("the software of {name} has ended").into()))),
-                Err(panic) => Poll::Ready(Err(format!("{name} panicked: {}", said(&*panic)).into())),
+                Err(panic) => Poll::Ready(Err(format!("{name} panicked: {}", message_of(&*panic)).into())),
             }
         })));
         life
@@ -188,7 +188,7 @@ impl Drop for Memory {
     }
 }
 
-fn said(panic: &(dyn Any + Send)) -> &str {
+fn message_of(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("without a word")
 }

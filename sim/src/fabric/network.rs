@@ -169,14 +169,14 @@ impl Network {
         u64::try_from(whole).unwrap_or(u64::MAX).saturating_add(u64::from(up)).max(1)
     }
 
-    fn seats_of(&self, places: &[Endpoint]) -> BTreeSet<EndpointId> {
-        places.iter().filter_map(|place| self.endpoint_ids.get(place)).copied().collect()
+    fn seats_of(&self, endpoints: &[Endpoint]) -> BTreeSet<EndpointId> {
+        endpoints.iter().filter_map(|endpoint| self.endpoint_ids.get(endpoint)).copied().collect()
     }
 
     fn group_of_each(&self, groups: &[Vec<Endpoint>]) -> Vec<usize> {
         let mut group_of = vec![0; self.endpoint_ids.len()];
-        for (group, places) in groups.iter().enumerate() {
-            for EndpointId(seat) in self.seats_of(places) {
+        for (group, endpoints) in groups.iter().enumerate() {
+            for EndpointId(seat) in self.seats_of(endpoints) {
                 group_of[seat] = group;
             }
         }

@@ -52,7 +52,9 @@ impl Host {
         let (client, link) = Client::unspawned(self.connector(ROOT), &options);
         let work = async {
             match &task.command {
-                Command::Order { action, service } => self.order(&client, &task, *action, service).await,
+                Command::ClusterOverride { action, service } => {
+                    self.cluster_override(&client, &task, *action, service).await
+                }
                 Command::Reload => {
                     if answered(async || client.reload().await).await.is_ok() {
                         self.around.world.accepted(task.fault);
@@ -70,15 +72,15 @@ impl Host {
     }
 
     /// Each attempt is an order of its own, because one without an answer may have taken effect.
-    async fn order(&self, client: &Client, task: &Task, action: Action, service: &str) {
+    async fn cluster_override(&self, client: &Client, task: &Task, action: Action, service: &str) {
         let world = &self.around.world;
         let attempt = async || {
-            let order = world.ordered(self.number, service, action, task.lasting);
+            let cluster_override = world.overridden(self.number, service, action, task.lasting);
             let operation = Operation { service: service.to_owned(), action, lasting: task.lasting, reason: None };
             let answer = client.operate_on(operation, Reach::Cluster).await;
             match answer {
-                Ok(()) => world.replied(order, Reply::Accepted),
-                Err(AskError::Failed(_)) => world.replied(order, Reply::Refused),
+                Ok(()) => world.replied(cluster_override, Reply::Accepted),
+                Err(AskError::Failed(_)) => world.replied(cluster_override, Reply::Refused),
                 Err(_) => {}
             }
             answer

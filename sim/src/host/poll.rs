@@ -7,11 +7,11 @@ use crate::world::Status;
 
 pub(super) async fn status(client: &Client) -> Result<Status, AskError> {
     let services = client.status(WithPeers::No).await?.services;
-    let deployed = client.usual(None).await?.into_iter().filter(|usual| usual.deploy.is_some());
+    let deployed = client.baseline(None).await?.into_iter().filter(|baseline| baseline.deploy.is_some());
     let live = client.members().await?.into_iter().filter(|member| member.presence == Presence::Live);
     Ok(Status {
         states: services.into_iter().map(|service| (service.service, service.state)).collect(),
-        deployed: deployed.map(|usual| usual.service).collect(),
+        deployed: deployed.map(|baseline| baseline.service).collect(),
         live_peers: live.map(|member| member.node).collect(),
     })
 }

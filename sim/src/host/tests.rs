@@ -81,7 +81,7 @@ fn a_life_begins_above_what_gossip_took_in_the_one_before() {
 fn a_life_that_ends_is_kept_with_what_it_counted_and_ends_once() {
     let host = host(1);
     host.end_incarnation();
-    assert!(!host.is_alive() && host.past_incarnations().is_empty());
+    assert!(!host.is_alive() && host.ended_incarnations().is_empty());
     next_life(&host);
     assert!(host.is_alive());
     for alerts in [3, 4] {
@@ -91,7 +91,7 @@ fn a_life_that_ends_is_kept_with_what_it_counted_and_ends_once() {
     }
     host.end_incarnation();
     host.end_incarnation();
-    let lives = host.past_incarnations();
+    let lives = host.ended_incarnations();
     assert_eq!(lives.len(), 1);
     let facts = &lives[0].facts;
     assert_eq!((facts.host, facts.incarnation, facts.accepted), (0, 1, 5));

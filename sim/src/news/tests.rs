@@ -25,8 +25,8 @@ fn changes(news: &News, host: usize, at: u64, to: StateKind) {
 
 /// An agent takes in a digest.
 fn hears(news: &News, host: usize, at: u64, from: &str, digest: FailureDigest) {
-    let testimony = Testimony { host: HostId::new(from), incarnation: 1, age: Duration::ZERO, digest };
-    news.observe(host, millis(at), Observed::Heard(&testimony));
+    let peer_report = PeerReport { host: HostId::new(from), incarnation: 1, age: Duration::ZERO, digest };
+    news.observe(host, millis(at), Observed::Report(&peer_report));
 }
 
 fn open() -> FailureDigest {

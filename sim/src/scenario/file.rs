@@ -27,10 +27,10 @@ mod expect;
 mod faults;
 mod groups;
 mod hosts;
+mod scalar;
 mod services;
 mod set;
 mod top;
-mod word;
 
 #[cfg(test)]
 mod tests;
@@ -75,7 +75,7 @@ impl File<'_> {
         }
         let mut tree = Node::parse(self.text).map_err(|error| {
             let mut findings = Findings::default();
-            findings.add(error.place.unwrap_or_default(), "", error.text);
+            findings.add(error.position.unwrap_or_default(), "", error.text);
             self.errors(findings)
         })?;
         let of_policy = |(key, value): &(&str, &str)| Set::of_policy(&tree, key, value, &changes.sets);

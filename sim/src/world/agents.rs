@@ -24,9 +24,9 @@ pub(crate) struct AgentState {
     /// The last incarnation seen.
     pub(crate) incarnation: u64,
     /// Since when it says it is deaf.
-    pub(crate) deaf_since: Option<Duration>,
+    pub(crate) isolated_since: Option<Duration>,
     /// Since when it says it is sick.
-    pub(crate) sick_since: Option<Duration>,
+    pub(crate) outlier_since: Option<Duration>,
     paths: BTreeMap<PathId, BreakerState>,
 }
 
@@ -194,8 +194,8 @@ impl AgentStates {
     pub(crate) fn host_notice(&mut self, at: Duration, host: usize, notice: HostNotice) {
         let agent = self.hosts.entry(host).or_default();
         match notice {
-            HostNotice::Deaf(deaf) => agent.deaf_since = deaf.then_some(at),
-            HostNotice::Sick(sick) => agent.sick_since = sick.then_some(at),
+            HostNotice::Isolated(isolated) => agent.isolated_since = isolated.then_some(at),
+            HostNotice::Outlier(outlier) => agent.outlier_since = outlier.then_some(at),
         }
     }
 }

@@ -141,7 +141,7 @@ impl Applications {
             match came {
                 CallResult::Well => Close::Served,
                 CallResult::Made => Close::Excused,
-                _ if self.world.is_sick(self.host) => Close::Excused,
+                _ if self.world.is_outlier(self.host) => Close::Excused,
                 CallResult::Failed | CallResult::Throttled | CallResult::Late | CallResult::Refused => Close::Lost,
             },
         );
@@ -155,7 +155,7 @@ impl Applications {
         let permit = if let Pass::Agent(permit) = &pass { Some(permit) } else { None };
         let may_retry = permit.is_none_or(Permit::may_retry);
         let attempt = self.world.grant(&asked, permit.map(Permit::standing));
-        let came = if self.world.falls_sick(self.host, rng) { CallResult::Made } else { self.call(callers).await? };
+        let came = if self.world.fails_on_host(self.host, rng) { CallResult::Made } else { self.call(callers).await? };
         self.report(attempt, pass, came, rng);
         Ok((came, may_retry))
     }

@@ -82,9 +82,9 @@ impl World {
     }
 
     /// Whether the scenario makes calls of a host fail now.
-    pub(crate) fn is_sick(&self, host: usize) -> bool {
+    pub(crate) fn is_outlier(&self, host: usize) -> bool {
         let at = self.now();
-        self.lock().facts.truth.sickness(host, at) > 0.0
+        self.lock().facts.truth.host_failure_rate(host, at) > 0.0
     }
 
     pub(crate) fn close(&self, demand: Demand, how: Close) {
@@ -146,13 +146,13 @@ impl World {
     }
 
     /// Whether a call of this host fails before it leaves.
-    pub(crate) fn falls_sick(&self, host: usize, rng: &mut StdRng) -> bool {
+    pub(crate) fn fails_on_host(&self, host: usize, rng: &mut StdRng) -> bool {
         let at = self.now();
         let mut state = self.lock();
-        let share = state.facts.truth.sickness(host, at);
+        let share = state.facts.truth.host_failure_rate(host, at);
         let falls = share > 0.0 && rng.random::<f64>() < share;
         if falls {
-            *state.sick_calls.entry(host).or_default() += 1;
+            *state.host_failures.entry(host).or_default() += 1;
         }
         falls
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{HostNotice, Notice};
-use breaker_agent::core::digest::Testimony;
+use breaker_agent::core::digest::PeerReport;
 use breaker_client::wire::State;
 
 use crate::outcome::{InvariantOutcome, Moment, OpeningOutcome, PartitionOutcome};
@@ -16,7 +16,7 @@ use crate::series::Series;
 use super::HostChange;
 use super::agents::{AgentStates, BreakerState};
 use super::ledger::Ledger;
-use super::orders::Orders;
+use super::overrides::OverrideRegister;
 use super::roster::{PathId, Roster};
 use super::truth::Truth;
 
@@ -92,7 +92,7 @@ pub(crate) struct Facts {
     pub(crate) truth: Truth,
     pub(crate) agents: AgentStates,
     pub(crate) ledger: Ledger,
-    pub(crate) orders: Orders,
+    pub(crate) overrides: OverrideRegister,
 }
 
 /// An event. The facts already reflect it.
@@ -108,7 +108,7 @@ pub(crate) enum WorldEvent<'a> {
     /// An agent emitted a notice about its host.
     Host { host: usize, notice: HostNotice },
     /// An agent took in a peer's digest.
-    Heard { host: usize, testimony: &'a Testimony },
+    Report { host: usize, peer_report: &'a PeerReport },
     /// A breaker admitted a call, and its state has not changed since the acquire.
     Granted { host: usize, path: PathId },
     /// An agent pings a service.
@@ -118,7 +118,7 @@ pub(crate) enum WorldEvent<'a> {
     /// An agent showed its status.
     Polled { host: usize, status: &'a Status },
     /// An agent answered the order with this number.
-    Replied { order: usize },
+    Replied { cluster_override: usize },
     /// A fault begins or ends.
     Fault,
     /// A bin is over.

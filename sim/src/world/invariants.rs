@@ -20,7 +20,7 @@ mod alone;
 mod cause;
 mod closing;
 mod first_hand;
-mod latest_order;
+mod latest_override;
 mod membership;
 mod network;
 mod numbers;
@@ -38,7 +38,7 @@ pub(crate) trait Invariant: Send {
     fn name(&self) -> &'static str;
 
     /// What it says.
-    fn says(&self) -> &'static str;
+    fn description(&self) -> &'static str;
 
     /// Checks an event, and describes the violation if there is one.
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -81,24 +81,24 @@ impl Judge {
             Box::<closing::OneNumber>::default(),
             Box::new(returning::Returning::restarted()),
             Box::new(returning::Returning::resumed()),
-            Box::new(outlier::SickReport::default()),
+            Box::new(outlier::OutlierReport::default()),
             Box::new(closing::Closing::of_the_cured()),
             Box::new(alone::OwnBreakerOnly),
-            Box::<latest_order::LatestOrder>::default(),
-            Box::new(membership::AllHearEachOther),
+            Box::<latest_override::LatestOverride>::default(),
+            Box::new(membership::AllReachEachOther),
         ];
         Self { judged: all.into_iter().map(|invariant| (invariant, None)).collect() }
     }
 
     pub(crate) fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) {
         for (invariant, broken) in self.judged.iter_mut().filter(|(_, broken)| broken.is_none()) {
-            *broken = invariant.see(facts, at, what).map(|how| said(at, &how));
+            *broken = invariant.see(facts, at, what).map(|how| violation_text(at, &how));
         }
     }
 
     pub(crate) fn finish(&mut self, facts: &Facts, at: Duration, network: &NetworkFacts) {
         for (invariant, broken) in self.judged.iter_mut().filter(|(_, broken)| broken.is_none()) {
-            *broken = invariant.finish(facts, at, network).map(|how| said(at, &how));
+            *broken = invariant.finish(facts, at, network).map(|how| violation_text(at, &how));
         }
     }
 
@@ -113,7 +113,7 @@ impl Judge {
                 }
                 None => verdicts.push(InvariantOutcome {
                     name: invariant.name().to_owned(),
-                    says: invariant.says().to_owned(),
+                    says: invariant.description().to_owned(),
                     held: broken.is_none(),
                     first_violation: broken.clone(),
                 }),
@@ -123,7 +123,7 @@ impl Judge {
     }
 }
 
-fn said(at: Duration, how: &str) -> String {
+fn violation_text(at: Duration, how: &str) -> String {
     format!("at {:.3} s: {how}", at.as_secs_f64())
 }
 

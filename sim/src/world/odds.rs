@@ -27,7 +27,7 @@ impl Odds {
         let is_lost =
             condition.down.is_some() || facts.truth.blocks_calls(host, roster.name(service), Window::moment(at));
         let succeeds_then = if is_lost { 0.0 } else { (1.0 - condition.errors) * (1.0 - condition.hangs) * in_time };
-        Self { leaves: 1.0 - facts.truth.sickness(host, at), succeeds_then }
+        Self { leaves: 1.0 - facts.truth.host_failure_rate(host, at), succeeds_then }
     }
 
     pub(crate) fn succeeds(self) -> f64 {

@@ -81,20 +81,20 @@ mod tests {
     #[test]
     fn what_a_policy_opened_is_told_apart_from_what_the_cluster_did() {
         let stand = Stand::of(&run(3, &["pay"], Vec::new()));
-        let turn = |host, from, to, reason| {
+        let change = |host, from, to, reason| {
             let changed = Transition { at: MonoTime::START, from, to, reason, retry_after: None };
             stand.notice(host, "pay", &Notice::Changed(changed));
         };
         let own = || Reason::ConsecutiveFailures { failures: 2, threshold: 2 };
         stand.until(1_500);
-        turn(0, StateKind::Closed, StateKind::Open, own());
-        turn(0, StateKind::Open, StateKind::HalfOpen, Reason::RecoveryTimeoutOver);
-        turn(0, StateKind::HalfOpen, StateKind::Open, Reason::ProbeFailed);
-        turn(1, StateKind::Closed, StateKind::Open, own());
-        turn(2, StateKind::Closed, StateKind::Open, Reason::ClusterAdopted { number: 1, hosts: 2, callers: 3 });
+        change(0, StateKind::Closed, StateKind::Open, own());
+        change(0, StateKind::Open, StateKind::HalfOpen, Reason::RecoveryTimeoutOver);
+        change(0, StateKind::HalfOpen, StateKind::Open, Reason::ProbeFailed);
+        change(1, StateKind::Closed, StateKind::Open, own());
+        change(2, StateKind::Closed, StateKind::Open, Reason::ClusterAdopted { number: 1, hosts: 2, callers: 3 });
         let openings = stand.finish().openings;
-        let told: Vec<_> = openings.iter().map(|one| (one.by, one.times, one.hosts, one.first_s)).collect();
-        assert_eq!(told, [(OpenedBy::Policy, 2, 2, 1.5), (OpenedBy::Cluster, 1, 1, 1.5)]);
+        let reported: Vec<_> = openings.iter().map(|one| (one.by, one.times, one.hosts, one.first_s)).collect();
+        assert_eq!(reported, [(OpenedBy::Policy, 2, 2, 1.5), (OpenedBy::Cluster, 1, 1, 1.5)]);
         assert_eq!(openings[0].reason, "2 failures in a row (limit 2)");
     }
 }

@@ -73,7 +73,7 @@ fn state(facts: &Facts, host: usize) -> HostState {
         HostStatus::Paused => HostState { letter: 'P', is_isolated: false },
         HostStatus::Up => HostState {
             letter: letters.max().map_or('C', |(_, letter)| letter),
-            is_isolated: facts.agents.host(host).is_some_and(|agent| agent.deaf_since.is_some()),
+            is_isolated: facts.agents.host(host).is_some_and(|agent| agent.isolated_since.is_some()),
         },
     }
 }

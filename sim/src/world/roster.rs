@@ -32,7 +32,7 @@ pub(crate) struct Roster {
     pub(crate) is_operated: bool,
     pub(crate) saved_state: bool,
     /// Whether agents gossip and follow the cluster's orders.
-    pub(crate) follows_orders: bool,
+    pub(crate) follows_overrides: bool,
     zones: Vec<Option<String>>,
     paths: Vec<PathSpec>,
     lines: Vec<(PathId, Callers)>,
@@ -92,7 +92,7 @@ impl Roster {
             bounded: scenario.expect.keys().cloned().collect(),
             is_operated: scenario.is_operated(),
             saved_state: scenario.saved_state,
-            follows_orders: run.mode.is_clustered()
+            follows_overrides: run.mode.is_clustered()
                 && scenario.agent.gossip.on.value
                 && scenario.agent.cluster.authority.value == Authority::Authoritative,
             zones: (0..scenario.hosts()).map(|host| scenario.zone_of(host).map(str::to_owned)).collect(),

@@ -24,7 +24,7 @@ use super::metrics::MetricsCollector;
 use super::odds::{Odds, OddsCache};
 use super::openings::Openings;
 use super::oracle::{CurrentCapacity, Oracle};
-use super::orders::Orders;
+use super::overrides::OverrideRegister;
 use super::plots::HostStates;
 use super::rejections::SpareCapacity;
 use super::roster::{PathId, Roster};
@@ -42,7 +42,7 @@ pub(super) struct State {
     pub(super) spare: SpareCapacity,
     pub(super) timeline: Timeline,
     /// Calls of each host that failed because it was sick.
-    pub(super) sick_calls: BTreeMap<usize, u64>,
+    pub(super) host_failures: BTreeMap<usize, u64>,
     /// Successes that were reported as failures.
     pub(super) lies: BTreeMap<(usize, PathId), u64>,
     /// Each fault's hit count when it began.
@@ -68,7 +68,7 @@ impl State {
             odds: OddsCache::default(),
             spare: SpareCapacity::default(),
             timeline: Timeline::new(&run.scenario.faults, Names::of(&run.scenario)),
-            sick_calls: BTreeMap::new(),
+            host_failures: BTreeMap::new(),
             lies: BTreeMap::new(),
             struck_before: BTreeMap::new(),
             bit: vec![0; run.scenario.faults.len()],
@@ -84,7 +84,7 @@ impl State {
                 roster,
                 agents: AgentStates::default(),
                 ledger: Ledger::default(),
-                orders: Orders::of(&run.scenario),
+                overrides: OverrideRegister::of(&run.scenario),
             },
         }
     }
@@ -192,7 +192,7 @@ impl State {
             FaultKind::RateLimit { service, .. } => bites(service).throttled,
             FaultKind::ServiceSlow { service, .. } => bites(service).slow,
             FaultKind::Capacity { service, .. } => bites(service).capacity,
-            FaultKind::SickHost { hosts, .. } => hosts.iter().filter_map(|host| self.sick_calls.get(host)).sum(),
+            FaultKind::SickHost { hosts, .. } => hosts.iter().filter_map(|host| self.host_failures.get(host)).sum(),
             FaultKind::Liar { hosts, service } => {
                 let service = self.facts.roster.find(service);
                 let lies = |host: &usize| self.lies.get(&(*host, service?)).copied();

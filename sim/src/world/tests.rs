@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use breaker_agent::config::Config;
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice, Transition, WayIn};
 use breaker_agent::core::breaker::state::StateKind;
-use breaker_agent::core::digest::{FailureDigest, Phase, Stay, Testimony};
+use breaker_agent::core::digest::{FailureDigest, PeerReport, Phase, Stay};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::core::judgement::Judgement;
 use breaker_agent::core::name::{HostId, ServiceName};
@@ -89,8 +89,8 @@ impl Stand {
         self
     }
 
-    pub(crate) fn fault(&self, index: usize, turn: Turn) -> &Self {
-        self.world.fault(self.now(), index, turn);
+    pub(crate) fn fault(&self, index: usize, edge: FaultEdge) -> &Self {
+        self.world.fault(self.now(), index, edge);
         self
     }
 
@@ -159,8 +159,8 @@ impl Stand {
         let mut digest = FailureDigest::of(ServiceName::parse(service).unwrap(), StateKind::Open);
         digest.stay = Some(stay);
         let host_id = HostId::new(&host_name(of));
-        let testimony = Testimony { host: host_id, incarnation: 1, age: Duration::ZERO, digest };
-        self.world.observe(host, 1, self.now(), Observed::Heard(&testimony));
+        let peer_report = PeerReport { host: host_id, incarnation: 1, age: Duration::ZERO, digest };
+        self.world.observe(host, 1, self.now(), Observed::Report(&peer_report));
         self
     }
 
@@ -267,7 +267,7 @@ fn everything_that_is_noticed_is_in_the_trace() {
                     stand.lives(0, HostChange::Started);
                 },
                 &|| {
-                    stand.fault(0, Turn::Begins);
+                    stand.fault(0, FaultEdge::Begins);
                 },
                 &|| {
                     stand.changes(0, "a", StateKind::Open);
@@ -279,7 +279,7 @@ fn everything_that_is_noticed_is_in_the_trace() {
                     stand.notice(0, "a", &Notice::Exceeded(Reason::ProbeFailed));
                 },
                 &|| {
-                    stand.say(0, HostNotice::Deaf(true));
+                    stand.say(0, HostNotice::Isolated(true));
                 },
             ];
             steps[..until].iter().for_each(|step| step());
@@ -296,7 +296,7 @@ fn the_picture_of_a_host_is_the_state_furthest_from_closed() {
     stand.until(100).changes(0, "a", StateKind::HalfOpen).until(200).changes(0, "b", StateKind::Open);
     stand
         .until(300)
-        .say(0, HostNotice::Deaf(true))
+        .say(0, HostNotice::Isolated(true))
         .until(400)
         .lives(0, HostChange::Paused)
         .until(500)
@@ -333,9 +333,9 @@ fn a_call_dropped_without_a_word_has_left_the_books() {
 #[test]
 fn a_run_is_over_when_all_faults_are_and_all_was_closed_for_long() {
     let stand = Stand::of(&run(2, &["a"], vec![fault(1, 2, FaultKind::Partition { groups: vec![], cuts: Cuts::All })]));
-    stand.until(1_000).fault(0, Turn::Begins).until(60_000);
+    stand.until(1_000).fault(0, FaultEdge::Begins).until(60_000);
     assert!(!stand.world.is_over(stand.now()), "the fault goes on");
-    stand.fault(0, Turn::Ends).changes(0, "a", StateKind::Open).until(120_000);
+    stand.fault(0, FaultEdge::Ends).changes(0, "a", StateKind::Open).until(120_000);
     assert!(!stand.world.is_over(stand.now()), "a host refuses");
     stand.changes(0, "a", StateKind::Closed).until(150_000);
     assert!(!stand.world.is_over(stand.now()), "not yet for long");

@@ -218,7 +218,7 @@ const MOMENTS_MAX: usize = 30;
 #[cfg(test)]
 mod tests {
     use super::super::tests::{Stand, fault, run};
-    use super::super::{HostChange, Turn};
+    use super::super::{FaultEdge, HostChange};
     use super::*;
     use crate::plan::{Cuts, Down, Endpoint};
 
@@ -231,7 +231,7 @@ mod tests {
         let second = vec![Endpoint::Host(1), Endpoint::Host(2), Endpoint::Service("b".to_owned())];
         let cut = FaultKind::Partition { groups: vec![vec![Endpoint::Host(0)], second], cuts: Cuts::All };
         let stand = Stand::of(&run(3, &["a", "b"], vec![fault(1, 9, cut)]));
-        stand.lives(2, HostChange::Crashed).until(1_000).fault(0, Turn::Begins);
+        stand.lives(2, HostChange::Crashed).until(1_000).fault(0, FaultEdge::Begins);
         stand.until(2_000).changes(0, "b", StateKind::Open).until(3_000).changes(1, "a", StateKind::Open);
         let expected = ["All protected: calls to b are rejected on h0", "All protected: calls to a are rejected on h1"];
         assert_eq!(told(&stand)[1..], expected);
@@ -241,8 +241,8 @@ mod tests {
     fn a_later_outage_does_not_protect_from_an_earlier_one() {
         let down = || FaultKind::ServiceDown { service: "a".to_owned(), mode: Down::Refuse };
         let stand = Stand::of(&run(1, &["a"], vec![fault(1, 2, down()), fault(10, 20, down())]));
-        stand.until(1_000).fault(0, Turn::Begins).until(2_000).fault(0, Turn::Ends);
-        stand.until(10_000).fault(1, Turn::Begins).until(11_000).changes(0, "a", StateKind::Open);
+        stand.until(1_000).fault(0, FaultEdge::Begins).until(2_000).fault(0, FaultEdge::Ends);
+        stand.until(10_000).fault(1, FaultEdge::Begins).until(11_000).changes(0, "a", StateKind::Open);
         assert_eq!(stand.metric("first_trip_ms"), None);
         assert_eq!(told(&stand).iter().filter(|text| text.starts_with("All protected")).count(), 1);
     }
@@ -252,7 +252,7 @@ mod tests {
         let down =
             |service: &str| fault(1, 2, FaultKind::ServiceDown { service: service.to_owned(), mode: Down::Hang });
         let stand = Stand::of(&run(1, &["a", "b"], vec![down("a"), down("b")]));
-        stand.until(1_000).fault(0, Turn::Begins).fault(1, Turn::Begins);
+        stand.until(1_000).fault(0, FaultEdge::Begins).fault(1, FaultEdge::Begins);
         assert_eq!(told(&stand), ["Outage of a and b: calls hang"]);
     }
 }

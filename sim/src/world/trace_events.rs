@@ -8,7 +8,7 @@ use breaker_agent::core::judgement::{Judgement, Scope};
 use crate::fabric::host_name;
 use crate::trace::{Event, Recorder};
 
-use super::{HostChange, Turn};
+use super::{FaultEdge, HostChange};
 
 pub(super) fn notice(recorder: &Recorder, at: Duration, host: &str, service: &str, notice: &Notice) {
     match notice {
@@ -21,13 +21,13 @@ pub(super) fn notice(recorder: &Recorder, at: Duration, host: &str, service: &st
         }
         Notice::Exceeded(reason) => recorder.record(at, host, Event::Exceeded { service, reason: reason.code() }),
         Notice::Cluster(step) => {
-            let (step, number, why) = words(step);
+            let (step, number, why) = describe(step);
             recorder.record(at, host, Event::Cluster { service, step, number, why: &why });
         }
     }
 }
 
-fn words(notice: &ClusterNotice) -> (&'static str, u64, String) {
+fn describe(notice: &ClusterNotice) -> (&'static str, u64, String) {
     match notice {
         ClusterNotice::Entered { number, from, how, on_hearsay, judged } => {
             let how = match how {
@@ -63,30 +63,30 @@ fn judgement(judged: &Judgement) -> String {
 
 pub(super) fn host(recorder: &Recorder, at: Duration, host: usize, notice: HostNotice) {
     let condition = match notice {
-        HostNotice::Deaf(true) => "deaf",
-        HostNotice::Deaf(false) => "hears",
-        HostNotice::Sick(true) => "sick",
-        HostNotice::Sick(false) => "well",
+        HostNotice::Isolated(true) => "deaf",
+        HostNotice::Isolated(false) => "hears",
+        HostNotice::Outlier(true) => "sick",
+        HostNotice::Outlier(false) => "well",
     };
     recorder.record(at, &host_name(host), Event::Host { condition });
 }
 
 pub(super) fn lives(recorder: &Recorder, at: Duration, host: usize, lives: HostChange) {
-    let turn = match lives {
+    let edge = match lives {
         HostChange::Started => "started",
         HostChange::Crashed => "crashed",
         HostChange::Paused => "paused",
         HostChange::Resumed => "resumed",
     };
-    recorder.record(at, &host_name(host), Event::HostChange { turn });
+    recorder.record(at, &host_name(host), Event::HostChange { edge });
 }
 
-pub(super) fn fault(recorder: &Recorder, at: Duration, index: usize, turn: Turn) {
-    let turn = match turn {
-        Turn::Begins => "begins",
-        Turn::Ends => "ends",
+pub(super) fn fault(recorder: &Recorder, at: Duration, index: usize, edge: FaultEdge) {
+    let edge = match edge {
+        FaultEdge::Begins => "begins",
+        FaultEdge::Ends => "ends",
     };
-    recorder.record(at, NOBODY, Event::Fault { index, turn });
+    recorder.record(at, NOBODY, Event::Fault { index, edge });
 }
 
 /// The host column of an event that has no host.

@@ -11,7 +11,7 @@ use crate::partition::blocks_calls;
 use crate::plan::{Cuts, Endpoint, Fault, FaultKind};
 
 use super::roster::{PathId, Roster};
-use super::{HostChange, Turn};
+use super::{FaultEdge, HostChange};
 
 /// What is really wrong, and since when.
 pub(crate) struct Truth {
@@ -74,20 +74,20 @@ impl Window {
 
 impl Truth {
     pub(crate) fn new(hosts: usize, faults: &[Fault]) -> Self {
-        let told = |fault: &Fault| FaultSpan { fault: fault.clone(), begun: None, ended: None };
+        let span = |fault: &Fault| FaultSpan { fault: fault.clone(), begun: None, ended: None };
         Self {
-            faults: faults.iter().map(told).collect(),
+            faults: faults.iter().map(span).collect(),
             hosts: vec![HostTruth::default(); hosts],
             strained: BTreeMap::new(),
         }
     }
 
     /// A fault begins or ends.
-    pub(crate) fn turn(&mut self, at: Duration, index: usize, turn: Turn) {
-        let Some(told) = self.faults.get_mut(index) else { return };
-        match turn {
-            Turn::Begins => told.begun = Some(at),
-            Turn::Ends => told.ended = Some(at),
+    pub(crate) fn apply_edge(&mut self, at: Duration, index: usize, edge: FaultEdge) {
+        let Some(span) = self.faults.get_mut(index) else { return };
+        match edge {
+            FaultEdge::Begins => span.begun = Some(at),
+            FaultEdge::Ends => span.ended = Some(at),
         }
     }
 
@@ -121,26 +121,26 @@ impl Truth {
 
     /// The faults that were in force at some time of the window. At the moment of its end a fault is not.
     pub(crate) fn in_force(&self, window: Window) -> impl Iterator<Item = &FaultKind> {
-        let told = self.faults.iter();
-        told.filter(move |told| {
-            told.begun.is_some_and(|begun| begun <= window.to) && told.ended.is_none_or(|ended| ended > window.from)
+        let span = self.faults.iter();
+        span.filter(move |span| {
+            span.begun.is_some_and(|begun| begun <= window.to) && span.ended.is_none_or(|ended| ended > window.from)
         })
-        .map(|told| &told.fault.what)
+        .map(|span| &span.fault.what)
     }
 
     /// Faults with the time each began and ended.
     pub(crate) fn faults(&self) -> impl Iterator<Item = (&Fault, Option<Duration>, Option<Duration>)> {
-        self.faults.iter().map(|told| (&told.fault, told.begun, told.ended))
+        self.faults.iter().map(|span| (&span.fault, span.begun, span.ended))
     }
 
     /// Whether every fault that ever begins has begun, and every fault that ends has ended.
     pub(crate) fn is_all_over(&self) -> bool {
-        self.faults.iter().all(|told| told.begun.is_some() && (told.ended.is_some() || told.fault.lasts.is_none()))
+        self.faults.iter().all(|span| span.begun.is_some() && (span.ended.is_some() || span.fault.lasts.is_none()))
     }
 
     /// Returns when a fault last began or ended.
-    pub(crate) fn last_turn(&self) -> Option<Duration> {
-        self.faults.iter().filter_map(|told| told.ended.max(told.begun)).max()
+    pub(crate) fn last_change(&self) -> Option<Duration> {
+        self.faults.iter().filter_map(|span| span.ended.max(span.begun)).max()
     }
 
     /// Whether calls that reach a path could fail by the path's own fault at some time of the window.
@@ -161,7 +161,7 @@ impl Truth {
     }
 
     /// The part of a host's calls that the scenario makes fail at a time.
-    pub(crate) fn sickness(&self, host: usize, at: Duration) -> f64 {
+    pub(crate) fn host_failure_rate(&self, host: usize, at: Duration) -> f64 {
         let shares = self.in_force(Window::moment(at)).filter_map(|what| match what {
             FaultKind::SickHost { hosts, fails } if hosts.contains(&host) => Some(*fails),
             _ => None,
@@ -171,7 +171,7 @@ impl Truth {
 
     /// Returns when the first fault at or after `at` began, if one has.
     pub(crate) fn next_fault_after(&self, at: Duration) -> Option<Duration> {
-        self.faults.iter().filter_map(|told| told.begun).filter(|begun| *begun >= at).min()
+        self.faults.iter().filter_map(|span| span.begun).filter(|begun| *begun >= at).min()
     }
 
     /// Whether a host's calls to a path were made to fail, or to look so, at some time of the window: it was sick, its
@@ -214,9 +214,9 @@ impl Truth {
     /// Since when nothing is wrong with a path as a host sees it, and gossip works; `None` if something is.
     pub(crate) fn calm_since(&self, roster: &Roster, host: usize, path: PathId) -> Option<Duration> {
         let mut calm = Duration::ZERO;
-        for told in &self.faults {
-            let Some(begun) = told.begun else { continue };
-            let bad = match &told.fault.what {
+        for span in &self.faults {
+            let Some(begun) = span.begun else { continue };
+            let bad = match &span.fault.what {
                 FaultKind::SickHost { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
                 FaultKind::Liar { hosts, .. } => hosts.contains(&host) || hosts.len() > 1,
                 // These are covered by the hosts' status.
@@ -224,7 +224,7 @@ impl Truth {
                 what => is_of_network(what) || harms(roster, path, what, JudgedBy::Itself),
             };
             if bad {
-                calm = calm.max(begun).max(told.ended?);
+                calm = calm.max(begun).max(span.ended?);
             }
         }
         let strained = roster.covers(path).iter().filter_map(|service| self.strained.get(service));

@@ -35,7 +35,7 @@ impl Insider {
     ///
     /// # Panics
     /// If the message is longer than any may be.
-    pub fn say(&self, to: SocketAddr, message: &[u8]) {
+    pub fn send(&self, to: SocketAddr, message: &[u8]) {
         self.runtime.block_on(async {
             self.transport.send(Plane::State, to, message).await.expect("it is short, and there is a key");
             let answering = async {

@@ -163,7 +163,7 @@ impl Hosts {
             Between::Namespaces(network) => network.netem(&["delay", &delay, &jitter, "loss", &loss]),
             Between::Loopback(_) => Err("loopback has no weather".to_owned()),
         };
-        say(&match done {
+        log(&match done {
             Ok(()) => format!("links: {delay} +- {jitter}, {loss} lost"),
             Err(why) => format!("links: as they are ({why})"),
         });
@@ -175,7 +175,7 @@ impl Hosts {
     }
 
     /// Whether one host hears none of the others.
-    pub fn hears_nobody(&self, host: usize) -> bool {
+    pub fn reaches_nobody(&self, host: usize) -> bool {
         !self.agents[host].members().iter().any(|member| member.presence == Presence::Live)
     }
 }
@@ -222,7 +222,7 @@ impl Between {
     }
 }
 
-fn say(line: &str) {
+fn log(line: &str) {
     // Bypass the print macros, whose output the test harness captures. A failed write is harmless.
     let _ = writeln!(std::io::stderr(), "{line}");
 }

@@ -22,7 +22,7 @@ use super::wait::PATIENCE;
 #[derive(Debug)]
 pub struct Ledger {
     folder: Folder,
-    told: Receiver<(String, CallReport)>,
+    reports: Receiver<(String, CallReport)>,
 }
 
 impl Ledger {
@@ -33,7 +33,7 @@ impl Ledger {
     pub fn open() -> Self {
         let folder = Folder::new();
         let listener = UnixListener::bind(folder.join(SOCKET)).expect("the folder is new");
-        let (teller, told) = channel();
+        let (teller, reports) = channel();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let teller = teller.clone();
@@ -41,7 +41,7 @@ impl Ledger {
                 std::thread::spawn(move || serve(stream, &teller).ok());
             }
         });
-        Self { folder, told }
+        Self { folder, reports }
     }
 
     /// A client that tells it everything.
@@ -57,7 +57,7 @@ impl Ledger {
     /// # Panics
     /// If nothing is told.
     pub fn next_call(&self) -> (String, CallReport) {
-        self.told.recv_timeout(PATIENCE).expect("a call is told")
+        self.reports.recv_timeout(PATIENCE).expect("a call is told")
     }
 }
 

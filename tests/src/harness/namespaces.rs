@@ -81,7 +81,7 @@ impl Network {
         for number in 0..self.hosts.len() {
             let port = port(number);
             let first = ["-n", &self.switch, "qdisc", "add", "dev", &port, "root", "netem"];
-            said(program("tc").args(first).args(words))?;
+            run_checked(program("tc").args(first).args(words))?;
         }
         Ok(())
     }
@@ -89,7 +89,7 @@ impl Network {
     fn build(&self) -> Result<(), String> {
         let names = self.hosts.iter().map(|host| &host.name).chain([&self.switch]);
         for name in names {
-            if place(name).exists() {
+            if path_of(name).exists() {
                 ip(&["netns", "del", name])?;
             }
             ip(&["netns", "add", name])?;
@@ -100,7 +100,7 @@ impl Network {
             self.connect(&port(number), host)?;
         }
         // Being able to create namespaces does not prove that programs can run in them.
-        self.hosts.iter().try_for_each(|host| said(host.command("true".as_ref()).stdin(process::Stdio::null())))
+        self.hosts.iter().try_for_each(|host| run_checked(host.command("true".as_ref()).stdin(process::Stdio::null())))
     }
 
     fn connect(&self, port: &str, host: &Space) -> Result<(), String> {
@@ -117,7 +117,7 @@ impl Drop for Network {
     fn drop(&mut self) {
         let names = self.hosts.iter().map(|host| &host.name).chain([&self.switch]);
         // What cannot be removed has never been made, or stays until the next network sweeps.
-        names.filter(|name| place(name).exists()).for_each(|name| drop(ip(&["netns", "del", name])));
+        names.filter(|name| path_of(name).exists()).for_each(|name| drop(ip(&["netns", "del", name])));
     }
 }
 
@@ -140,7 +140,7 @@ impl Space {
     /// If the namespace cannot be entered, or `act` panics.
     pub(super) fn within<T: Send>(&self, act: impl FnOnce() -> T + Send) -> T {
         let enter_and_act = || {
-            let space = File::open(place(&self.name)).expect("the namespace is there");
+            let space = File::open(path_of(&self.name)).expect("the namespace is there");
             move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network)).expect("root may enter it");
             act()
         };
@@ -166,16 +166,16 @@ fn port(number: usize) -> String {
     format!("port{number}")
 }
 
-fn place(name: &str) -> PathBuf {
+fn path_of(name: &str) -> PathBuf {
     Path::new(SPACES).join(name)
 }
 
 fn ip(words: &[&str]) -> Result<(), String> {
-    said(program("ip").args(words))
+    run_checked(program("ip").args(words))
 }
 
 /// Runs a program; what it says if it does not end well.
-fn said(command: &mut Command) -> Result<(), String> {
+fn run_checked(command: &mut Command) -> Result<(), String> {
     let output = command.output().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
     let complaint = || String::from_utf8_lossy(&output.stderr).trim().to_owned();
     if output.status.success() { Ok(()) } else { Err(format!("{}: {}", command.get_program().display(), complaint())) }

@@ -91,7 +91,7 @@ impl Relay {
     }
 
     /// Sends a datagram as if it came from an agent.
-    pub fn say(&self, spoken: &RelayedDatagram) {
+    pub fn send(&self, spoken: &RelayedDatagram) {
         self.shared.send(spoken);
     }
 }

@@ -57,7 +57,7 @@ fn gossip_that_dies_is_missed_within_a_second_and_comes_back_while_breakers_work
     let deadly = deadly_acknowledgement(&former);
     let mut client = victim.connect();
     std::thread::scope(|scope| {
-        scope.spawn(|| insider.say(address, &deadly));
+        scope.spawn(|| insider.send(address, &deadly));
         wait_until("the word that gossip is degraded", A_SECOND, || {
             client.call("well");
             (client.status().agent.gossip == GossipHealth::Degraded).then_some(())

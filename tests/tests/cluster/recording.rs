@@ -43,7 +43,7 @@ fn say_all(agent: &Agent, relay: &Relay, datagrams: &[RelayedDatagram]) -> impl 
     };
     // The agent's socket holds some hundred datagrams; more at once would be lost on the way.
     for (said, some) in (1_u64..).zip(datagrams.chunks(50)) {
-        some.iter().for_each(|datagram| relay.say(datagram));
+        some.iter().for_each(|datagram| relay.send(datagram));
         let all = (said - 1) * 50 + some.len() as u64;
         wait_for("the agent to get them", || (grown(&counters(), "seal_received") >= all).then_some(()));
     }

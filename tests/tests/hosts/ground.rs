@@ -13,8 +13,8 @@ fn a_partition_separates_and_heals(ground: Ground) {
     assert_eq!(web.requests(), 4);
 
     hosts.isolate(2);
-    wait_for("the third to hear nobody", || hosts.hears_nobody(2).then_some(()));
-    assert!(!hosts.hears_nobody(0) && !hosts.hears_nobody(1), "the others hear each other");
+    wait_for("the third to hear nobody", || hosts.reaches_nobody(2).then_some(()));
+    assert!(!hosts.reaches_nobody(0) && !hosts.reaches_nobody(1), "the others hear each other");
     hosts.heal(2);
     wait_for("all to hear each other again", || hosts.is_whole().then_some(()));
 }

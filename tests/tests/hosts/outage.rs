@@ -46,7 +46,7 @@ fn a_host_cut_off_goes_on_by_itself_and_takes_the_clusters_place_once_it_is_back
     let (mut web, third) = (hosts.web(), &hosts.agents[2]);
     assert_eq!(hosts.call(2, "shop", &web).well().out, "well\n");
     hosts.isolate(2);
-    wait_for("the third to hear nobody", || hosts.hears_nobody(2).then_some(()));
+    wait_for("the third to hear nobody", || hosts.reaches_nobody(2).then_some(()));
     let json = third.ctl(&["--format", "json", "status"]).well().json();
     assert_eq!(json["agent"]["gossip"], "running", "a partition is not the death of gossip");
     wait_for("the third to know that it is deaf", || {
@@ -82,7 +82,7 @@ fn after_a_partition_and_an_outage_all_hosts_are_closed(ground: Ground) {
     callers_trip(&hosts, &mut web);
     wait_for("the third to refuse, too", || (hosts.call(2, "shop", &web).code == 75).then_some(()));
     hosts.isolate(2);
-    wait_for("the third to hear nobody", || hosts.hears_nobody(2).then_some(()));
+    wait_for("the third to hear nobody", || hosts.reaches_nobody(2).then_some(()));
     web.start_again();
     hosts.heal(2);
     recover(&hosts, &web);

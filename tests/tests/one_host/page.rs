@@ -173,8 +173,8 @@ async fn the_page_decides_as_the_agent_does() {
                 }
                 let heard = eventually("the outcome", || async {
                     let told = agent.service(&name);
-                    let is_heard = told.window.total == step + 1 || told.state == State::Open;
-                    is_heard.then_some((step, told.state, told.window.failed, told.window.consecutive_failures))
+                    let is_reachable = told.window.total == step + 1 || told.state == State::Open;
+                    is_reachable.then_some((step, told.state, told.window.failed, told.window.consecutive_failures))
                 });
                 trace.push(heard.await);
             }

@@ -39,9 +39,9 @@ fn walk() -> Vec<Step> {
 
 fn shell(agent: &Agent, command: &str) -> Ended {
     let programs = binaries().breakerctl.parent().expect("programs are in a directory").to_path_buf();
-    let usual = std::env::var_os("PATH").unwrap_or_default();
+    let baseline = std::env::var_os("PATH").unwrap_or_default();
     let path =
-        std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&usual))).expect("it was a path");
+        std::env::join_paths([programs].into_iter().chain(std::env::split_paths(&baseline))).expect("it was a path");
     let mut shell = Command::new("sh");
     shell.env_clear().env("PATH", path).env("BREAKERD_SOCKET", agent.socket()).env("LC_ALL", "C");
     Ended::in_terminal(80, shell.arg("-c").arg(command))

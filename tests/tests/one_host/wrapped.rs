@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use breaker_client::fallback::{Answer, FallbackCount, FallbackKind};
 use breaker_client::wire::{CallReport, Outcome, State};
 use breaker_client::{
-    AcquireOptions, Attempts, CallError, Client, Connector, OnAgentLoss, Options, Reach, Service, Standing, blocking,
-    deadline,
+    AcquireOptions, CallError, Client, Connector, OnAgentLoss, Options, Reach, RetryPolicy, Service, Standing,
+    blocking, deadline,
 };
 use breaker_tests::harness::{Agent, eventually, policy};
 
@@ -75,7 +75,7 @@ async fn each_kind_of_fallback_stands_in_for_a_refused_call() {
 
     drop((cached, one, lesser, estimate, elsewhere, best));
     eventually("the agent to know of all nine, and of the seven that had an answer", || async {
-        let past = client.past(Some("prices"), Reach::Host).await.ok()?;
+        let past = client.history(Some("prices"), Reach::Host).await.ok()?;
         let day = past.stretches.last().map(|day| (day.figures.fallbacks, day.figures.answered));
         (day == Some((9, 7))).then_some(())
     })
@@ -130,7 +130,7 @@ async fn one_call_too_many_is_refused_here_and_on_the_host_and_counts_nowhere() 
     eventually("the place of a client that is gone", || async { mine.acquire().await.ok().map(drop) }).await;
     held.0.success();
 
-    let narrow = one.service("mail").at_most(1, Duration::from_millis(20));
+    let narrow = one.service("mail").bulkhead(1, Duration::from_millis(20));
     let first = narrow.acquire().await.expect("the only one");
     let began = Instant::now();
     let refused = narrow.acquire().await.expect_err("no place");
@@ -149,19 +149,19 @@ async fn a_call_is_tried_again_while_that_helps_and_the_budget_lasts() {
     let client = client(&agent);
     let service = client.service("payments");
     let made = AtomicU32::new(0);
-    let attempts = Attempts { most: 3, pause: Duration::from_millis(1), pause_max: Duration::from_millis(1) };
+    let attempts = RetryPolicy { most: 3, pause: Duration::from_millis(1), pause_max: Duration::from_millis(1) };
     let third_time = || {
         let number = made.fetch_add(1, Ordering::Relaxed);
         async move { if number == 2 { Ok(number) } else { Err("connect") } }
     };
-    assert_eq!(service.call_again(attempts, third_time, classify).await, Ok(2));
+    assert_eq!(service.call_with_retry(attempts, third_time, classify).await, Ok(2));
     let mut calls = 0;
     for _ in 0..100 {
         let fails = || {
             calls += 1;
             async { Err::<(), _>("connect") }
         };
-        assert!(service.call_again(attempts, fails, classify).await.is_err());
+        assert!(service.call_with_retry(attempts, fails, classify).await.is_err());
     }
     assert!((110..=120).contains(&calls), "a tenth of them, and ten more: {calls}");
 }
@@ -275,8 +275,8 @@ async fn a_bad_answer_is_neither_kept_nor_left_at_that() {
         let status = if made.fetch_add(1, Ordering::Relaxed) == 2 { 200 } else { 503 };
         async move { Ok::<_, &str>(status) }
     };
-    let attempts = Attempts { pause: Duration::from_millis(1), ..Attempts::default() };
-    assert_eq!(client.service("pages").call_again(attempts, third_time, by_status).await, Ok(200));
+    let attempts = RetryPolicy { pause: Duration::from_millis(1), ..RetryPolicy::default() };
+    assert_eq!(client.service("pages").call_with_retry(attempts, third_time, by_status).await, Ok(200));
 }
 
 /// A card that is declined is not to be charged elsewhere; and another provider that is ill has no answer.

@@ -14,7 +14,7 @@ use breaker_client::text::visible;
 
 use crate::cli::{LogFormat, Replay};
 use crate::replay::access_logs;
-use crate::{BoxError, say};
+use crate::{BoxError, print};
 
 pub(crate) use live::live;
 use selection::{Selected, Selection};
@@ -25,7 +25,7 @@ pub(crate) fn advise(asked: &Replay, config: Option<&Config>) -> Result<(), BoxE
     let selection = Selection::of(&log, asked, config.unwrap_or(&Config::default()))?;
     let mut hint = "";
     for Selected { service, calls, .. } in selection.shown() {
-        let needs_breaker = logged::print(service, calls, config, asked.format)?;
+        let needs_breaker = logged::print_advice(service, calls, config, asked.format)?;
         if !needs_breaker && calls.service.is_empty() && calls.failed > 0 {
             hint = UNNAMED_HINT;
         }
@@ -33,7 +33,7 @@ pub(crate) fn advise(asked: &Replay, config: Option<&Config>) -> Result<(), BoxE
     let summary = format!("{}{hint}{selection}", log.summary);
     let summary: String = summary.lines().map(|line| format!("{}\n", visible(line))).collect();
     match asked.format {
-        LogFormat::Text => say(&summary),
+        LogFormat::Text => print(&summary),
         LogFormat::Json => Ok(io::stderr().write_all(summary.as_bytes())?),
     }
 }

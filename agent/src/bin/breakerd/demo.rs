@@ -23,7 +23,7 @@ use breaker_agent::gossip::Membership;
 use breaker_agent::http::Doors;
 use breaker_agent::page::Page;
 use breaker_agent::socket::listener::{Access, UnixSocket};
-use breaker_agent::socket::path::SocketPlace;
+use breaker_agent::socket::path::ListenPath;
 use breaker_client::wire::{Event, State};
 use breaker_client::{Client, Connector, Options, Watch};
 use futures_util::StreamExt;
@@ -55,8 +55,8 @@ pub(crate) fn run(lasting: Duration, dashboard: Option<SocketAddr>) -> Result<()
 
 async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), BoxError> {
     let doors = open(dashboard).await?;
-    say(&format!("The dashboard: http://{}/\n\n", doors.local_addr()?))?;
-    say("Three hosts call payments, catalog and search, ten times a second each.\n")?;
+    print(&format!("The dashboard: http://{}/\n\n", doors.local_addr()?))?;
+    print("Three hosts call payments, catalog and search, ten times a second each.\n")?;
     let flaky = Flaky::start().await?;
     let stop = CancellationToken::new();
     let (mut agents, mut clients, mut readers, mut seeds) = (JoinSet::new(), Vec::new(), Vec::new(), Vec::new());
@@ -86,7 +86,7 @@ async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -
             break;
         }
         sleep_until(began + at).await;
-        say(&format!("\n{}  {what}\n", time(at)))?;
+        print(&format!("\n{}  {what}\n", time(at)))?;
         flaky.switch_to(condition);
         tally.third_is_cut_off(condition == Condition::CutOff);
     }
@@ -95,7 +95,7 @@ async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -
     stories.shutdown().await;
     stop.cancel();
     while agents.join_next().await.is_some() {}
-    say(&format!("\n{tally}"))
+    print(&format!("\n{tally}"))
 }
 
 fn agent(
@@ -117,7 +117,7 @@ fn agent(
     let mut seed = [0; 32];
     SysRng.try_fill_bytes(&mut seed)?;
     let seams = Seams {
-        listener: UnixSocket::bind(&SocketPlace::given(socket.to_path_buf()), access)?,
+        listener: UnixSocket::bind(&ListenPath::given(socket.to_path_buf()), access)?,
         gossip: Some(GossipSeam {
             datagrams,
             advertise,
@@ -161,7 +161,7 @@ async fn follow(began: Instant, host: String, mut watch: Watch) {
             _ => continue,
         };
         // Standard output is closed.
-        if say(&format!("{}  {host} {what} {service}: {}\n", time(began.elapsed()), reason.text)).is_err() {
+        if print(&format!("{}  {host} {what} {service}: {}\n", time(began.elapsed()), reason.text)).is_err() {
             return;
         }
     }
@@ -182,7 +182,7 @@ fn time(since: Duration) -> String {
     format!("{}:{:04.1}", since.as_secs() / 60, since.as_secs_f64() % 60.0)
 }
 
-fn say(text: &str) -> Result<(), BoxError> {
+fn print(text: &str) -> Result<(), BoxError> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)

@@ -38,20 +38,20 @@ fn main() -> ExitCode {
     let done = match &cli.command {
         None => run_agent(&cli, &overrides),
         Some(Command::Config(ConfigCommand::Check { file })) => check(file),
-        Some(Command::Config(ConfigCommand::Schema)) => say(&format!("{:#}\n", config::schema())),
+        Some(Command::Config(ConfigCommand::Schema)) => print(&format!("{:#}\n", config::schema())),
         Some(Command::Config(ConfigCommand::Show { service, format, .. })) => {
             load_config(cli.flags.config.as_deref(), &overrides).and_then(|config| {
                 let page = service.as_ref().map_or_else(|| config.show(), |service| config.show_service(service));
                 match format {
                     LogFormat::Text => {
-                        say(&page.noting(start::changed_keys(&config).into_iter().flatten()).to_string())
+                        print(&page.noting(start::changed_keys(&config).into_iter().flatten()).to_string())
                     }
-                    LogFormat::Json => say(&visible_json(&format!("{:#}\n", page.json()))),
+                    LogFormat::Json => print(&visible_json(&format!("{:#}\n", page.json()))),
                 }
             })
         }
         Some(Command::Keygen) => keygen(),
-        Some(Command::Completions { shell }) => say(&completion_script(*shell, Cli::command())),
+        Some(Command::Completions { shell }) => print(&completion_script(*shell, Cli::command())),
         Some(Command::Man { folder }) => clap_mangen::generate_to(Cli::command(), folder).map_err(Into::into),
         Some(Command::Demo { lasting }) => demo(*lasting, &overrides),
         Some(Command::Advise(asked)) => {
@@ -142,7 +142,7 @@ fn read_config_file(file: &Path) -> Result<Vec<u8>, BoxError> {
 
 fn check(file: &Path) -> Result<(), BoxError> {
     Config::load_bytes(&read_config_file(file)?, &file.display().to_string())?;
-    say(&format!("{}: ok\n", visible(&file.display().to_string())))
+    print(&format!("{}: ok\n", visible(&file.display().to_string())))
 }
 
 fn demo(lasting: Duration, overrides: &Overrides) -> Result<(), BoxError> {
@@ -163,10 +163,10 @@ fn completion_script(shell: Shell, mut command: clap::Command) -> String {
 fn keygen() -> Result<(), BoxError> {
     let mut seed = [0; 32];
     SysRng.try_fill_bytes(&mut seed)?;
-    say(&Keyring::generate(&mut StdRng::from_seed(seed)).to_string())
+    print(&Keyring::generate(&mut StdRng::from_seed(seed)).to_string())
 }
 
-fn say(text: &str) -> Result<(), BoxError> {
+fn print(text: &str) -> Result<(), BoxError> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)

@@ -31,7 +31,7 @@ use breaker_agent::seal::keyring::{Exposure, Keyring};
 use breaker_agent::socket::access::who_may_connect;
 use breaker_agent::socket::accounts;
 use breaker_agent::socket::listener::{Access, UnixSocket};
-use breaker_agent::socket::path::SocketPlace;
+use breaker_agent::socket::path::ListenPath;
 use breaker_agent::storage::incarnation;
 use breaker_client::socket_path::Environment;
 use rand::TryRng;
@@ -172,9 +172,9 @@ fn listener(config: &Config, access: Access) -> Result<UnixSocket, Box<dyn Error
         return Ok(UnixSocket::inherited(listener)?);
     }
     let places = match &config.socket.path.value {
-        Some(path) => vec![SocketPlace::given(path.clone())],
+        Some(path) => vec![ListenPath::given(path.clone())],
         // The command line parser has already read `BREAKERD_SOCKET`.
-        None => SocketPlace::defaults(&Environment { socket: None, ..Environment::of_process() }),
+        None => ListenPath::defaults(&Environment { socket: None, ..Environment::of_process() }),
     };
     Ok(UnixSocket::bind_first(&places, access)?)
 }

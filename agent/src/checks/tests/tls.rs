@@ -182,14 +182,14 @@ async fn an_unusable_ca_file_is_no_failure_and_a_repaired_one_is_read_again() {
     assert_cannot_start(&format!("{kind}, tls: {{ca_file: /no/such/file}}"), "/no/such/file: No such file").await;
     assert_cannot_start(&format!("{kind}, tls: {{ca_file: /dev/zero}}"), "not a regular file").await;
 
-    let (pinger, order) =
-        (over_the_network().unwrap(), order(&format!("{kind}, {}, timeout: 20s", authority.trusted(""))));
+    let (pinger, request) =
+        (over_the_network().unwrap(), request(&format!("{kind}, {}, timeout: 20s", authority.trusted(""))));
     fs::write(&authority.file, "").unwrap();
-    let empty = pinger(order.clone()).await;
+    let empty = pinger(request.clone()).await;
     assert!(matches!(&empty, Err(PingError::CannotStart(why)) if why.contains("no valid certificate")), "{empty:?}");
     fs::write(&authority.file, authority.certificate.pem()).unwrap();
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(1)).await;
     tokio::time::resume();
-    pinger(order).await.unwrap();
+    pinger(request).await.unwrap();
 }

@@ -47,7 +47,7 @@ impl GossipSettings {
         let Some(found) = found else { return settings };
         if let Value::Scalar(scalar) = &found.node.value {
             if scalar.kind == ScalarKind::Bool(false) || scalar.text == "off" {
-                settings.on = Sourced { value: false, source: Source::File(found.place()) };
+                settings.on = Sourced { value: false, source: Source::File(found.position()) };
             } else {
                 found.refuse(findings, "a map of keys and values or off");
             }

@@ -45,7 +45,7 @@ impl HttpSettings {
         let Some(found) = found else { return settings };
         if let Value::Scalar(scalar) = &found.node.value {
             if scalar.kind == ScalarKind::Bool(false) || scalar.text == "off" {
-                settings.socket = Sourced { value: HttpSocket::Off, source: Source::File(found.place()) };
+                settings.socket = Sourced { value: HttpSocket::Off, source: Source::File(found.position()) };
             } else {
                 found.refuse(findings, "a map of keys and values or off");
             }

@@ -93,7 +93,7 @@ impl<T> Sourced<T> {
         into: impl FnOnce(S) -> T,
     ) -> Self {
         match section.read(key, findings) {
-            Some((value, place)) => Self { value: into(value), source: Source::File(place) },
+            Some((value, position)) => Self { value: into(value), source: Source::File(position) },
             None => Self::default(default),
         }
     }
@@ -151,7 +151,7 @@ impl Source {
     /// Adds a fault of a setting of this source.
     pub(crate) fn complain(self, findings: &mut Findings, key: &str, what: impl fmt::Display) {
         match self {
-            Self::File(place) => findings.add(place, key, what),
+            Self::File(position) => findings.add(position, key, what),
             Self::CommandLine(flag) | Self::Environment(flag) => findings.add_outside(flag.named(self), what),
             Self::Default => findings.add_outside(key, what),
         }
@@ -161,7 +161,7 @@ impl Source {
     pub(crate) fn described(self, file: &str) -> String {
         match self {
             Self::Default => "default".to_owned(),
-            Self::File(place) => format!("{file}:{}", place.line),
+            Self::File(position) => format!("{file}:{}", position.line),
             Self::CommandLine(flag) => format!("flag {}", flag.named(self)),
             Self::Environment(flag) => format!("environment {}", flag.named(self)),
         }

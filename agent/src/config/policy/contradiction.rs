@@ -37,7 +37,7 @@ impl Check<'_> {
         self.backoff(findings);
         self.lease(findings);
         self.kinds(findings);
-        self.unheard_kinds(findings);
+        self.unknown_kinds(findings);
     }
 
     fn window_type(&self, findings: &mut Findings) {
@@ -161,7 +161,9 @@ impl Check<'_> {
             origins.into_iter().flatten().flatten().min()
         };
         for condition in &conditions.kinds {
-            let (Some(why), Some(origin)) = (self.unheard(&condition.kind), written(&condition.kind)) else { continue };
+            let (Some(why), Some(origin)) = (self.unknown_kind(&condition.kind), written(&condition.kind)) else {
+                continue;
+            };
             let key = format!("failure_criteria.kinds.{}", condition.kind.as_str());
             self.add_at(findings, origin, &key, format!("can never be reached: {why}"));
         }
@@ -178,13 +180,13 @@ impl Check<'_> {
             self.add(findings, average, "failure_criteria.average_response_time", what);
         }
         if let Some(rate) = self.layer.timeout_rate.as_ref().filter(|rate| rate.value.is_some())
-            && let Some(why) = self.unheard(&Kind::timeout())
+            && let Some(why) = self.unknown_kind(&Kind::timeout())
         {
             self.add(findings, rate, "failure_criteria.timeout_rate", format!("can never be reached: {why}"));
         }
     }
 
-    fn unheard_kinds(&self, findings: &mut Findings) {
+    fn unknown_kinds(&self, findings: &mut Findings) {
         let (Some(exceptions), Some(ignore)) = (&self.layer.exceptions, &self.layer.ignore) else { return };
         for kind in exceptions.value.iter().filter(|kind| ignore.value.contains(kind)) {
             let what = format!("{} counts nowhere, it is in ignore{}", kind.as_str(), seen(ignore.origin));
@@ -193,7 +195,7 @@ impl Check<'_> {
     }
 
     /// Why calls that end with this kind are no failures.
-    fn unheard(&self, kind: &Kind) -> Option<String> {
+    fn unknown_kind(&self, kind: &Kind) -> Option<String> {
         let of = |written: &Option<Written<Vec<Kind>>>| seen(written.as_ref().and_then(|written| written.origin));
         let exceptions = or(&self.layer.exceptions, Vec::new());
         if or(&self.layer.ignore, Vec::new()).contains(kind) {
@@ -217,10 +219,10 @@ impl Check<'_> {
     fn add_at(&self, findings: &mut Findings, origin: Origin, path: &str, what: String) {
         let above =
             usize::try_from(origin.layer).ok().and_then(|layer| self.keys.get(layer)).map_or("", String::as_str);
-        findings.add(origin.place, &format!("{above}.{path}"), what);
+        findings.add(origin.position, &format!("{above}.{path}"), what);
     }
 }
 
 fn seen(origin: Option<Origin>) -> String {
-    origin.map_or_else(|| " (the default)".to_owned(), |origin| format!(" (line {})", origin.place.line))
+    origin.map_or_else(|| " (the default)".to_owned(), |origin| format!(" (line {})", origin.position.line))
 }

@@ -39,7 +39,7 @@ pub(crate) struct Written<T> {
 pub(crate) struct Origin {
     /// Its number in the configuration.
     pub(crate) layer: u32,
-    pub(crate) place: Position,
+    pub(crate) position: Position,
 }
 
 /// Conditions of one kind of failure.
@@ -257,12 +257,12 @@ impl LayerReader<'_, '_> {
         if value.is_none() {
             self.broken.insert(path);
         }
-        self.written(value.map(|value| (value, found.place())))
+        self.written(value.map(|value| (value, found.position())))
     }
 
     fn written<T>(&self, read: Option<(T, Position)>) -> Option<Written<T>> {
-        let (value, place) = read?;
-        Some(Written { value, origin: Some(Origin { layer: self.layer, place }) })
+        let (value, position) = read?;
+        Some(Written { value, origin: Some(Origin { layer: self.layer, position }) })
     }
 
     fn kinds(&mut self) -> BTreeMap<Kind, KindLayer> {
@@ -273,12 +273,12 @@ impl LayerReader<'_, '_> {
             let kind = match Kind::parse(&key.text) {
                 // No call ends with it.
                 Ok(_) if invisible_in(&key.text).is_some() => {
-                    self.findings.add(key.place, &found.key, "it has an invisible character; type it anew");
+                    self.findings.add(key.position, &found.key, "it has an invisible character; type it anew");
                     continue;
                 }
                 Ok(kind) => kind,
                 Err(error) => {
-                    self.findings.add(key.place, &found.key, error);
+                    self.findings.add(key.position, &found.key, error);
                     continue;
                 }
             };
@@ -287,11 +287,11 @@ impl LayerReader<'_, '_> {
             let count = section.read("count", self.findings);
             let is_map = matches!(found.node.value, Value::Map(_) | Value::Nothing);
             if is_map && section.found("rate").is_none() && section.found("count").is_none() {
-                self.findings.add(key.place, &found.key, "expected a rate or a count");
+                self.findings.add(key.position, &found.key, "expected a rate or a count");
             }
             let conditions = KindLayer { rate: self.written(rate), count: self.written(count) };
             if kinds.insert(kind, conditions).is_some() {
-                self.findings.add(key.place, &found.key, "the same kind as another one here");
+                self.findings.add(key.position, &found.key, "the same kind as another one here");
             }
         }
         kinds

@@ -62,7 +62,7 @@ pub(crate) struct Listed<'a> {
     key: String,
     name: String,
     /// Where its name stands.
-    place: Position,
+    position: Position,
     circuit_breaker: Option<Found<'a>>,
 }
 
@@ -85,13 +85,13 @@ impl<'a> Listed<'a> {
         let listed = entries.into_iter().map(|(key, found)| {
             let section = found.section_among(&["circuit_breaker"], IN_A_POLICY, findings);
             if let Some(odd) = misquoted(&key.text).filter(|_| !key.quoted) {
-                findings.add(key.place, &found.key, format!("the name has {odd}"));
+                findings.add(key.position, &found.key, format!("the name has {odd}"));
             }
             let circuit_breaker = section.found("circuit_breaker");
             Self {
                 key: format!("{}.circuit_breaker", found.key),
                 name: key.text.clone(),
-                place: key.place,
+                position: key.position,
                 circuit_breaker,
             }
         });
@@ -110,7 +110,7 @@ impl Services {
         for (number, listed) in (1..).zip(listed) {
             let read = listed.circuit_breaker.as_ref().map(|found| Layer::read(found, number, findings));
             match Target::parse(&listed.name) {
-                Err(wrong) => findings.add(listed.place, &format!("services.{}", listed.name), wrong),
+                Err(wrong) => findings.add(listed.position, &format!("services.{}", listed.name), wrong),
                 Ok(Target::One(name)) => drop(names.insert(Box::from(name.as_str()), number)),
                 Ok(Target::AllBelow(base)) => drop(patterns.insert(base, number)),
             }
@@ -236,7 +236,7 @@ impl Services {
             let Some((Err(fault), origin)) = self.written_check(&service) else { continue };
             if complained_of.insert(origin) {
                 let above = usize::try_from(origin.layer).ok().and_then(|layer| keys.get(layer));
-                findings.add(origin.place, &format!("{}.health_check", above.map_or("", String::as_str)), fault);
+                findings.add(origin.position, &format!("{}.health_check", above.map_or("", String::as_str)), fault);
             }
         }
     }

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 use super::{load, name, policy};
 use crate::config::Fallback;
-use crate::core::policy::{Policy, Rulings, Verdict, WindowShape};
+use crate::core::policy::{Policy, PolicyResolver, Verdict, WindowShape};
 
 /// What a generated layer writes: three keys that do not depend on one another.
 #[derive(Clone, Copy, Debug, Default)]
@@ -116,7 +116,7 @@ proptest! {
     ) {
         let config = load(&(written(&layers) + "unknown_services: refuse\n"));
         let expected = layers.keys().any(|layer| layer != "defaults" && rank(layer, &service).is_some());
-        prop_assert_eq!(config.ruling(&name(&service)).is_admitted, expected);
+        prop_assert_eq!(config.resolve_policy(&name(&service)).is_admitted, expected);
         prop_assert_eq!(config.admits(&name(&service)), expected);
     }
 }

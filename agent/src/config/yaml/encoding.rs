@@ -41,11 +41,11 @@ mod tests {
     #[test]
     fn what_is_neither_is_refused_with_its_place() {
         let error = decoded(b"node:\n  id: caf\xe9\n").unwrap_err();
-        assert_eq!(error.place, Some(Position { line: 2, column: 10 }));
+        assert_eq!(error.position, Some(Position { line: 2, column: 10 }));
         assert!(error.text.contains("0xE9"), "{}", error.text);
         let mut half = utf16("a: 1\nb", u16::to_le_bytes);
         half.extend([0, 0xd8, b'x', 0]);
-        assert_eq!(decoded(&half).unwrap_err().place, Some(Position { line: 2, column: 2 }));
+        assert_eq!(decoded(&half).unwrap_err().position, Some(Position { line: 2, column: 2 }));
         assert!(decoded(&utf16("abc", u16::to_le_bytes)[..5]).is_err());
     }
 }

@@ -20,7 +20,7 @@ pub struct Position {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigError {
     /// Where; `None` for a flag or a variable.
-    pub place: Option<Position>,
+    pub position: Option<Position>,
     /// The key, and what was expected there.
     pub text: String,
 }
@@ -42,8 +42,8 @@ impl Position {
 }
 
 impl ConfigError {
-    pub(crate) fn at(place: Position, text: String) -> Self {
-        Self { place: Some(place), text }
+    pub(crate) fn at(position: Position, text: String) -> Self {
+        Self { position: Some(position), text }
     }
 }
 
@@ -70,8 +70,8 @@ impl fmt::Display for ConfigErrors {
             if index > 0 {
                 writeln!(f)?;
             }
-            match error.place {
-                Some(place) => write!(f, "{}:{}:{}: {}", self.file, place.line, place.column, error.text)?,
+            match error.position {
+                Some(position) => write!(f, "{}:{}:{}: {}", self.file, position.line, position.column, error.text)?,
                 None => f.write_str(&error.text)?,
             }
         }
@@ -90,16 +90,16 @@ pub struct Findings(Vec<ConfigError>);
 
 impl Findings {
     /// Adds a fault of the key at a place.
-    pub fn add(&mut self, place: Position, key: &str, what: impl fmt::Display) {
+    pub fn add(&mut self, position: Position, key: &str, what: impl fmt::Display) {
         let mut text: String = key.chars().take(KEY_SHOWN_MAX).flat_map(shown).collect();
         let end = if key.is_empty() { "" } else { ": " };
         text = format!("{text}{end}{what}");
-        self.0.push(ConfigError::at(place, text));
+        self.0.push(ConfigError::at(position, text));
     }
 
     /// Adds a fault of a flag or a variable.
     pub fn add_outside(&mut self, key: &str, what: impl fmt::Display) {
-        self.0.push(ConfigError { place: None, text: format!("{key}: {what}") });
+        self.0.push(ConfigError { position: None, text: format!("{key}: {what}") });
     }
 
     /// How many so far.

@@ -33,8 +33,8 @@ impl<'a> Found<'a> {
     }
 
     /// Its position in the file.
-    pub fn place(&self) -> Position {
-        self.node.place
+    pub fn position(&self) -> Position {
+        self.node.position
     }
 
     /// The value under a key below this one.
@@ -58,7 +58,7 @@ impl<'a> Found<'a> {
 
     /// Reports an error at this value.
     pub fn complain(&self, findings: &mut Findings, what: impl std::fmt::Display) {
-        findings.add(self.place(), &self.key, what);
+        findings.add(self.position(), &self.key, what);
     }
 
     /// The entries of a map, each key once; nothing written is an empty map.
@@ -84,11 +84,11 @@ impl<'a> Found<'a> {
         for (key, node) in entries {
             let found = self.below(&key.text, node);
             match first.get(key.text.as_str()) {
-                Some(place) => {
-                    findings.add(key.place, &found.key, format!("written twice (first in line {})", place.line));
+                Some(position) => {
+                    findings.add(key.position, &found.key, format!("written twice (first in line {})", position.line));
                 }
                 None => {
-                    first.insert(&key.text, key.place);
+                    first.insert(&key.text, key.position);
                     kept.push((key, found));
                 }
             }
@@ -121,7 +121,7 @@ impl<'a> Found<'a> {
             let is_answered = !is_misspelt && found.answer_below(elsewhere, findings);
             if !is_answered {
                 let instead = instead(key, found.node, known, elsewhere);
-                findings.add(key.place, &found.key, format!("unknown key, {instead}"));
+                findings.add(key.position, &found.key, format!("unknown key, {instead}"));
             }
         }
         Section { key: self.key.clone(), entries }
@@ -135,7 +135,7 @@ impl<'a> Found<'a> {
             let found = self.below(&key.text, node);
             any |= match foreign(key, node, elsewhere).or_else(|| belongs(&key.text, elsewhere)) {
                 Some(known) => {
-                    findings.add(key.place, &found.key, format!("unknown key, {known}"));
+                    findings.add(key.position, &found.key, format!("unknown key, {known}"));
                     true
                 }
                 None => found.answer_below(elsewhere, findings),

@@ -67,7 +67,7 @@ impl<T: ScalarSetting> Setting for T {
         match T::parse(scalar) {
             Ok(value) => Some(value),
             Err(wrong) => {
-                found.complain(findings, wrong.said_of::<T>(&scalar.text));
+                found.complain(findings, wrong.message_for::<T>(&scalar.text));
                 None
             }
         }
@@ -82,7 +82,7 @@ impl Section<'_> {
     /// Returns a key's setting and position, or `None` if it is absent or invalid. An invalid one is reported.
     pub(crate) fn read<T: Setting>(&self, key: &str, findings: &mut Findings) -> Option<(T, Position)> {
         let found = self.found(key)?;
-        Some((T::read(&found, findings)?, found.place()))
+        Some((T::read(&found, findings)?, found.position()))
     }
 }
 
@@ -90,12 +90,12 @@ impl Section<'_> {
 pub(crate) fn parse_outside<T: ScalarSetting>(text: &str) -> Result<T, String> {
     let node = Node::word(text);
     let Value::Scalar(scalar) = &node.value else { return Err(T::expected()) };
-    T::parse(scalar).map_err(|wrong| wrong.said_of::<T>(text))
+    T::parse(scalar).map_err(|wrong| wrong.message_for::<T>(text))
 }
 
 impl Wrong {
     /// Formats the expected and the actual value, with the specific reason or any lookalike character.
-    fn said_of<T: ScalarSetting>(self, text: &str) -> String {
+    fn message_for<T: ScalarSetting>(self, text: &str) -> String {
         let reason = match self {
             Self::Else => found_in(text).map(|odd| format!("it has {odd}")),
             Self::Because(reason) => Some(reason),

@@ -23,7 +23,7 @@ use super::lookalike::{cause_before, setting_in_comment};
 #[derive(Clone, Debug, PartialEq)]
 pub struct Node {
     /// Where it begins.
-    pub place: Position,
+    pub position: Position,
     /// What it is.
     pub value: Value,
 }
@@ -66,7 +66,7 @@ pub enum ScalarKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
     /// Its position in the file.
-    pub place: Position,
+    pub position: Position,
     /// As written, without quotes.
     pub text: String,
     /// Whether it is in quotes.
@@ -82,8 +82,8 @@ impl Node {
         let raw: Spanned<Raw> =
             serde_saphyr::from_str_with_options(text, options()).map_err(|error| syntax_error(&error, text))?;
         if let Some((line, what)) = setting_in_comment(text) {
-            let place = Position { line: u32::try_from(line).unwrap_or(u32::MAX), column: 1 };
-            return Err(ConfigError::at(place, what));
+            let position = Position { line: u32::try_from(line).unwrap_or(u32::MAX), column: 1 };
+            return Err(ConfigError::at(position, what));
         }
         Self::of(raw, text)
     }
@@ -99,17 +99,17 @@ impl Node {
 
     /// No file at all.
     pub(crate) fn nothing() -> Self {
-        Self { place: Position::default(), value: Value::Nothing }
+        Self { position: Position::default(), value: Value::Nothing }
     }
 
     /// A word that does not come from the file.
     pub(crate) fn word(text: &str) -> Self {
         let scalar = Scalar { text: text.to_owned(), kind: ScalarKind::Text, quoted: true };
-        Self { place: Position::default(), value: Value::Scalar(scalar) }
+        Self { position: Position::default(), value: Value::Scalar(scalar) }
     }
 
     fn of(raw: Spanned<Raw>, text: &str) -> Result<Self, ConfigError> {
-        let place = place(raw.referenced);
+        let position = position(raw.referenced);
         let scalar = |kind| Value::Scalar(Scalar { text: written(text, raw.defined), kind, quoted: false });
         let value = match raw.value {
             Raw::Nothing => Value::Nothing,
@@ -127,7 +127,7 @@ impl Node {
                 Value::Map(entries.into_iter().map(entry).collect::<Result<_, _>>()?)
             }
         };
-        Ok(Self { place, value })
+        Ok(Self { position, value })
     }
 
     /// Describes the value for an error message.
@@ -143,7 +143,7 @@ impl Node {
 
 impl Key {
     fn of(raw: Spanned<Raw>, text: &str) -> Result<Self, ConfigError> {
-        let place = place(raw.referenced);
+        let position = position(raw.referenced);
         let (word, quoted) = match raw.value {
             Raw::Text(word) => {
                 let quoted = is_quoted(text, raw.defined, &word);
@@ -151,10 +151,10 @@ impl Key {
             }
             Raw::Nothing | Raw::Bool(_) | Raw::Number => (written(text, raw.defined), false),
             Raw::List(_) | Raw::Map(_) => {
-                return Err(ConfigError::at(place, "expected a word as a key, got a list or a map".to_owned()));
+                return Err(ConfigError::at(position, "expected a word as a key, got a list or a map".to_owned()));
             }
         };
-        Ok(Self { place, text: word, quoted })
+        Ok(Self { position, text: word, quoted })
     }
 }
 
@@ -245,14 +245,14 @@ fn is_quoted(text: &str, at: Location, word: &str) -> bool {
     rest.chars().next() != word.chars().next()
 }
 
-fn place(at: Location) -> Position {
+fn position(at: Location) -> Position {
     let number = |n: u64| u32::try_from(n).unwrap_or(u32::MAX);
     Position { line: number(at.line()), column: number(at.column()) }
 }
 
 fn syntax_error(error: &serde_saphyr::Error, file: &str) -> ConfigError {
     use serde_saphyr::Error;
-    let place = error.location().map(place).unwrap_or_default();
+    let position = error.location().map(position).unwrap_or_default();
     let innermost = match error.without_snippet() {
         Error::AliasError { error, .. } => error.without_snippet(),
         other => other,
@@ -264,12 +264,12 @@ fn syntax_error(error: &serde_saphyr::Error, file: &str) -> ConfigError {
         }
         other => {
             let text = other.to_string();
-            let said_after = format!(" at line {}, column {}", place.line, place.column);
-            let cause = cause_before(file, place.line).map(|cause| format!("; {cause}")).unwrap_or_default();
+            let said_after = format!(" at line {}, column {}", position.line, position.column);
+            let cause = cause_before(file, position.line).map(|cause| format!("; {cause}")).unwrap_or_default();
             format!("expected YAML: {}{cause}", text.strip_suffix(&said_after).unwrap_or(&text))
         }
     };
-    ConfigError::at(place, what)
+    ConfigError::at(position, what)
 }
 
 /// Duplicate keys come through, to be listed with the other errors; unknown tags do not.

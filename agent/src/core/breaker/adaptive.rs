@@ -26,7 +26,7 @@ pub use hours::Hour;
 
 /// The baseline failure rate of a service, and the three tests against it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Usual {
+pub struct FailureBaseline {
     hours: Hours,
     more: SequentialTest,
     half: SequentialTest,
@@ -41,7 +41,7 @@ pub struct Usual {
 
 /// The part that survives a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UsualSnapshot {
+pub struct BaselineSnapshot {
     /// The calls of the last day, hour by hour, the present one first.
     pub hours: Vec<Hour>,
     /// The length of this history.
@@ -56,13 +56,13 @@ struct SequentialTest {
     for_success: u32,
 }
 
-impl Usual {
-    pub fn kept(&self, now: MonoTime) -> UsualSnapshot {
-        UsualSnapshot { hours: self.hours.backwards(), known_for: self.hours.known_for(now) }
+impl FailureBaseline {
+    pub fn kept(&self, now: MonoTime) -> BaselineSnapshot {
+        BaselineSnapshot { hours: self.hours.backwards(), known_for: self.hours.known_for(now) }
     }
 
     /// Restores the baseline from a snapshot saved `away` ago.
-    pub fn restore(&mut self, kept: &UsualSnapshot, away: Duration) {
+    pub fn restore(&mut self, kept: &BaselineSnapshot, away: Duration) {
         self.hours = Hours::restored(&kept.hours, away, kept.known_for);
         self.set_tests(MonoTime::START);
     }
@@ -94,8 +94,8 @@ impl Usual {
         let Hour { calls, failures, .. } = self.row;
         self.tripped_for = self.row;
         self.begin_anew();
-        let usual = self.failing(now)?;
-        Some(Reason::Unusual { failures, calls, usual })
+        let baseline = self.failing(now)?;
+        Some(Reason::Unusual { failures, calls, baseline })
     }
 
     pub fn is_known(&self) -> bool {
@@ -139,10 +139,10 @@ impl Usual {
 
     fn set_tests(&mut self, now: MonoTime) {
         self.set_for = (self.hours.all().calls, Hours::turns_at(now));
-        let usual = f64::from(self.rate(now).ppm()) / 1e6;
-        self.more.set(usual, (usual * 2.0).max(usual + MORE).min(DEAD));
-        self.half.set(usual, (usual * 1.5).max(0.5));
-        self.dead.set(usual, DEAD);
+        let baseline = f64::from(self.rate(now).ppm()) / 1e6;
+        self.more.set(baseline, (baseline * 2.0).max(baseline + MORE).min(DEAD));
+        self.half.set(baseline, (baseline * 1.5).max(0.5));
+        self.dead.set(baseline, DEAD);
     }
 
     fn limit(&self, now: MonoTime, sensitivity: Sensitivity, is_deployed: bool) -> u32 {
@@ -177,9 +177,9 @@ impl Usual {
 }
 
 impl SequentialTest {
-    fn set(&mut self, usual: f64, then: f64) {
-        self.for_failure = milli((then / usual).ln());
-        self.for_success = milli(((1.0 - usual) / (1.0 - then)).ln());
+    fn set(&mut self, baseline: f64, then: f64) {
+        self.for_failure = milli((then / baseline).ln());
+        self.for_success = milli(((1.0 - baseline) / (1.0 - then)).ln());
     }
 
     fn note(&mut self, calls: u32, failed: bool) -> u32 {

@@ -11,7 +11,7 @@ use super::backoff::Backoff;
 use super::conditions::{self, Subset};
 use super::early_probes::EarlyProbes;
 use super::notice::{Notice, Transition};
-use super::state::{Action, Blame, Hold, Pace, State, StateKind};
+use super::state::{Action, Blame, LocalOverride, Pace, State, StateKind};
 use super::{ANSWERS_DECIDE_AFTER, Breaker};
 use crate::core::calls::counts::Tally;
 use crate::core::calls::window::Window;
@@ -29,12 +29,12 @@ impl Breaker {
             State::HalfOpen { deadline, .. } => Some(*deadline),
             State::Open { .. } | State::Together { .. } => None,
             State::Ramping(ramp) => self.sustained.deadline(&self.policy).into_iter().chain([ramp.next_look()]).min(),
-            State::MetricsOnly { hold, is_notified: false } => {
-                [hold.until, self.sustained.deadline(&self.policy)].into_iter().flatten().min()
+            State::MetricsOnly { local_override, is_notified: false } => {
+                [local_override.until, self.sustained.deadline(&self.policy)].into_iter().flatten().min()
             }
-            State::MetricsOnly { hold, is_notified: true } | State::ForcedOpen(hold) | State::Disabled(hold) => {
-                hold.until
-            }
+            State::MetricsOnly { local_override, is_notified: true }
+            | State::ForcedOpen(local_override)
+            | State::Disabled(local_override) => local_override.until,
         }
     }
 
@@ -51,13 +51,16 @@ impl Breaker {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return None;
         }
-        let hold_over = self.state.hold().is_some_and(|hold| hold.until.is_some_and(|until| now >= until));
-        match (&self.state, hold_over) {
+        let override_expired = self
+            .state
+            .local_override()
+            .is_some_and(|local_override| local_override.until.is_some_and(|until| now >= until));
+        match (&self.state, override_expired) {
             (State::ForcedOpen(_), true) => {
                 self.empty();
-                self.enter_half_open(now, Reason::OperatorHoldOver)
+                self.enter_half_open(now, Reason::OverrideExpired)
             }
-            (State::Disabled(_) | State::MetricsOnly { .. }, true) => self.close(now, Reason::OperatorHoldOver),
+            (State::Disabled(_) | State::MetricsOnly { .. }, true) => self.close(now, Reason::OverrideExpired),
             (State::HalfOpen { out, overdue, .. }, _) => match self.policy.half_open.after_max_wait {
                 AfterMaxWait::Closed => self.close(now, Reason::MaxWaitOver),
                 // There were too few probes, but all succeeded. Without this arm, a client that calls once a minute
@@ -94,7 +97,7 @@ impl Breaker {
     /// Whether it is HalfOpen because an override ended, and no probe has been counted since.
     pub fn is_untried_after_override(&self) -> bool {
         let is_untried = matches!(&self.state, State::HalfOpen { probes, .. } if probes.counts().total == 0);
-        is_untried && self.reason == Some(Reason::OperatorHoldOver)
+        is_untried && self.reason == Some(Reason::OverrideExpired)
     }
 
     /// Rolls the window and evaluates the conditions again.
@@ -147,8 +150,8 @@ impl Breaker {
             (*pace, *deadline) = (Pace::Paused(until), until + self.policy.half_open.max_wait);
             self.early.failed(now, rng);
         }
-        if let Some(usual) = &mut self.usual {
-            usual.confirm_trip();
+        if let Some(baseline) = &mut self.baseline {
+            baseline.confirm_trip();
         }
         None
     }
@@ -186,27 +189,27 @@ impl Breaker {
     /// Applies an operator's action. If the state stays the same, the user, reason and expiry are still replaced.
     pub fn operate(&mut self, now: MonoTime, action: Action) -> Option<Notice> {
         let state = match action {
-            Action::ForceOpen(hold) => State::ForcedOpen(hold),
-            Action::Disable(hold) => State::Disabled(hold),
-            Action::MetricsOnly(hold) => {
+            Action::ForceOpen(local_override) => State::ForcedOpen(local_override),
+            Action::Disable(local_override) => State::Disabled(local_override),
+            Action::MetricsOnly(local_override) => {
                 let is_notified = matches!(self.state, State::MetricsOnly { is_notified: true, .. });
                 if self.state.kind() != StateKind::MetricsOnly {
                     self.empty();
                 }
-                State::MetricsOnly { hold, is_notified }
+                State::MetricsOnly { local_override, is_notified }
             }
-            Action::ForceClose(word) => return self.close(now, Reason::Operator(word)),
-            Action::Reset(word) => {
-                let notice = self.close(now, Reason::Operator(word));
+            Action::ForceClose(operator) => return self.close(now, Reason::Operator(operator)),
+            Action::Reset(operator) => {
+                let notice = self.close(now, Reason::Operator(operator));
                 self.backoff = Backoff::default();
                 return notice;
             }
-            Action::Deploy(hold) => {
-                self.deploy = Some(Box::new(hold));
+            Action::Deploy(local_override) => {
+                self.deploy = Some(Box::new(local_override));
                 return None;
             }
         };
-        let reason = Reason::Operator(state.hold().map(Hold::word));
+        let reason = Reason::Operator(state.local_override().map(LocalOverride::operator));
         self.enter(now, state, reason)
     }
 
@@ -232,8 +235,8 @@ impl Breaker {
     /// total, so it ends at the same moment on all hosts.
     pub fn join(&mut self, now: MonoTime, reason: Reason, been: Duration, whole: Duration) -> Option<Notice> {
         self.away_since.get_or_insert(now.before(been));
-        if let Some(usual) = &mut self.usual {
-            usual.confirm_trip();
+        if let Some(baseline) = &mut self.baseline {
+            baseline.confirm_trip();
         }
         self.empty();
         let been = been.min(whole);
@@ -265,15 +268,15 @@ impl Breaker {
     /// Closes without probes, because no call has come to make them. This is no verdict on the trip, so adaptive
     /// detection learns nothing from it.
     pub fn close_unused(&mut self, now: MonoTime, reason: Reason) -> Option<Notice> {
-        if let Some(usual) = &mut self.usual {
-            usual.confirm_trip();
+        if let Some(baseline) = &mut self.baseline {
+            baseline.confirm_trip();
         }
         self.close(now, reason)
     }
 
     pub(super) fn trip(&mut self, now: MonoTime, reason: Reason, rng: &mut dyn Rng) -> Option<Notice> {
-        if let Some(usual) = self.usual.as_mut().filter(|_| self.state.kind() != StateKind::Closed) {
-            usual.confirm_trip();
+        if let Some(baseline) = self.baseline.as_mut().filter(|_| self.state.kind() != StateKind::Closed) {
+            baseline.confirm_trip();
         }
         let asked = self.retry_at(now).map(|at| at.since(now));
         let wait = self.backoff.open(now, &self.policy, asked, rng);
@@ -287,8 +290,8 @@ impl Breaker {
 
     pub(super) fn close(&mut self, now: MonoTime, reason: Reason) -> Option<Notice> {
         self.empty();
-        if let Some(usual) = &mut self.usual {
-            usual.learn_false_trip(now);
+        if let Some(baseline) = &mut self.baseline {
+            baseline.learn_false_trip(now);
         }
         let notice = self.enter(now, State::Closed, reason);
         (self.away_since, self.early) = Default::default();
@@ -326,7 +329,7 @@ impl Breaker {
         }
         self.state = state;
         if from == to {
-            if self.state.hold().is_some() {
+            if self.state.local_override().is_some() {
                 self.reason = Some(reason);
             }
             return None;
@@ -344,8 +347,8 @@ impl Breaker {
         self.streak.end();
         self.streak.window_serial += 1;
         self.sustained.clear();
-        if let Some(usual) = &mut self.usual {
-            usual.begin_anew();
+        if let Some(baseline) = &mut self.baseline {
+            baseline.begin_anew();
         }
     }
 }

@@ -39,12 +39,12 @@ impl Breaker {
     }
 
     /// Adjusts the ramp by local and peer delays. Call it at each [`Breaker::deadline`].
-    pub fn steer(&mut self, now: MonoTime, heard: &[PeerRamp], rng: &mut dyn Rng) -> Option<Notice> {
+    pub fn steer(&mut self, now: MonoTime, last_contact: &[PeerRamp], rng: &mut dyn Rng) -> Option<Notice> {
         let State::Ramping(ramp) = &mut self.state else { return None };
         if now < ramp.next_look() {
             return self.look_again(now, rng);
         }
-        match ramp.look(now, heard)? {
+        match ramp.look(now, last_contact)? {
             RampStep::To { share, why } => Some(Notice::Share { share, why }),
             RampStep::Done => self.close(now, Reason::RampOver),
             RampStep::Failed => self.trip(now, Reason::RampFailed, rng),
@@ -71,12 +71,12 @@ impl Breaker {
         let State::HalfOpen { probes, answered, fastest, .. } = &self.state else { return None };
         let probes =
             (probes.counts().total + answered).max(if self.may_degrade() { self.probed.successes() } else { 0 });
-        let (reason, usual) = (Reason::ProbesSucceeded { probes }, fastest.unwrap_or_default());
+        let (reason, baseline) = (Reason::ProbesSucceeded { probes }, fastest.unwrap_or_default());
         let demand = self.back.demand.max(self.demand.rate(now).into());
         self.recover(
             now,
             reason,
-            RampInputs { usual, demand, are_probes_mixed: self.probed.is_mixed(), ..self.back },
+            RampInputs { baseline, demand, are_probes_mixed: self.probed.is_mixed(), ..self.back },
             rng,
         )
     }
@@ -134,11 +134,11 @@ impl Breaker {
         let [credit, jitter] = [rng.next_u32(), rng.next_u32()];
         let dwell = DWELL * (900 + jitter % 201) / 1_000;
         // Most calls are slower than the fastest probe, but a larger margin on a slow probe would hide a queue.
-        let usual = back.usual * 13 / 10;
+        let baseline = back.baseline * 13 / 10;
         Some(RampStart {
             share,
             steps,
-            usual,
+            baseline,
             before: self.before.latency,
             failing: self.before.failing,
             harmless: RampStart::harmless_share(demand),

@@ -69,7 +69,7 @@ pub enum WayIn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostNotice {
     /// It hears fewer than half of the others, or enough again.
-    Deaf(bool),
+    Isolated(bool),
     /// It fails where others do not, or does no longer.
-    Sick(bool),
+    Outlier(bool),
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Breaker;
 use super::conditions::{self, Subset};
-use super::state::{Hold, Pace, State, StateKind};
+use super::state::{LocalOverride, Pace, State, StateKind};
 use crate::core::calls::contribution::Contribution;
 use crate::core::calls::counts::{Streak, Tally};
 use crate::core::policy::Policy;
@@ -74,8 +74,8 @@ impl Breaker {
     }
 
     /// Returns the deploy in progress, if any.
-    pub fn deployed(&self, now: MonoTime) -> Option<&Hold> {
-        self.deploy.as_deref().filter(|hold| hold.until.is_some_and(|until| now < until))
+    pub fn deployed(&self, now: MonoTime) -> Option<&LocalOverride> {
+        self.deploy.as_deref().filter(|local_override| local_override.until.is_some_and(|until| now < until))
     }
 
     /// The current streak of failures, however old.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Breaker;
-use super::adaptive::UsualSnapshot;
-use super::state::{Hold, State, StateKind};
+use super::adaptive::BaselineSnapshot;
+use super::state::{LocalOverride, State, StateKind};
 use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::Totals;
 use crate::core::name::ServiceName;
@@ -19,7 +19,7 @@ use crate::core::time::MonoTime;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     pub service: ServiceName,
-    pub place: SnapshotState,
+    pub state: SnapshotState,
     pub reason: Option<Arc<str>>,
     /// Consecutive openings that its backoff counts.
     pub openings: u32,
@@ -28,7 +28,7 @@ pub struct Snapshot {
     pub window: Counts,
     pub totals: Totals,
     /// The baseline failure rate, if the policy uses adaptive detection.
-    pub usual: Option<UsualSnapshot>,
+    pub baseline: Option<BaselineSnapshot>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,11 +40,11 @@ pub enum SnapshotState {
         left: Duration,
     },
     /// An override was in force.
-    Held {
+    Overridden {
         state: StateKind,
         /// The operator who set it.
         uid: u32,
-        said: Option<Arc<str>>,
+        comment: Option<Arc<str>>,
         /// The time remaining when it was saved; `None` if it does not expire.
         left: Option<Duration>,
     },
@@ -53,11 +53,11 @@ pub enum SnapshotState {
 impl Snapshot {
     /// Ages the snapshot by the downtime `away`. Its counts are dropped if that is at least `window`.
     pub fn after(mut self, away: Duration, window: Option<Duration>) -> Self {
-        match &mut self.place {
+        match &mut self.state {
             SnapshotState::Closed => {}
             SnapshotState::Away { left } => *left = left.saturating_sub(away),
-            SnapshotState::Held { left: Some(left), .. } if *left <= away => self.place = SnapshotState::Closed,
-            SnapshotState::Held { left, .. } => *left = left.map(|left| left - away),
+            SnapshotState::Overridden { left: Some(left), .. } if *left <= away => self.state = SnapshotState::Closed,
+            SnapshotState::Overridden { left, .. } => *left = left.map(|left| left - away),
         }
         if window.is_some_and(|window| window <= away) {
             self.window = Counts::default();
@@ -73,27 +73,29 @@ impl Breaker {
 
     /// Restores a snapshot saved `away` ago. This is not a transition, so there is no notice.
     pub fn restore(&mut self, now: MonoTime, kept: &Snapshot, away: Duration) {
-        if let (Some(usual), Some(kept)) = (&mut self.usual, &kept.usual) {
-            usual.restore(kept, away);
+        if let (Some(baseline), Some(kept)) = (&mut self.baseline, &kept.baseline) {
+            baseline.restore(kept, away);
         }
-        let hold = |uid: &u32, said: &Option<_>, left: &Option<_>| Hold {
+        let local_override = |uid: &u32, comment: &Option<_>, left: &Option<_>| LocalOverride {
             uid: *uid,
-            reason: said.clone(),
+            reason: comment.clone(),
             until: left.map(|left| now + left),
         };
-        self.state = match &kept.place {
+        self.state = match &kept.state {
             SnapshotState::Closed => State::Closed,
             SnapshotState::Away { left } => State::Open { until: now + *left },
-            SnapshotState::Held { state, uid, said, left } => match state {
-                StateKind::Disabled => State::Disabled(hold(uid, said, left)),
-                StateKind::MetricsOnly => State::MetricsOnly { hold: hold(uid, said, left), is_notified: false },
-                _ => State::ForcedOpen(hold(uid, said, left)),
+            SnapshotState::Overridden { state, uid, comment, left } => match state {
+                StateKind::Disabled => State::Disabled(local_override(uid, comment, left)),
+                StateKind::MetricsOnly => {
+                    State::MetricsOnly { local_override: local_override(uid, comment, left), is_notified: false }
+                }
+                _ => State::ForcedOpen(local_override(uid, comment, left)),
             },
         };
         self.generation = self.generation.wrapping_add(1);
         self.reason = kept.reason.clone().map(Reason::Before);
-        self.backoff.restore(now, kept.openings, kept.place == SnapshotState::Closed);
-        if kept.place == SnapshotState::Closed {
+        self.backoff.restore(now, kept.openings, kept.state == SnapshotState::Closed);
+        if kept.state == SnapshotState::Closed {
             kept.window.samples().for_each(|sample| self.window.record(now, sample));
             (self.streak.failures, self.streak.latest) = (kept.row, now);
         } else {

@@ -41,12 +41,12 @@ pub enum State {
     /// A growing share of the calls is admitted and counted.
     Ramping(Box<Ramp>),
     /// Refused by an operator.
-    ForcedOpen(Hold),
+    ForcedOpen(LocalOverride),
     /// Let through and not recorded, by an operator.
-    Disabled(Hold),
+    Disabled(LocalOverride),
     /// Recorded and never refused, by an operator.
     MetricsOnly {
-        hold: Hold,
+        local_override: LocalOverride,
         /// Whether a notice was already sent that a condition holds.
         is_notified: bool,
     },
@@ -78,7 +78,7 @@ impl Blame {
 
 /// The user, reason and expiry of an override.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hold {
+pub struct LocalOverride {
     pub uid: u32,
     pub reason: Option<Arc<str>>,
     /// When it ends; `None` if only another action ends it.
@@ -88,17 +88,17 @@ pub struct Hold {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Refuse every call.
-    ForceOpen(Hold),
+    ForceOpen(LocalOverride),
     /// Let every call through and record nothing.
-    Disable(Hold),
+    Disable(LocalOverride),
     /// Record and report, never refuse.
-    MetricsOnly(Hold),
+    MetricsOnly(LocalOverride),
     /// Close now, automatic from then on.
     ForceClose(Option<Operator>),
     /// As force-close, and forget the backoff.
     Reset(Option<Operator>),
     /// The service is being deployed.
-    Deploy(Hold),
+    Deploy(LocalOverride),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -112,9 +112,9 @@ pub enum StateKind {
     Ramping,
 }
 
-impl Hold {
-    pub fn word(&self) -> Operator {
-        Operator { uid: self.uid, said: self.reason.clone() }
+impl LocalOverride {
+    pub fn operator(&self) -> Operator {
+        Operator { uid: self.uid, comment: self.reason.clone() }
     }
 }
 
@@ -131,9 +131,11 @@ impl State {
         }
     }
 
-    pub fn hold(&self) -> Option<&Hold> {
+    pub fn local_override(&self) -> Option<&LocalOverride> {
         match self {
-            Self::ForcedOpen(hold) | Self::Disabled(hold) | Self::MetricsOnly { hold, .. } => Some(hold),
+            Self::ForcedOpen(local_override)
+            | Self::Disabled(local_override)
+            | Self::MetricsOnly { local_override, .. } => Some(local_override),
             Self::Closed | Self::Open { .. } | Self::HalfOpen { .. } | Self::Together { .. } | Self::Ramping(_) => None,
         }
     }
@@ -143,7 +145,7 @@ impl State {
         match self {
             Self::Open { until } => Some(*until),
             Self::Together { open_until } => *open_until,
-            Self::ForcedOpen(hold) => hold.until,
+            Self::ForcedOpen(local_override) => local_override.until,
             Self::Closed | Self::HalfOpen { .. } | Self::Ramping(_) => None,
             Self::Disabled(_) | Self::MetricsOnly { .. } => None,
         }
@@ -152,7 +154,7 @@ impl State {
 
 impl StateKind {
     /// Whether an operator has forced it open or disabled it. Such a host does not count as a caller in the cluster.
-    pub fn is_held(self) -> bool {
+    pub fn is_overridden(self) -> bool {
         matches!(self, Self::ForcedOpen | Self::Disabled)
     }
 

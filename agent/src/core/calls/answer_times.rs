@@ -71,8 +71,8 @@ impl AnswerTimes {
         sorted.sort_unstable();
         // With few samples, the longest is the best estimate.
         let (slow, least) = if known < KEPT / 2 { (0, UNKNOWN) } else { (SLOW_ONES, SOON) };
-        let usual = sorted.iter().rev().nth(slow).map_or(Duration::ZERO, |us| Duration::from_micros((*us).into()));
-        (usual * SEVERAL).max(least)
+        let baseline = sorted.iter().rev().nth(slow).map_or(Duration::ZERO, |us| Duration::from_micros((*us).into()));
+        (baseline * SEVERAL).max(least)
     }
 }
 

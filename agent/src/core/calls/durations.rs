@@ -20,8 +20,8 @@ impl Durations {
     }
 
     pub fn merge(&mut self, other: &Self) {
-        for (place, count) in other.counts.iter().enumerate().filter(|(_, count)| **count > 0) {
-            self.add(other.first + place, *count);
+        for (index, count) in other.counts.iter().enumerate().filter(|(_, count)| **count > 0) {
+            self.add(other.first + index, *count);
         }
     }
 
@@ -33,11 +33,11 @@ impl Durations {
     pub fn quantile(&self, per_mille: u32) -> Option<Duration> {
         let wanted = (self.total * u64::from(per_mille.min(1_000))).div_ceil(1_000).max(1);
         let mut seen = 0;
-        let place = self.counts.iter().position(|count| {
+        let index = self.counts.iter().position(|count| {
             seen += u64::from(*count);
             seen >= wanted
         });
-        place.map(|place| middle_of(self.first + place))
+        index.map(|index| middle_of(self.first + index))
     }
 
     fn add(&mut self, bucket: usize, count: u32) {
@@ -48,11 +48,11 @@ impl Durations {
             self.counts.splice(0..0, std::iter::repeat_n(0, self.first - bucket));
             self.first = bucket;
         }
-        let place = bucket - self.first;
-        if place >= self.counts.len() {
-            self.counts.resize(place + 1, 0);
+        let index = bucket - self.first;
+        if index >= self.counts.len() {
+            self.counts.resize(index + 1, 0);
         }
-        self.counts[place] = self.counts[place].saturating_add(count);
+        self.counts[index] = self.counts[index].saturating_add(count);
         self.total += u64::from(count);
     }
 }

@@ -22,8 +22,8 @@ impl<T: Copy + Default, const N: usize> Trailing<T, N> {
 
     /// Returns the slice `ago` before slice `number`, which may be newer than all stored ones.
     pub fn ago(&self, number: u64, ago: u64) -> T {
-        let place = (self.newest + ago).checked_sub(number).and_then(|place| usize::try_from(place).ok());
-        place.and_then(|place| self.slices.get(place)).copied().unwrap_or_default()
+        let index = (self.newest + ago).checked_sub(number).and_then(|index| usize::try_from(index).ok());
+        index.and_then(|index| self.slices.get(index)).copied().unwrap_or_default()
     }
 
     /// Returns the slices that would remain after advancing to `number`.

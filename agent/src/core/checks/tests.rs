@@ -20,7 +20,7 @@ fn list(peers: &mut Peers, now: MonoTime, hosts: impl IntoIterator<Item = (HostI
     let view = |(host, lives)| HostView {
         host,
         incarnation: 1,
-        heard: Duration::ZERO,
+        last_contact: Duration::ZERO,
         liveness: if lives { Liveness::Live } else { Liveness::Silent },
     };
     peers.update(now, hosts.into_iter().map(view).collect());
@@ -77,9 +77,9 @@ impl Cluster {
                     self.hosts[host].0.ended(&service, is_good(&service), false);
                     self.pings.push((self.now, host, service.clone()));
                     let (me, group) = (self.hosts[host].0.me.clone(), self.hosts[host].1);
-                    let told = self.hosts[host].0.told().get(&service).copied();
+                    let told = self.hosts[host].0.published().get(&service).copied();
                     for (peer, ..) in self.hosts.iter_mut().filter(|(peer, of, _)| *of == group && peer.me != me) {
-                        peer.heard(me.clone(), service.clone(), told);
+                        peer.receive(me.clone(), service.clone(), told);
                     }
                 }
             }
@@ -163,14 +163,14 @@ fn one_host_alone_makes_no_service_ill() {
         cluster.hosts[broken].0.ended(&service, false, false);
     }
     assert_eq!(cluster.hosts[broken].0.illness(cluster.now, &cluster.hosts[broken].2, &service), None);
-    assert_eq!(cluster.hosts[broken].0.told()[&service].failed, 3, "no more than are needed");
+    assert_eq!(cluster.hosts[broken].0.published()[&service].failed, 3, "no more than are needed");
     // Nor with one lost ping of the other.
     let other = HostId::new("other");
     let (checks, _, peers) = &mut cluster.hosts[broken];
     list(peers, MonoTime::START, BTreeMap::from([(other.clone(), true)]));
     checks.has(other.clone(), BTreeSet::from([Mark::of(&service)]));
     for (failed, condition) in [(1, None), (2, Some(Reason::ChecksFail { failed: 5, hosts: 2 }))] {
-        checks.heard(
+        checks.receive(
             other.clone(),
             service.clone(),
             Some(Pings { failed, needed: 3, interval: INTERVAL, number: failed }),
@@ -201,7 +201,7 @@ fn pings_of_hosts_that_were_cut_off_count_only_once_they_are_made_anew() {
     list(peers, MonoTime::START, hosts(true));
     for host in ["a", "b"].map(HostId::new) {
         checks.has(host.clone(), BTreeSet::from([Mark::of(&service)]));
-        checks.heard(host, service.clone(), Some(Pings { failed: 3, needed: 3, interval: INTERVAL, number: 3 }));
+        checks.receive(host, service.clone(), Some(Pings { failed: 3, needed: 3, interval: INTERVAL, number: 3 }));
     }
     assert_eq!(checks.illness(MonoTime::START, peers, &service), Some(Reason::ChecksFail { failed: 6, hosts: 2 }));
     list(peers, MonoTime::START, hosts(false));

@@ -8,8 +8,8 @@ use crate::core::name::HostId;
 
 /// Whether this host is among the first `most` carriers of `thing`.
 pub fn is_carrier(most: usize, thing: &str, me: &HostId, others: &[HostId]) -> bool {
-    let place = |host: &HostId| Fnv::of(thing.as_bytes()).with(host.as_str().as_bytes()).mixed();
-    others.iter().filter(|other| place(other) < place(me)).count() < most
+    let rank = |host: &HostId| Fnv::of(thing.as_bytes()).with(host.as_str().as_bytes()).mixed();
+    others.iter().filter(|other| rank(other) < rank(me)).count() < most
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use crate::core::judgement::{Judgement, Scope};
 use crate::core::name::ServiceName;
 use crate::core::policy::{DEFAULT_ERROR_RATE, Policy, Rate};
 use crate::core::reason::Reason;
+use crate::core::services::SlotId;
 use crate::core::services::opening::{Opening, OpeningEntry};
 use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
@@ -77,8 +78,8 @@ impl<'a> EligibleCallers<'a> {
             in_opening: opening.is_some(),
             myself: true,
         };
-        let is_held = service.is_some_and(|service| service.state().is_held());
-        let is_fit = !is_held && !cluster.is_sick();
+        let is_overridden = service.is_some_and(|service| service.state().is_overridden());
+        let is_fit = !is_overridden && !cluster.is_outlier();
         let mut inside = BTreeMap::new();
         let ours = opening.filter(|_| is_fit).map(Opening::number);
         for number in callers.iter().filter_map(|caller| caller.stay()).map(|stay| stay.number).chain(ours) {
@@ -89,10 +90,10 @@ impl<'a> EligibleCallers<'a> {
     }
 
     /// Returns the action that the current evidence calls for, if any.
-    pub(super) fn decide(&self, now: MonoTime, place: u32, service: &Service) -> Option<ClusterDecision> {
+    pub(super) fn decide(&self, now: MonoTime, slot: SlotId, service: &Service) -> Option<ClusterDecision> {
         let enter = |(number, how), judged| Some(ClusterDecision::Enter(self.entering(number, how, judged)));
         let advisory = self.cluster.settings.authority == Authority::Advisory;
-        if advisory || service.breaker.state().hold().is_some() {
+        if advisory || service.breaker.state().local_override().is_some() {
             return None;
         }
         if service.opening().is_some() {
@@ -104,7 +105,7 @@ impl<'a> EligibleCallers<'a> {
             return Some(ClusterDecision::Ramp(along));
         }
         // The only known callers may be two broken hosts, while many healthy ones publish no rate for the service.
-        if self.cluster.promises.may_be_unknown(place) && !self.fails_here() {
+        if self.cluster.promises.may_be_unknown(slot) && !self.fails_here() {
             return None;
         }
         let adopted = self.to_adopt();
@@ -248,7 +249,7 @@ impl<'a> EligibleCallers<'a> {
 
     /// Returns how long ago the first peer entered an opening.
     fn been(&self, number: u64) -> Duration {
-        let stays = self.callers.iter().filter_map(|caller| Some((caller.stay()?, caller.told?.1)));
+        let stays = self.callers.iter().filter_map(|caller| Some((caller.stay()?, caller.latest?.1)));
         let there = stays.filter(|(stay, _)| stay.number == number);
         let been = there.map(|(stay, age)| {
             let open = if stay.phase == Phase::Open { Duration::ZERO } else { self.cluster.settings.recovery_timeout };

@@ -11,6 +11,7 @@ use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Spans, coarse};
 use crate::core::digest::{Alert, FailureDigest, Flags, HostStatus, RampStatus, Urgency};
 use crate::core::reason::Reason;
+use crate::core::services::SlotId;
 use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
 
@@ -19,10 +20,11 @@ impl Cluster {
     /// Overrides are local and are not reported.
     pub fn digests(&mut self, now: MonoTime, services: &Services, most: usize) -> Vec<FailureDigest> {
         let (mut unwell, mut digests) = (std::mem::take(&mut self.unwell), Vec::new());
-        unwell.retain(|place| {
-            let told = services.get(*place).and_then(|service| self.digest(now, service, services.seen(now, service)));
-            let ill = told.is_some();
-            digests.extend(told);
+        unwell.retain(|slot| {
+            let reported =
+                services.get(*slot).and_then(|service| self.digest(now, service, services.seen(now, service)));
+            let ill = reported.is_some();
+            digests.extend(reported);
             ill
         });
         self.unwell = unwell;
@@ -34,9 +36,9 @@ impl Cluster {
     }
 
     /// Notes a failed call of this host. Returns how urgently peers must learn of it, if they must.
-    pub fn call_failed(&mut self, now: MonoTime, place: u32, service: &mut Service) -> Option<Urgency> {
-        self.unwell.insert(place);
-        self.promises.check(now, place, service);
+    pub fn call_failed(&mut self, now: MonoTime, slot: SlotId, service: &mut Service) -> Option<Urgency> {
+        self.unwell.insert(slot);
+        self.promises.check(now, slot, service);
         // A host can only find itself sick by comparison with others.
         self.examine_at = self.examine_at.or(self.peers.is_anybody_known().then(|| now + LOOK_EVERY));
         // An open breaker has already raised its alert.
@@ -49,9 +51,9 @@ impl Cluster {
     }
 
     /// The alert about a service, unless there is nothing to report.
-    pub fn alert(&mut self, now: MonoTime, services: &Services, place: u32, urgency: Urgency) -> Option<Alert> {
-        self.unwell.insert(place);
-        let service = services.at(place);
+    pub fn alert(&mut self, now: MonoTime, services: &Services, slot: SlotId, urgency: Urgency) -> Option<Alert> {
+        self.unwell.insert(slot);
+        let service = services.at(slot);
         let mut digest = self.digest(now, service, services.seen(now, service))?;
         digest.sequence = self.next_sequence();
         self.settings.guards.alerts.then_some(Alert { urgency, digest })
@@ -60,7 +62,7 @@ impl Cluster {
     /// This host's status. Its rates are those of the last [`Cluster::digests`].
     pub fn status(&self) -> HostStatus {
         let (zone, rates) = (self.settings.zone.clone(), self.promises.rates());
-        HostStatus { zone, rates, sick: self.health.is_sick(), deaf: self.is_deaf }
+        HostStatus { zone, rates, outlier: self.health.is_outlier(), isolated: self.is_isolated }
     }
 
     fn next_sequence(&mut self) -> u64 {
@@ -79,7 +81,7 @@ impl Cluster {
         let counts = *service.breaker.tally(now).counts();
         let failed = counts.failed - counts.host_faults;
         let since = service.breaker.since();
-        let stay = service.reported_opening().map(|opening| opening.told(now, &service.breaker));
+        let stay = service.reported_opening().map(|opening| opening.published(now, &service.breaker));
         // Peers learn of failed health checks from the pings, and no local call backs this state.
         let by_checks = state == StateKind::Open && matches!(service.breaker.reason(), Some(Reason::ChecksFail { .. }));
         let is_quiet = state == StateKind::Closed || by_checks;
@@ -92,8 +94,8 @@ impl Cluster {
             failed,
             flags: Flags {
                 standing: service.evidence.is_standing(&service.breaker),
-                sick: self.health.is_sick(),
-                deaf: self.is_deaf,
+                outlier: self.health.is_outlier(),
+                isolated: self.is_isolated,
                 advisory: self.settings.authority == Authority::Advisory,
                 wanted: service.is_wanted(now),
                 waiting: service.breaker.waits_until(now).is_some(),
@@ -101,10 +103,9 @@ impl Cluster {
             spans,
             stay,
             demand: if state == StateKind::Closed { 0 } else { coarse(service.breaker.demand.rate(now)) },
-            ramp: service
-                .breaker
-                .ramp()
-                .map(|ramp| Box::new(RampStatus { share: ramp.share(), seen: ramp.seen(now), usual: ramp.usual() })),
+            ramp: service.breaker.ramp().map(|ramp| {
+                Box::new(RampStatus { share: ramp.share(), seen: ramp.seen(now), baseline: ramp.baseline() })
+            }),
             ..FailureDigest::of(service.name.clone(), state)
         })
     }

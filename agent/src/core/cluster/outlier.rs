@@ -25,7 +25,7 @@ pub enum Health {
     Well,
     /// It fails where others do not, not for long enough yet.
     Ailing { since: MonoTime },
-    Sick {
+    Outlier {
         /// When it last failed where others do not.
         seen: MonoTime,
     },
@@ -50,16 +50,16 @@ impl Cluster {
     }
 
     fn symptoms(&self, now: MonoTime, services: &Services) -> Symptoms {
-        let top = |place| services.at(place).name.top();
-        let ill = self.unwell.iter().filter(|place| {
-            let service = services.get(**place).filter(|service| is_called(now, service) && fails(now, service));
+        let top = |slot| services.at(slot).name.top();
+        let ill = self.unwell.iter().filter(|slot| {
+            let service = services.get(**slot).filter(|service| is_called(now, service) && fails(now, service));
             service.is_some_and(|service| self.others_are_well(now, service))
         });
-        let alone: BTreeSet<&str> = ill.map(|place| top(*place)).collect();
+        let alone: BTreeSet<&str> = ill.map(|slot| top(*slot)).collect();
         if alone.len() < SERVICES_MIN {
             return Symptoms { alone: alone.len(), called: alone.len() };
         }
-        let called = services.taken().filter(|(_, service)| is_called(now, service)).map(|(place, _)| top(place));
+        let called = services.taken().filter(|(_, service)| is_called(now, service)).map(|(slot, _)| top(slot));
         Symptoms { alone: alone.len(), called: called.collect::<BTreeSet<&str>>().len() }
     }
 
@@ -79,25 +79,25 @@ impl Cluster {
 impl Health {
     /// Updates the state from the symptoms. Returns a notice if the host became sick or well.
     pub fn look(&mut self, now: MonoTime, symptoms: Symptoms) -> Option<HostNotice> {
-        let was = self.is_sick();
-        *self = match (*self, symptoms.are_of_a_sick_host()) {
+        let was = self.is_outlier();
+        *self = match (*self, symptoms.indicate_outlier()) {
             (Self::Well, true) => Self::Ailing { since: now },
-            (Self::Ailing { since }, true) if now.since(since) >= SICK_AFTER => Self::Sick { seen: now },
+            (Self::Ailing { since }, true) if now.since(since) >= OUTLIER_AFTER => Self::Outlier { seen: now },
             (Self::Ailing { since }, true) => Self::Ailing { since },
-            (Self::Sick { .. }, true) => Self::Sick { seen: now },
-            (Self::Sick { seen }, false) if now.since(seen) < WELL_AFTER => Self::Sick { seen },
-            (Self::Well | Self::Ailing { .. } | Self::Sick { .. }, false) => Self::Well,
+            (Self::Outlier { .. }, true) => Self::Outlier { seen: now },
+            (Self::Outlier { seen }, false) if now.since(seen) < WELL_AFTER => Self::Outlier { seen },
+            (Self::Well | Self::Ailing { .. } | Self::Outlier { .. }, false) => Self::Well,
         };
-        (was != self.is_sick()).then(|| HostNotice::Sick(self.is_sick()))
+        (was != self.is_outlier()).then(|| HostNotice::Outlier(self.is_outlier()))
     }
 
-    pub fn is_sick(self) -> bool {
-        matches!(self, Self::Sick { .. })
+    pub fn is_outlier(self) -> bool {
+        matches!(self, Self::Outlier { .. })
     }
 }
 
 impl Symptoms {
-    fn are_of_a_sick_host(self) -> bool {
+    fn indicate_outlier(self) -> bool {
         self.alone >= SERVICES_MIN && self.alone * 2 >= self.called
     }
 }
@@ -132,7 +132,7 @@ const CALLED_IN: usize = 6;
 const FAILURES_MIN: u32 = 2;
 
 /// How long the symptoms must last.
-pub const SICK_AFTER: Duration = Duration::from_secs(5);
+pub const OUTLIER_AFTER: Duration = Duration::from_secs(5);
 
 /// How long the symptoms must be absent.
 pub const WELL_AFTER: Duration = Duration::from_secs(1);
@@ -156,8 +156,8 @@ mod tests {
     #[test]
     fn it_takes_three_services_and_half_of_those_called() {
         let cases = [((2, 2), false), ((3, 6), true), ((3, 7), false), ((4, 8), true)];
-        for ((alone, called), sick) in cases {
-            assert_eq!(Symptoms { alone, called }.are_of_a_sick_host(), sick, "{alone} of {called}");
+        for ((alone, called), outlier) in cases {
+            assert_eq!(Symptoms { alone, called }.indicate_outlier(), outlier, "{alone} of {called}");
         }
     }
 
@@ -168,8 +168,8 @@ mod tests {
         assert_eq!(health.look(at(4_000), Symptoms::default()), None);
         assert_eq!(health.look(at(5_000), ILL), None);
         assert_eq!(health.look(at(9_999), ILL), None);
-        assert_eq!(health.look(at(10_000), ILL), Some(HostNotice::Sick(true)));
+        assert_eq!(health.look(at(10_000), ILL), Some(HostNotice::Outlier(true)));
         assert_eq!(health.look(at(10_999), Symptoms::default()), None);
-        assert_eq!(health.look(at(11_000), Symptoms::default()), Some(HostNotice::Sick(false)));
+        assert_eq!(health.look(at(11_000), Symptoms::default()), Some(HostNotice::Outlier(false)));
     }
 }

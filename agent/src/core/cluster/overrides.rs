@@ -12,14 +12,14 @@
 //! register of its own. It changes no state and revokes nothing.
 
 pub mod clocks;
-mod order;
+mod cluster_override;
 mod shard;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use self::order::Entry;
-pub use self::order::{Command, Order, Subject};
+use self::cluster_override::Entry;
+pub use self::cluster_override::{ClusterOverride, Command, Subject};
 use self::shard::Shard;
 pub use self::shard::{SHARD_MAX, ShardSnapshot, ShardState};
 use super::carriers::is_carrier;
@@ -29,20 +29,20 @@ use crate::core::time::MonoTime;
 
 /// The register, and the commands for this host alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Orders {
+pub struct OverrideRegister {
     shards: Vec<Shard>,
 }
 
-/// The limit of [`ORDERS_MAX`] is reached.
+/// The limit of [`OVERRIDES_MAX`] is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooMany;
 
 /// What a changed register asks of this host's breaker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    Apply(Order),
+    Apply(ClusterOverride),
     /// End the override or deploy, if there is one. An old force-close must not close a service that is failing now.
-    Lift(Option<Order>),
+    Lift(Option<ClusterOverride>),
     /// A later command for this host stands.
     Keep,
 }
@@ -51,7 +51,7 @@ pub enum Effect {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Replication {
     /// A new order, from the host where it was issued. `cluster_ms` is the sender's cluster time.
-    Push { order: Order, cluster_ms: u64 },
+    Push { cluster_override: ClusterOverride, cluster_ms: u64 },
     /// Answers a push.
     Confirm { host: HostId, subject: Subject, number: u64, is_applied: bool },
     /// Asks for the peer's wall clock, and for the shards whose checksums differ from these.
@@ -60,67 +60,88 @@ pub enum Replication {
     Differences { host: HostId, sent: MonoTime, clock_ms: u64, shards: Vec<ShardState> },
 }
 
-impl Default for Orders {
+impl Default for OverrideRegister {
     fn default() -> Self {
         Self { shards: vec![Shard::default(); SHARDS] }
     }
 }
 
-impl Orders {
-    /// Stamps an order that is issued on this host. It is not stored until it is passed to [`Orders::record`].
-    pub fn stamp(&self, now: MonoTime, cluster_ms: u64, order: Order) -> Result<Order, TooMany> {
-        let subject = order.subject();
+impl OverrideRegister {
+    /// Stamps an order that is issued on this host. It is not stored until it is passed to [`OverrideRegister::record`].
+    pub fn stamp(
+        &self,
+        now: MonoTime,
+        cluster_ms: u64,
+        cluster_override: ClusterOverride,
+    ) -> Result<ClusterOverride, TooMany> {
+        let subject = cluster_override.subject();
         let shard = self.shard(&subject);
         let known = shard.entries.get(&subject);
-        if order.command.holds() && !known.is_some_and(|known| known.is_in_force(now)) {
+        if cluster_override.command.is_lasting() && !known.is_some_and(|known| known.is_in_force(now)) {
             let in_force = |shard: &Shard| shard.entries.values().filter(|entry| entry.is_in_force(now)).count();
-            if self.shards.iter().map(in_force).sum::<usize>() >= ORDERS_MAX || in_force(shard) >= SHARD_IN_FORCE_MAX {
+            if self.shards.iter().map(in_force).sum::<usize>() >= OVERRIDES_MAX || in_force(shard) >= SHARD_IN_FORCE_MAX
+            {
                 return Err(TooMany);
             }
         }
-        let previous = known.map_or(0, |known| known.order.number).max(shard.horizon);
-        Ok(Order { number: cluster_ms.max(previous + 1), ..order })
+        let previous = known.map_or(0, |known| known.cluster_override.number).max(shard.horizon);
+        Ok(ClusterOverride { number: cluster_ms.max(previous + 1), ..cluster_override })
     }
 
     /// Stores an order that this host has issued and applied.
-    pub fn record(&mut self, now: MonoTime, order: Order) {
-        let subject = order.subject();
+    pub fn record(&mut self, now: MonoTime, cluster_override: ClusterOverride) {
+        let subject = cluster_override.subject();
         let shard = self.shard_mut(&subject);
-        shard.merge_order(now, order);
+        shard.merge_override(now, cluster_override);
         shard.pending.remove(&subject);
         shard.local.remove(&subject);
     }
 
     /// Stores a command that this host has applied to itself alone.
-    pub fn record_local(&mut self, now: MonoTime, order: Order) {
-        self.shard_mut(&order.subject()).record_local(now, order);
+    pub fn record_local(&mut self, now: MonoTime, cluster_override: ClusterOverride) {
+        self.shard_mut(&cluster_override.subject()).record_local(now, cluster_override);
     }
 
     /// Merges an order from a peer. Returns whether the register changed.
-    pub fn merge_order(&mut self, now: MonoTime, order: Order) -> bool {
-        order.number <= NUMBER_MAX && self.shard_mut(&order.subject()).merge_order(now, order)
+    pub fn merge_override(&mut self, now: MonoTime, cluster_override: ClusterOverride) -> bool {
+        cluster_override.number <= NUMBER_MAX
+            && self.shard_mut(&cluster_override.subject()).merge_override(now, cluster_override)
     }
 
     /// Merges an order that `relay`, an agent without the register, publishes. Such an agent forgets old orders and then
     /// counts from one again, so a command that was just given there gets a stamp if its number would lose.
-    pub fn merge_legacy(&mut self, now: MonoTime, cluster_ms: u64, relay: &HostId, order: Order) -> bool {
-        let subject = order.subject();
+    pub fn merge_legacy(
+        &mut self,
+        now: MonoTime,
+        cluster_ms: u64,
+        relay: &HostId,
+        cluster_override: ClusterOverride,
+    ) -> bool {
+        let subject = cluster_override.subject();
         let shard = self.shard(&subject);
         let known = shard.entries.get(&subject);
-        let previous = known.map_or(shard.horizon, |known| known.order.number);
+        let previous = known.map_or(shard.horizon, |known| known.cluster_override.number);
         let is_later = |known: &Entry| {
-            let is_same = (&known.order.host, known.order.command) == (&order.host, order.command);
-            known.issued.age(now) > order.age + if is_same { JUST_ISSUED } else { Duration::ZERO }
+            let is_same = (&known.cluster_override.host, known.cluster_override.command)
+                == (&cluster_override.host, cluster_override.command);
+            known.issued.age(now) > cluster_override.age + if is_same { JUST_ISSUED } else { Duration::ZERO }
         };
-        let is_new = *relay == order.host && order.age < JUST_ISSUED && known.is_none_or(is_later);
-        let number = if is_new && order.number <= previous { cluster_ms.max(previous + 1) } else { order.number };
-        self.merge_order(now, Order { number, ..order })
+        let is_new =
+            *relay == cluster_override.host && cluster_override.age < JUST_ISSUED && known.is_none_or(is_later);
+        let number = if is_new && cluster_override.number <= previous {
+            cluster_ms.max(previous + 1)
+        } else {
+            cluster_override.number
+        };
+        self.merge_override(now, ClusterOverride { number, ..cluster_override })
     }
 
     /// Merges a peer's shard. Returns whether the register changed. An invalid shard is ignored.
     pub fn merge(&mut self, now: MonoTime, state: ShardState) -> bool {
-        let is_valid = |order: &Order| order.number <= NUMBER_MAX && index_of(&order.subject()) == state.index;
-        if state.horizon > NUMBER_MAX || !state.orders.iter().all(is_valid) {
+        let is_valid = |cluster_override: &ClusterOverride| {
+            cluster_override.number <= NUMBER_MAX && index_of(&cluster_override.subject()) == state.index
+        };
+        if state.horizon > NUMBER_MAX || !state.overrides.iter().all(is_valid) {
             return false;
         }
         self.shards.get_mut(state.index).is_some_and(|shard| shard.merge(now, state))
@@ -136,18 +157,21 @@ impl Orders {
         self.shards.iter_mut().for_each(|shard| shard.correct_ages(now, cluster_ms));
     }
 
-    /// The changes that this host has yet to apply. Each stays until it is passed to [`Orders::settle`].
+    /// The changes that this host has yet to apply. Each stays until it is passed to [`OverrideRegister::settle`].
     pub fn pending(&self, now: MonoTime) -> Vec<(Subject, Effect)> {
         let effect = |shard: &Shard, subject: &Subject| {
             let entry = shard.entries.get(subject);
             if shard.has_later_local(subject, entry.map(|entry| entry.issued)) {
                 return Effect::Keep;
             }
-            match entry.map(|entry| entry.order_at(now)) {
-                Some(order) if order.is_in_force() || !order.command.holds() && order.age < RELEASE_FRESH => {
-                    Effect::Apply(order)
+            match entry.map(|entry| entry.override_at(now)) {
+                Some(cluster_override)
+                    if cluster_override.is_in_force()
+                        || !cluster_override.command.is_lasting() && cluster_override.age < RELEASE_FRESH =>
+                {
+                    Effect::Apply(cluster_override)
                 }
-                order => Effect::Lift(order),
+                cluster_override => Effect::Lift(cluster_override),
             }
         };
         let pending = self.shards.iter().flat_map(|shard| shard.pending.iter().map(move |subject| (shard, subject)));
@@ -164,12 +188,13 @@ impl Orders {
     }
 
     /// Whether this host has applied the order, and nothing later. `None` if it has not received it.
-    pub fn is_applied(&self, order: &Order) -> Option<bool> {
-        let subject = order.subject();
+    pub fn is_applied(&self, cluster_override: &ClusterOverride) -> Option<bool> {
+        let subject = cluster_override.subject();
         let shard = self.shard(&subject);
-        let known = shard.entries.get(&subject).filter(|known| known.order.rank() >= order.rank())?;
+        let known =
+            shard.entries.get(&subject).filter(|known| known.cluster_override.rank() >= cluster_override.rank())?;
         let is_settled = !shard.pending.contains(&subject) && !shard.local.contains_key(&subject);
-        Some(known.order.rank() == order.rank() && is_settled)
+        Some(known.cluster_override.rank() == cluster_override.rank() && is_settled)
     }
 
     /// One number that is equal on hosts with equal registers.
@@ -187,23 +212,31 @@ impl Orders {
         let mut room = SHARD_MAX;
         let fits =
             |index: &usize| room.checked_sub(self.shards[*index].entries.len()).inspect(|left| room = *left).is_some();
-        let indices = (0..SHARDS).map(|turn| (first % SHARDS + turn) % SHARDS).filter(differs).filter(fits);
+        let indices = (0..SHARDS).map(|context| (first % SHARDS + context) % SHARDS).filter(differs).filter(fits);
         indices.map(|index| self.shards[index].state(now, index)).collect()
     }
 
     /// The orders that this host publishes for agents without the register: the latest of those that it issued or is a
     /// carrier of. Timed orders that have ended are left out, because such an agent can misjudge their age.
-    pub fn for_legacy_peers(&self, now: MonoTime, me: &HostId, others: &[HostId]) -> BTreeMap<Subject, Order> {
+    pub fn for_legacy_peers(
+        &self,
+        now: MonoTime,
+        me: &HostId,
+        others: &[HostId],
+    ) -> BTreeMap<Subject, ClusterOverride> {
         let matters = |entry: &&Entry| {
-            entry.is_in_force(now) || !entry.order.command.holds() && entry.issued.age(now) < LEGACY_RELEASE_LIFE
+            entry.is_in_force(now)
+                || !entry.cluster_override.command.is_lasting() && entry.issued.age(now) < LEGACY_RELEASE_LIFE
         };
         let mut entries: Vec<&Entry> =
             self.shards.iter().flat_map(|shard| shard.entries.values()).filter(matters).collect();
-        entries.sort_by_key(|entry| std::cmp::Reverse((entry.order.command.holds(), entry.issued)));
-        let is_ours =
-            |entry: &&Entry| entry.order.host == *me || is_carrier(CARRIERS, entry.order.service.as_str(), me, others);
-        let ours = entries.into_iter().take(LEGACY_ORDERS_MAX).filter(is_ours);
-        ours.map(|entry| (entry.order.subject(), entry.order_at(now))).collect()
+        entries.sort_by_key(|entry| std::cmp::Reverse((entry.cluster_override.command.is_lasting(), entry.issued)));
+        let is_ours = |entry: &&Entry| {
+            entry.cluster_override.host == *me
+                || is_carrier(CARRIERS, entry.cluster_override.service.as_str(), me, others)
+        };
+        let ours = entries.into_iter().take(LEGACY_OVERRIDES_MAX).filter(is_ours);
+        ours.map(|entry| (entry.cluster_override.subject(), entry.override_at(now))).collect()
     }
 
     /// Returns the shards to save: all of them, or those that changed since the last call.
@@ -220,26 +253,30 @@ impl Orders {
         if let Some(shard) = self.shards.get_mut(state.index) {
             shard.horizon = shard.horizon.max(state.horizon.min(NUMBER_MAX));
         }
-        for order in state.orders.into_iter().filter(|order| order.number <= NUMBER_MAX) {
-            self.shard_mut(&order.subject()).entries.insert(order.subject(), Entry::new(now, order));
+        for cluster_override in
+            state.overrides.into_iter().filter(|cluster_override| cluster_override.number <= NUMBER_MAX)
+        {
+            self.shard_mut(&cluster_override.subject())
+                .entries
+                .insert(cluster_override.subject(), Entry::new(now, cluster_override));
         }
         pending.into_iter().for_each(|subject| _ = self.shard_mut(&subject).pending.insert(subject));
-        local.into_iter().for_each(|order| self.record_local(now, order));
+        local.into_iter().for_each(|cluster_override| self.record_local(now, cluster_override));
         self.shards.iter_mut().for_each(|shard| _ = shard.refresh());
     }
 
     /// The command that this host follows for a subject, and whether it is cluster-wide.
-    pub fn followed(&self, now: MonoTime, subject: &Subject) -> Option<(Order, bool)> {
+    pub fn followed(&self, now: MonoTime, subject: &Subject) -> Option<(ClusterOverride, bool)> {
         let shard = self.shard(subject);
         let cluster = shard.entries.get(subject).filter(|_| !shard.pending.contains(subject));
-        let local = shard.local.get(subject).map(|entry| (entry.order_at(now), false));
-        local.or_else(|| cluster.map(|entry| (entry.order_at(now), true)))
+        let local = shard.local.get(subject).map(|entry| (entry.override_at(now), false));
+        local.or_else(|| cluster.map(|entry| (entry.override_at(now), true)))
     }
 
     /// Whether a stored command accounts for an override of the subject on this host.
     pub fn explains(&self, subject: &Subject) -> bool {
         let shard = self.shard(subject);
-        let is_override = shard.entries.get(subject).is_some_and(|entry| entry.order.command.holds());
+        let is_override = shard.entries.get(subject).is_some_and(|entry| entry.cluster_override.command.is_lasting());
         is_override || shard.pending.contains(subject) || shard.local.contains_key(subject)
     }
 
@@ -266,7 +303,7 @@ fn index_of(subject: &Subject) -> usize {
 pub const SHARDS: usize = 64;
 
 /// Most cluster-wide overrides and deploys in force. Those that have ended do not count.
-pub const ORDERS_MAX: usize = 1_024;
+pub const OVERRIDES_MAX: usize = 1_024;
 
 /// Most orders in force in one shard: four times the average at the limit, which leaves room for tombstones.
 const SHARD_IN_FORCE_MAX: usize = 64;
@@ -284,7 +321,7 @@ const JUST_ISSUED: Duration = Duration::from_secs(5);
 const CARRIERS: usize = 3;
 
 /// Most orders that an agent without the register stores.
-pub const LEGACY_ORDERS_MAX: usize = 256;
+pub const LEGACY_OVERRIDES_MAX: usize = 256;
 
 /// How long an agent without the register remembers a force-close or reset.
 const LEGACY_RELEASE_LIFE: Duration = Duration::from_secs(7 * 24 * 3_600);

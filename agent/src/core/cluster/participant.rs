@@ -16,7 +16,7 @@ use super::{Cluster, ClusterDecision};
 use crate::core::breaker::notice::{ClusterNotice, Notice, WayIn};
 use crate::core::breaker::{Disposition, Grant, RampInputs};
 use crate::core::calls::counts::{Classified, Sample};
-use crate::core::digest::{Testimony, Urgency};
+use crate::core::digest::{PeerReport, Urgency};
 use crate::core::reason::Reason;
 use crate::core::recovery::probe_order::ProbeOrder;
 use crate::core::services::Service;
@@ -61,13 +61,13 @@ impl Participant<'_> {
         let (now, cluster) = (self.now, &mut self.cluster);
         let (name, number) = (self.service.name.clone(), entering.number);
         let mut opening = Opening::enter(now, entering, ProbeOrder::of(cluster.settings.seed, &name, number));
-        for told in cluster.peers.of(&name).into_iter().flat_map(|known| known.testimonies()) {
-            if let Some(stay) = told.testimony.digest.stay.as_ref().filter(|stay| stay.number == number) {
+        for reported in cluster.peers.of(&name).into_iter().flat_map(|known| known.peer_reports()) {
+            if let Some(stay) = reported.peer_report.digest.stay.as_ref().filter(|stay| stay.number == number) {
                 opening.probes.learn(now, &stay.probes);
             }
         }
         let numbers = cluster.peers.numbers_mut(&name);
-        numbers.hear(number);
+        numbers.receive(number);
         let before = self.service.opening().map(Opening::number);
         before.into_iter().for_each(|left| numbers.leave(left));
         self.service.users.closed(now);
@@ -134,7 +134,7 @@ impl Participant<'_> {
 
     /// Rejoins the opening when an override expires, unless the opening is known to be closed.
     pub fn resume(&mut self) {
-        let held_until = self.service.breaker.state().hold().and_then(|hold| hold.until);
+        let held_until = self.service.breaker.state().local_override().and_then(|local_override| local_override.until);
         let is_over = held_until.is_some_and(|until| until <= self.now);
         let Some(opening) = self.service.evidence.opening.as_ref().filter(|_| is_over) else { return };
         let numbers = self.cluster.peers.of(&self.service.name).map(|known| known.numbers).unwrap_or_default();
@@ -219,8 +219,8 @@ impl Participant<'_> {
     }
 
     /// Merges a peer's probe results for this host's opening.
-    pub fn learn(&mut self, testimony: &Testimony) {
-        let Some(stay) = &testimony.digest.stay else { return };
+    pub fn learn(&mut self, peer_report: &PeerReport) {
+        let Some(stay) = &peer_report.digest.stay else { return };
         let opening = self.service.evidence.opening.as_mut();
         // After closing too: others may still need our successes.
         if let Some(opening) = opening.filter(|opening| opening.number() == stay.number) {
@@ -232,11 +232,11 @@ impl Participant<'_> {
     /// Leaves the opening once enough probes of any hosts have succeeded, and this host's waits are over.
     fn decide_by_probes(&mut self) {
         let needed = self.service.breaker.policy().half_open.verdict.in_a_row();
-        let told = self.cluster.peers.of(&self.service.name).into_iter().flat_map(|known| known.testimonies());
+        let reported = self.cluster.peers.of(&self.service.name).into_iter().flat_map(|known| known.peer_reports());
         let (may_degrade, must_wait) =
             (self.service.breaker.may_degrade(), self.service.breaker.retry_at(self.now).is_some());
         let Some(opening) = self.service.opening_mut() else { return };
-        let stays = told.filter_map(|told| told.testimony.digest.stay.as_ref());
+        let stays = reported.filter_map(|reported| reported.peer_report.digest.stay.as_ref());
         let number = opening.number();
         let good = opening.probes.pool(stays.filter(|stay| stay.number == number).map(|stay| &stay.probes));
         let good = if may_degrade && good > 0 { good.max(opening.probes.history().successes()) } else { good };
@@ -252,8 +252,8 @@ impl Participant<'_> {
 
     /// Adjusts the ramp, and reports it to peers.
     pub fn steer(&mut self) -> Option<Notice> {
-        let heard = self.cluster.peer_ramps(self.now, &self.service.name);
-        let notice = self.service.breaker.steer(self.now, &heard, self.rng);
+        let last_contact = self.cluster.peer_ramps(self.now, &self.service.name);
+        let notice = self.service.breaker.steer(self.now, &last_contact, self.rng);
         let ramps = self.service.breaker.ramp().is_some();
         if ramps && self.service.evidence.polled.is_none_or(|at| self.now.since(at) >= REPORT_EVERY) {
             self.service.evidence.polled = Some(self.now);
@@ -265,8 +265,8 @@ impl Participant<'_> {
     /// Adopts the peers' ramp.
     fn ramp_along(&mut self, along: SharedRamp) {
         let name = self.service.name.clone();
-        let told = self.cluster.peer_digests(self.now, &name);
-        let fastest_us = told.filter_map(|(digest, _)| digest.stay?.probes.fastest_us).min();
+        let reported = self.cluster.peer_digests(self.now, &name);
+        let fastest_us = reported.filter_map(|(digest, _)| digest.stay?.probes.fastest_us).min();
         let fastest = fastest_us.map(|took| Duration::from_micros(took.get().into()));
         let back = self.cluster.ramp_inputs(self.now, self.service, fastest);
         self.cluster.peers.numbers_mut(&name).leave(along.number);

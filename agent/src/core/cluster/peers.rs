@@ -18,20 +18,20 @@ mod reports;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::core::digest::{HostStatus, HostView, RATES_MAX, Testimony};
+use crate::core::digest::{HostStatus, HostView, PeerReport, RATES_MAX};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::{Moment, MonoTime};
 
 pub use calling_peer::CallingPeer;
 pub use hosts::Member;
-pub use reports::{Cutoff, LatestTestimony, OpeningNumbers, PeerReport, ServiceReports};
+pub use reports::{Cutoff, LatestReport, OpeningNumbers, ServiceReport, ServiceReports};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peers {
     reach: PeerTimeouts,
     hosts: BTreeMap<HostId, Member>,
     services: BTreeMap<ServiceName, ServiceReports>,
-    testimonies: usize,
+    peer_reports: usize,
     dropped: u64,
     /// Services without reports, kept only for their opening numbers.
     quiet: VecDeque<ServiceName>,
@@ -41,7 +41,7 @@ pub struct Peers {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerTimeouts {
     /// For this long its reports are evidence.
-    pub heard_for: Duration,
+    pub reachable_for: Duration,
     /// For this long it counts towards the cluster's size.
     pub known_for: Duration,
 }
@@ -61,28 +61,28 @@ impl Peers {
     }
 
     /// Stores a peer's testimony. Returns whether it was new.
-    pub fn hear(&mut self, now: MonoTime, testimony: &Testimony, way: Channel) -> bool {
-        let made = Moment::before(now, testimony.age);
+    pub fn receive(&mut self, now: MonoTime, peer_report: &PeerReport, way: Channel) -> bool {
+        let made = Moment::before(now, peer_report.age);
         // An impossibly high number is a lie or a fault, and no later opening could exceed it.
-        if testimony.digest.stay.is_some_and(|stay| !(1..=NUMBER_MAX).contains(&stay.number)) {
+        if peer_report.digest.stay.is_some_and(|stay| !(1..=NUMBER_MAX).contains(&stay.number)) {
             self.dropped += 1;
             return false;
         }
-        let host = self.find_or_add(&testimony.host, testimony.incarnation);
-        let Some(host) = host.filter(|host| host.incarnation == testimony.incarnation) else { return false };
-        host.heard_at(made);
-        let name = self.interned(&testimony.host);
-        let service = self.services.entry(testimony.digest.service.clone()).or_default();
-        if let Some(stay) = &testimony.digest.stay {
-            service.numbers.told(stay);
+        let host = self.find_or_add(&peer_report.host, peer_report.incarnation);
+        let Some(host) = host.filter(|host| host.incarnation == peer_report.incarnation) else { return false };
+        host.contacted_at(made);
+        let name = self.interned(&peer_report.host);
+        let service = self.services.entry(peer_report.digest.service.clone()).or_default();
+        if let Some(stay) = &peer_report.digest.stay {
+            service.numbers.record_stay(stay);
         }
         let is_first = !service.knows(&name);
-        let has_room = !is_first || self.testimonies < TESTIMONIES_MAX;
-        let is_news = has_room && service.hear(&name, made, testimony, way);
-        self.testimonies += usize::from(is_first && has_room);
+        let has_room = !is_first || self.peer_reports < PEER_REPORTS_MAX;
+        let is_news = has_room && service.receive(&name, made, peer_report, way);
+        self.peer_reports += usize::from(is_first && has_room);
         self.dropped += u64::from(!has_room);
         if !is_news {
-            self.tidy(&testimony.digest.service);
+            self.tidy(&peer_report.digest.service);
         }
         is_news
     }
@@ -90,11 +90,11 @@ impl Peers {
     /// Withdraws a peer's testimony on a service.
     pub fn withdrawn(&mut self, now: MonoTime, host: &HostId, service: &ServiceName) {
         let Some(of_service) = self.services.get_mut(service) else { return };
-        self.testimonies -= of_service.withdraw(now, host);
+        self.peer_reports -= of_service.withdraw(now, host);
         self.tidy(service);
     }
 
-    pub fn said(&mut self, name: &HostId, incarnation: u64, mut status: HostStatus) {
+    pub fn record_status(&mut self, name: &HostId, incarnation: u64, mut status: HostStatus) {
         let host = self.find_or_add(name, incarnation).filter(|host| host.incarnation == incarnation);
         let Some(host) = host else { return };
         status.rates.truncate(RATES_MAX);
@@ -134,7 +134,7 @@ impl Peers {
         let mut swept = Vec::new();
         for (service, of_service) in &mut self.services {
             let gone = of_service.sweep(now);
-            self.testimonies -= gone;
+            self.peer_reports -= gone;
             if gone > 0 {
                 swept.push(service.clone());
             }
@@ -165,14 +165,14 @@ impl Peers {
     }
 
     /// Whether fewer than half of the cluster are heard, this host among them.
-    pub fn hears_few(&self, now: MonoTime) -> bool {
-        let known = self.hosts.values().filter(|host| host.is_heard(now, self.reach.known_for));
-        let heard = self.hosts.values().filter(|host| host.is_heard(now, self.reach.heard_for));
-        (heard.count() + 1) * 2 < known.count() + 1
+    pub fn reaches_few(&self, now: MonoTime) -> bool {
+        let known = self.hosts.values().filter(|host| host.is_reachable(now, self.reach.known_for));
+        let last_contact = self.hosts.values().filter(|host| host.is_reachable(now, self.reach.reachable_for));
+        (last_contact.count() + 1) * 2 < known.count() + 1
     }
 
     /// Returns each host's incarnation and status.
-    pub fn words(&self) -> impl Iterator<Item = (&HostId, u64, &HostStatus)> {
+    pub fn statuses(&self) -> impl Iterator<Item = (&HostId, u64, &HostStatus)> {
         self.hosts.iter().map(|(name, host)| (name, host.incarnation, &host.status))
     }
 
@@ -198,10 +198,10 @@ impl Peers {
         let mut hosts = self.hosts.iter();
         reports.filter_map(move |(name, report)| {
             let (_, host) = hosts.find(|(host, _)| *host == name)?;
-            let host = Some(host).filter(|host| host.is_heard(now, self.reach.heard_for))?;
-            let told = report.testimony().map(|told| (&told.testimony, told.made.age(now)));
-            let counts = told.is_some() || report.rate > 0;
-            counts.then_some(CallingPeer { host: name, status: &host.status, rate: report.rate, told })
+            let host = Some(host).filter(|host| host.is_reachable(now, self.reach.reachable_for))?;
+            let latest = report.peer_report().map(|latest| (&latest.peer_report, latest.made.age(now)));
+            let counts = latest.is_some() || report.rate > 0;
+            counts.then_some(CallingPeer { host: name, status: &host.status, rate: report.rate, latest })
         })
     }
 
@@ -210,12 +210,12 @@ impl Peers {
         use std::ops::Bound;
         let from = after.map_or(Bound::Unbounded, |name| Bound::Excluded(name.clone()));
         let services = self.services.range((from, Bound::Unbounded));
-        services.filter(|(_, of_service)| of_service.testimonies().next().is_some()).map(|(name, _)| name)
+        services.filter(|(_, of_service)| of_service.peer_reports().next().is_some()).map(|(name, _)| name)
     }
 
     /// Whether any peer has a testimony on the service.
     pub fn report_on(&self, service: &ServiceName) -> bool {
-        self.services.get(service).is_some_and(|of_service| of_service.testimonies().next().is_some())
+        self.services.get(service).is_some_and(|of_service| of_service.peer_reports().next().is_some())
     }
 
     /// How many testimonies and hosts were dropped at a limit.
@@ -247,7 +247,7 @@ impl Peers {
     /// Removes all reports of a host.
     fn forget(&mut self, name: &HostId) {
         for of_service in self.services.values_mut() {
-            self.testimonies -= of_service.forget(name);
+            self.peer_reports -= of_service.forget(name);
         }
         let quiet = self.services.iter().filter(|(_, of_service)| of_service.is_quiet());
         for service in quiet.map(|(service, _)| service.clone()).collect::<Vec<_>>() {
@@ -280,8 +280,8 @@ impl Peers {
 impl PeerTimeouts {
     /// Returns the timeouts for one gossip round every `interval`.
     pub fn of_gossip_every(interval: Duration) -> Self {
-        let heard_for = (interval * TURNS).max(HEARD_FOR_MIN);
-        Self { heard_for, known_for: (heard_for * 2).max(KNOWN_FOR_MIN) }
+        let reachable_for = (interval * TURNS).max(REACHABLE_FOR_MIN);
+        Self { reachable_for, known_for: (reachable_for * 2).max(KNOWN_FOR_MIN) }
     }
 }
 
@@ -290,13 +290,13 @@ impl PeerTimeouts {
 const TURNS: u32 = 6;
 
 /// However fast gossip is, a busy host may be silent for this long.
-pub const HEARD_FOR_MIN: Duration = Duration::from_secs(3);
+pub const REACHABLE_FOR_MIN: Duration = Duration::from_secs(3);
 
 /// How long a silent peer stays known, and counts when this host checks whether it hears enough peers.
 pub const KNOWN_FOR_MIN: Duration = Duration::from_secs(60);
 
 /// Most testimonies kept: 200 failing services on 500 hosts; about 400 bytes each, 40 MB.
-pub const TESTIMONIES_MAX: usize = 100_000;
+pub const PEER_REPORTS_MAX: usize = 100_000;
 
 /// Most hosts heard of: twice what gossip's own messages can carry.
 pub const HOSTS_MAX: usize = 2_048;

@@ -9,12 +9,13 @@ use std::time::Duration;
 use crate::core::calls::spans::{OwnSpans, SPANS, span};
 use crate::core::digest::RATES_MAX;
 use crate::core::name::ServiceName;
+use crate::core::services::SlotId;
 use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Promises {
-    by_place: BTreeMap<u32, Promise>,
+    by_slot: BTreeMap<SlotId, Promise>,
     renewed: Option<MonoTime>,
 }
 
@@ -30,9 +31,9 @@ struct Promise {
 
 impl Promises {
     /// Rechecks a service's promise after a failure, and withdraws it if it is broken.
-    pub(super) fn check(&mut self, now: MonoTime, place: u32, service: &Service) {
-        // The place may have been another service's when the promise was made.
-        if let Some(promise) = self.by_place.get_mut(&place).filter(|promise| promise.service == service.name) {
+    pub(super) fn check(&mut self, now: MonoTime, slot: SlotId, service: &Service) {
+        // The slot may have been another service's when the promise was made.
+        if let Some(promise) = self.by_slot.get_mut(&slot).filter(|promise| promise.service == service.name) {
             promise.is_kept = is_kept(now, promise.rate, &service.evidence.spans);
         }
     }
@@ -43,10 +44,10 @@ impl Promises {
             return;
         }
         self.renewed = Some(now);
-        let own = services.taken().filter(|(_, service)| !service.state().is_held());
-        let rated = own.map(|(place, service)| (service.evidence.spans.rate(now), place, service));
-        let mut busiest: Vec<(u32, u32, &Service)> = rated.filter(|(rate, ..)| *rate > 0).collect();
-        let by_rate = |(a, _, one): &(u32, u32, &Service), (b, _, other): &(u32, u32, &Service)| {
+        let own = services.taken().filter(|(_, service)| !service.state().is_overridden());
+        let rated = own.map(|(slot, service)| (service.evidence.spans.rate(now), slot, service));
+        let mut busiest: Vec<(u32, SlotId, &Service)> = rated.filter(|(rate, ..)| *rate > 0).collect();
+        let by_rate = |(a, _, one): &(u32, SlotId, &Service), (b, _, other): &(u32, SlotId, &Service)| {
             (b, &one.name).cmp(&(a, &other.name))
         };
         if busiest.len() > RATES_MAX {
@@ -54,26 +55,26 @@ impl Promises {
             busiest.truncate(RATES_MAX);
         }
         busiest.sort_by(by_rate);
-        let before = std::mem::take(&mut self.by_place);
-        for (rank, (rate, place, service)) in busiest.into_iter().enumerate() {
+        let before = std::mem::take(&mut self.by_slot);
+        for (rank, (rate, slot, service)) in busiest.into_iter().enumerate() {
             // The check uses the previous rate, because peers rely on it until the new one is published.
-            let promised = before.get(&place).filter(|before| before.service == service.name);
+            let promised = before.get(&slot).filter(|before| before.service == service.name);
             let promised = promised.map_or(rate, |before| before.rate);
             let is_kept = is_kept(now, promised, &service.evidence.spans);
-            self.by_place.insert(place, Promise { service: service.name.clone(), rate, is_kept, rank });
+            self.by_slot.insert(slot, Promise { service: service.name.clone(), rate, is_kept, rank });
         }
     }
 
     /// Whether the service may rank too low for its rate to be published. Peers are likely to omit it too, so this host
     /// may not know all its callers.
-    pub(super) fn may_be_unknown(&self, place: u32) -> bool {
-        let is_told = self.by_place.get(&place).is_some_and(|promise| promise.rank < PUBLISHED_MIN);
-        !is_told && self.by_place.len() >= PUBLISHED_MIN
+    pub(super) fn may_be_unknown(&self, slot: SlotId) -> bool {
+        let is_reported = self.by_slot.get(&slot).is_some_and(|promise| promise.rank < PUBLISHED_MIN);
+        !is_reported && self.by_slot.len() >= PUBLISHED_MIN
     }
 
     /// The rates that still hold, in order of name.
     pub(super) fn rates(&self) -> Vec<(ServiceName, u32)> {
-        let kept = self.by_place.values().filter(|promise| promise.is_kept);
+        let kept = self.by_slot.values().filter(|promise| promise.is_kept);
         let mut rates: Vec<_> = kept.map(|promise| (promise.service.clone(), promise.rate)).collect();
         rates.sort();
         rates

@@ -32,7 +32,7 @@ impl Cluster {
         if !self.settings.guards.probe_budget {
             return Ok(());
         }
-        if self.is_sick() {
+        if self.is_outlier() {
             return Err(None);
         }
         // If Open has expired with no acquire since, HalfOpen would begin with this call.
@@ -46,7 +46,7 @@ impl Cluster {
         let callers = self.peers.callers(now, &service.name);
         let ahead = callers.filter(|caller| {
             let before = || (order.rank(probe, caller.host), caller.host) < mine;
-            !caller.is_sick() && self.may_probe(*caller, opening) && before()
+            !caller.is_outlier() && self.may_probe(*caller, opening) && before()
         });
         let at = due + opening.probes.wait_of(ahead.count());
         if now < at { Err(Some(at)) } else { Ok(()) }
@@ -71,10 +71,10 @@ impl Cluster {
     /// Whether a peer may take the next probe. It must have demand, and be in this opening or failing and about to
     /// enter it.
     fn may_probe(&self, caller: CallingPeer<'_>, opening: &Opening) -> bool {
-        let Some((told, _)) = caller.told.filter(|_| !caller.is_held()) else { return false };
-        let Flags { wanted, advisory, .. } = told.digest.flags;
+        let Some((latest, _)) = caller.latest.filter(|_| !caller.is_overridden()) else { return false };
+        let Flags { wanted, advisory, .. } = latest.digest.flags;
         let number = opening.number();
-        let is_there = match &told.digest.stay {
+        let is_there = match &latest.digest.stay {
             Some(stay) if stay.is_in() => stay.number == number,
             Some(stay) if stay.number >= number => false,
             Some(_) | None => caller.fails(Cutoff::NONE),
@@ -87,19 +87,19 @@ impl Cluster {
     pub(crate) fn health_elsewhere(&self, now: MonoTime, service: &Service) -> Elsewhere {
         let (mut healthy, mut failing, mut in_opening) = (0, 0, 0);
         for caller in self.fit_callers(now, &service.name) {
-            let Some((told, age)) = caller.told else {
+            let Some((latest, age)) = caller.latest else {
                 healthy += 1;
                 continue;
             };
-            let (digest, spans) = (&told.digest, aged(&told.digest.spans, age));
+            let (digest, spans) = (&latest.digest, aged(&latest.digest.spans, age));
             let is_open = matches!(digest.state, StateKind::Open | StateKind::HalfOpen);
             // The shortest span that has calls is the most recent evidence.
-            let latest = spans[SEEN_IN..].iter().find(|span| span.calls > 0);
+            let recent = spans[SEEN_IN..].iter().find(|span| span.calls > 0);
             if is_open && (digest.flags.wanted || spans[SPANS - 1].failed > 0) {
                 failing += 1;
                 in_opening += usize::from(caller.stay().is_some());
-            } else if let Some(latest) = latest.filter(|_| !is_open) {
-                *(if too_many(service, *latest) { &mut failing } else { &mut healthy }) += 1;
+            } else if let Some(recent) = recent.filter(|_| !is_open) {
+                *(if too_many(service, *recent) { &mut failing } else { &mut healthy }) += 1;
             }
         }
         match (healthy, failing) {
@@ -113,13 +113,25 @@ impl Cluster {
     pub(crate) fn ramp_inputs(&self, now: MonoTime, service: &Service, fastest: Option<Duration>) -> RampInputs {
         let theirs = self.peer_digests(now, &service.name).map(|(digest, _)| u64::from(digest.demand));
         let demand = u64::from(service.breaker.demand.rate(now)) + theirs.sum::<u64>();
-        RampInputs { usual: fastest.unwrap_or_default(), demand, are_probes_mixed: false, guards: self.settings.guards }
+        RampInputs {
+            baseline: fastest.unwrap_or_default(),
+            demand,
+            are_probes_mixed: false,
+            guards: self.settings.guards,
+        }
     }
 
     /// Returns the reports of ramping peers.
     pub(super) fn peer_ramps(&self, now: MonoTime, name: &ServiceName) -> Vec<PeerRamp> {
-        let told = self.peer_digests(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
-        told.map(|(word, age)| PeerRamp { share: word.share, seen: word.seen, usual: word.usual, age }).collect()
+        let latest = self.peer_digests(now, name).filter_map(|(digest, age)| Some((digest.ramp.as_deref()?, age)));
+        latest
+            .map(|(ramp_report, age)| PeerRamp {
+                share: ramp_report.share,
+                seen: ramp_report.seen,
+                baseline: ramp_report.baseline,
+                age,
+            })
+            .collect()
     }
 
     /// Returns the latest digest of each eligible peer, with its age.
@@ -129,6 +141,6 @@ impl Cluster {
         name: &ServiceName,
     ) -> impl Iterator<Item = (&FailureDigest, Duration)> {
         let callers = self.fit_callers(now, name);
-        callers.filter_map(|caller| caller.told).map(|(told, age)| (&told.digest, age))
+        callers.filter_map(|caller| caller.latest).map(|(latest, age)| (&latest.digest, age))
     }
 }

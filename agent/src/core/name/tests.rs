@@ -53,7 +53,10 @@ fn a_character_that_nobody_sees_is_refused_with_its_code_point() {
         for text in [format!("pay{character}ments"), format!("payments{character}"), format!("{character}payments")] {
             assert_eq!(error(&text), Some(NameError::Invisible { character }), "{text:?}");
         }
-        assert!(ServiceName::heard(&format!("pay{character}ments")).is_ok(), "a peer of another release may say so");
+        assert!(
+            ServiceName::from_peer(&format!("pay{character}ments")).is_ok(),
+            "a peer of another release may say so"
+        );
     }
     assert!(error("pay\u{200b}").unwrap().to_string().contains("U+200B"));
 }

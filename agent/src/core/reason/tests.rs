@@ -27,7 +27,7 @@ fn all() -> Vec<Reason> {
         Reason::ProbeLeaseOver,
         Reason::MaxWaitOver,
         Reason::Operator(None),
-        Reason::OperatorHoldOver,
+        Reason::OverrideExpired,
         Reason::ClusterOpened {
             number: 3,
             failed: 61,

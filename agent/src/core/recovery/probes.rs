@@ -20,7 +20,7 @@ pub struct ProbeBudget {
     /// The highest own claim, and what is known of the probes of all. Its `good` is not kept here.
     known: Probes,
     /// When this host learned of the highest claim.
-    heard: MonoTime,
+    last_contact: MonoTime,
     /// Own probes that succeeded, above the highest that failed.
     good: BTreeSet<u32>,
     /// Own probes in flight, by serial number.
@@ -51,30 +51,30 @@ pub struct Probes {
 }
 
 impl ProbeBudget {
-    pub fn told(&self) -> Probes {
+    pub fn published(&self) -> Probes {
         Probes { good: u32::try_from(self.good.len()).unwrap_or(u32::MAX), ..self.known }
     }
 
     /// Merges a peer's view. Impossibly high numbers are ignored.
-    pub fn learn(&mut self, now: MonoTime, told: &Probes) {
-        let highest = told.highest.max(told.claimed).max(told.failed);
-        if highest.max(told.failures) > PROBES_MAX {
+    pub fn learn(&mut self, now: MonoTime, reported: &Probes) {
+        let highest = reported.highest.max(reported.claimed).max(reported.failed);
+        if highest.max(reported.failures) > PROBES_MAX {
             return;
         }
         if highest > self.known.highest {
             self.known.highest = highest;
-            self.heard = now;
+            self.last_contact = now;
         }
-        self.known.failures = self.known.failures.max(told.failures);
-        self.raise_failed(told.failed);
-        self.took(told.fastest_us);
+        self.known.failures = self.known.failures.max(reported.failures);
+        self.raise_failed(reported.failed);
+        self.took(reported.fastest_us);
     }
 
     /// Claims the next probe, to go out under a serial number.
     pub fn claim(&mut self, now: MonoTime, serial: u32) -> u32 {
         self.known.highest = self.next();
         self.known.claimed = self.known.highest;
-        self.heard = now;
+        self.last_contact = now;
         self.out.insert(serial, self.known.highest);
         self.known.highest
     }
@@ -119,8 +119,9 @@ impl ProbeBudget {
     }
 
     /// Sums the local and the reported successes since the last failure.
-    pub fn pool<'a>(&mut self, told: impl Iterator<Item = &'a Probes>) -> u64 {
-        let theirs = told.filter(|told| told.failed == self.known.failed).map(|told| u64::from(told.good));
+    pub fn pool<'a>(&mut self, reported: impl Iterator<Item = &'a Probes>) -> u64 {
+        let theirs =
+            reported.filter(|reported| reported.failed == self.known.failed).map(|reported| u64::from(reported.good));
         self.pooled = theirs.fold(self.good.len() as u64, u64::saturating_add);
         self.pooled
     }
@@ -148,12 +149,12 @@ impl ProbeBudget {
         }
         // After a success nothing is gained by waiting: it takes only a few more to end the opening.
         let gap = if self.pooled > 0 { Duration::ZERO } else { gap(self.known.highest) };
-        begun.max(self.heard + gap)
+        begun.max(self.last_contact + gap)
     }
 
     /// Makes the next probe due at once.
     pub fn end_wait(&mut self) {
-        self.heard = MonoTime::START;
+        self.last_contact = MonoTime::START;
     }
 
     /// How long after a probe is due a host may grant it: the first in line at once, twice as many every step.

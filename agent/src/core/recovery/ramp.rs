@@ -104,7 +104,7 @@ impl Ramp {
             credit: start.credit % Rate::ALL.ppm(),
             out: Outstanding::default(),
             refusals: Refusals::default(),
-            baseline: RampBaseline::of(start.usual, start.before, start.failing),
+            baseline: RampBaseline::of(start.baseline, start.before, start.failing),
             recent: Trailing::default(),
             successes: 0,
             is_failing: false,
@@ -139,9 +139,9 @@ impl Ramp {
     /// Returns the limit on calls in flight, if there is one. By Little's law, it is the number in flight if the
     /// level's part of the demand took half the target latency. So it binds before the share does.
     fn limit(&self, demand: u32) -> Option<u64> {
-        let (usual, tolerable) = (self.baseline.time(), self.out.tolerable);
-        let target = usual + tolerable.saturating_sub(usual) * DELAY_TARGET / delays::TOLERABLE;
-        let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(usual * 2) };
+        let (baseline, tolerable) = (self.baseline.time(), self.out.tolerable);
+        let target = baseline + tolerable.saturating_sub(baseline) * DELAY_TARGET / delays::TOLERABLE;
+        let time = if self.start.steps.is_some() { tolerable } else { (target / 2).max(baseline * 2) };
         let calls = u128::from(demand) * u128::from(self.level.ppm()) * time.as_micros() / 1_000 / 1_000_000;
         // Hosts round differently, so that their limits do not all step at the same level.
         let rounding = u128::from(self.start.credit % Rate::ALL.ppm());
@@ -191,7 +191,7 @@ impl Ramp {
     }
 
     /// The estimated latency without a queue.
-    pub fn usual(&self) -> Duration {
+    pub fn baseline(&self) -> Duration {
         self.baseline.time()
     }
 
@@ -215,12 +215,12 @@ impl Ramp {
     }
 
     /// Evaluates local and peer delays. Returns the resulting step, if any.
-    pub fn look(&mut self, now: MonoTime, heard: &[PeerRamp]) -> Option<RampStep> {
+    pub fn look(&mut self, now: MonoTime, last_contact: &[PeerRamp]) -> Option<RampStep> {
         self.looked = now;
         self.out.look(now);
-        heard.iter().for_each(|peer| self.baseline.lower_to(peer.usual));
+        last_contact.iter().for_each(|peer| self.baseline.lower_to(peer.baseline));
         let own = self.seen(now);
-        let fresh = heard.iter().filter(|peer| peer.age < SPAN);
+        let fresh = last_contact.iter().filter(|peer| peer.age < SPAN);
         let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
         let is_unlimited = self.level == self.start.highest();
         if self.is_climbing && if is_unlimited { all.is_a_queue() } else { all.ends_a_climb() } {
@@ -234,13 +234,13 @@ impl Ramp {
         if is_full && self.refusals.share(now) == Rate::default() {
             return Some(RampStep::Done);
         }
-        self.decide(now, own, all, self.pooled_share(own, heard))
+        self.decide(now, own, all, self.pooled_share(own, last_contact))
     }
 
     /// Returns the share of their demand that this host and its peers have sent together.
-    fn pooled_share(&self, own: Delays, heard: &[PeerRamp]) -> Rate {
+    fn pooled_share(&self, own: Delays, last_contact: &[PeerRamp]) -> Rate {
         let peers =
-            heard.iter().filter(|peer| peer.age < SPAN).map(|peer| (peer.seen.at_most(OF_ONE_PEER), peer.share));
+            last_contact.iter().filter(|peer| peer.age < SPAN).map(|peer| (peer.seen.at_most(OF_ONE_PEER), peer.share));
         let (sent, demand) = peers.chain([(own, self.share())]).fold((0, 0), |(sent, demand), (seen, share)| {
             let calls = u64::from(seen.calls()) * 1_000;
             (sent + calls, demand + calls * u64::from(Rate::ALL.ppm()) / u64::from(share.max(SHARE_LEAST).ppm()))
@@ -251,8 +251,8 @@ impl Ramp {
     /// Adjusts the level once per dwell. Without any outcome yet, it waits for the calls in flight.
     fn decide(&mut self, now: MonoTime, own: Delays, all: Delays, pooled: Rate) -> Option<RampStep> {
         let has_stayed = now.since(self.stage.since) >= STAY_MAX;
-        let is_told = all.calls() > 0 || self.is_answered || self.out.is_empty();
-        if now < self.decided + self.start.dwell || !is_told && !has_stayed {
+        let is_reported = all.calls() > 0 || self.is_answered || self.out.is_empty();
+        if now < self.decided + self.start.dwell || !is_reported && !has_stayed {
             return None;
         }
         let is_learned = self.judge_failures(all, pooled);

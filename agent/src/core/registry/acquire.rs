@@ -6,84 +6,85 @@ use super::{Answer, Ask, Granted, Registry};
 use crate::core::breaker::state::StateKind;
 use crate::core::breaker::{Admission, Grant, Refusal};
 use crate::core::name::SEGMENTS_MAX;
-use crate::core::policy::{Rate, Rulings};
+use crate::core::policy::{PolicyResolver, Rate};
 use crate::core::reason::Reason;
 use crate::core::recovery::ramp::CallLimits;
+use crate::core::services::SlotId;
 use crate::core::services::permits::Permit;
 use crate::core::services::users::Caller;
-use crate::core::services::{Located, Path, Rejected, Turn, Unserved};
+use crate::core::services::{Context, Located, Path, Rejected, Unserved};
 use crate::core::time::MonoTime;
 
 impl Registry {
     /// May this call go ahead?
-    pub fn acquire(&mut self, turn: &mut Turn<'_>, ask: Ask<'_>) -> Result<Answer, Unserved> {
-        self.advance(turn);
-        self.reclaim(turn.now, HAND_STEPS);
-        let (place, has_room) = match self.resolve(turn, ask.service)? {
-            Some(place) => (Some(place), self.permits.has_room(self.permits_max)),
+    pub fn acquire(&mut self, context: &mut Context<'_>, ask: Ask<'_>) -> Result<Answer, Unserved> {
+        self.advance(context);
+        self.reclaim(context.now, HAND_STEPS);
+        let (slot, has_room) = match self.resolve(context, ask.service)? {
+            Some(slot) => (Some(slot), self.permits.has_room(self.permits_max)),
             // A service that is not tracked is still refused if an ancestor is.
-            None => (self.services.nearest(ask.service, turn.rulings)?, false),
+            None => (self.services.nearest(ask.service, context.policies)?, false),
         };
-        let answer = place.map_or(Answer::Untracked, |place| self.admit(turn, place, ask, has_room));
+        let answer = slot.map_or(Answer::Untracked, |slot| self.admit(context, slot, ask, has_room));
         self.untracked += u64::from(answer == Answer::Untracked);
         Ok(answer)
     }
 
-    fn admit(&mut self, turn: &mut Turn<'_>, place: u32, ask: Ask<'_>, has_room: bool) -> Answer {
-        let path = self.services.path(place);
-        self.register_user(turn, path);
-        self.note_asked(turn, path, ask.is_picked);
-        let answer = match self.admission_along(turn, path, ask.is_picked, has_room) {
+    fn admit(&mut self, context: &mut Context<'_>, slot: SlotId, ask: Ask<'_>, has_room: bool) -> Answer {
+        let path = self.services.path(slot);
+        self.register_user(context, path);
+        self.note_asked(context, path, ask.is_picked);
+        let answer = match self.admission_along(context, path, ask.is_picked, has_room) {
             Err(rejected) => {
-                self.services.at_mut(place).totals.rejected += 1;
+                self.services.at_mut(slot).totals.rejected += 1;
                 Answer::Rejected(rejected)
             }
-            Ok(how) if has_room => Answer::Granted(self.grant_along(turn, path, how, ask)),
+            Ok(how) if has_room => Answer::Granted(self.grant_along(context, path, how, ask)),
             Ok(_) => Answer::Untracked,
         };
-        path.places().iter().for_each(|place| self.publish_probe_wait(turn, *place));
-        self.services.touch(place);
+        path.slots().iter().for_each(|slot| self.publish_probe_wait(context, *slot));
+        self.services.touch(slot);
         answer
     }
 
     /// Records demand on every level of the path.
-    fn note_asked(&mut self, turn: &mut Turn<'_>, path: Path, is_picked: bool) {
-        for place in path.places() {
-            let service = self.services.at_mut(*place);
-            service.last_asked = Some(turn.now);
+    fn note_asked(&mut self, context: &mut Context<'_>, path: Path, is_picked: bool) {
+        for slot in path.slots() {
+            let service = self.services.at_mut(*slot);
+            service.last_asked = Some(context.now);
             if service.state() != StateKind::Closed {
-                service.breaker.asked(turn.now, is_picked);
-                self.earn_probe(turn, *place, 1);
-                self.take_part(turn, *place, |part| part.half_open_if_over());
+                service.breaker.asked(context.now, is_picked);
+                self.earn_probe(context, *slot, 1);
+                self.take_part(context, *slot, |part| part.half_open_if_over());
             }
         }
     }
 
     /// Counts calls towards an early probe. Those of an exempt user wait for none.
-    fn earn_probe(&mut self, turn: &mut Turn<'_>, place: u32, calls: u32) {
-        let service = self.services.at_mut(place);
-        if !service.exempts(turn.caller) && service.breaker.earn_probe(turn.now, calls) {
-            self.propagate(turn, place, None);
+    fn earn_probe(&mut self, context: &mut Context<'_>, slot: SlotId, calls: u32) {
+        let service = self.services.at_mut(slot);
+        if !service.exempts(context.caller) && service.breaker.earn_probe(context.now, calls) {
+            self.propagate(context, slot, None);
         }
     }
 
     /// Checks each level from the top down, and stops at the first enforced refusal.
     fn admission_along(
         &mut self,
-        turn: &Turn<'_>,
+        context: &Context<'_>,
         path: Path,
         is_picked: bool,
         has_room: bool,
     ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
         let mut how = [Admission::Allowed; SEGMENTS_MAX];
-        for (level, place) in path.places().iter().enumerate().rev() {
-            if let Err(refusal) = self.admission(*place, turn.now, turn.caller, level, has_room) {
+        for (level, slot) in path.slots().iter().enumerate().rev() {
+            if let Err(refusal) = self.admission(*slot, context.now, context.caller, level, has_room) {
                 if let Some(by) = path.enforced_by(&self.services, level) {
                     let breaker = &mut self.services.at_mut(by).breaker;
                     // A client that picked the call has already applied the enforced share.
                     let is_unenforced = is_picked && breaker.policy().enforce < Rate::ALL;
                     if !is_unenforced && breaker.enforce() {
-                        return Err(Rejected { service: self.services.name_at(*place).clone(), refusal });
+                        return Err(Rejected { service: self.services.name_at(*slot).clone(), refusal });
                     }
                 }
                 how[level] = Admission::WouldRefuse;
@@ -98,15 +99,15 @@ impl Registry {
         now: MonoTime,
         caller: Caller,
         name: &str,
-        rulings: &dyn Rulings,
+        policies: &dyn PolicyResolver,
     ) -> Result<Result<Admission, Rejected>, Unserved> {
-        let Some(place) = self.services.nearest(name, rulings)? else { return Ok(Ok(Admission::Allowed)) };
+        let Some(slot) = self.services.nearest(name, policies)? else { return Ok(Ok(Admission::Allowed)) };
         let has_room = self.permits.has_room(self.permits_max);
-        let (path, mut how) = (self.services.path(place), Admission::Allowed);
-        for (level, place) in path.places().iter().enumerate().rev() {
-            let Err(refusal) = self.admission(*place, now, caller, level, has_room) else { continue };
+        let (path, mut how) = (self.services.path(slot), Admission::Allowed);
+        for (level, slot) in path.slots().iter().enumerate().rev() {
+            let Err(refusal) = self.admission(*slot, now, caller, level, has_room) else { continue };
             if path.enforced_by(&self.services, level).is_some_and(|by| self.services.at(by).breaker.would_enforce()) {
-                return Ok(Err(Rejected { service: self.services.name_at(*place).clone(), refusal }));
+                return Ok(Err(Rejected { service: self.services.name_at(*slot).clone(), refusal }));
             }
             how = Admission::WouldRefuse;
         }
@@ -115,47 +116,47 @@ impl Registry {
 
     /// Finds or creates a service. Returns `None` if there is no room, or if its path has different slow-call
     /// thresholds, because a client can count against only one.
-    pub fn locate(&mut self, turn: &mut Turn<'_>, name: &str) -> Result<Option<Located>, Unserved> {
-        self.advance(turn);
-        let Some(place) = self.resolve(turn, name)? else { return Ok(None) };
-        self.services.touch(place);
-        let path = self.services.path(place);
-        self.register_user(turn, path);
-        let mut limits = path.places().iter().flat_map(|place| self.services.at(*place).breaker.policy().slow_limits());
+    pub fn locate(&mut self, context: &mut Context<'_>, name: &str) -> Result<Option<Located>, Unserved> {
+        self.advance(context);
+        let Some(slot) = self.resolve(context, name)? else { return Ok(None) };
+        self.services.touch(slot);
+        let path = self.services.path(slot);
+        self.register_user(context, path);
+        let mut limits = path.slots().iter().flat_map(|slot| self.services.at(*slot).breaker.policy().slow_limits());
         let slow = limits.next();
         if limits.any(|limit| Some(limit) != slow) {
             return Ok(None);
         }
-        for place in path.places() {
-            self.services.at_mut(*place).is_located = true;
-            self.publish_probe_wait(turn, *place);
+        for slot in path.slots() {
+            self.services.at_mut(*slot).is_located = true;
+            self.publish_probe_wait(context, *slot);
         }
-        let timeout = self.services.at(place).breaker.policy().timeout;
-        Ok(Some(Located { place, timeout, slow }))
+        let timeout = self.services.at(slot).breaker.policy().timeout;
+        Ok(Some(Located { slot, timeout, slow }))
     }
 
     /// Records calls that a client granted and rejected by itself, following the published outlook.
-    pub fn used(&mut self, turn: &mut Turn<'_>, name: &str, granted: u32, rejected: u32) -> Result<(), Unserved> {
-        self.advance(turn);
-        let Some(place) = self.resolve(turn, name)? else { return Ok(()) };
-        let path = self.services.path(place);
+    pub fn used(&mut self, context: &mut Context<'_>, name: &str, granted: u32, rejected: u32) -> Result<(), Unserved> {
+        self.advance(context);
+        let Some(slot) = self.resolve(context, name)? else { return Ok(()) };
+        let path = self.services.path(slot);
         let mut would_refuse = false;
-        for place in path.places() {
-            let service = self.services.at_mut(*place);
-            service.last_asked = Some(turn.now);
+        for slot in path.slots() {
+            let service = self.services.at_mut(*slot);
+            service.last_asked = Some(context.now);
             // Calls granted while Open were unenforced refusals.
             would_refuse |= matches!(service.state(), StateKind::Open | StateKind::ForcedOpen);
             if service.state() != StateKind::Closed {
-                service.breaker.demand.asked(turn.now, granted.saturating_add(rejected).min(WANTED_MAX));
-                self.earn_probe(turn, *place, granted.saturating_add(rejected));
-                self.take_part(turn, *place, |part| part.half_open_if_over());
+                service.breaker.demand.asked(context.now, granted.saturating_add(rejected).min(WANTED_MAX));
+                self.earn_probe(context, *slot, granted.saturating_add(rejected));
+                self.take_part(context, *slot, |part| part.half_open_if_over());
             }
         }
-        let totals = &mut self.services.at_mut(place).totals;
+        let totals = &mut self.services.at_mut(slot).totals;
         totals.granted += u64::from(granted);
         totals.rejected += u64::from(rejected);
         totals.would_refuse += if would_refuse { u64::from(granted) } else { 0 };
-        self.services.touch(place);
+        self.services.touch(slot);
         Ok(())
     }
 
@@ -163,13 +164,13 @@ impl Registry {
     /// call. The called service is `levels_below` this one.
     pub(super) fn admission(
         &self,
-        place: u32,
+        slot: SlotId,
         now: MonoTime,
         caller: Caller,
         levels_below: usize,
         has_room: bool,
     ) -> Result<(), Refusal> {
-        let service = self.services.at(place);
+        let service = self.services.at(slot);
         if service.exempts(caller) {
             return Ok(());
         }
@@ -194,12 +195,12 @@ impl Registry {
 
     fn grant_along(
         &mut self,
-        turn: &mut Turn<'_>,
+        context: &mut Context<'_>,
         path: Path,
         how: [Admission; SEGMENTS_MAX],
         ask: Ask<'_>,
     ) -> Granted {
-        let policy = self.services.at(path.places()[0]).breaker.policy();
+        let policy = self.services.at(path.slots()[0]).breaker.policy();
         let timeout = ask.timeout.or(policy.timeout);
         // A lease is never shorter than the call's timeout.
         let lease = policy.half_open.permit_lease.max(timeout.unwrap_or(Duration::ZERO));
@@ -207,36 +208,42 @@ impl Registry {
         let limits = CallLimits { timeout, lease: known_for };
         let mut grants = [Grant::Unenforced; SEGMENTS_MAX];
         let mut is_probe = false;
-        for (level, place) in path.places().iter().enumerate() {
-            let service = self.services.at_mut(*place);
+        for (level, slot) in path.slots().iter().enumerate() {
+            let service = self.services.at_mut(*slot);
             // An exempt user's calls bypass the state, and need no grant.
-            if how[level] == Admission::WouldRefuse || service.exempts(turn.caller) {
+            if how[level] == Admission::WouldRefuse || service.exempts(context.caller) {
                 continue;
             }
             if service.opening().is_some() {
                 is_probe = true;
-                grants[level] = self.take_part(turn, *place, |part| part.grant_probe());
+                grants[level] = self.take_part(context, *slot, |part| part.grant_probe());
                 continue;
             }
-            let (grant, notice) = service.breaker.grant(turn.now, limits);
+            let (grant, notice) = service.breaker.grant(context.now, limits);
             is_probe |= service.state() == StateKind::HalfOpen;
             grants[level] = grant;
             if notice.is_some() {
-                self.own_change(turn, *place, notice);
+                self.own_change(context, *slot, notice);
             }
         }
         if is_probe {
-            path.compare_with_siblings(&mut self.services, turn.now);
+            path.compare_with_siblings(&mut self.services, context.now);
         }
-        let place = path.places()[0];
-        let service = self.services.at_mut(place);
+        let slot = path.slots()[0];
+        let service = self.services.at_mut(slot);
         let refused = how.contains(&Admission::WouldRefuse);
         service.totals.granted += 1;
         service.totals.would_refuse += u64::from(refused);
         path.call_began(&mut self.services);
-        let until = turn.now + lease;
-        let permit =
-            self.permits.issue(Permit { holder: ask.holder, since: turn.now, until, service: place, grants, is_probe });
+        let until = context.now + lease;
+        let permit = self.permits.issue(Permit {
+            holder: ask.holder,
+            since: context.now,
+            until,
+            service: slot,
+            grants,
+            is_probe,
+        });
         let how = if refused { Admission::WouldRefuse } else { Admission::Allowed };
         Granted {
             permit,
@@ -244,7 +251,7 @@ impl Registry {
             lease,
             timeout,
             slow: path.slow(&self.services, timeout),
-            may_retry: path.may_retry(&self.services, turn.now, turn.caller),
+            may_retry: path.may_retry(&self.services, context.now, context.caller),
         }
     }
 }

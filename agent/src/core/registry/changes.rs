@@ -8,47 +8,48 @@ use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::{Participant, SideEffect};
 use crate::core::digest::Urgency;
+use crate::core::services::SlotId;
 use crate::core::services::users::Caller;
-use crate::core::services::{Elsewhere, OpenEnds, ProbeWait, Turn};
+use crate::core::services::{Context, Elsewhere, OpenEnds, ProbeWait};
 use crate::core::time::MonoTime;
 
 impl Registry {
     /// Propagates a change caused by this host's own judgement or by an operator.
     #[inline(never)]
-    pub(super) fn own_change(&mut self, turn: &mut Turn<'_>, place: u32, notice: Option<Notice>) {
-        let service = self.services.at_mut(place);
+    pub(super) fn own_change(&mut self, context: &mut Context<'_>, slot: SlotId, notice: Option<Notice>) {
+        let service = self.services.at_mut(slot);
         let mut stands = false;
         if let Some(Notice::Changed(change)) = &notice {
-            service.users.follow(turn.now, turn.caller, change);
-            stands = service.follow(turn.now, change);
+            service.users.follow(context.now, context.caller, change);
+            stands = service.follow(context.now, change);
         }
-        self.propagate(turn, place, notice);
+        self.propagate(context, slot, notice);
         if stands {
-            self.alert(turn, place, Urgency::Opening);
+            self.alert(context, slot, Urgency::Opening);
         }
     }
 
     /// Emits the notice, and updates the service's ancestors, deadline and outlook.
     #[inline(never)]
-    pub(super) fn propagate(&mut self, turn: &mut Turn<'_>, place: u32, notice: Option<Notice>) {
+    pub(super) fn propagate(&mut self, context: &mut Context<'_>, slot: SlotId, notice: Option<Notice>) {
         if let Some(change) = notice.as_ref().and_then(Notice::opening) {
-            self.services.withdraw(turn.now, place);
+            self.services.withdraw(context.now, slot);
             if change.from == StateKind::Closed {
-                self.services.at_mut(place).remember_calls(turn.now);
+                self.services.at_mut(slot).remember_calls(context.now);
             }
         }
         if let Some(notice) = notice {
-            self.cluster.unwell.insert(place);
-            self.services.touch(place);
-            self.effects.notices.push((self.services.at(place).name.clone(), notice));
+            self.cluster.unwell.insert(slot);
+            self.services.touch(slot);
+            self.effects.notices.push((self.services.at(slot).name.clone(), notice));
         }
-        self.services.at_mut(place).probe_wait = self.probe_wait(turn.now, place);
-        self.services.arm(place, self.services.at(place).deadline(turn.now, self.open_ends));
+        self.services.at_mut(slot).probe_wait = self.probe_wait(context.now, slot);
+        self.services.arm(slot, self.services.at(slot).deadline(context.now, self.open_ends));
         // With `sustained` this runs after every outcome. Publishing covers all descendants, so only changes count.
-        let service = self.services.at_mut(place);
-        let level = service.page_level(turn.now, service.breaker.policy().enforce);
+        let service = self.services.at_mut(slot);
+        let level = service.page_level(context.now, service.breaker.policy().enforce);
         if service.decided.replace(level) != Some(level) {
-            self.effects.decided.push(place);
+            self.effects.decided.push(slot);
         }
     }
 
@@ -56,70 +57,70 @@ impl Registry {
     #[inline(never)]
     pub(super) fn take_part<T>(
         &mut self,
-        turn: &mut Turn<'_>,
-        place: u32,
+        context: &mut Context<'_>,
+        slot: SlotId,
         step: impl FnOnce(&mut Participant<'_>) -> T,
     ) -> T {
-        let (cluster, service) = (&mut self.cluster, self.services.at_mut(place));
-        let mut part = Participant { cluster, service, now: turn.now, rng: turn.rng, changes: Vec::new() };
+        let (cluster, service) = (&mut self.cluster, self.services.at_mut(slot));
+        let mut part = Participant { cluster, service, now: context.now, rng: context.rng, changes: Vec::new() };
         let result = step(&mut part);
         for change in part.changes {
             match change {
-                SideEffect::Shared(notice) => self.propagate(turn, place, notice),
-                SideEffect::Own(notice) => self.own_change(turn, place, notice),
+                SideEffect::Shared(notice) => self.propagate(context, slot, notice),
+                SideEffect::Own(notice) => self.own_change(context, slot, notice),
                 SideEffect::Step(step) => {
-                    self.effects.notices.push((self.services.name_at(place).clone(), Notice::Cluster(step)));
+                    self.effects.notices.push((self.services.name_at(slot).clone(), Notice::Cluster(step)));
                 }
-                SideEffect::Alert(urgency) => self.alert(turn, place, urgency),
-                SideEffect::Released => self.services.touch(place),
+                SideEffect::Alert(urgency) => self.alert(context, slot, urgency),
+                SideEffect::Released => self.services.touch(slot),
             }
         }
-        self.publish_probe_wait(turn, place);
+        self.publish_probe_wait(context, slot);
         result
     }
 
     /// Publishes when the next probe may start, if that has changed. A client's report of refused calls also leads
     /// here, so a wait that ends for an unforeseen reason is corrected by the next call.
     #[inline]
-    pub(super) fn publish_probe_wait(&mut self, turn: &mut Turn<'_>, place: u32) {
-        if self.services.at(place).probe_wait != self.probe_wait(turn.now, place) {
-            self.propagate(turn, place, None);
+    pub(super) fn publish_probe_wait(&mut self, context: &mut Context<'_>, slot: SlotId) {
+        if self.services.at(slot).probe_wait != self.probe_wait(context.now, slot) {
+            self.propagate(context, slot, None);
         }
     }
 
     #[inline]
-    fn probe_wait(&self, now: MonoTime, place: u32) -> Option<ProbeWait> {
-        let service = self.services.at(place);
+    fn probe_wait(&self, now: MonoTime, slot: SlotId) -> Option<ProbeWait> {
+        let service = self.services.at(slot);
         if !service.is_located || service.state() != StateKind::HalfOpen {
             return None;
         }
-        let refusal = self.admission(place, now, Caller::Nobody, 0, true).err()?;
+        let refusal = self.admission(slot, now, Caller::Nobody, 0, true).err()?;
         Some(ProbeWait { until: refusal.retry_after.map(|wait| now + wait) })
     }
 
-    pub(super) fn alert(&mut self, turn: &Turn<'_>, place: u32, urgency: Urgency) {
-        self.effects.alerts.extend(self.cluster.alert(turn.now, &self.services, place, urgency));
+    pub(super) fn alert(&mut self, context: &Context<'_>, slot: SlotId, urgency: Urgency) {
+        self.effects.alerts.extend(self.cluster.alert(context.now, &self.services, slot, urgency));
     }
 
     /// Does the first thing that is due: for one service, or else for the cluster.
-    pub(super) fn expire(&mut self, turn: &mut Turn<'_>) {
-        let Some((_, place)) = self.services.deadline().filter(|(at, _)| *at <= turn.now) else {
-            for place in self.cluster.take_due(turn.now, &self.services) {
-                self.consider(turn, place);
+    pub(super) fn expire(&mut self, context: &mut Context<'_>) {
+        let Some((_, slot)) = self.services.deadline().filter(|(at, _)| *at <= context.now) else {
+            for slot in self.cluster.take_due(context.now, &self.services) {
+                self.consider(context, slot);
             }
-            return self.effects.host.extend(self.cluster.examine(turn.now, &self.services));
+            return self.effects.host.extend(self.cluster.examine(context.now, &self.services));
         };
-        self.take_part(turn, place, |part| part.resume());
-        let notice = match self.services.at(place).breaker.ramp() {
-            Some(_) => self.take_part(turn, place, |part| part.steer()),
-            None => self.services.at_mut(place).expire(turn.now, turn.rng),
+        self.take_part(context, slot, |part| part.resume());
+        let notice = match self.services.at(slot).breaker.ramp() {
+            Some(_) => self.take_part(context, slot, |part| part.steer()),
+            None => self.services.at_mut(slot).expire(context.now, context.rng),
         };
-        let notice = notice.or_else(|| self.services.trip_unless_child_to_blame(turn, place));
-        self.own_change(turn, place, notice);
-        self.take_part(turn, place, |part| part.expire());
+        let notice = notice.or_else(|| self.services.trip_unless_child_to_blame(context, slot));
+        self.own_change(context, slot, notice);
+        self.take_part(context, slot, |part| part.expire());
         if self.open_ends == OpenEnds::InTime {
-            self.review(turn, place, Elsewhere::Unknown);
+            self.review(context, slot, Elsewhere::Unknown);
         }
-        self.propagate(turn, place, None);
+        self.propagate(context, slot, None);
     }
 }

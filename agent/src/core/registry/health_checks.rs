@@ -10,47 +10,47 @@ use super::Registry;
 use crate::core::breaker::state::State;
 use crate::core::name::ServiceName;
 use crate::core::reason::Reason;
-use crate::core::services::{Elsewhere, Turn};
+use crate::core::services::{Context, Elsewhere};
 
 impl Registry {
     /// Handles a service whose pings all fail, with no successful local call since they began to.
-    pub fn pings_fail(&mut self, turn: &mut Turn<'_>, name: &ServiceName, reason: Reason) {
-        self.advance(turn);
-        let Ok(Some(place)) = self.resolve(turn, name.as_str()) else { return };
-        let others_are_well = self.cluster.others_are_well(turn.now, self.services.at(place));
+    pub fn pings_fail(&mut self, context: &mut Context<'_>, name: &ServiceName, reason: Reason) {
+        self.advance(context);
+        let Ok(Some(slot)) = self.resolve(context, name.as_str()) else { return };
+        let others_are_well = self.cluster.others_are_well(context.now, self.services.at(slot));
         if !others_are_well {
-            self.services.at_mut(place).check_failed = Some(turn.now);
+            self.services.at_mut(slot).check_failed = Some(context.now);
         }
-        let service = self.services.at(place);
+        let service = self.services.at(slot);
         let notice = match service.breaker.state() {
             State::Closed | State::Open { .. } if others_are_well => return,
-            State::Closed => self.services.at_mut(place).breaker.trip_for(turn.now, reason, turn.rng),
+            State::Closed => self.services.at_mut(slot).breaker.trip_for(context.now, reason, context.rng),
             State::Open { .. } if service.last_asked.is_none_or(|at| at < service.breaker.since()) => {
-                self.services.at_mut(place).breaker.extend_open(turn.now);
+                self.services.at_mut(slot).breaker.extend_open(context.now);
                 None
             }
             State::Open { .. } | State::HalfOpen { .. } | State::Together { .. } | State::Ramping(_) => return,
             State::ForcedOpen(_) | State::Disabled(_) | State::MetricsOnly { .. } => return,
         };
-        self.own_change(turn, place, notice);
+        self.own_change(context, slot, notice);
     }
 
     /// Ends the wait in Open after a successful ping.
-    pub fn ping_succeeded(&mut self, turn: &mut Turn<'_>, name: &ServiceName) {
-        self.advance(turn);
-        let Some(place) = self.services.find(name.as_str()) else { return };
-        let service = self.services.at_mut(place);
-        let is_wanted = service.is_wanted(turn.now);
-        service.breaker.end_wait(turn.now);
+    pub fn ping_succeeded(&mut self, context: &mut Context<'_>, name: &ServiceName) {
+        self.advance(context);
+        let Some(slot) = self.services.find(name.as_str()) else { return };
+        let service = self.services.at_mut(slot);
+        let is_wanted = service.is_wanted(context.now);
+        service.breaker.end_wait(context.now);
         if let Some(opening) = service.opening_mut() {
             opening.probes.end_wait();
-            self.propagate(turn, place, None);
-            self.take_part(turn, place, |part| part.expire());
+            self.propagate(context, slot, None);
+            self.take_part(context, slot, |part| part.expire());
         } else {
             let is_open = service.breaker.half_open_due().is_some();
-            let notice = if is_open && is_wanted { service.breaker.half_open(turn.now) } else { None };
-            self.own_change(turn, place, notice);
+            let notice = if is_open && is_wanted { service.breaker.half_open(context.now) } else { None };
+            self.own_change(context, slot, notice);
         }
-        self.review(turn, place, Elsewhere::Healthy);
+        self.review(context, slot, Elsewhere::Healthy);
     }
 }

@@ -6,61 +6,62 @@
 use super::Registry;
 use crate::core::name::ServiceName;
 use crate::core::reason::Reason;
-use crate::core::services::{Elsewhere, Turn};
+use crate::core::services::SlotId;
+use crate::core::services::{Context, Elsewhere};
 
 impl Registry {
     /// Closes a service if it is unused and nothing keeps it open. `otherwise` counts if peers know nothing of it.
-    pub(super) fn review(&mut self, turn: &mut Turn<'_>, place: u32, otherwise: Elsewhere) {
-        let service = self.services.at(place);
-        if !service.is_unused(turn.now) {
+    pub(super) fn review(&mut self, context: &mut Context<'_>, slot: SlotId, otherwise: Elsewhere) {
+        let service = self.services.at(slot);
+        if !service.is_unused(context.now) {
             return;
         }
-        let elsewhere = match self.cluster.health_elsewhere(turn.now, service) {
+        let elsewhere = match self.cluster.health_elsewhere(context.now, service) {
             Elsewhere::Unknown => otherwise,
             known => known,
         };
-        if let Some(reason) = service.reason_to_close(turn.now, elsewhere) {
-            self.take_part(turn, place, |part| part.close_unused(reason));
+        if let Some(reason) = service.reason_to_close(context.now, elsewhere) {
+            self.take_part(context, slot, |part| part.close_unused(reason));
         }
     }
 
     /// Reviews the next part of the store.
-    pub(super) fn review_some(&mut self, turn: &mut Turn<'_>) {
-        let places: Vec<u32> = self.services.scan(&mut self.review_cursor, REVIEWED_AT_ONCE).collect();
-        for place in places {
-            self.review(turn, place, Elsewhere::Unknown);
+    pub(super) fn review_some(&mut self, context: &mut Context<'_>) {
+        let slots: Vec<SlotId> = self.services.scan(&mut self.review_cursor, REVIEWED_AT_ONCE).collect();
+        for slot in slots {
+            self.review(context, slot, Elsewhere::Unknown);
         }
     }
 
     /// Creates a service. In a full store, abandoned services whose Open time is over are evicted first, or they would
     /// leave the services in use to evict each other. Other abandoned ones are the last resort.
-    pub(super) fn create_evicting(&mut self, turn: &mut Turn<'_>, name: &ServiceName) -> Option<u32> {
-        self.evict_abandoned(turn, name, true);
-        self.services.create(turn.now, name, turn.rulings).or_else(|| {
-            self.evict_abandoned(turn, name, false);
-            self.services.create(turn.now, name, turn.rulings)
+    pub(super) fn create_evicting(&mut self, context: &mut Context<'_>, name: &ServiceName) -> Option<SlotId> {
+        self.evict_abandoned(context, name, true);
+        self.services.create(context.now, name, context.policies).or_else(|| {
+            self.evict_abandoned(context, name, false);
+            self.services.create(context.now, name, context.policies)
         })
     }
 
     /// Makes room for a name and its ancestors, as far as a bounded scan can.
-    fn evict_abandoned(&mut self, turn: &mut Turn<'_>, name: &ServiceName, only_after_wait: bool) {
+    fn evict_abandoned(&mut self, context: &mut Context<'_>, name: &ServiceName, only_after_wait: bool) {
         let levels = std::iter::successors(Some(name.clone()), ServiceName::parent);
         let missing = levels.filter(|level| self.services.find(level.as_str()).is_none()).count();
         let needed = missing.saturating_sub(self.services.room());
         if needed == 0 {
             return;
         }
-        let may_go = |place: &u32| {
-            let service = self.services.at(*place);
-            service.is_abandoned(turn.now)
+        let may_go = |slot: &SlotId| {
+            let service = self.services.at(*slot);
+            service.is_abandoned(context.now)
                 && !service.name.is_above(name)
-                && (!only_after_wait || service.is_wait_over(turn.now))
+                && (!only_after_wait || service.is_wait_over(context.now))
         };
         let scanned = self.services.scan(&mut self.eviction_cursor, SEARCHED_AT_ONCE);
-        let places: Vec<u32> = scanned.filter(may_go).take(needed).collect();
-        for place in places {
-            self.take_part(turn, place, |part| part.close_unused(Reason::Unused));
-            self.services.evict(place);
+        let slots: Vec<SlotId> = scanned.filter(may_go).take(needed).collect();
+        for slot in slots {
+            self.take_part(context, slot, |part| part.close_unused(Reason::Unused));
+            self.services.evict(slot);
         }
     }
 }

@@ -9,9 +9,10 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hasher};
 
+use super::SlotId;
 use crate::core::name::ServiceName;
 
-pub type NameIndex = HashMap<ServiceName, u32, HashSeed>;
+pub type NameIndex = HashMap<ServiceName, SlotId, HashSeed>;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HashSeed(pub u64);

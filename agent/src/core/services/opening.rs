@@ -85,19 +85,19 @@ impl Opening {
     }
 
     /// The stay as it is sent to peers.
-    pub fn told(&self, now: MonoTime, breaker: &Breaker) -> Stay {
+    pub fn published(&self, now: MonoTime, breaker: &Breaker) -> Stay {
         let (phase, since) = match (self.closed, breaker.state().refuses_until()) {
             (Some(closed), _) => (Phase::Closed, closed),
             (None, Some(_)) => (Phase::Open, breaker.since()),
             (None, None) => (Phase::HalfOpen, breaker.since()),
         };
-        Stay { number: self.number(), phase, age: now.since(since), probes: self.probes.told() }
+        Stay { number: self.number(), phase, age: now.since(since), probes: self.probes.published() }
     }
 
     pub fn view(&self, now: MonoTime, breaker: &Breaker) -> OpeningView {
         let until = breaker.state().refuses_until().filter(|_| !self.is_closed());
         OpeningView {
-            stay: self.told(now, breaker),
+            stay: self.published(now, breaker),
             on_hearsay: self.entering.on_hearsay,
             entered_by: self.entering.judged,
             ends_in: until.map(|until| until.since(now)),

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use super::Services;
+use super::SlotId;
 use super::service::{Level, PermitPurpose, Service};
 use super::users::Caller;
 use crate::core::breaker::state::StateKind;
@@ -37,7 +38,7 @@ pub struct Outlook {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Located {
     /// Its index in the store, unique among the tracked services.
-    pub place: u32,
+    pub slot: SlotId,
     /// How long its policy lets a call take.
     pub timeout: Option<Duration>,
     /// The slow-call threshold, if any rule on its path depends on latency.
@@ -45,9 +46,9 @@ pub struct Located {
 }
 
 impl Services {
-    /// Returns the outlook of the service at `place`, or `None` if the place is vacant.
-    pub fn outlook(&self, now: MonoTime, place: u32) -> Option<Outlook> {
-        self.combine(now, place, |service, enforce| service.page_level(now, enforce))
+    /// Returns the outlook of the service at `slot`, or `None` if the slot is vacant.
+    pub fn outlook(&self, now: MonoTime, slot: SlotId) -> Option<Outlook> {
+        self.combine(now, slot, |service, enforce| service.page_level(now, enforce))
     }
 
     /// Returns the outlook of a service for a proxy, which cannot follow single probes.
@@ -55,24 +56,24 @@ impl Services {
         self.combine(now, self.find(service)?, |service, enforce| service.level(now, enforce))
     }
 
-    /// Returns whether the service at `place` may refuse calls by its own state or limit.
-    pub fn is_restricted(&self, place: u32) -> bool {
-        let level = self.get(place).and_then(|service| service.decided);
+    /// Returns whether the service at `slot` may refuse calls by its own state or limit.
+    pub fn is_restricted(&self, slot: SlotId) -> bool {
+        let level = self.get(slot).and_then(|service| service.decided);
         level.is_some_and(|level| level.share < Rate::ALL || level.purpose != PermitPurpose::Tracking)
     }
 
     /// Combines the levels of a path.
-    fn combine(&self, now: MonoTime, place: u32, level_of: impl Fn(&Service, Rate) -> Level) -> Option<Outlook> {
-        let leaf = self.get(place)?;
-        let path = self.path(place);
+    fn combine(&self, now: MonoTime, slot: SlotId, level_of: impl Fn(&Service, Rate) -> Level) -> Option<Outlook> {
+        let leaf = self.get(slot)?;
+        let path = self.path(slot);
         let (mut share, mut needs_permit, mut purpose) = (Rate::ALL, false, PermitPurpose::Tracking);
         let mut least =
             Level { state: leaf.state(), share: Rate::ALL, needs_permit, purpose, until: None, may_retry: true };
         let enforce_at = |depth| path.enforced_by(self, depth).map(|by| self.at(by).breaker.policy().enforce);
         let (mut enforced, mut by) = (enforce_at(0).unwrap_or_default(), &leaf.name);
         // Top down, so that on a tie the highest level gives the reason.
-        for (depth, place) in path.places().iter().enumerate().rev() {
-            let service = self.at(*place);
+        for (depth, slot) in path.slots().iter().enumerate().rev() {
+            let service = self.at(*slot);
             let enforce = enforce_at(depth).unwrap_or_default();
             let level = level_of(service, enforce);
             needs_permit |= level.needs_permit;

@@ -30,7 +30,7 @@ pub struct OwnEvidence {
 impl OwnEvidence {
     /// Records a local call, unless it failed by the host's own fault.
     #[inline]
-    pub fn testify(&mut self, now: MonoTime, sample: Sample) -> Option<Span> {
+    pub fn record_own(&mut self, now: MonoTime, sample: Sample) -> Option<Span> {
         if sample.is_host_fault() {
             return None;
         }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use super::SlotId;
 use super::users::Caller;
 use super::{Rejected, Services};
 use crate::core::breaker::Refusal;
@@ -15,49 +16,49 @@ use crate::core::policy::SEGMENTS_BELOW_MAX;
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
-/// The places of a path, the deepest first.
+/// The slots of a path, the deepest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Path {
-    places: [u32; SEGMENTS_MAX],
+    slots: [SlotId; SEGMENTS_MAX],
     len: usize,
 }
 
 impl Path {
-    pub(super) fn of(services: &Services, place: u32) -> Self {
-        let mut path = Self { places: [place; SEGMENTS_MAX], len: 1 };
-        while let Some(parent) = services.at(path.places[path.len - 1]).parent {
-            path.places[path.len] = parent;
+    pub(super) fn of(services: &Services, slot: SlotId) -> Self {
+        let mut path = Self { slots: [slot; SEGMENTS_MAX], len: 1 };
+        while let Some(parent) = services.at(path.slots[path.len - 1]).parent {
+            path.slots[path.len] = parent;
             path.len += 1;
         }
         path
     }
 
-    pub fn places(&self) -> &[u32] {
-        &self.places[..self.len]
+    pub fn slots(&self) -> &[SlotId] {
+        &self.slots[..self.len]
     }
 
-    /// Returns the place whose `enforce` share applies to a refusal at `level`: the smallest share from the called
+    /// Returns the slot whose `enforce` share applies to a refusal at `level`: the smallest share from the called
     /// service up to that level. Returns `None` if an override on a lower level lets all calls through. A forced-open
     /// level ignores the levels below it.
-    pub fn enforced_by(self, services: &Services, level: usize) -> Option<u32> {
-        let place = self.places()[level];
-        if services.at(place).state() == StateKind::ForcedOpen {
-            return Some(place);
+    pub fn enforced_by(self, services: &Services, level: usize) -> Option<SlotId> {
+        let slot = self.slots()[level];
+        if services.at(slot).state() == StateKind::ForcedOpen {
+            return Some(slot);
         }
-        if self.places()[..level].iter().any(|below| services.at(*below).never_refuses()) {
+        if self.slots()[..level].iter().any(|below| services.at(*below).never_refuses()) {
             return None;
         }
-        let enforce = |place: &u32| services.at(*place).breaker.policy().enforce;
-        self.places()[..=level].iter().copied().rev().min_by_key(enforce)
+        let enforce = |slot: &SlotId| services.at(*slot).breaker.policy().enforce;
+        self.slots()[..=level].iter().copied().rev().min_by_key(enforce)
     }
 
     /// Returns a rejection if a level has reached `max_concurrent`. `enforce` does not apply, because this limit
     /// protects the application, not the service. An override that lets all calls through lifts it.
     pub fn saturation(self, services: &Services) -> Option<Rejected> {
-        self.places().iter().enumerate().rev().find_map(|(level, place)| {
-            let service = services.at(*place);
+        self.slots().iter().enumerate().rev().find_map(|(level, slot)| {
+            let service = services.at(*slot);
             let reason = Reason::Saturated { most: service.saturated()? };
-            let is_free = self.places()[..=level].iter().any(|below| services.at(*below).never_refuses());
+            let is_free = self.slots()[..=level].iter().any(|below| services.at(*below).never_refuses());
             let refusal = Refusal { state: service.state(), reason, retry_after: None };
             (!is_free).then(|| Rejected { service: service.name.clone(), refusal })
         })
@@ -66,18 +67,18 @@ impl Path {
     /// Whether a call may be retried. Every level must admit all calls; otherwise there is no capacity for a second
     /// attempt.
     pub fn may_retry(self, services: &Services, now: MonoTime, caller: Caller) -> bool {
-        let has_room = |place: &u32| {
-            let service = services.at(*place);
+        let has_room = |slot: &SlotId| {
+            let service = services.at(*slot);
             service.exempts(caller) || service.allows_retries(now)
         };
-        self.places().iter().all(has_room)
+        self.slots().iter().all(has_room)
     }
 
     /// Notes for each level whether its parent's other children are healthy. Its own calls left the parent's window when
     /// it opened.
     #[cold]
     pub fn compare_with_siblings(self, services: &mut Services, now: MonoTime) {
-        for pair in self.places().windows(2) {
+        for pair in self.slots().windows(2) {
             let parent = services.at(pair[1]);
             let counts = *parent.breaker.tally(now).counts();
             let is_healthy = counts.total >= SIBLING_CALLS_MIN && counts.failed * 4 < counts.total;
@@ -87,7 +88,7 @@ impl Path {
 
     /// Returns the lowest slow-call threshold on the path, if any. A ramp's tolerable latency takes precedence.
     pub fn slow(self, services: &Services, timeout: Option<Duration>) -> Option<Duration> {
-        let breakers = || self.places().iter().map(|place| &services.at(*place).breaker);
+        let breakers = || self.slots().iter().map(|slot| &services.at(*slot).breaker);
         let ramping = breakers().filter_map(|breaker| breaker.ramp()).map(|ramp| ramp.slow_limit(timeout)).min();
         ramping.or_else(|| breakers().flat_map(|breaker| breaker.policy().slow_limits()).min())
     }
@@ -95,8 +96,8 @@ impl Path {
     /// Returns how many of `calls` identical successes can be recorded as one batch. It ends where any level reaches
     /// its minimum throughput, because the rate is worst there and each further success improves it.
     pub fn at_once(self, services: &Services, now: MonoTime, calls: u32) -> u16 {
-        let missing = self.places().iter().filter_map(|place| {
-            let breaker = &services.at(*place).breaker;
+        let missing = self.slots().iter().filter_map(|slot| {
+            let breaker = &services.at(*slot).breaker;
             let missing = breaker.policy().minimum_throughput.saturating_sub(breaker.tally(now).counts().total);
             u32::try_from(missing).ok().filter(|missing| *missing > 0)
         });
@@ -106,8 +107,8 @@ impl Path {
     /// Through which children a call came to the level of a path.
     pub fn lineage(self, services: &Services, level: usize) -> Lineage {
         let mut lineage = [0; SEGMENTS_BELOW_MAX];
-        for (serial, place) in lineage.iter_mut().zip(self.places()[..level].iter().rev()) {
-            *serial = services.at(*place).serial;
+        for (serial, slot) in lineage.iter_mut().zip(self.slots()[..level].iter().rev()) {
+            *serial = services.at(*slot).serial;
         }
         lineage
     }
@@ -116,11 +117,11 @@ impl Path {
     /// is cancelled if it belongs to a burst on any level.
     #[inline]
     pub fn interpret<'c>(self, services: &Services, now: MonoTime, call: &'c Call, out: Duration) -> Cow<'c, Call> {
-        let called = services.at(self.places[0]);
-        let is_burst = |place: &u32| services.at(*place).answer_times.is_burst(now, call, out);
+        let called = services.at(self.slots[0]);
+        let is_burst = |slot: &SlotId| services.at(*slot).answer_times.is_burst(now, call, out);
         if call.outcome == Outcome::Abandoned
             && called.breaker.policy().degraded_mode
-            && self.places().iter().any(is_burst)
+            && self.slots().iter().any(is_burst)
         {
             return Cow::Owned(Call { outcome: Outcome::Cancelled, ..call.clone() });
         }
@@ -129,36 +130,36 @@ impl Path {
 
     /// Counts an issued permit on every level.
     pub fn call_began(self, services: &mut Services) {
-        services.at_mut(self.places()[0]).in_flight += 1;
-        self.places().iter().for_each(|place| services.at_mut(*place).under_way += 1);
+        services.at_mut(self.slots()[0]).in_flight += 1;
+        self.slots().iter().for_each(|slot| services.at_mut(*slot).in_flight_total += 1);
     }
 
     /// Releases that count.
     pub fn call_ended(self, services: &mut Services) {
-        services.at_mut(self.places()[0]).in_flight -= 1;
-        self.places().iter().for_each(|place| services.at_mut(*place).under_way -= 1);
+        services.at_mut(self.slots()[0]).in_flight -= 1;
+        self.slots().iter().for_each(|slot| services.at_mut(*slot).in_flight_total -= 1);
     }
 
     /// Adds an outcome to the host's own testimony, and to what each child has put into it.
     #[inline]
-    pub fn testify(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) -> Option<Span> {
-        let calls = services.at_mut(self.places()[level]).evidence.testify(now, sample)?;
-        for (depth, below) in self.places()[..level].iter().enumerate() {
+    pub fn record_own(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) -> Option<Span> {
+        let calls = services.at_mut(self.slots()[level]).evidence.record_own(now, sample)?;
+        for (depth, below) in self.slots()[..level].iter().enumerate() {
             let share = &mut services.at_mut(*below).contributions[level - depth - 1];
             share.spans.get_or_insert_default().record(now, calls);
         }
         if level > 0 && calls.failed > 0 {
-            services.suspect(now, self.places[level], self.places[level - 1]);
+            services.suspect(now, self.slots[level], self.slots[level - 1]);
         }
         Some(calls)
     }
 
     /// Notes in each child what it has put into the window of this level.
     pub fn note_in_window(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) {
-        let place = self.places()[level];
-        for (depth, below) in self.places()[..level].iter().enumerate() {
+        let slot = self.slots()[level];
+        for (depth, below) in self.slots()[..level].iter().enumerate() {
             let mut share = std::mem::take(&mut services.at_mut(*below).contributions[level - depth - 1]);
-            let breaker = &services.at(place).breaker;
+            let breaker = &services.at(slot).breaker;
             share.record(now, sample, breaker.streak(), breaker.policy());
             services.at_mut(*below).contributions[level - depth - 1] = share;
         }

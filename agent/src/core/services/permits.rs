@@ -13,6 +13,7 @@
 
 use std::collections::BTreeSet;
 
+use super::SlotId;
 use crate::core::breaker::Grant;
 use crate::core::name::SEGMENTS_MAX;
 use crate::core::time::MonoTime;
@@ -37,7 +38,7 @@ pub struct Permit {
     /// When its lease runs out (inclusive).
     pub until: MonoTime,
     /// The place of its service.
-    pub service: u32,
+    pub service: SlotId,
     /// What each breaker of the path gave, the deepest first.
     pub grants: [Grant; SEGMENTS_MAX],
     /// Whether the end of its lease is a failed probe, or makes room for another.
@@ -95,47 +96,47 @@ impl Permits {
         self.serial = self.serial.wrapping_add(1);
         let head = list_of(permit.holder);
         let after = self.heads[head];
-        let place = self.free.pop().unwrap_or_else(|| {
+        let index = self.free.pop().unwrap_or_else(|| {
             self.cells.push(PermitCell::default());
             u32::try_from(self.cells.len() - 1).expect("invariant: the registry asks for room first")
         });
-        self.cells[place as usize] = PermitCell { serial: self.serial, permit: Some(permit), before: None, after };
-        self.heads[head] = Some(place);
+        self.cells[index as usize] = PermitCell { serial: self.serial, permit: Some(permit), before: None, after };
+        self.heads[head] = Some(index);
         if let Some(after) = after {
-            self.cells[after as usize].before = Some(place);
+            self.cells[after as usize].before = Some(index);
         }
         if permit.is_probe {
-            self.probes.insert((permit.until, place));
+            self.probes.insert((permit.until, index));
         }
-        PermitId::new(place, self.serial)
+        PermitId::new(index, self.serial)
     }
 
     /// The permit of this number, if it is out.
     pub fn peek(&self, id: PermitId) -> Option<&Permit> {
-        let cell = self.cells.get(id.place() as usize)?;
+        let cell = self.cells.get(id.index() as usize)?;
         cell.permit.as_ref().filter(|_| cell.serial == id.serial())
     }
 
     /// Consumes a permit.
     pub fn take(&mut self, id: PermitId) -> Option<Permit> {
         self.peek(id)?;
-        self.take_from(id.place())
+        self.take_from(id.index())
     }
 
     /// Consumes a permit if its lease is still valid or its holder is connected.
     #[inline]
     pub fn take_valid(&mut self, id: PermitId, now: MonoTime) -> Option<Permit> {
         self.peek(id).filter(|permit| permit.until > now || permit.holder.is_connected())?;
-        self.take_from(id.place())
+        self.take_from(id.index())
     }
 
     /// Any permit of this holder.
     pub fn any_of(&self, holder: Holder) -> Option<PermitId> {
         let mut next = self.heads[list_of(holder)];
-        while let Some(place) = next {
-            let cell = &self.cells[place as usize];
+        while let Some(index) = next {
+            let cell = &self.cells[index as usize];
             if cell.permit.is_some_and(|permit| permit.holder == holder) {
-                return Some(PermitId::new(place, cell.serial));
+                return Some(PermitId::new(index, cell.serial));
             }
             next = cell.after;
         }
@@ -149,15 +150,15 @@ impl Permits {
 
     /// The probe whose lease runs out first, if that is not after `now`.
     pub fn overdue_probe(&self, now: MonoTime) -> Option<PermitId> {
-        let (until, place) = self.probes.first().copied()?;
-        (until <= now).then(|| PermitId::new(place, self.cells[place as usize].serial))
+        let (until, index) = self.probes.first().copied()?;
+        (until <= now).then(|| PermitId::new(index, self.cells[index as usize].serial))
     }
 
     /// Turns an overdue probe whose caller is still connected into a plain permit with these grants.
     pub fn outlive_lease(&mut self, id: PermitId, grants: [Grant; SEGMENTS_MAX]) {
-        let cell = self.cells.get_mut(id.place() as usize).filter(|cell| cell.serial == id.serial());
+        let cell = self.cells.get_mut(id.index() as usize).filter(|cell| cell.serial == id.serial());
         if let Some(permit) = cell.and_then(|cell| cell.permit.as_mut()) {
-            self.probes.remove(&(permit.until, id.place()));
+            self.probes.remove(&(permit.until, id.index()));
             (permit.is_probe, permit.grants) = (false, grants);
         }
     }
@@ -176,8 +177,8 @@ impl Permits {
     }
 
     #[inline]
-    fn take_from(&mut self, place: u32) -> Option<Permit> {
-        let cell = self.cells.get_mut(place as usize)?;
+    fn take_from(&mut self, index: u32) -> Option<Permit> {
+        let cell = self.cells.get_mut(index as usize)?;
         let permit = cell.permit.take()?;
         let (before, after) = (cell.before.take(), cell.after.take());
         match before {
@@ -187,9 +188,9 @@ impl Permits {
         if let Some(after) = after {
             self.cells[after as usize].before = before;
         }
-        self.free.push(place);
+        self.free.push(index);
         if permit.is_probe {
-            self.probes.remove(&(permit.until, place));
+            self.probes.remove(&(permit.until, index));
         }
         Some(permit)
     }
@@ -211,11 +212,11 @@ impl PermitId {
         self.0
     }
 
-    fn new(place: u32, serial: u32) -> Self {
-        Self(u64::from(serial) << 32 | u64::from(place))
+    fn new(index: u32, serial: u32) -> Self {
+        Self(u64::from(serial) << 32 | u64::from(index))
     }
 
-    fn place(self) -> u32 {
+    fn index(self) -> u32 {
         (self.0 & u64::from(u32::MAX)) as u32
     }
 

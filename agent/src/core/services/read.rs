@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use super::SlotId;
 use super::service::Service;
 use super::{OpeningView, Services, Unserved};
 use crate::core::calls::answer_times::AnswerTimes;
@@ -10,23 +11,23 @@ use crate::core::calls::durations::Durations;
 use crate::core::latency::Exceeded;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
-use crate::core::policy::Rulings;
+use crate::core::policy::PolicyResolver;
 use crate::core::time::MonoTime;
 
 impl Services {
     pub fn view(&self, name: &str) -> Option<&Service> {
-        self.find(name).map(|place| self.at(place))
+        self.find(name).map(|slot| self.at(slot))
     }
 
     /// Services whose name sorts after `after`, in order.
     pub fn views_after(&self, after: Option<&ServiceName>) -> impl Iterator<Item = &Service> + use<'_> {
-        self.after(after).map(|place| self.at(place))
+        self.after(after).map(|slot| self.at(slot))
     }
 
     /// A service, if it is tracked, and all below it.
     pub fn views_from(&self, name: &str) -> impl Iterator<Item = &Service> + use<'_> {
-        let places = self.find(name).into_iter();
-        places.flat_map(|own| std::iter::once(own).chain(self.below(own))).map(|place| self.at(place))
+        let slots = self.find(name).into_iter();
+        slots.flat_map(|own| std::iter::once(own).chain(self.below(own))).map(|slot| self.at(slot))
     }
 
     /// Returns the latency histogram of a service and its descendants over the last minute or two.
@@ -48,14 +49,14 @@ impl Services {
         })
     }
 
-    pub fn name_at(&self, place: u32) -> &ServiceName {
-        &self.at(place).name
+    pub fn name_at(&self, slot: SlotId) -> &ServiceName {
+        &self.at(slot).name
     }
 
     /// As [`Path::interpret`](super::Path::interpret), by name. The service need not be tracked.
     pub fn interpret<'c>(&self, now: MonoTime, name: &str, call: &'c Call, out: Duration) -> Cow<'c, Call> {
         match self.find(name) {
-            Some(place) => self.path(place).interpret(self, now, call, out),
+            Some(slot) => self.path(slot).interpret(self, now, call, out),
             None if call.outcome == Outcome::Abandoned => Cow::Owned(AnswerTimes::default().interpret(call, out)),
             None => Cow::Borrowed(call),
         }
@@ -67,13 +68,13 @@ impl Services {
         service.opening().map(|opening| opening.view(now, &service.breaker))
     }
 
-    /// The place of a service or of its nearest tracked ancestor.
-    pub(crate) fn nearest(&self, name: &str, rulings: &dyn Rulings) -> Result<Option<u32>, Unserved> {
-        if let Some(place) = self.find(name) {
-            return Unserved::unless(self.at(place).is_admitted).map(|()| Some(place));
+    /// The slot of a service or of its nearest tracked ancestor.
+    pub(crate) fn nearest(&self, name: &str, policies: &dyn PolicyResolver) -> Result<Option<SlotId>, Unserved> {
+        if let Some(slot) = self.find(name) {
+            return Unserved::unless(self.at(slot).is_admitted).map(|()| Some(slot));
         }
         let name = ServiceName::parse(name).map_err(Unserved::Name)?;
-        Unserved::unless(rulings.ruling(&name).is_admitted)?;
+        Unserved::unless(policies.resolve_policy(&name).is_admitted)?;
         let above = std::iter::successors(name.parent(), ServiceName::parent);
         Ok(above.into_iter().find_map(|name| self.find(name.as_str())))
     }

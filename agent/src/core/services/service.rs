@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
-use super::Turn;
+use super::Context;
+use super::SlotId;
 use super::opening::Opening;
 use super::own_report::OwnEvidence;
 use super::users::{Caller, Users};
@@ -21,7 +22,7 @@ use crate::core::calls::totals::Totals;
 use crate::core::latency::Latency;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
-use crate::core::policy::{DEFAULT_ERROR_RATE, Rate, Ruling};
+use crate::core::policy::{DEFAULT_ERROR_RATE, Rate, ResolvedPolicy};
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,9 +35,9 @@ pub struct Service {
     pub contributions: Vec<Contribution>,
     /// Unique in this incarnation; never 0.
     pub serial: u32,
-    pub parent: Option<u32>,
-    /// The child that is to blame for most of its failures, as far as is known: its place and its serial number.
-    pub suspect: Option<(u32, u32)>,
+    pub parent: Option<SlotId>,
+    /// The child that is to blame for most of its failures, as far as is known: its slot and its serial number.
+    pub suspect: Option<(SlotId, u32)>,
     pub children: u32,
     pub users: Users,
     pub answer_times: AnswerTimes,
@@ -45,7 +46,7 @@ pub struct Service {
     /// Outstanding permits for direct calls.
     pub in_flight: u64,
     /// Outstanding permits, including those of its descendants.
-    pub under_way: u64,
+    pub in_flight_total: u64,
     /// When it was last asked for.
     pub last_asked: Option<MonoTime>,
     /// When its health check was last found failing.
@@ -113,9 +114,9 @@ impl Service {
     pub fn new(
         now: MonoTime,
         name: ServiceName,
-        Ruling { policy, is_admitted }: Ruling,
+        ResolvedPolicy { policy, is_admitted }: ResolvedPolicy,
         serial: u32,
-        parent: Option<u32>,
+        parent: Option<SlotId>,
     ) -> Self {
         let ancestors = name.as_str().matches('/').count();
         Self {
@@ -131,7 +132,7 @@ impl Service {
             answer_times: AnswerTimes::default(),
             latency: Latency::default(),
             in_flight: 0,
-            under_way: 0,
+            in_flight_total: 0,
             last_asked: None,
             check_failed: None,
             unused_before: Duration::ZERO,
@@ -148,7 +149,7 @@ impl Service {
 
     /// Returns `max_concurrent` if that limit is reached.
     pub fn saturated(&self) -> Option<u64> {
-        self.breaker.policy().max_concurrent.filter(|most| self.under_way >= *most)
+        self.breaker.policy().max_concurrent.filter(|most| self.in_flight_total >= *most)
     }
 
     #[inline]
@@ -317,18 +318,23 @@ impl Service {
 
     /// Counts a call for its user, and opens the service if that user's calls alone trip the policy.
     #[inline]
-    pub fn count_for_user(&mut self, turn: &mut Turn<'_>, sample: Sample, notice: Option<Notice>) -> Option<Notice> {
+    pub fn count_for_user(
+        &mut self,
+        context: &mut Context<'_>,
+        sample: Sample,
+        notice: Option<Notice>,
+    ) -> Option<Notice> {
         let counts = matches!(self.state(), StateKind::Closed | StateKind::Open);
-        let trips = counts.then(|| self.users.note(turn.now, turn.caller, sample, turn.rng)).flatten();
+        let trips = counts.then(|| self.users.note(context.now, context.caller, sample, context.rng)).flatten();
         let Some(reason) = trips.filter(|_| notice.is_none()) else { return notice };
         // One of its children may be to blame, which has a breaker of its own.
         // In degraded mode, each user has many failures.
-        if self.breaker.is_parent || reason.is_of_failures() && self.breaker.tolerance(turn.now).is_some() {
-            self.users.excuse(turn.now, turn.caller);
+        if self.breaker.is_parent || reason.is_of_failures() && self.breaker.tolerance(context.now).is_some() {
+            self.users.excuse(context.now, context.caller);
             return None;
         }
         self.users.for_one = true;
-        self.breaker.trip_for(turn.now, reason, turn.rng)
+        self.breaker.trip_for(context.now, reason, context.rng)
     }
 
     /// Reclassifies a call. An abandoned one becomes timed out or cancelled. While the critical latency limit is

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::SlotId;
 use super::{Service, Services};
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
-use crate::core::breaker::state::{Hold, StateKind};
+use crate::core::breaker::state::{LocalOverride, StateKind};
 use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::Totals;
 use crate::core::name::ServiceName;
@@ -24,9 +25,9 @@ impl Services {
         after: Option<&ServiceName>,
         most: usize,
     ) -> (Vec<Snapshot>, Option<ServiceName>) {
-        let places: Vec<u32> = self.after(after).take(most).collect();
-        let last = places.last().map(|place| self.at(*place).name.clone());
-        (places.into_iter().filter_map(|place| kept(now, self.at(place))).collect(), last)
+        let slots: Vec<SlotId> = self.after(after).take(most).collect();
+        let last = slots.last().map(|slot| self.at(*slot).name.clone());
+        (slots.into_iter().filter_map(|slot| kept(now, self.at(slot))).collect(), last)
     }
 }
 
@@ -34,10 +35,10 @@ impl Services {
 fn kept(now: MonoTime, service: &Service) -> Option<Snapshot> {
     let breaker = &service.breaker;
     let state = service.state();
-    let place = match breaker.state().hold() {
-        Some(Hold { uid, reason, until }) => {
+    let state = match breaker.state().local_override() {
+        Some(LocalOverride { uid, reason, until }) => {
             let left = until.map(|until| until.since(now));
-            SnapshotState::Held { state, uid: *uid, said: reason.clone(), left }
+            SnapshotState::Overridden { state, uid: *uid, comment: reason.clone(), left }
         }
         None if state == StateKind::Closed => SnapshotState::Closed,
         None => {
@@ -45,18 +46,18 @@ fn kept(now: MonoTime, service: &Service) -> Option<Snapshot> {
             SnapshotState::Away { left: until.map_or(Duration::ZERO, |until| until.since(now)) }
         }
     };
-    if place == SnapshotState::Closed && service.totals == Totals::default() {
+    if state == SnapshotState::Closed && service.totals == Totals::default() {
         return None;
     }
     let is_shared = service.children > 0;
     Some(Snapshot {
         service: service.name.clone(),
-        place,
+        state,
         reason: breaker.reason().map(|reason| Arc::from(reason.to_string())),
         openings: breaker.openings(),
         row: if is_shared { 0 } else { breaker.row(now) },
         window: if is_shared { Counts::default() } else { *breaker.tally(now).counts() },
         totals: service.totals,
-        usual: breaker.usual.as_ref().map(|usual| usual.kept(now)),
+        baseline: breaker.baseline.as_ref().map(|baseline| baseline.kept(now)),
     })
 }

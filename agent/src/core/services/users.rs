@@ -107,7 +107,7 @@ impl Users {
             && caller != Caller::Nobody
             && match self.each.is_empty() {
                 true => self.only != Some(caller),
-                false => self.find(caller).is_none_or(|place| self.each[place].since_opening != UserHealth::Refused),
+                false => self.find(caller).is_none_or(|index| self.each[index].since_opening != UserHealth::Refused),
             }
     }
 
@@ -127,8 +127,8 @@ impl Users {
         if self.each.is_empty() {
             return None;
         }
-        let place = self.find(caller)?;
-        self.each[place].note(now, sample, rng)
+        let index = self.find(caller)?;
+        self.each[index].note(now, sample, rng)
     }
 
     /// The service's own breaker has changed its state; the last call was that of `by`.
@@ -168,21 +168,21 @@ impl Users {
 
     /// Resets a user's breaker whose trip must not open the service.
     pub fn excuse(&mut self, now: MonoTime, caller: Caller) {
-        if let Some(place) = self.find(caller) {
-            self.each[place].begin_anew(now);
+        if let Some(index) = self.find(caller) {
+            self.each[index].begin_anew(now);
         }
     }
 
     /// Returns the number of calls in a user's window, or 0 during a failure streak.
     pub fn good_calls(&self, now: MonoTime, caller: Caller) -> u64 {
-        let user = self.find(caller).map(|place| &self.each[place]).filter(|user| user.row() == 0);
+        let user = self.find(caller).map(|index| &self.each[index]).filter(|user| user.row() == 0);
         user.map_or(0, |user| user.breaker.tally(now).counts().total)
     }
 
     /// Returns a user's index. Users beyond the limit share the last one.
     fn find(&self, caller: Caller) -> Option<usize> {
-        let place = self.each.iter().position(|user| user.caller == caller);
-        place.or((self.each.len() == USERS_MAX).then_some(USERS_MAX - 1))
+        let index = self.each.iter().position(|user| user.caller == caller);
+        index.or((self.each.len() == USERS_MAX).then_some(USERS_MAX - 1))
     }
 }
 

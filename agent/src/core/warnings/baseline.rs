@@ -19,7 +19,7 @@ pub(super) struct LinkBaseline {
     hour: Period,
     number: u64,
     /// The baselines of past hours, allocated when the first one ends.
-    hours: Option<Box<Trailing<UsualHour, HOURS>>>,
+    hours: Option<Box<Trailing<HourBaseline, HOURS>>>,
     limit: Option<Limit>,
 }
 
@@ -34,7 +34,7 @@ struct Period {
 
 /// The baseline of one hour.
 #[derive(Clone, Copy, Debug, Default)]
-struct UsualHour {
+struct HourBaseline {
     /// The 90th percentile, in microseconds.
     took: u32,
     /// Failures per thousand calls.
@@ -66,7 +66,7 @@ impl LinkBaseline {
             if number != self.number {
                 let hour = std::mem::take(&mut self.hour);
                 if hour.calls >= FEW {
-                    *self.hours.get_or_insert_default().at(self.number) = hour.usual();
+                    *self.hours.get_or_insert_default().at(self.number) = hour.baseline();
                 }
                 self.number = number;
             }
@@ -106,7 +106,7 @@ impl LinkBaseline {
         all.merge(&self.days[1].durations);
         // A few samples are unreliable, so the threshold is doubled.
         let longest = all.quantile(NINE_IN_TEN)? * if known < FEW { 2 } else { 1 };
-        let at_this_time = self.at_this_time(hour).map(|usual| usual.took).max().unwrap_or(0);
+        let at_this_time = self.at_this_time(hour).map(|baseline| baseline.took).max().unwrap_or(0);
         let at = longest.max(Duration::from_micros(at_this_time.into())) + HARMLESS;
         self.limit = Some(Limit { at, hour, known });
         Some(at)
@@ -115,7 +115,7 @@ impl LinkBaseline {
     /// Returns the baseline failures per thousand calls.
     pub(super) fn failing(&self, now: MonoTime) -> i32 {
         let lately = per_mille(self.days[0].failed + self.days[1].failed, self.calls());
-        self.at_this_time(now.count_of(HOUR)).map(|usual| usual.failing.min(FAILING_MAX)).fold(lately, i32::max)
+        self.at_this_time(now.count_of(HOUR)).map(|baseline| baseline.failing.min(FAILING_MAX)).fold(lately, i32::max)
     }
 
     /// The number of calls with a known duration.
@@ -125,7 +125,7 @@ impl LinkBaseline {
 
     /// Returns yesterday's baselines for this hour, the one before and the two after. Nightly load does not always
     /// start on time, and a warning may have kept its first hour from being learned.
-    fn at_this_time(&self, hour: u64) -> impl Iterator<Item = UsualHour> {
+    fn at_this_time(&self, hour: u64) -> impl Iterator<Item = HourBaseline> {
         self.hours.iter().flat_map(move |hours| (22..=25).map(move |ago| hours.ago(hour, ago)))
     }
 }
@@ -137,9 +137,9 @@ impl Period {
         self.durations.merge(&other.durations);
     }
 
-    fn usual(&self) -> UsualHour {
+    fn baseline(&self) -> HourBaseline {
         let took = self.durations.quantile(NINE_IN_TEN).unwrap_or_default();
-        UsualHour {
+        HourBaseline {
             took: u32::try_from(took.as_micros()).unwrap_or(u32::MAX),
             failing: per_mille(self.failed, self.calls),
         }

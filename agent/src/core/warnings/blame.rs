@@ -34,8 +34,8 @@ impl Warnings {
 
     /// The slow service that another one waits for, as far as this host or a peer sees.
     fn waits_for<'a>(&'a self, service: &'a str, passed: &[&str], now: MonoTime) -> Option<&'a str> {
-        let heard = || self.heard.values().find_map(|waits| waits.get(service)).map(|next| &**next);
-        self.waits_here(service, passed, now).or_else(|| heard().filter(|next| !passed.contains(next)))
+        let of_peers = || self.of_peers.values().find_map(|waits| waits.get(service)).map(|next| &**next);
+        self.waits_here(service, passed, now).or_else(|| of_peers().filter(|next| !passed.contains(next)))
     }
 
     pub(super) fn waits_here<'a>(&'a self, service: &'a str, passed: &[&str], now: MonoTime) -> Option<&'a str> {

@@ -9,7 +9,7 @@ use crate::core::time::MonoTime;
 /// The calls of one service to another.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CallLink {
-    pub(super) usual: LinkBaseline,
+    pub(super) baseline: LinkBaseline,
     current: HalfSecond,
     latest: LatestCalls,
     pub(super) last_call: MonoTime,
@@ -66,19 +66,19 @@ impl CallLink {
     /// Records calls, and updates the service's score.
     pub(super) fn note(&mut self, now: MonoTime, calls: &Observation<'_>, learns: bool, score: &mut Score) {
         self.last_call = now;
-        if self.usual.calls() >= LEAST {
-            let limit = self.usual.limit(now);
+        if self.baseline.calls() >= LEAST {
+            let limit = self.baseline.limit(now);
             let slow = calls.took.zip(limit).map(|(took, limit)| took > limit);
             if calls.failed || slow.is_some() {
                 self.latest.note(now, calls.failed || slow == Some(true));
             }
             let before = *score;
-            *score = before.plus(self.current.note(now, calls, slow, self.usual.failing(now))).within(SCORE_MAX);
+            *score = before.plus(self.current.note(now, calls, slow, self.baseline.failing(now))).within(SCORE_MAX);
             // The score may have been clamped.
             self.current.counted = self.current.counted.plus(score.minus(before));
         }
         if learns {
-            self.usual.learn(now, calls);
+            self.baseline.learn(now, calls);
         }
     }
 

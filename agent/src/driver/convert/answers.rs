@@ -12,7 +12,7 @@ use breaker_client::wire::{
 use super::encoding::{micros, millis, millis_up, reason, state};
 use super::evidence;
 use crate::config::Fallback;
-use crate::core::breaker::state::{Hold, State, StateKind};
+use crate::core::breaker::state::{LocalOverride, State, StateKind};
 use crate::core::breaker::{Admission, Breaker, Refusal};
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Kind, KindError, Origin, Outcome};
@@ -53,16 +53,16 @@ pub fn failure(code: FailureCode, text: String) -> Failure {
 }
 
 /// Builds a rejection. `place` is the opening that the refusing service is in, if any.
-pub fn rejection(rejected: &Rejected, place: Option<&OpeningView>) -> Rejection {
+pub fn rejection(rejected: &Rejected, opening: Option<&OpeningView>) -> Rejection {
     let Refusal { state: kind, reason: why, retry_after } = &rejected.refusal;
     Rejection {
         service: rejected.service.to_string(),
         state: state(*kind),
         reason: reason(why),
-        evidence: evidence::whose(*kind, place),
+        evidence: evidence::whose(*kind, opening),
         retry_after_ms: retry_after.map(millis_up),
-        number: place.map(|place| place.stay.number),
-        judged: place.map(|place| evidence::judgement(&place.entered_by)),
+        number: opening.map(|opening| opening.stay.number),
+        judged: opening.map(|opening| evidence::judgement(&opening.entered_by)),
     }
 }
 
@@ -115,7 +115,7 @@ pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
             }
             reason
         }),
-        operator: breaker.state().hold().map(|hold| operator(now, hold)),
+        operator: breaker.state().local_override().map(|local_override| operator(now, local_override)),
         recovery: recovery(now, view),
         window: window(now, breaker),
         granted: totals.granted,
@@ -205,24 +205,33 @@ pub fn timeout(timeout_us: Option<u64>) -> Result<Option<Duration>, Failure> {
 ///
 /// # Errors
 /// If the duration or the reason is invalid.
-pub fn hold(now: MonoTime, uid: u32, for_ms: Option<u64>, reason: Option<&str>) -> Result<Hold, Failure> {
+pub fn local_override(
+    now: MonoTime,
+    uid: u32,
+    for_ms: Option<u64>,
+    reason: Option<&str>,
+) -> Result<LocalOverride, Failure> {
     let invalid = |text: String| failure(FailureCode::InvalidArgument, text);
     let wait = for_ms.map(Duration::from_millis);
-    if wait.is_some_and(|wait| wait.is_zero() || wait > HOLD_MAX) {
-        return Err(invalid(format!("for_ms is {}, expected 1 to {} (a year)", for_ms.unwrap_or(0), millis(HOLD_MAX))));
+    if wait.is_some_and(|wait| wait.is_zero() || wait > OVERRIDE_MAX) {
+        return Err(invalid(format!(
+            "for_ms is {}, expected 1 to {} (a year)",
+            for_ms.unwrap_or(0),
+            millis(OVERRIDE_MAX)
+        )));
     }
     if reason.is_some_and(|text| text.len() > REASON_MAX || text.chars().any(char::is_control)) {
         return Err(invalid(format!("a reason has at most {REASON_MAX} bytes and no control characters")));
     }
-    Ok(Hold { uid, reason: reason.map(Arc::from), until: wait.map(|wait| now + wait) })
+    Ok(LocalOverride { uid, reason: reason.map(Arc::from), until: wait.map(|wait| now + wait) })
 }
 
 /// Converts the result of an operator's action.
 ///
 /// # Errors
 /// If the service is invalid, unknown or cannot be tracked. Nothing was changed.
-pub(crate) fn operated(told: Result<ReportFate, Unserved>) -> Result<Response, Failure> {
-    match told {
+pub(crate) fn operated(fate: Result<ReportFate, Unserved>) -> Result<Response, Failure> {
+    match fate {
         Ok(ReportFate::Counted | ReportFate::Dropped) => Ok(Response::Done),
         Ok(ReportFate::Untracked) => Err(failure(
             FailureCode::Busy,
@@ -264,11 +273,11 @@ fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
     }
 }
 
-fn operator(now: MonoTime, hold: &Hold) -> Operator {
+fn operator(now: MonoTime, local_override: &LocalOverride) -> Operator {
     Operator {
-        uid: hold.uid,
-        reason: hold.reason.as_deref().map(str::to_owned),
-        ends_in_ms: hold.until.map(|until| millis_up(until.since(now))),
+        uid: local_override.uid,
+        reason: local_override.reason.as_deref().map(str::to_owned),
+        ends_in_ms: local_override.until.map(|until| millis_up(until.since(now))),
     }
 }
 
@@ -302,7 +311,7 @@ const DURATION_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 const TIMEOUT_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// Longest timed override. Anything over a year should have no end time.
-const HOLD_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const OVERRIDE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// Longest reason an operator can give, in bytes: a little more than a line on a screen.
 const REASON_MAX: usize = 200;

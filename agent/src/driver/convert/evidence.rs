@@ -8,34 +8,34 @@ use breaker_client::wire::{
     OpeningStatus, OpeningStep, PeerDigest, PeerOpening, Phase as WirePhase, Scope as WireScope, SpanCounts,
 };
 
-use super::encoding::{encoded_len, millis, millis_up, reason as told, state};
+use super::encoding::{encoded_len, millis, millis_up, reason as wire_reason, state};
 use super::member_list::MemberList;
 use crate::core::breaker::notice::{ClusterNotice, WayIn};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
 use crate::core::cluster::{Authority, ClusterView};
-use crate::core::digest::{Flags, Phase, Stay, Testimony};
+use crate::core::digest::{Flags, PeerReport, Phase, Stay};
 use crate::core::judgement::{Judgement, Scope};
 use crate::core::services::OpeningView;
 
 /// How the cluster sees a service.
 pub(crate) fn cluster(view: &ClusterView) -> ClusterStatus {
-    let opening = view.place.as_ref().map(|place| OpeningStatus {
-        number: place.stay.number,
-        phase: phase(place.stay.phase),
-        since_ms: millis(place.stay.age),
-        ends_in_ms: place.ends_in.map(millis_up),
-        evidence: by_others(place.on_hearsay),
-        entered_by: judgement(&place.entered_by),
+    let opening = view.opening.as_ref().map(|opening| OpeningStatus {
+        number: opening.stay.number,
+        phase: phase(opening.stay.phase),
+        since_ms: millis(opening.stay.age),
+        ends_in_ms: opening.ends_in.map(millis_up),
+        evidence: by_others(opening.on_hearsay),
+        entered_by: judgement(&opening.entered_by),
     });
     ClusterStatus { opening, judged: judgement(&view.judgement) }
 }
 
 /// Whose evidence a refusal rests on, given the service's state and its opening, if any.
-pub(crate) fn whose(state: StateKind, place: Option<&OpeningView>) -> Evidence {
-    match place {
+pub(crate) fn whose(state: StateKind, opening: Option<&OpeningView>) -> Evidence {
+    match opening {
         _ if state == StateKind::ForcedOpen => Evidence::Operator,
-        Some(place) => by_others(place.on_hearsay),
+        Some(opening) => by_others(opening.on_hearsay),
         None => Evidence::Own,
     }
 }
@@ -56,7 +56,7 @@ pub(crate) fn event(service: String, notice: &ClusterNotice) -> Event {
         ClusterNotice::Probed { number, probe, good } => {
             (number, OpeningStep::ProbeOver { probe: *probe, good: *good })
         }
-        ClusterNotice::Left { number, reason } => (number, OpeningStep::Left { reason: told(reason) }),
+        ClusterNotice::Left { number, reason } => (number, OpeningStep::Left { reason: wire_reason(reason) }),
     };
     Event::Opening { service, number: *number, step }
 }
@@ -89,10 +89,10 @@ pub(crate) fn judgement(judged: &Judgement) -> JudgementStatus {
 }
 
 /// Converts as many testimonies as fit, newest first.
-pub(crate) fn peers(mut testimonies: Vec<Testimony>, known: &MemberList) -> Vec<PeerDigest> {
-    testimonies.sort_by(|a, b| (a.age, &a.host).cmp(&(b.age, &b.host)));
+pub(crate) fn peers(mut peer_reports: Vec<PeerReport>, known: &MemberList) -> Vec<PeerDigest> {
+    peer_reports.sort_by(|a, b| (a.age, &a.host).cmp(&(b.age, &b.host)));
     let mut room = PEERS_BYTES_MAX;
-    let digests = testimonies.iter().map(|testimony| peer(testimony, known.zone_of(testimony.host.as_str())));
+    let digests = peer_reports.iter().map(|peer_report| peer(peer_report, known.zone_of(peer_report.host.as_str())));
     digests
         .take_while(|digest| {
             let len = encoded_len(digest);
@@ -111,18 +111,18 @@ pub(crate) fn authority(authority: Authority) -> WireAuthority {
     }
 }
 
-fn peer(testimony: &Testimony, zone: Option<&str>) -> PeerDigest {
-    let (digest, age) = (&testimony.digest, testimony.age);
-    let Flags { standing, sick, deaf, advisory, wanted, waiting: _ } = digest.flags;
+fn peer(peer_report: &PeerReport, zone: Option<&str>) -> PeerDigest {
+    let (digest, age) = (&peer_report.digest, peer_report.age);
+    let Flags { standing, outlier, isolated, advisory, wanted, waiting: _ } = digest.flags;
     PeerDigest {
-        node: testimony.host.to_string(),
+        node: peer_report.host.to_string(),
         zone: zone.map(str::to_owned),
         state: state(digest.state),
         since_ms: millis(digest.age.saturating_add(age)),
         total: digest.total,
         failed: digest.failed,
         spans: digest.spans.map(|Span { calls, failed }| SpanCounts { calls, failed }),
-        flags: DigestFlags { standing, sick, deaf, advisory, wanted },
+        flags: DigestFlags { standing, sick: outlier, deaf: isolated, advisory, wanted },
         opening: digest.stay.map(|Stay { number, phase: of, age: since, probes: _ }| PeerOpening {
             number,
             phase: phase(of),

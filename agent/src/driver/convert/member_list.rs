@@ -17,12 +17,12 @@ pub(crate) struct MemberList {
     incarnation: u64,
     /// In order of id.
     members: Vec<MemberView>,
-    told_at: MonoTime,
+    updated_at: MonoTime,
 }
 
 impl MemberList {
     pub(crate) fn new(health: GossipHealth, incarnation: u64) -> Self {
-        Self { health, incarnation, members: Vec::new(), told_at: MonoTime::START }
+        Self { health, incarnation, members: Vec::new(), updated_at: MonoTime::START }
     }
 
     /// Records gossip's health and this agent's current incarnation.
@@ -33,7 +33,7 @@ impl MemberList {
     /// Replaces the list of peers.
     pub(crate) fn update(&mut self, now: MonoTime, mut members: Vec<MemberView>) {
         members.sort_by(|a, b| a.node.cmp(&b.node));
-        (self.members, self.told_at) = (members, now);
+        (self.members, self.updated_at) = (members, now);
     }
 
     pub(crate) fn health(&self) -> GossipHealth {
@@ -47,7 +47,7 @@ impl MemberList {
 
     /// All peers, in order of id.
     pub(crate) fn members(&self, now: MonoTime) -> impl Iterator<Item = Member> + '_ {
-        let since = now.since(self.told_at);
+        let since = now.since(self.updated_at);
         let has_room = self.members.len() <= FULL_NAMES_MAX;
         self.members.iter().map(move |member| Member {
             node: full_name(member).filter(|_| has_room).unwrap_or(member.node.as_str()).to_owned(),
@@ -59,7 +59,7 @@ impl MemberList {
                 Liveness::Silent => Presence::Silent,
                 Liveness::Left => Presence::Left,
             },
-            heard_ms: Some(millis(member.heard + since)),
+            heard_ms: Some(millis(member.last_contact + since)),
             digests: member.digests as u64,
         })
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::wire::{BATCH_MAX, Failure, FailureCode, REPEAT_MAX, Response, UNDER_WAY_MAX, Waiting};
+use breaker_client::wire::{BATCH_MAX, CALLS_IN_FLIGHT_MAX, Failure, FailureCode, REPEAT_MAX, Response, Waiting};
 
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
@@ -41,7 +41,7 @@ impl Driver {
 }
 
 impl WaitingCalls {
-    fn tell(&mut self, connection: ConnectionId, service: ServiceName, since: WaitingSince) {
+    fn set(&mut self, connection: ConnectionId, service: ServiceName, since: WaitingSince) {
         let key = (connection, service);
         if since.calls == 0 {
             self.reported.remove(&key);
@@ -67,15 +67,16 @@ impl WaitingCalls {
         connection: ConnectionId,
         services: &[Waiting],
     ) -> Result<Response, Failure> {
-        if services.len() > BATCH_MAX || services.iter().any(|waiting| waiting.calls > UNDER_WAY_MAX) {
-            let text = format!("at most {BATCH_MAX} services are told of at once, and {UNDER_WAY_MAX} calls to each");
+        if services.len() > BATCH_MAX || services.iter().any(|waiting| waiting.calls > CALLS_IN_FLIGHT_MAX) {
+            let text =
+                format!("at most {BATCH_MAX} services are told of at once, and {CALLS_IN_FLIGHT_MAX} calls to each");
             return Err(answers::failure(FailureCode::InvalidArgument, text));
         }
         let names: Vec<ServiceName> =
             services.iter().map(|waiting| answers::name(&waiting.service)).collect::<Result<_, _>>()?;
         for (name, waiting) in names.into_iter().zip(services) {
             let at = Moment::before(now, Duration::from_millis(waiting.for_ms));
-            self.tell(connection, name, WaitingSince { calls: waiting.calls, at });
+            self.set(connection, name, WaitingSince { calls: waiting.calls, at });
         }
         Ok(Response::Done)
     }

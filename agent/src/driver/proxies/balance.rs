@@ -73,7 +73,7 @@ impl ServiceBalance {
     }
 
     /// Adds a proxy's report, given the service's total of `ended` calls. Returns the calls to count now.
-    pub(super) fn tell(
+    pub(super) fn update(
         &mut self,
         now: MonoTime,
         proxy: ProxyId,
@@ -84,23 +84,23 @@ impl ServiceBalance {
         if self.proxies.len() >= PROXIES_MAX && !self.proxies.contains_key(&proxy) {
             self.proxies.retain(|_, balance| !balance.waiting.is_empty());
         }
-        let told = self.proxies.entry(proxy).or_insert_with(|| ProxyBalance {
+        let balance = self.proxies.entry(proxy).or_insert_with(|| ProxyBalance {
             reported,
             ahead: CallCounts::default(),
             reported_at: None,
             waiting: Vec::new(),
         });
-        let news = reported.less(std::mem::replace(&mut told.reported, reported));
+        let news = reported.less(std::mem::replace(&mut balance.reported, reported));
         if news != CallCounts::default() {
-            told.reported_at = Some(now);
+            balance.reported_at = Some(now);
         }
-        let mut ready = std::mem::take(&mut told.waiting);
-        if told.reported_at.is_some_and(|at| now.since(at).as_secs() < REPORTED_FOR) {
-            told.waiting = calls;
+        let mut ready = std::mem::take(&mut balance.waiting);
+        if balance.reported_at.is_some_and(|at| now.since(at).as_secs() < REPORTED_FOR) {
+            balance.waiting = calls;
         } else {
             ready.extend(calls);
         }
-        let mut known = told.ahead.plus(news);
+        let mut known = balance.ahead.plus(news);
         for calls in &mut ready {
             let known = if calls.call.outcome == Outcome::Success { &mut known.good } else { &mut known.bad };
             let both = (*known).min(calls.calls.into());
@@ -108,7 +108,7 @@ impl ServiceBalance {
             calls.calls -= u32::try_from(both).unwrap_or(calls.calls);
         }
         // Older calls that the proxy still has not reported did not go through it.
-        told.ahead = CallCounts { good: known.good.min(news.good), bad: known.bad.min(news.bad) };
+        balance.ahead = CallCounts { good: known.good.min(news.good), bad: known.bad.min(news.bad) };
         ready
     }
 }

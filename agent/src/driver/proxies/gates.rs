@@ -77,8 +77,8 @@ impl Driver {
 
     /// Refused calls are the demand that earns probes and sizes the ramp.
     fn take_refused(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, calls: u32) {
-        let (registry, mut turn) = self.engine.turn_of(now, as_user(proxy).caller());
-        if registry.used(&mut turn, service.as_str(), 0, calls).is_ok() {
+        let (registry, mut context) = self.engine.context_for(now, as_user(proxy).caller());
+        if registry.used(&mut context, service.as_str(), 0, calls).is_ok() {
             self.ledger.record_refused(&self.engine, &self.failures, now, service.as_str(), calls);
             self.engine.counters.calls_rejected.add(calls.into());
         }

@@ -37,11 +37,11 @@ impl Driver {
             return None;
         }
         let caller = as_user(proxy).caller();
-        let (registry, mut turn) = engine.turn_of(now, caller);
+        let (registry, mut context) = engine.context_for(now, caller);
         // The question counts as demand, so that a refused service gets probed.
-        registry.used(&mut turn, service, 0, 0).ok()?;
+        registry.used(&mut context, service, 0, 0).ok()?;
         let outlook = registry.services().outlook_of(now, service)?;
-        let refused = registry.query(now, caller, service, turn.rulings).ok()?.err();
+        let refused = registry.query(now, caller, service, context.policies).ok()?.err();
         let refusal = refused.map(|refused| ProxyRefusal {
             reason: refused.refusal.reason.to_string(),
             retry_after: refused.refusal.retry_after,

@@ -38,7 +38,7 @@ impl Driver {
         }
         for (top, calls) in by_top {
             let before = reported_calls(&self.engine, &top);
-            let ready = self.proxies.balances.entry(top.clone()).or_default().tell(now, proxy, before, calls);
+            let ready = self.proxies.balances.entry(top.clone()).or_default().update(now, proxy, before, calls);
             self.take_batch(now, proxy, &top, ready);
         }
     }

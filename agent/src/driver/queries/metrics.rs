@@ -1,7 +1,7 @@
 //! Queries for per-service metrics: those for Prometheus, latency, and the baseline.
 
 use breaker_client::wire::{
-    FRAME_MAX, Failure, LatencyPage, Quantiles, Response, ServiceLatency, ServiceUsual, UsualPage, WarningStatus,
+    BaselinePage, FRAME_MAX, Failure, LatencyPage, Quantiles, Response, ServiceBaseline, ServiceLatency, WarningStatus,
 };
 use serde::Serialize;
 
@@ -26,8 +26,8 @@ impl Queries<'_> {
     /// The next page of metrics.
     pub(crate) fn measures(&self, now: MonoTime, after: Option<&ServiceName>) -> MeasuresPage {
         let mut page = MeasuresPage::default();
-        for (place, view) in self.engine.services().views_after(after).enumerate() {
-            if place == MEASURED {
+        for (index, view) in self.engine.services().views_after(after).enumerate() {
+            if index == MEASURED {
                 return page;
             }
             page.next = Some(view.name.clone());
@@ -39,7 +39,7 @@ impl Queries<'_> {
 
     fn measures_of(&self, now: MonoTime, view: &Service) -> Measures {
         let (state, ramp) = (view.breaker.state(), view.breaker.ramp());
-        let held_until = state.hold().and_then(|hold| hold.until);
+        let held_until = state.local_override().and_then(|hold| hold.until);
         let next = ramp.map(|ramp| ramp.next_step()).or(state.refuses_until()).or(held_until);
         let window = answers::window(now, &view.breaker);
         let latency = self.latency_of(now, &view.name);
@@ -55,9 +55,9 @@ impl Queries<'_> {
             slow_ppm: window.slow_rate_ppm,
             latency: latency.as_ref().and_then(|latency| latency.quantiles),
             warning: latency.and_then(|latency| latency.warning),
-            in_flight: view.in_flight.saturating_add(self.under_way.of(&view.name)),
+            in_flight: view.in_flight.saturating_add(self.in_flight.of(&view.name)),
             totals: view.totals,
-            troubles: self.ledger.troubles_of(&view.name).unwrap_or_default(),
+            outage_stats: self.ledger.outage_stats_of(&view.name).unwrap_or_default(),
             monitoring: self.engine.config.monitoring_for(&view.name),
         }
     }
@@ -79,20 +79,21 @@ impl Queries<'_> {
         is_known.then(|| ServiceLatency { service: name.to_string(), quantiles, warning })
     }
 
-    pub(crate) fn usual(&self, now: MonoTime, which: Selection<'_>) -> Result<Response, Failure> {
-        let (services, next) = self.known_of(which, |name| self.usual_of(now, name), |usual| &usual.service)?;
-        Ok(Response::Usual(UsualPage { services, next }))
+    pub(crate) fn baseline(&self, now: MonoTime, which: Selection<'_>) -> Result<Response, Failure> {
+        let (services, next) =
+            self.known_of(which, |name| self.baseline_of(now, name), |baseline| &baseline.service)?;
+        Ok(Response::Usual(BaselinePage { services, next }))
     }
 
     /// The service's baseline failure rate, exceeded latency limit and deploy, if it has any of them.
-    fn usual_of(&self, now: MonoTime, name: &ServiceName) -> Option<ServiceUsual> {
+    fn baseline_of(&self, now: MonoTime, name: &ServiceName) -> Option<ServiceBaseline> {
         let breaker = &self.engine.services().view(name.as_str())?.breaker;
-        let failing_ppm = breaker.usual.as_ref().and_then(|usual| usual.failing(now)).map(|rate| rate.ppm());
+        let failing_ppm = breaker.baseline.as_ref().and_then(|baseline| baseline.failing(now)).map(|rate| rate.ppm());
         let exceeded =
             self.warnings.warning(now, name.as_str()).and_then(|warning| warning.exceeded).map(latency::limit_exceeded);
         let deploy = breaker.deployed(now).and_then(|hold| overrides::deploy_status(now, hold));
         let is_known = failing_ppm.is_some() || exceeded.is_some() || deploy.is_some();
-        is_known.then(|| ServiceUsual { service: name.to_string(), failing_ppm, exceeded, deploy })
+        is_known.then(|| ServiceBaseline { service: name.to_string(), failing_ppm, exceeded, deploy })
     }
 
     /// Collects `known` for as many selected services as fit in a frame. Also returns the cursor of the next page.

@@ -5,7 +5,7 @@ use breaker_client::wire::{
 };
 
 use super::Queries;
-use crate::core::digest::Testimony;
+use crate::core::digest::PeerReport;
 use crate::core::name::ServiceName;
 use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
@@ -76,7 +76,7 @@ impl Queries<'_> {
             Some(view) => answers::service(now, view),
             None => ServiceStatus::uncalled(name.to_string()),
         };
-        status.in_flight = status.in_flight.saturating_add(self.under_way.of(name));
+        status.in_flight = status.in_flight.saturating_add(self.in_flight.of(name));
         if self.engine.members.health() == GossipHealth::Off {
             return status;
         }
@@ -92,7 +92,7 @@ impl Queries<'_> {
     pub(crate) fn hosts(&self, now: MonoTime, service: &str) -> Result<Response, Failure> {
         let name = answers::name(service)?;
         let own = self.engine.outlets.published.borrow().digests.get(&name).cloned();
-        let own = own.map(|digest| Testimony {
+        let own = own.map(|digest| PeerReport {
             host: self.engine.me(),
             incarnation: self.engine.identity.incarnation,
             age: now.since(self.engine.published_at),
@@ -113,8 +113,8 @@ impl Queries<'_> {
             incarnation: self.engine.members.incarnation(),
             up_ms: millis(now.since(MonoTime::START)),
             gossip: self.engine.members.health(),
-            deaf: host.deaf,
-            sick: host.sick,
+            deaf: host.isolated,
+            sick: host.outlier,
             authority: evidence::authority(self.engine.config.cluster.authority.value),
             services: self.engine.services().tracked() as u64,
             connections: self.connections as u64,

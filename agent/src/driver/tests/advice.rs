@@ -119,8 +119,8 @@ fn a_metrics_only_incident_ends_when_calls_succeed_and_is_no_trip() {
     };
     assert_eq!(incidents_after(CallReport::failure("connect"), 30), [(30, false)]);
     assert_eq!(incidents_after(CallReport::success(), 100), [(30, true)]);
-    let troubles = stand.driver.ledger.troubles_of(&ServiceName::parse(S).unwrap()).unwrap();
-    assert_eq!((troubles.trips, troubles.recovered), (0, 0));
+    let outage_stats = stand.driver.ledger.outage_stats_of(&ServiceName::parse(S).unwrap()).unwrap();
+    assert_eq!((outage_stats.trips, outage_stats.recovered), (0, 0));
 }
 
 const TOOK: Duration = Duration::from_millis(20);

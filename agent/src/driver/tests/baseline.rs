@@ -1,11 +1,11 @@
 //! Latency limits and deploys: their events and their effects.
 
-use breaker_client::wire::{EventId, Quantile, Retry, ServiceUsual};
+use breaker_client::wire::{EventId, Quantile, Retry, ServiceBaseline};
 
 use super::*;
 
 impl Stand {
-    fn usual(&mut self, client: &mut Client, service: Option<&str>) -> Vec<ServiceUsual> {
+    fn baseline(&mut self, client: &mut Client, service: Option<&str>) -> Vec<ServiceBaseline> {
         let request = Request::Usual { service: service.map(str::to_owned), after: None, limit: 100 };
         match self.ask(client, request) {
             Response::Usual(page) => page.services,
@@ -38,13 +38,13 @@ fn a_service_that_is_slower_than_its_policy_says_is_warned_of_until_it_is_not() 
     let mut client = stand.connect(Some(1));
     // It has always been so slow, and is no worse than usual.
     stand.takes(&mut client, 20, 150);
-    let exceeded = stand.usual(&mut client, Some(S))[0].exceeded.expect("it is too slow");
+    let exceeded = stand.baseline(&mut client, Some(S))[0].exceeded.expect("it is too slow");
     assert_eq!((exceeded.quantile, exceeded.limit_us, exceeded.is_critical), (Quantile::P50, 100_000, false));
     assert!(exceeded.took_us.abs_diff(150_000) < 3_000);
     let Response::Granted(permit) = stand.acquire(&mut client, S) else { panic!("it is not critical") };
     assert_eq!(permit.retry, Retry::No);
     stand.takes(&mut client, 130, 50);
-    assert_eq!(stand.usual(&mut client, Some(S)), []);
+    assert_eq!(stand.baseline(&mut client, Some(S)), []);
     let told = stand.told(&mut client);
     assert!(matches!(&told[..], [Event::TooSlow { .. }, Event::Warning { over: true, .. }]), "{told:?}");
 }
@@ -104,9 +104,9 @@ fn a_deploy_is_shown_until_it_is_over_and_two_failures_trip_meanwhile() {
         assert_eq!(refused(&stand.ask(&mut root, deploy(wrong))), FailureCode::InvalidArgument, "{wrong:?}");
     }
     assert_eq!(stand.ask(&mut root, deploy(Some(60_000))), Response::Done);
-    let usual = stand.usual(&mut root, None).remove(0);
-    let shown = usual.deploy.expect("it is being deployed");
-    assert_eq!((usual.failing_ppm, shown.uid, shown.ends_in_ms), (Some(1_000), 0, 60_000));
+    let baseline = stand.baseline(&mut root, None).remove(0);
+    let shown = baseline.deploy.expect("it is being deployed");
+    assert_eq!((baseline.failing_ppm, shown.uid, shown.ends_in_ms), (Some(1_000), 0, 60_000));
     assert!(matches!(&stand.told(&mut root)[..], [Event::Deploy { .. }]));
 
     let fail = entry(S, CallReport::failure("http_500"), 1);
@@ -115,16 +115,16 @@ fn a_deploy_is_shown_until_it_is_over_and_two_failures_trip_meanwhile() {
     stand.ask(&mut root, Request::ReportBatch { entries: vec![fail] });
     assert_eq!(stand.service(&mut root, S).state, State::Open);
     stand.pass(61 * SECOND);
-    assert_eq!(stand.usual(&mut root, Some(S))[0].deploy, None);
+    assert_eq!(stand.baseline(&mut root, Some(S))[0].deploy, None);
 }
 
 #[test]
 fn a_peer_s_deploy_is_one_here_too() {
-    use crate::core::cluster::overrides::{Command, Order};
+    use crate::core::cluster::overrides::{ClusterOverride, Command};
     use crate::core::name::HostId;
     let mut stand = Stand::start("", GossipHealth::Running);
     let mut client = stand.connect(Some(1));
-    let order = |command| Order {
+    let cluster_override = |command| ClusterOverride {
         service: ServiceName::parse(S).unwrap(),
         number: 1,
         host: HostId::new("peer"),
@@ -137,13 +137,15 @@ fn a_peer_s_deploy_is_one_here_too() {
         issued_ms: None,
         is_estimated: false,
     };
-    stand.hear(crate::mail::GossipNews::Ordered {
+    stand.receive(crate::mail::GossipNews::Override {
         relay: HostId::new("peer"),
-        order: Box::new(order(Command::MetricsOnly)),
+        cluster_override: Box::new(cluster_override(Command::MetricsOnly)),
     });
-    stand
-        .hear(crate::mail::GossipNews::Ordered { relay: HostId::new("peer"), order: Box::new(order(Command::Deploy)) });
-    let deploy = stand.usual(&mut client, Some(S)).remove(0).deploy.expect("it is being deployed");
+    stand.receive(crate::mail::GossipNews::Override {
+        relay: HostId::new("peer"),
+        cluster_override: Box::new(cluster_override(Command::Deploy)),
+    });
+    let deploy = stand.baseline(&mut client, Some(S)).remove(0).deploy.expect("it is being deployed");
     assert_eq!((deploy.uid, deploy.ends_in_ms), (7, 59_000));
     assert_eq!(stand.service(&mut client, S).state, State::MetricsOnly, "that holds as well");
 }

@@ -22,8 +22,8 @@ impl Stand {
         let (end, mut pings) = (self.now + time, 0);
         while self.now < end {
             self.pass(SECOND);
-            while let Ok(order) = self.pings.try_recv() {
-                self.driver.apply(self.now, Mail::Pinged { service: order.service, ended: ended.clone() });
+            while let Ok(request) = self.pings.try_recv() {
+                self.driver.apply(self.now, Mail::Pinged { service: request.service, ended: ended.clone() });
                 pings += 1;
             }
         }
@@ -129,18 +129,18 @@ fn what_peers_ping_is_known_to_a_host_without_the_check() {
         address: ([127, 0, 0, 1], 1).into(),
         incarnation: 1,
         liveness: Liveness::Live,
-        heard: Duration::ZERO,
+        last_contact: Duration::ZERO,
         digests: 0,
         agent: Default::default(),
     };
-    stand.hear(GossipNews::Members(hosts.iter().map(member).collect()));
+    stand.receive(GossipNews::Members(hosts.iter().map(member).collect()));
     let service = ServiceName::parse(S).unwrap();
     for host in &hosts {
-        stand.hear(GossipNews::Checks { host: host.clone(), marks: BTreeSet::from([Mark::of(&service)]) });
+        stand.receive(GossipNews::Checks { host: host.clone(), marks: BTreeSet::from([Mark::of(&service)]) });
     }
     let tell = |stand: &mut Stand, host: &HostId, failed| {
         let pings = Some(Pings { failed, needed: 3, interval: SECOND, number: 1 });
-        stand.hear(GossipNews::Pings { host: host.clone(), service: service.clone(), pings });
+        stand.receive(GossipNews::Pings { host: host.clone(), service: service.clone(), pings });
     };
     tell(&mut stand, &hosts[0], 3);
     assert_eq!(stand.state(&mut client), State::Closed, "one host may be sick");

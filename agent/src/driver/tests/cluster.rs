@@ -10,7 +10,7 @@ use crate::core::breaker::notice::{ClusterNotice, HostNotice, Notice, WayIn};
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::Authority;
 use crate::core::cluster::peers::Channel;
-use crate::core::digest::{Alert, FailureDigest, HostStatus, Testimony, Urgency};
+use crate::core::digest::{Alert, FailureDigest, HostStatus, PeerReport, Urgency};
 use crate::core::judgement::Judgement;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
@@ -24,8 +24,8 @@ fn digest(service: &str) -> FailureDigest {
 
 fn heard(node: &str) -> GossipNews {
     let (host, age) = (HostId::new(node), Duration::ZERO);
-    let testimony = Testimony { host, incarnation: 1, age, digest: digest(S) };
-    GossipNews::Heard { testimony: Box::new(testimony), way: Channel::Alert }
+    let peer_report = PeerReport { host, incarnation: 1, age, digest: digest(S) };
+    GossipNews::Report { peer_report: Box::new(peer_report), way: Channel::Alert }
 }
 
 fn alert() -> Alert {
@@ -80,11 +80,11 @@ fn every_testimony_is_observed_and_counted_whatever_it_says() {
     let mut client = stand.connect(None);
     stand.pass(SECOND / 2);
     for node in ["b", "c", "b"] {
-        stand.hear(heard(node));
+        stand.receive(heard(node));
     }
-    stand.hear(GossipNews::Said { host: HostId::new("b"), incarnation: 1, word: HostStatus::default() });
+    stand.receive(GossipNews::Status { host: HostId::new("b"), incarnation: 1, status: HostStatus::default() });
     let service = ServiceName::parse(S).unwrap();
-    stand.hear(GossipNews::Withdrawn { host: HostId::new("b"), service });
+    stand.receive(GossipNews::Withdrawn { host: HostId::new("b"), service });
     let seen = stand.seen();
     assert!(seen.iter().all(|(at, what)| *at == stand.now && what.starts_with("Heard(")), "{seen:?}");
     assert_eq!((seen.len(), stand.counter(&mut client, "testimonies_heard")), (3, 3));
@@ -99,7 +99,7 @@ fn what_was_due_is_observed_before_what_the_mail_brings() {
     stand.ask(&mut root, Request::Operate { service, action, for_ms: Some(500), reason: None });
     stand.seen();
     stand.now = stand.now + SECOND;
-    stand.hear(heard("b"));
+    stand.receive(heard("b"));
     let seen = stand.seen();
     assert!(seen[0].1.contains("OperatorHoldOver") && seen[1].1.starts_with("Heard("), "{seen:?}");
     assert_eq!(seen.len(), 2);
@@ -134,7 +134,12 @@ fn what_happens_to_the_host_is_observed_counted_and_published_soon() {
     let mut stand = Stand::new();
     let mut client = stand.connect(None);
     stand.pass(SECOND / 2);
-    let all = [HostNotice::Deaf(true), HostNotice::Sick(true), HostNotice::Deaf(false), HostNotice::Sick(false)];
+    let all = [
+        HostNotice::Isolated(true),
+        HostNotice::Outlier(true),
+        HostNotice::Isolated(false),
+        HostNotice::Outlier(false),
+    ];
     stand.driver.engine.registry.effects().host.extend(all);
     stand.driver.wake(stand.now);
     let seen: Vec<String> = stand.seen().into_iter().map(|(_, what)| what).collect();
@@ -198,7 +203,7 @@ fn a_change_of_place_is_published_at_once() {
 fn that_gossip_is_degraded_is_shown() {
     let mut stand = Stand::start("cluster: {authority: advisory}", GossipHealth::Running);
     let mut client = stand.connect(None);
-    stand.hear(GossipNews::Health { health: GossipHealth::Degraded, incarnation: 4 });
+    stand.receive(GossipNews::Health { health: GossipHealth::Degraded, incarnation: 4 });
     let agent = stand.page(&mut client, None, 1, WithPeers::No).agent;
     assert_eq!((agent.gossip, agent.incarnation), (GossipHealth::Degraded, 4));
     assert_eq!(agent.authority, breaker_client::wire::Authority::Advisory);

@@ -6,7 +6,7 @@ use crate::core::digest::{FailureDigest, HostStatus, Phase, Stay};
 use crate::core::name::ServiceName;
 use crate::core::recovery::probes::Probes;
 use crate::driver::engine::PUBLISH_PAUSE;
-use crate::driver::publish::says_the_same;
+use crate::driver::publish::is_equivalent;
 
 /// What was published since the last look, if anything was.
 fn news(stand: &mut Stand) -> Option<Published> {
@@ -109,9 +109,9 @@ fn a_promise_that_is_not_kept_is_taken_back_at_once_and_not_with_the_counts_of_t
 fn a_second_stay_in_the_same_state_is_news() {
     let before = Published::from_iter([digest(S, 5)]);
     let with_age = |age| before.digests.values().map(move |digest| FailureDigest { age, ..digest.clone() });
-    assert!(says_the_same(&before, &with_age(SECOND * 2).collect()));
-    assert!(!says_the_same(&before, &with_age(SECOND / 2).collect()));
-    assert!(!says_the_same(&before, &Published::default()));
+    assert!(is_equivalent(&before, &with_age(SECOND * 2).collect()));
+    assert!(!is_equivalent(&before, &with_age(SECOND / 2).collect()));
+    assert!(!is_equivalent(&before, &Published::default()));
 }
 
 #[test]
@@ -119,15 +119,15 @@ fn what_is_only_older_or_numbered_anew_is_no_news() {
     let stay = |number, age| Stay { number, phase: Phase::Open, age, probes: Probes::default() };
     let of = |stay, sequence| Published::from_iter([FailureDigest { stay, sequence, ..digest(S, 5) }]);
     let before = of(Some(stay(3, SECOND)), 1);
-    assert!(says_the_same(&before, &of(Some(stay(3, SECOND * 2)), 2)));
+    assert!(is_equivalent(&before, &of(Some(stay(3, SECOND * 2)), 2)));
     for other in [Some(stay(4, SECOND * 2)), Some(stay(3, SECOND / 2)), None] {
-        assert!(!says_the_same(&before, &of(other, 2)), "{other:?}");
+        assert!(!is_equivalent(&before, &of(other, 2)), "{other:?}");
     }
-    assert!(!says_the_same(&of(None, 1), &before));
+    assert!(!is_equivalent(&of(None, 1), &before));
     let probed = Stay { probes: Probes { claimed: 1, ..Probes::default() }, ..stay(3, SECOND) };
-    assert!(!says_the_same(&before, &of(Some(probed), 2)));
-    let of_host = Published { host: HostStatus { sick: true, ..HostStatus::default() }, ..before.clone() };
-    assert!(!says_the_same(&before, &of_host));
+    assert!(!is_equivalent(&before, &of(Some(probed), 2)));
+    let of_host = Published { host: HostStatus { outlier: true, ..HostStatus::default() }, ..before.clone() };
+    assert!(!is_equivalent(&before, &of_host));
 }
 
 /// Making the digests of thousands of services for each of thousands of trips would be all an agent does.

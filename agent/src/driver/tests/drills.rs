@@ -54,7 +54,7 @@ fn peer(node: &str, liveness: Liveness) -> MemberView {
         address: "127.0.0.1:9".parse().unwrap(),
         incarnation: 1,
         liveness,
-        heard: Duration::ZERO,
+        last_contact: Duration::ZERO,
         digests: 0,
         agent: Default::default(),
     }
@@ -149,10 +149,10 @@ fn it_ends_when_calls_really_fail_when_a_host_is_gone_and_on_a_word() {
     assert_eq!(refused(&stand.ask(&mut operator, drill(ALL))), FailureCode::InvalidArgument, "they still do");
 
     let (mut stand, mut app, mut operator) = self::stand(POLICY);
-    stand.hear(GossipNews::Members(vec![peer("a", Liveness::Live)]));
+    stand.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
     stand.ask(&mut operator, drill(ALL));
     assert_eq!(reason(&stand.acquire(&mut app, S)), Some(DRILL));
-    stand.hear(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
+    stand.receive(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
     assert_eq!(why(newest(stand.ask(&mut operator, Request::Drills))), "a is not heard any more");
     assert_eq!(reason(&stand.acquire(&mut app, S)), None, "calls go as before");
 
@@ -164,7 +164,7 @@ fn it_ends_when_calls_really_fail_when_a_host_is_gone_and_on_a_word() {
 
 #[test]
 fn a_host_takes_part_in_the_drill_of_a_peer_and_ends_with_it() {
-    let word = |stage, hosts: &[&str]| DrillStatus {
+    let status = |stage, hosts: &[&str]| DrillStatus {
         number: 5,
         plan: Some((
             DrillPlan {
@@ -181,22 +181,22 @@ fn a_host_takes_part_in_the_drill_of_a_peer_and_ends_with_it() {
         stage,
         seen: DrillCounts::default(),
     };
-    let hear = |stand: &mut Stand, word| {
-        stand.hear(GossipNews::Members(vec![peer("a", Liveness::Live)]));
-        stand.hear(GossipNews::Drill { host: HostId::new("a"), word: Some(Box::new(word)) });
+    let receive = |stand: &mut Stand, status| {
+        stand.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
+        stand.receive(GossipNews::Drill { host: HostId::new("a"), status: Some(Box::new(status)) });
     };
     for (yaml, hosts, is_drilled) in [(POLICY, ["me"], true), (POLICY, ["b"], false), ("", ["me"], false)] {
         let (mut stand, mut app, _) = stand(yaml);
-        stand.hear(GossipNews::Members(vec![peer("a", Liveness::Live)]));
+        stand.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
         let said = HostStatus { rates: vec![(ServiceName::parse(S).unwrap(), 9)], ..HostStatus::default() };
-        stand.hear(GossipNews::Said { host: HostId::new("a"), incarnation: 1, word: said });
-        hear(&mut stand, word(DrillStage::Failing, &hosts));
+        stand.receive(GossipNews::Status { host: HostId::new("a"), incarnation: 1, status: said });
+        receive(&mut stand, status(DrillStage::Failing, &hosts));
         assert_eq!(reason(&stand.acquire(&mut app, S)) == Some(DRILL), is_drilled, "{yaml} {hosts:?}");
         stand.pass(SECOND);
         assert_eq!(stand.published.borrow().drill.is_some(), is_drilled);
-        hear(&mut stand, word(DrillStage::Broken("enough".to_owned()), &hosts));
+        receive(&mut stand, status(DrillStage::Broken("enough".to_owned()), &hosts));
         assert_eq!(reason(&stand.acquire(&mut app, S)), None);
-        hear(&mut stand, word(DrillStage::Failing, &hosts));
+        receive(&mut stand, status(DrillStage::Failing, &hosts));
         assert_eq!(reason(&stand.acquire(&mut app, S)), None, "it does not begin again");
     }
 }
@@ -240,10 +240,10 @@ fn switching_drills_off_ends_a_drill() {
 fn only_hosts_that_allow_drills_are_drawn() {
     let (mut stand, mut app, mut operator) = stand(POLICY);
     let off = |node| MemberView { agent: PeerAgent::Current(AgentInfo::default()), ..peer(node, Liveness::Live) };
-    stand.hear(GossipNews::Members(["a", "b", "c"].map(off).into()));
+    stand.receive(GossipNews::Members(["a", "b", "c"].map(off).into()));
     for node in ["a", "b", "c"] {
-        let word = HostStatus { rates: vec![(ServiceName::parse(S).unwrap(), 50_000)], ..HostStatus::default() };
-        stand.hear(GossipNews::Said { host: HostId::new(node), incarnation: 1, word });
+        let status = HostStatus { rates: vec![(ServiceName::parse(S).unwrap(), 50_000)], ..HostStatus::default() };
+        stand.receive(GossipNews::Status { host: HostId::new(node), incarnation: 1, status });
     }
     assert_eq!(newest(stand.ask(&mut operator, drill(ALL))).drilled, 1);
     assert_eq!(reason(&stand.acquire(&mut app, S)), Some(DRILL));
@@ -253,14 +253,14 @@ fn only_hosts_that_allow_drills_are_drawn() {
 fn the_drill_of_a_host_that_is_not_live_begins_only_if_it_soon_is() {
     let (mut starter, _app, mut operator) = stand(POLICY);
     starter.ask(&mut operator, drill(ALL));
-    let word = starter.driver.drills.status(&starter.driver.engine).map(Box::new);
+    let status = starter.driver.drills.status(&starter.driver.engine).map(Box::new);
     for (silence, expected) in [(SECOND, Some(DRILL)), (SECOND * 5, None)] {
         let (mut stand, mut app, _operator) = stand(POLICY);
-        stand.hear(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
-        stand.hear(GossipNews::Drill { host: HostId::new("a"), word: word.clone() });
+        stand.receive(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
+        stand.receive(GossipNews::Drill { host: HostId::new("a"), status: status.clone() });
         assert_eq!(reason(&stand.acquire(&mut app, S)), None);
         stand.pass(silence);
-        stand.hear(GossipNews::Members(vec![peer("a", Liveness::Live)]));
+        stand.receive(GossipNews::Members(vec![peer("a", Liveness::Live)]));
         assert_eq!(reason(&stand.acquire(&mut app, S)), expected, "{silence:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Evidence as clients see it: whose it is, what was judged, and what peers say, each field in its place.
+//! Evidence as clients see it: whose it is, what was judged, and what peers say, each field in its opening.
 
 use breaker_client::wire::{
     DigestFlags, Evidence, JudgementStatus, PeerDigest, PeerOpening, Phase as WirePhase, SPANS_MS, Scope as WireScope,
@@ -10,7 +10,7 @@ use crate::core::breaker::Refusal;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::cluster::ClusterView;
-use crate::core::digest::{FailureDigest, Flags, Liveness, Phase, Stay, Testimony};
+use crate::core::digest::{FailureDigest, Flags, Liveness, PeerReport, Phase, Stay};
 use crate::core::judgement::{Judgement, Scope};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
@@ -52,7 +52,7 @@ fn stay(phase: Phase) -> Stay {
     Stay { number: 9, phase, age: SECOND, probes: Probes::default() }
 }
 
-fn place(phase: Phase, on_hearsay: bool) -> OpeningView {
+fn opening(phase: Phase, on_hearsay: bool) -> OpeningView {
     OpeningView { stay: stay(phase), on_hearsay, entered_by: JUDGED, ends_in: Some(Duration::from_nanos(1)) }
 }
 
@@ -61,9 +61,9 @@ fn refused_in(state: StateKind) -> Rejected {
     Rejected { service: ServiceName::parse(S).unwrap(), refusal }
 }
 
-fn testimony(host: &str, age: Duration) -> Testimony {
+fn peer_report(host: &str, age: Duration) -> PeerReport {
     let service = ServiceName::parse(S).unwrap();
-    Testimony { host: HostId::new(host), incarnation: 1, age, digest: FailureDigest::of(service, StateKind::Open) }
+    PeerReport { host: HostId::new(host), incarnation: 1, age, digest: FailureDigest::of(service, StateKind::Open) }
 }
 
 fn member(node: &str, zone: Option<&str>) -> MemberView {
@@ -73,7 +73,7 @@ fn member(node: &str, zone: Option<&str>) -> MemberView {
         address: "127.0.0.1:1".parse().unwrap(),
         incarnation: 1,
         liveness: Liveness::Live,
-        heard: SECOND,
+        last_contact: SECOND,
         digests: 0,
         agent: Default::default(),
     }
@@ -86,15 +86,15 @@ fn nobody() -> MemberList {
 #[test]
 fn a_refusal_says_whose_evidence_it_is_on_and_shows_what_was_judged() {
     use Evidence::{Cluster, Hearsay, Operator, Own};
-    let of = |state, place: Option<OpeningView>| {
-        let rejection = convert::answers::rejection(&refused_in(state), place.as_ref());
+    let of = |state, opening: Option<OpeningView>| {
+        let rejection = convert::answers::rejection(&refused_in(state), opening.as_ref());
         (rejection.evidence, rejection.number, rejection.judged)
     };
     for state in [StateKind::Open, StateKind::HalfOpen] {
         assert_eq!(of(state, None), (Own, None, None));
         for phase in [Phase::Open, Phase::HalfOpen] {
-            assert_eq!(of(state, Some(place(phase, false))), (Cluster, Some(9), Some(SHOWN)));
-            assert_eq!(of(state, Some(place(phase, true))), (Hearsay, Some(9), Some(SHOWN)));
+            assert_eq!(of(state, Some(opening(phase, false))), (Cluster, Some(9), Some(SHOWN)));
+            assert_eq!(of(state, Some(opening(phase, true))), (Hearsay, Some(9), Some(SHOWN)));
         }
     }
     assert_eq!(of(StateKind::ForcedOpen, None), (Operator, None, None));
@@ -103,20 +103,20 @@ fn a_refusal_says_whose_evidence_it_is_on_and_shows_what_was_judged() {
 #[test]
 fn the_cluster_s_view_shows_the_stay_what_it_rests_on_and_what_would_be_judged() {
     let now = Judgement { trips: false, scope: Scope::Zone, ..JUDGED };
-    let view = ClusterView { judgement: now, place: Some(place(Phase::HalfOpen, true)), peers: Vec::new() };
+    let view = ClusterView { judgement: now, opening: Some(opening(Phase::HalfOpen, true)), peers: Vec::new() };
     let status = cluster(&view);
     assert_eq!(status.judged, JudgementStatus { trips: false, scope: WireScope::Zone, ..SHOWN });
     let opening = status.opening.unwrap();
     assert_eq!((opening.number, opening.phase, opening.since_ms), (9, WirePhase::HalfOpen, 1_000));
     assert_eq!((opening.ends_in_ms, opening.evidence), (Some(1), Evidence::Hearsay), "a wait is rounded up");
     assert_eq!(opening.entered_by, SHOWN);
-    assert_eq!(cluster(&ClusterView { place: None, ..view }).opening, None);
+    assert_eq!(cluster(&ClusterView { opening: None, ..view }).opening, None);
 }
 
 #[test]
 fn a_peer_s_digest_is_shown_whole_with_its_zone_and_all_ages_grown() {
-    let flags = Flags { standing: true, deaf: true, wanted: true, ..Flags::default() };
-    let mut said = testimony("b", SECOND);
+    let flags = Flags { standing: true, isolated: true, wanted: true, ..Flags::default() };
+    let mut said = peer_report("b", SECOND);
     said.digest = FailureDigest {
         age: SECOND * 2,
         total: 5,
@@ -155,19 +155,19 @@ fn the_spans_on_the_wire_are_those_of_the_core() {
 #[test]
 fn the_newest_peers_are_shown_as_many_as_fit_and_not_one_more() {
     let most = Duration::from_millis(u64::MAX);
-    let testimonies: Vec<Testimony> = (0..600_u64)
+    let peer_reports: Vec<PeerReport> = (0..600_u64)
         .map(|number| {
-            let mut said = testimony(&format!("{number:0>64}"), most + Duration::from_millis(600 - number));
+            let mut said = peer_report(&format!("{number:0>64}"), most + Duration::from_millis(600 - number));
             let spans = [Span { calls: u32::MAX, failed: u32::MAX }; SPANS];
             said.digest = FailureDigest { total: u64::MAX, failed: u64::MAX, spans, age: most, ..said.digest };
             said
         })
         .collect();
-    let shown = peers(testimonies.clone(), &nobody());
+    let shown = peers(peer_reports.clone(), &nobody());
     let one = encoded_len(&shown[0]);
     assert_eq!(shown.len(), PEERS_BYTES_MAX / one);
     assert!(shown.len() > 180 && shown.iter().all(|digest| encoded_len(digest) == one));
-    let newest = testimonies.iter().rev().map(|testimony| testimony.host.as_str());
+    let newest = peer_reports.iter().rev().map(|peer_report| peer_report.host.as_str());
     assert!(shown.iter().map(|digest| digest.node.as_str()).eq(newest.take(shown.len())));
-    assert_eq!(peers(testimonies[..shown.len()].to_vec(), &nobody()).len(), shown.len(), "on the limit all are shown");
+    assert_eq!(peers(peer_reports[..shown.len()].to_vec(), &nobody()).len(), shown.len(), "on the limit all are shown");
 }

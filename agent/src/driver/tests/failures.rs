@@ -6,7 +6,7 @@ use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
 use crate::core::cluster::peers::Channel;
-use crate::core::digest::{FailureDigest, Testimony};
+use crate::core::digest::{FailureDigest, PeerReport};
 use crate::core::name::{HostId, ServiceName};
 use crate::mail::GossipNews;
 
@@ -156,8 +156,9 @@ fn the_peer_that_has_been_failing_for_longest_had_the_first() {
         for (span, (calls, failed)) in digest.spans.iter_mut().zip(counts(failed)) {
             *span = Span { calls, failed };
         }
-        let testimony = Testimony { host: HostId::new(host), incarnation: 1, age: Duration::from_millis(age), digest };
-        stand.hear(GossipNews::Heard { testimony: Box::new(testimony), way: Channel::Alert });
+        let peer_report =
+            PeerReport { host: HostId::new(host), incarnation: 1, age: Duration::from_millis(age), digest };
+        stand.receive(GossipNews::Report { peer_report: Box::new(peer_report), way: Channel::Alert });
     }
     let first = details(&mut stand, &mut client, S).first_failure.unwrap();
     assert_eq!((first.node.as_str(), first.kind, first.ago_ms), ("web-3", None, 768 + 200));

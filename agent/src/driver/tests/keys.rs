@@ -33,10 +33,10 @@ impl Pair {
     fn see_peer(&mut self, liveness: Liveness, is_unsaved: bool) {
         let (node, address) = (HostId::new("b"), "127.0.0.1:9".parse().unwrap());
         let agent = PeerAgent::Current(AgentInfo { is_unsaved, ..AgentInfo::default() });
-        let heard = Duration::ZERO;
-        let view = MemberView { node, zone: None, address, incarnation: 1, liveness, heard, digests: 0, agent };
-        self.stand.hear(GossipNews::Members(vec![view]));
-        self.stand.hear(GossipNews::Keys { host: HostId::new("b"), word: self.peer.word(true) });
+        let last_contact = Duration::ZERO;
+        let view = MemberView { node, zone: None, address, incarnation: 1, liveness, last_contact, digests: 0, agent };
+        self.stand.receive(GossipNews::Members(vec![view]));
+        self.stand.receive(GossipNews::Keys { host: HostId::new("b"), status: self.peer.status(true) });
     }
 
     fn id(&self) -> String {
@@ -65,7 +65,7 @@ fn a_key_is_not_removed_while_a_member_that_has_it_is_unreachable() {
     let remove = KeyChange::Remove { id: pair.id() };
     pair.see_peer(Liveness::Silent, false);
     assert!(pair.change(remove.clone(), false).unwrap().contains("lock out b (silent)"));
-    pair.stand.hear(GossipNews::Members(Vec::new()));
+    pair.stand.receive(GossipNews::Members(Vec::new()));
     assert!(pair.change(remove.clone(), false).is_some(), "gossip has forgotten it, but it may return");
     assert_eq!(pair.change(remove, true), None);
     assert_eq!(pair.accepted(), 1);

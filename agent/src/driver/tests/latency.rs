@@ -86,7 +86,7 @@ fn a_peer_knows_whom_a_service_waits_for() {
     };
     assert_eq!(cause(&mut stand, &mut shop), "cart");
     let waits = [("cart".into(), "stock".into()), ("stock".into(), "cart".into())].into();
-    stand.hear(crate::mail::GossipNews::Waits { host: HostId::new("peer"), waits });
+    stand.receive(crate::mail::GossipNews::Waits { host: HostId::new("peer"), waits });
     assert_eq!(cause(&mut stand, &mut shop), "stock", "a circle ends");
 }
 

@@ -4,15 +4,15 @@ use breaker_client::wire::{FallbackKind, FallbackUse, Used};
 
 use super::*;
 use crate::core::breaker::state::StateKind;
-use crate::history::metrics::{CAUSES, MeasuresPage, STATES, Troubles};
+use crate::history::metrics::{CAUSES, MeasuresPage, OutageStats, STATES};
 
-fn troubles(stand: &Stand, service: &str) -> Troubles {
+fn outage_stats(stand: &Stand, service: &str) -> OutageStats {
     let page = stand.driver.queries().measures(stand.now, None);
-    page.services.iter().find(|measures| measures.service.as_str() == service).expect("it is tracked").troubles
+    page.services.iter().find(|measures| measures.service.as_str() == service).expect("it is tracked").outage_stats
 }
 
-fn entered(troubles: &Troubles, state: StateKind) -> u64 {
-    troubles.entered[STATES.iter().position(|one| *one == state).unwrap()]
+fn entered(outage_stats: &OutageStats, state: StateKind) -> u64 {
+    outage_stats.entered[STATES.iter().position(|one| *one == state).unwrap()]
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn refused_calls_count_as_spared_until_the_service_comes_back() {
         let permit = stand.granted(&mut client, S);
         stand.report(&mut client, permit, CallReport::success());
     }
-    let seen = troubles(&stand, S);
+    let seen = outage_stats(&stand, S);
     assert_eq!(seen.refused[0], 7, "{} evidence", CAUSES[0]);
     assert_eq!(seen.prevented_ppm, 3_500_000, "all calls had failed, and nobody knows when it came back");
     assert_eq!((seen.recovered, seen.recovering), (1, 10 * SECOND));
@@ -45,7 +45,7 @@ fn an_operators_word_spares_nothing_and_is_no_recovery() {
     stand.ask(&mut root, operate(S, WireAction::ForceOpen));
     assert!(matches!(stand.acquire(&mut root, S), Response::Rejected(_)));
     stand.ask(&mut root, operate(S, WireAction::ForceClose));
-    let seen = troubles(&stand, S);
+    let seen = outage_stats(&stand, S);
     assert_eq!((seen.refused[3], seen.prevented_ppm, seen.recovered), (1, 0, 0));
 }
 
@@ -81,7 +81,7 @@ fn what_an_opening_spares_goes_on_after_a_restart() {
     let mut client = stand.connect(Some(USER));
     let refuse = |stand: &mut Stand, client: &mut Client| {
         (0..4).for_each(|_| assert!(matches!(stand.acquire(client, S), Response::Rejected(_))));
-        troubles(stand, S).prevented_ppm
+        outage_stats(stand, S).prevented_ppm
     };
     assert_eq!(refuse(&mut stand, &mut client), 2_000_000, "as long as nothing else is known, all would fail");
     stand.pass(60 * SECOND);
@@ -125,7 +125,7 @@ fn accounts_of_evicted_instances_are_dropped_though_no_state_changes() {
             }
         }
         let has_account =
-            |name: &&String| stand.driver.ledger.troubles_of(&ServiceName::parse(name).unwrap()).is_some();
+            |name: &&String| stand.driver.ledger.outage_stats_of(&ServiceName::parse(name).unwrap()).is_some();
         let accounts = names.iter().filter(has_account).count();
         assert!((SERVICES_MAX - 1..=2 * SERVICES_MAX).contains(&accounts), "{accounts}, refused: {is_refused}");
     }

@@ -21,7 +21,7 @@ fn address(host: usize) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], u16::try_from(host).unwrap()))
 }
 
-fn order(action: WireAction, for_ms: Option<u64>) -> Request {
+fn cluster_override(action: WireAction, for_ms: Option<u64>) -> Request {
     Request::Order { service: S.into(), action, for_ms, reason: None }
 }
 
@@ -62,7 +62,7 @@ impl Hosts {
                     address: address(peer),
                     incarnation: 1,
                     liveness: if self.connected(host, peer) { Liveness::Live } else { Liveness::Silent },
-                    heard: Duration::ZERO,
+                    last_contact: Duration::ZERO,
                     digests: 0,
                     agent: self.stands[peer]
                         .published
@@ -72,7 +72,7 @@ impl Hosts {
                         .map_or(PeerAgent::Unknown, PeerAgent::Current),
                 };
                 let members = (0..self.stands.len()).filter(|peer| *peer != host).map(view).collect();
-                self.stands[host].hear(GossipNews::Members(members));
+                self.stands[host].receive(GossipNews::Members(members));
             }
             while (0..self.stands.len()).filter(|host| self.deliver(*host)).count() > 0 {}
             self.stands.iter_mut().for_each(|stand| stand.pass(SECOND / 10));
@@ -84,7 +84,7 @@ impl Hosts {
         let Ok(ToPeers::Replication { to, message }) = self.stands[host].to_peers.try_recv() else { return false };
         for peer in to.iter().map(|to| usize::from(to.port())) {
             if self.connected(host, peer) {
-                self.stands[peer].hear(GossipNews::Replication { from: address(host), message: message.clone() });
+                self.stands[peer].receive(GossipNews::Replication { from: address(host), message: message.clone() });
             }
         }
         true
@@ -117,8 +117,8 @@ fn the_latest_command_wins_after_a_partition_whatever_one_clock_says() {
         for (first, second) in [(2, 0), (0, 2)] {
             let mut hosts = Hosts::start(&[EPOCH_MS, EPOCH_MS, wrong_ms]);
             hosts.isolated = Some(2);
-            assert!(!hosts.command(first, order(WireAction::ForceOpen, None)).is_empty());
-            hosts.command(second, order(WireAction::Disable, None));
+            assert!(!hosts.command(first, cluster_override(WireAction::ForceOpen, None)).is_empty());
+            hosts.command(second, cluster_override(WireAction::Disable, None));
             hosts.isolated = None;
             hosts.pass(SECOND);
             assert_eq!(hosts.states(), [State::Disabled; 3], "{wrong_ms} {first}");
@@ -131,7 +131,7 @@ fn the_latest_command_wins_after_a_partition_whatever_one_clock_says() {
 #[test]
 fn a_timed_override_ends_everywhere_at_once_and_never_returns() {
     let mut hosts = Hosts::start(&[EPOCH_MS, EPOCH_MS + DAY_MS]);
-    assert_eq!(hosts.command(0, order(WireAction::Disable, Some(10_000))), [""; 0]);
+    assert_eq!(hosts.command(0, cluster_override(WireAction::Disable, Some(10_000))), [""; 0]);
     hosts.join(0);
     hosts.pass(SECOND * 9 - SECOND / 10);
     assert_eq!(hosts.states(), [State::Disabled; 3]);
@@ -142,16 +142,16 @@ fn a_timed_override_ends_everywhere_at_once_and_never_returns() {
         hosts.pass(SECOND / 10);
         assert_eq!(hosts.states(), [State::Closed; 4]);
     }
-    let checksum = |stand: &Stand| stand.driver.orders.checksum();
+    let checksum = |stand: &Stand| stand.driver.overrides.checksum();
     assert!(hosts.stands.iter().all(|stand| checksum(stand) == checksum(&hosts.stands[0])));
 }
 
 #[test]
 fn a_host_that_missed_a_timed_override_lifts_the_one_before_it() {
     let mut hosts = Hosts::start(&[EPOCH_MS; 3]);
-    hosts.command(0, order(WireAction::ForceOpen, None));
+    hosts.command(0, cluster_override(WireAction::ForceOpen, None));
     hosts.isolated = Some(2);
-    assert_eq!(hosts.command(0, order(WireAction::Disable, Some(500))), ["h2"]);
+    assert_eq!(hosts.command(0, cluster_override(WireAction::Disable, Some(500))), ["h2"]);
     hosts.isolated = None;
     hosts.pass(SECOND);
     assert_eq!(hosts.states(), [State::Closed; 3]);
@@ -162,10 +162,13 @@ fn an_order_that_this_host_refuses_does_not_spread_and_one_of_a_peer_waits_for_r
     let mut hosts = Hosts::start(&[EPOCH_MS; 2]);
     let mut root = hosts.stands[0].connect(Some(0));
     operators::fill(&mut hosts.stands[0], &mut root);
-    assert_eq!(refused(&hosts.stands[0].ask(&mut root, order(WireAction::Disable, None))), FailureCode::Busy);
-    assert_eq!(hosts.stands[0].driver.orders.checksum(), hosts.stands[1].driver.orders.checksum());
+    assert_eq!(
+        refused(&hosts.stands[0].ask(&mut root, cluster_override(WireAction::Disable, None))),
+        FailureCode::Busy
+    );
+    assert_eq!(hosts.stands[0].driver.overrides.checksum(), hosts.stands[1].driver.overrides.checksum());
 
-    assert_eq!(hosts.command(1, order(WireAction::ForceOpen, None)), ["h0"]);
+    assert_eq!(hosts.command(1, cluster_override(WireAction::ForceOpen, None)), ["h0"]);
     assert!(hosts.stands[0].notices().contains(&"limit_overrides".to_owned()));
     hosts.stands[0].ask(&mut root, operate("s7", WireAction::Reset));
     hosts.pass(SECOND * 2);
@@ -175,15 +178,15 @@ fn an_order_that_this_host_refuses_does_not_spread_and_one_of_a_peer_waits_for_r
 #[test]
 fn a_restart_keeps_a_deploy_and_a_later_local_command() {
     let mut hosts = Hosts::start(&[EPOCH_MS; 2]);
-    hosts.command(0, order(WireAction::Deploy, Some(60_000)));
+    hosts.command(0, cluster_override(WireAction::Deploy, Some(60_000)));
     hosts.isolated = Some(1);
-    hosts.command(0, order(WireAction::ForceOpen, None));
+    hosts.command(0, cluster_override(WireAction::ForceOpen, None));
     hosts.command(1, operate(S, WireAction::Disable));
     hosts.restart_last(EPOCH_MS + 6_000, Duration::ZERO);
     assert!(hosts.stands[1].driver.engine.services().view(S).unwrap().breaker.deployed(MonoTime::START).is_some());
     hosts.isolated = None;
     hosts.pass(SECOND * 3);
-    assert_eq!(hosts.stands[0].driver.orders.checksum(), hosts.stands[1].driver.orders.checksum());
+    assert_eq!(hosts.stands[0].driver.overrides.checksum(), hosts.stands[1].driver.overrides.checksum());
     assert_eq!(hosts.states(), [State::ForcedOpen, State::Disabled]);
 }
 
@@ -191,7 +194,7 @@ fn a_restart_keeps_a_deploy_and_a_later_local_command() {
 fn a_restart_with_a_clock_that_jumped_does_not_end_a_timed_override() {
     for (local, expected) in [(None, State::Disabled), (Some(WireAction::MetricsOnly), State::MetricsOnly)] {
         let mut hosts = Hosts::start(&[EPOCH_MS; 3]);
-        hosts.command(0, order(WireAction::Disable, Some(20_000)));
+        hosts.command(0, cluster_override(WireAction::Disable, Some(20_000)));
         hosts.command(2, operate(local.map_or("other", |_| S), WireAction::MetricsOnly));
         hosts.restart_last(EPOCH_MS + DAY_MS, Duration::from_millis(DAY_MS));
         hosts.pass(SECOND * 17);

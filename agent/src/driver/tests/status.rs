@@ -145,7 +145,7 @@ fn view(number: usize, zone: Option<&str>) -> MemberView {
         address: SocketAddr::from(([0xffff; 8], u16::MAX)),
         incarnation: u64::MAX,
         liveness: Liveness::Silent,
-        heard: SECOND,
+        last_contact: SECOND,
         digests: usize::MAX,
         agent: Default::default(),
     }
@@ -156,8 +156,8 @@ fn members_are_ourselves_and_then_the_others_in_order_of_name() {
     let mut stand = Stand::new();
     let mut client = stand.connect(None);
     assert_eq!(members(&mut stand, &mut client).len(), 1);
-    stand.hear(GossipNews::Members(vec![view(2, None), view(1, None)]));
-    stand.hear(GossipNews::Health { health: GossipHealth::Degraded, incarnation: 9 });
+    stand.receive(GossipNews::Members(vec![view(2, None), view(1, None)]));
+    stand.receive(GossipNews::Health { health: GossipHealth::Degraded, incarnation: 9 });
     stand.pass(SECOND * 2);
     let members = members(&mut stand, &mut client);
     let nodes: Vec<&str> = members.iter().map(|member| member.node.as_str()).collect();
@@ -172,7 +172,7 @@ fn a_cluster_too_large_for_one_frame_is_listed_as_far_as_it_fits() {
     let mut stand = Stand::new();
     let mut client = stand.connect(None);
     let zone = "z".repeat(64);
-    stand.hear(GossipNews::Members((0..1_000).map(|number| view(number, Some(&zone))).collect()));
+    stand.receive(GossipNews::Members((0..1_000).map(|number| view(number, Some(&zone))).collect()));
     let listed = members(&mut stand, &mut client);
     assert!(listed.len() > 250 && listed.len() < 400, "{}", listed.len());
     let one_more = Member { node: peer_id(listed.len()), ..listed[1].clone() };

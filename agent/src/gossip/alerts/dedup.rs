@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::core::digest::{Phase, Stay, Testimony};
+use crate::core::digest::{PeerReport, Phase, Stay};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::recovery::probes::Probes;
 use crate::core::time::MonoTime;
@@ -81,8 +81,8 @@ impl SeenAlerts {
     }
 
     /// Records testimony and returns what is new in it.
-    pub(super) fn take(&mut self, testimony: &Testimony, now: MonoTime) -> Novelty {
-        let Testimony { host, incarnation, digest, .. } = testimony;
+    pub(super) fn take(&mut self, peer_report: &PeerReport, now: MonoTime) -> Novelty {
+        let PeerReport { host, incarnation, digest, .. } = peer_report;
         let version = (*incarnation, digest.sequence);
         let key = (host.clone(), digest.service.clone());
         let known = self.newest.find(&key).copied();
@@ -92,8 +92,8 @@ impl SeenAlerts {
             *self.newest.touch(key) = SeenVersion { version, stands };
         }
         let has_tripped = is_fresh && stands && !known.is_some_and(|known| known.stands);
-        let told = digest.stay.and_then(|stay| self.services.touch(digest.service.clone()).take(host, &stay, now));
-        Novelty { is_fresh, of_opening: told.max(has_tripped.then_some(OpeningNews::Opening)) }
+        let reported = digest.stay.and_then(|stay| self.services.touch(digest.service.clone()).take(host, &stay, now));
+        Novelty { is_fresh, of_opening: reported.max(has_tripped.then_some(OpeningNews::Opening)) }
     }
 
     /// Returns when news last arrived of an opening that refuses calls to the service.
@@ -152,10 +152,10 @@ impl SeenOpening {
 }
 
 /// Raises a maximum and returns whether it changed.
-fn raise<T: Ord>(known: &mut T, heard: T) -> bool {
-    let is_new = heard > *known;
+fn raise<T: Ord>(known: &mut T, last_contact: T) -> bool {
+    let is_new = last_contact > *known;
     if is_new {
-        *known = heard;
+        *known = last_contact;
     }
     is_new
 }

@@ -65,7 +65,7 @@ impl Dispatch {
                 }
                 Ok(()) = self.published.changed() => self.alerts.published(&self.published.borrow_and_update()),
                 Some(alert) = source.recv() => self.push_all(alert, &mut source),
-                Some(inbound) = self.inbox.recv() => self.hear_all(inbound),
+                Some(inbound) = self.inbox.recv() => self.receive_all(inbound),
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 _ = greetings.tick(), if is_greeting => is_greeting = self.greet_next(&mut greeted).await,
                 else => return,
@@ -91,25 +91,25 @@ impl Dispatch {
         }
     }
 
-    fn hear_all(&mut self, first: Inbound) {
+    fn receive_all(&mut self, first: Inbound) {
         let now = self.transport.now();
-        self.hear(first, now);
+        self.receive(first, now);
         for _ in 1..AT_ONCE_MAX {
             let Ok(inbound) = self.inbox.try_recv() else { break };
-            self.hear(inbound, now);
+            self.receive(inbound, now);
         }
     }
 
-    fn hear(&mut self, inbound: Inbound, now: MonoTime) {
+    fn receive(&mut self, inbound: Inbound, now: MonoTime) {
         if self.own_pause.look(now) == InputAge::Stale {
             return self.counters.gossip_away_dropped.one();
         }
         let Inbound { received, at } = inbound;
         let came = ReceivedAlerts { from: received.from, message: &received.message, waited: now.since(at) };
-        for testimony in self.alerts.receive(came, now) {
+        for peer_report in self.alerts.receive(came, now) {
             if self
                 .news
-                .try_send(Mail::Gossip(GossipNews::Heard { testimony: Box::new(testimony), way: Channel::Alert }))
+                .try_send(Mail::Gossip(GossipNews::Report { peer_report: Box::new(peer_report), way: Channel::Alert }))
                 .is_err()
             {
                 self.counters.alert_overflowed();

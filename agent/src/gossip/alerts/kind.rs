@@ -36,7 +36,7 @@ impl AlertKind {
         match self {
             Self::Opening | Self::Probe => FAN_OUT,
             Self::ListenersOnly => LISTENERS,
-            Self::Failing | Self::Lone => FAN_OUT_TESTIMONY,
+            Self::Failing | Self::Lone => FAN_OUT_REPORT,
             Self::Poll => FAN_OUT_POLL,
         }
     }
@@ -63,7 +63,7 @@ pub(super) const FAN_OUT: usize = 6;
 
 /// Reaches 98 of 100 hosts, which is enough to judge by. It saves a third of the traffic in the first quarter second of
 /// an outage, when every host testifies.
-pub(super) const FAN_OUT_TESTIMONY: usize = 4;
+pub(super) const FAN_OUT_REPORT: usize = 4;
 
 /// A poll goes to five hosts five times a second, so each host receives 25 a second in a cluster of any size.
 const FAN_OUT_POLL: usize = 5;

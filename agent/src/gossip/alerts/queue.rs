@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::kind::AlertKind;
-use crate::core::digest::Testimony;
+use crate::core::digest::PeerReport;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 
@@ -20,7 +20,7 @@ pub(super) struct AlertQueue {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct QueuedAlert {
-    pub(super) testimony: Testimony,
+    pub(super) peer_report: PeerReport,
     pub(super) since: MonoTime,
     /// The peer that sent it; `None` for our own.
     pub(super) from: Option<SocketAddr>,
@@ -36,8 +36,8 @@ pub(super) struct QueuePosition {
 impl AlertQueue {
     /// Adds an alert. Returns `Some` if the queue overflowed.
     pub(super) fn add(&mut self, kind: AlertKind, waiting: QueuedAlert) -> Option<Dropped> {
-        let testimony = &waiting.testimony;
-        let key = (testimony.host.clone(), testimony.digest.service.clone());
+        let peer_report = &waiting.peer_report;
+        let key = (peer_report.host.clone(), peer_report.digest.service.clone());
         self.taken += 1;
         let mut turn = QueuePosition { kind, number: self.taken };
         if let Some(overtaken) = self.turns.remove(&key) {
@@ -65,8 +65,8 @@ impl AlertQueue {
 
     pub(super) fn remove(&mut self, turn: QueuePosition) {
         if let Some(gone) = self.waiting.remove(&turn) {
-            let testimony = gone.testimony;
-            self.turns.remove(&(testimony.host, testimony.digest.service));
+            let peer_report = gone.peer_report;
+            self.turns.remove(&(peer_report.host, peer_report.digest.service));
         }
     }
 

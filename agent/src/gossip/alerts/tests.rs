@@ -9,7 +9,7 @@ mod waiting;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-use super::kind::FAN_OUT_TESTIMONY;
+use super::kind::FAN_OUT_REPORT;
 use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::digest::{Phase, Stay};
@@ -37,12 +37,12 @@ impl Host {
     }
 
     /// Receives testimony from a peer and returns the services with news.
-    fn hear(&mut self, from: u16, told: &[AlertEntry]) -> Vec<String> {
+    fn receive(&mut self, from: u16, told: &[AlertEntry]) -> Vec<String> {
         let mut message = AlertMessage::new(ClusterTag::of("test"));
-        told.iter().for_each(|told| message.add(&wire::entry(told.to, &told.testimony, Duration::ZERO).unwrap()));
+        told.iter().for_each(|told| message.add(&wire::entry(told.to, &told.peer_report, Duration::ZERO).unwrap()));
         let came = ReceivedAlerts { from: address(from), message: &message.into_bytes(), waited: Duration::ZERO };
         let news = self.alerts.receive(came, self.now);
-        news.iter().map(|testimony| format!("{} {}", testimony.host, testimony.digest.service)).collect()
+        news.iter().map(|peer_report| format!("{} {}", peer_report.host, peer_report.digest.service)).collect()
     }
 
     /// Returns what is sent in the next `millis` milliseconds.
@@ -99,8 +99,8 @@ fn open(name: &str, sequence: u64, number: u64) -> FailureDigest {
 }
 
 fn told_of(number: u16, digest: FailureDigest) -> AlertEntry {
-    let testimony = Testimony { host: host(number), incarnation: 1, age: Duration::from_millis(3), digest };
-    AlertEntry { to: Audience::All, testimony }
+    let peer_report = PeerReport { host: host(number), incarnation: 1, age: Duration::from_millis(3), digest };
+    AlertEntry { to: Audience::All, peer_report }
 }
 
 /// What a message says.
@@ -120,7 +120,7 @@ fn news_goes_to_six_different_peers_at_once_and_only_once() {
         read(&sent[0]),
         [AlertEntry {
             to: Audience::All,
-            testimony: Testimony { host: host(0), incarnation: 5, age: Duration::ZERO, digest: open("pay", 1, 3) }
+            peer_report: PeerReport { host: host(0), incarnation: 5, age: Duration::ZERO, digest: open("pay", 1, 3) }
         }]
     );
     assert_eq!(me.sent_within(60_000), []);
@@ -137,7 +137,7 @@ fn testimony_goes_to_four_peers_and_a_place_that_leaves_with_it_to_six() {
         let to: BTreeSet<_> = sent.iter().map(|parcel| parcel.to).collect();
         assert_eq!((sent.len(), to.len()), (6, 6));
         let saying =
-            |name| sent.iter().flat_map(read).filter(|told| told.testimony.digest.service == service(name)).count();
+            |name| sent.iter().flat_map(read).filter(|told| told.peer_report.digest.service == service(name)).count();
         assert_eq!((saying("a"), saying("b")), (4, 6));
     }
 }
@@ -154,25 +154,25 @@ fn probes_of_many_services_leave_room_for_what_fails() {
         me.sent_within(50);
     }
     me.push(Urgency::Failing, failing("pay", 1));
-    let is_told =
-        |parcel: &OutgoingAlerts| read(parcel).iter().any(|told| told.testimony.digest.service == service("pay"));
-    assert!(me.sent_within(50).iter().any(is_told));
+    let is_reported =
+        |parcel: &OutgoingAlerts| read(parcel).iter().any(|told| told.peer_report.digest.service == service("pay"));
+    assert!(me.sent_within(50).iter().any(is_reported));
 }
 
 #[test]
 fn what_follows_is_gathered_for_a_millisecond_or_two() {
     let mut me = Host::with_peers(20);
     me.push(Urgency::Failing, failing("a", 1));
-    assert_eq!(me.sent_within(0).len(), FAN_OUT_TESTIMONY);
+    assert_eq!(me.sent_within(0).len(), FAN_OUT_REPORT);
     me.push(Urgency::Failing, failing("b", 2));
     me.push(Urgency::Failing, failing("c", 3));
     assert_eq!(me.sent_within(0), []);
     let sent = me.sent_within(2);
-    assert_eq!(sent.len(), FAN_OUT_TESTIMONY);
+    assert_eq!(sent.len(), FAN_OUT_REPORT);
     assert_eq!(read(&sent[0]).len(), 2);
     me.now = me.now + Duration::from_millis(2);
     me.push(Urgency::Failing, failing("d", 4));
-    assert_eq!(me.sent_within(0).len(), FAN_OUT_TESTIMONY, "after a quiet moment it leaves at once");
+    assert_eq!(me.sent_within(0).len(), FAN_OUT_REPORT, "after a quiet moment it leaves at once");
 }
 
 #[test]
@@ -181,16 +181,16 @@ fn what_is_heard_is_told_to_the_driver_and_passed_on_once_older_by_its_stay_but_
     me.push(Urgency::Failing, failing("mine", 1));
     me.sent_within(0);
     let told = told_of(3, failing("pay", 8));
-    assert_eq!(me.hear(4, std::slice::from_ref(&told)), ["host-3 pay"]);
-    assert_eq!(me.hear(5, std::slice::from_ref(&told)), [""; 0]);
+    assert_eq!(me.receive(4, std::slice::from_ref(&told)), ["host-3 pay"]);
+    assert_eq!(me.receive(5, std::slice::from_ref(&told)), [""; 0]);
     let sent = me.sent_within(2);
-    assert_eq!(sent.len(), FAN_OUT_TESTIMONY);
+    assert_eq!(sent.len(), FAN_OUT_REPORT);
     assert!(sent.iter().all(|parcel| parcel.to != address(3) && parcel.to != address(4)));
     let [passed_on] = &read(&sent[0])[..] else { panic!("one testimony") };
-    assert_eq!(passed_on.testimony.digest, failing("pay", 8));
-    let held = passed_on.testimony.age - told.testimony.age;
+    assert_eq!(passed_on.peer_report.digest, failing("pay", 8));
+    let held = passed_on.peer_report.age - told.peer_report.age;
     assert!(held >= Duration::from_millis(1) && held <= Duration::from_millis(2), "{held:?}");
-    assert_eq!(me.hear(6, &[told, told_of(3, failing("pay", 7))]), [""; 0], "known, and older");
+    assert_eq!(me.receive(6, &[told, told_of(3, failing("pay", 7))]), [""; 0], "known, and older");
     assert_eq!(me.sent_within(60_000), []);
     assert_eq!((me.counted("s_received"), me.counted("s_relayed")), (4, 1));
 }
@@ -198,11 +198,11 @@ fn what_is_heard_is_told_to_the_driver_and_passed_on_once_older_by_its_stay_but_
 #[test]
 fn that_a_third_host_joined_is_told_to_the_driver_and_nobody_else() {
     let mut me = Host::with_peers(20);
-    assert_eq!(me.hear(3, &[told_of(3, open("pay", 1, 3))]).len(), 1);
+    assert_eq!(me.receive(3, &[told_of(3, open("pay", 1, 3))]).len(), 1);
     assert_eq!(me.sent_within(0).len(), FAN_OUT);
-    assert_eq!(me.hear(4, &[told_of(4, open("pay", 1, 3))]), ["host-4 pay"]);
+    assert_eq!(me.receive(4, &[told_of(4, open("pay", 1, 3))]), ["host-4 pay"]);
     assert_eq!(me.sent_within(10).len(), FAN_OUT, "the second, which convinces whoever finds its own calls failing");
-    assert_eq!(me.hear(5, &[told_of(5, open("pay", 1, 3))]), ["host-5 pay"]);
+    assert_eq!(me.receive(5, &[told_of(5, open("pay", 1, 3))]), ["host-5 pay"]);
     me.push(Urgency::Opening, open("pay", 1, 3));
     assert_eq!(me.sent_within(60_000), []);
     assert_eq!(me.counted("s_suppressed"), 2);
@@ -225,13 +225,13 @@ fn each_new_place_is_passed_on_whoever_tells_it() {
     ];
     let mut me = Host::with_peers(20);
     for (number, opening) in (1..).zip(places) {
-        me.hear(number, &[told_of(number, opening.clone())]);
+        me.receive(number, &[told_of(number, opening.clone())]);
         assert_eq!(me.sent_within(10).len(), FAN_OUT, "{:?}", opening.stay);
         if opening.stay.is_some_and(|stay| stay.phase == Phase::Closed) {
             continue;
         }
         let stay = opening.stay.map(|stay| Stay { probes: Probes { good: 0, ..stay.probes }, ..stay });
-        me.hear(number + 9, &[told_of(number + 9, FailureDigest { stay, ..opening })]);
+        me.receive(number + 9, &[told_of(number + 9, FailureDigest { stay, ..opening })]);
         let is_second_host = stay.is_some_and(|stay| stay.phase == Phase::Open);
         assert_eq!(me.sent_within(10).len(), if is_second_host { FAN_OUT } else { 0 });
     }
@@ -243,13 +243,13 @@ fn what_speaks_of_ourselves_is_dropped_and_a_higher_number_noted() {
     // The last one is bogus: outnumbering it would leave no number for the next incarnation.
     for incarnation in [4, 5, INCARNATION_MAX + 1] {
         let mut told = told_of(0, open("pay", 99, 3));
-        told.testimony.incarnation = incarnation;
-        assert_eq!(me.hear(3, &[told]), [""; 0]);
+        told.peer_report.incarnation = incarnation;
+        assert_eq!(me.receive(3, &[told]), [""; 0]);
         assert_eq!(me.alerts.outnumbered_by(), None);
     }
     let mut told = told_of(0, open("pay", 99, 3));
-    told.testimony.incarnation = 6;
-    assert_eq!(me.hear(3, &[told]), [""; 0]);
+    told.peer_report.incarnation = 6;
+    assert_eq!(me.receive(3, &[told]), [""; 0]);
     assert_eq!((me.alerts.outnumbered_by(), me.sent_within(60_000)), (Some(6), vec![]));
 }
 
@@ -274,7 +274,7 @@ fn lone_failures_go_to_all_as_the_whole_cluster_may_and_else_to_those_who_listen
 fn what_listeners_are_told_they_keep_to_themselves() {
     let mut me = Host::with_peers(20);
     let listeners_only = AlertEntry { to: Audience::Listeners, ..told_of(3, failing("pay", 8)) };
-    assert_eq!(me.hear(3, &[listeners_only]), ["host-3 pay"]);
+    assert_eq!(me.receive(3, &[listeners_only]), ["host-3 pay"]);
     assert_eq!(me.sent_within(60_000), []);
 }
 
@@ -289,9 +289,9 @@ fn when_the_budget_is_used_up_listeners_still_hear_of_every_failure() {
             me.push(Urgency::Failing, failing(&format!("service-{told}"), told));
         }
         let sent = me.sent_within(1);
-        heard.extend(sent.iter().flat_map(read).map(|told| told.testimony.digest.sequence));
+        heard.extend(sent.iter().flat_map(read).map(|told| told.peer_report.digest.sequence));
     }
-    heard.extend(me.sent_within(2_000).iter().flat_map(read).map(|told| told.testimony.digest.sequence));
+    heard.extend(me.sent_within(2_000).iter().flat_map(read).map(|told| told.peer_report.digest.sequence));
     assert_eq!(heard.len() as u64, told);
 }
 
@@ -303,7 +303,7 @@ fn no_datagram_is_longer_than_allowed_and_many_testimonies_take_few() {
     }
     let sent = me.sent_within(0);
     assert!(sent.iter().all(|parcel| parcel.message.len() + crate::seal::OVERHEAD <= wire::DATAGRAM_MAX));
-    assert_eq!((sent.len(), me.counted("s_sent")), (3 * FAN_OUT_TESTIMONY, 40));
+    assert_eq!((sent.len(), me.counted("s_sent")), (3 * FAN_OUT_REPORT, 40));
 }
 
 /// Everything fails at once, for ten seconds.
@@ -322,7 +322,7 @@ fn the_budget_holds_gathering_grows_and_places_go_all_the_same() {
         }
         for parcel in me.sent_within(1) {
             sent += 1;
-            places.extend(read(&parcel).iter().filter_map(|told| told.testimony.digest.stay.map(|_| milli)));
+            places.extend(read(&parcel).iter().filter_map(|told| told.peer_report.digest.stay.map(|_| milli)));
         }
     }
     let allowed = u64::from(10 * budget::DATAGRAMS_PER_SECOND + DATAGRAMS_BURST);
@@ -340,10 +340,10 @@ fn places_of_hundreds_of_services_go_round_within_a_tenth_of_a_second_all_the_ti
     for turn in 0..2_000_u64 {
         let from = 1 + (turn % 9) as u16;
         let name = format!("service-{}", turn % 200);
-        me.hear(from, &[told_of(from, open(&name, turn, 1 + turn / 200))]);
+        me.receive(from, &[told_of(from, open(&name, turn, 1 + turn / 200))]);
         for told in me.sent_within(2).iter().flat_map(read) {
             went += 1;
-            oldest = oldest.max(told.testimony.age);
+            oldest = oldest.max(told.peer_report.age);
         }
     }
     assert!(went >= 1_900 * FAN_OUT, "{went}");
@@ -359,7 +359,7 @@ fn of_what_waits_for_the_budget_the_newest_word_of_each_host_and_service_goes() 
         me.push(Urgency::Failing, failing("pay", sequence));
     }
     let sent = me.sent_within(2);
-    assert_eq!(read(&sent[0]).iter().map(|told| told.testimony.digest.sequence).collect::<Vec<_>>(), [9]);
+    assert_eq!(read(&sent[0]).iter().map(|told| told.peer_report.digest.sequence).collect::<Vec<_>>(), [9]);
 }
 
 #[test]

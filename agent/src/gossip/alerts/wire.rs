@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::digest::Testimony;
+use crate::core::digest::PeerReport;
 use crate::core::fnv::Fnv;
 use crate::core::name::{HostId, ServiceName};
 use crate::gossip::wire::digest::{Malformed, WireDigest, decode, encode, is_valid_name};
@@ -35,7 +35,7 @@ pub(super) enum Audience {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct AlertEntry {
     pub(super) to: Audience,
-    pub(super) testimony: Testimony,
+    pub(super) peer_report: PeerReport,
 }
 
 /// A message being built.
@@ -49,7 +49,7 @@ struct WireEntry<'a> {
     incarnation: u64,
     age_us: u64,
     service: Cow<'a, str>,
-    word: WireDigest,
+    content: WireDigest,
 }
 
 impl ClusterTag {
@@ -89,8 +89,8 @@ impl AlertMessage {
 }
 
 /// The bytes of an entry; `None` if they are more than [`ENTRY_MAX`].
-pub(super) fn entry(to: Audience, testimony: &Testimony, held: Duration) -> Option<Vec<u8>> {
-    let Testimony { host, incarnation, age, digest } = testimony;
+pub(super) fn entry(to: Audience, peer_report: &PeerReport, held: Duration) -> Option<Vec<u8>> {
+    let PeerReport { host, incarnation, age, digest } = peer_report;
     let age = age.saturating_add(held);
     let bytes = encode(&WireEntry {
         to,
@@ -98,7 +98,7 @@ pub(super) fn entry(to: Audience, testimony: &Testimony, held: Duration) -> Opti
         incarnation: *incarnation,
         age_us: u64::try_from(age.as_micros()).unwrap_or(u64::MAX),
         service: Cow::Borrowed(digest.service.as_str()),
-        word: WireDigest::of(digest),
+        content: WireDigest::of(digest),
     });
     (bytes.len() <= ENTRY_MAX).then_some(bytes)
 }
@@ -131,14 +131,14 @@ pub(super) fn read(tag: ClusterTag, message: &[u8]) -> impl Iterator<Item = Resu
 
 impl WireEntry<'static> {
     fn into_entry(self) -> Result<AlertEntry, Malformed> {
-        let Self { to, host, incarnation, age_us, service, word } = self;
+        let Self { to, host, incarnation, age_us, service, content } = self;
         if !is_valid_name(&host) {
             return Err(Malformed);
         }
-        let service = ServiceName::heard(&service).or(Err(Malformed))?;
-        let digest = word.into_digest(service)?;
+        let service = ServiceName::from_peer(&service).or(Err(Malformed))?;
+        let digest = content.into_digest(service)?;
         let (host, age) = (HostId::new(&host), Duration::from_micros(age_us));
-        Ok(AlertEntry { to, testimony: Testimony { host, incarnation, age, digest } })
+        Ok(AlertEntry { to, peer_report: PeerReport { host, incarnation, age, digest } })
     }
 }
 

@@ -25,8 +25,8 @@ use crate::gossip::roster::gate::{Echo, Gate};
 use crate::gossip::socket::{ChitchatTransport, SealedSocket};
 use crate::gossip::wire::entry::{
     AGENT, BYE, DRILL, HOST, KEYS, PROXIES, SETTINGS, WAITS, agent_value, checks_key, checks_value, digest_key,
-    digest_value, drill_value, host_value, keys_value, order_key, order_value, pings_key, pings_value, proxies_value,
-    value_bytes, waits_value,
+    digest_value, drill_value, host_value, keys_value, override_key, override_value, pings_key, pings_value,
+    proxies_value, value_bytes, waits_value,
 };
 use crate::gossip::wire::heartbeat::{HeartbeatPace, HeartbeatSample};
 use crate::seal::{Received, SealedTransport};
@@ -119,21 +119,24 @@ impl ChitchatNode {
                                 .raise_to(digest.service.as_str().len() + value_bytes(&value));
                             state.set(digest_key(&digest.service), value);
                         }
-                        Write::Host(word) => state.set(HOST, host_value(word)),
+                        Write::Host(status) => state.set(HOST, host_value(status)),
                         Write::Delete(service) => state.delete(&digest_key(service)),
-                        Write::Order { order, held } => {
-                            state.set(order_key(&order.subject()), order_value(order, pace.stamp(sample, *held)));
+                        Write::ClusterOverride { cluster_override, held } => {
+                            state.set(
+                                override_key(&cluster_override.subject()),
+                                override_value(cluster_override, pace.stamp(sample, *held)),
+                            );
                         }
                         Write::Agent(info) => state.set(AGENT, agent_value(info)),
-                        Write::Keys(word) => state.set(KEYS, keys_value(word)),
-                        Write::Settings(words) => state.set(SETTINGS, words),
+                        Write::Keys(status) => state.set(KEYS, keys_value(status)),
+                        Write::Settings(statuses) => state.set(SETTINGS, statuses),
                         Write::Pings(service, Some(pings)) => state.set(pings_key(service), pings_value(*pings)),
                         Write::Pings(service, None) => state.delete(&pings_key(service)),
                         Write::Proxies(proxies) => state.set(PROXIES, proxies_value(proxies)),
                         Write::Waits(waits) => state.set(WAITS, waits_value(waits)),
-                        Write::Drill(word) => state.set(DRILL, drill_value(word.as_ref())),
+                        Write::Drill(status) => state.set(DRILL, drill_value(status.as_ref())),
                         Write::Checks(list, marks) => state.set(checks_key(*list), checks_value(marks)),
-                        Write::DropOrder(subject) => state.delete(&order_key(subject)),
+                        Write::DropOverride(subject) => state.delete(&override_key(subject)),
                     }
                 }
             })

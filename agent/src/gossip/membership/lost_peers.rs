@@ -30,7 +30,7 @@ pub(crate) struct LostPeers {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct LastContact {
     address: SocketAddr,
-    heard: MonoTime,
+    last_contact: MonoTime,
 }
 
 /// Peers that are missing.
@@ -49,7 +49,7 @@ impl LostPeers {
         for member in members {
             match member.liveness {
                 Liveness::Live => {
-                    self.peers.insert(member.node.clone(), LastContact { address: member.address, heard: now });
+                    self.peers.insert(member.node.clone(), LastContact { address: member.address, last_contact: now });
                 }
                 Liveness::Left => {
                     self.peers.remove(&member.node);
@@ -57,9 +57,9 @@ impl LostPeers {
                 Liveness::Silent => {}
             }
         }
-        self.peers.retain(|_, last| now.since(last.heard) < KEPT_FOR);
+        self.peers.retain(|_, last| now.since(last.last_contact) < KEPT_FOR);
         while self.peers.len() > LOST_PEERS_MAX {
-            let oldest = self.peers.iter().min_by_key(|(_, last)| last.heard).map(|(node, _)| node.clone());
+            let oldest = self.peers.iter().min_by_key(|(_, last)| last.last_contact).map(|(node, _)| node.clone());
             oldest.and_then(|node| self.peers.remove(&node));
         }
     }
@@ -79,14 +79,14 @@ impl LostPeers {
     /// Returns all addresses, the most recently heard first.
     pub(crate) fn latest(&self) -> impl Iterator<Item = SocketAddr> + use<> {
         let mut peers: Vec<&LastContact> = self.peers.values().collect();
-        peers.sort_by_key(|last| std::cmp::Reverse(last.heard));
+        peers.sort_by_key(|last| std::cmp::Reverse(last.last_contact));
         peers.into_iter().map(|last| last.address).collect::<Vec<_>>().into_iter()
     }
 
     /// Returns a summary of the missing peers once none has been live for [`MISSED_AFTER`].
     pub(crate) fn all_missing(&self, now: MonoTime) -> Option<Missing> {
         self.alone.filter(|since| now.since(*since) >= MISSED_AFTER)?;
-        let since = self.peers.values().map(|last| now.since(last.heard)).min()?;
+        let since = self.peers.values().map(|last| now.since(last.last_contact)).min()?;
         Some(Missing { peers: self.peers.len(), since })
     }
 }
@@ -119,7 +119,7 @@ mod tests {
             address: address(number),
             incarnation: 1,
             liveness,
-            heard: Duration::ZERO,
+            last_contact: Duration::ZERO,
             digests: 0,
             agent: Default::default(),
         }

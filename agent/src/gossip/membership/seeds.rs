@@ -43,14 +43,14 @@ impl Seeds {
     }
 
     pub(crate) fn of(seeds: &[String]) -> Self {
-        let mut told = Self::default();
+        let mut reported = Self::default();
         for seed in seeds {
             match seed.parse() {
-                Ok(address) => told.addresses.push(address),
-                Err(_) => told.names.push(seed.clone()),
+                Ok(address) => reported.addresses.push(address),
+                Err(_) => reported.names.push(seed.clone()),
             }
         }
-        told
+        reported
     }
 }
 
@@ -128,9 +128,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_name_becomes_addresses() {
-        let (told, mut resolved) = watch::channel(Vec::new());
+        let (reported, mut resolved) = watch::channel(Vec::new());
         let here = SocketAddr::from(([127, 0, 0, 1], 7));
-        let resolving = tokio::spawn(resolve(vec!["localhost:7".to_owned()], here, told));
+        let resolving = tokio::spawn(resolve(vec!["localhost:7".to_owned()], here, reported));
         let found = resolved.wait_for(|seeds| !seeds.is_empty()).await.unwrap().clone();
         let [Seed { written, addresses }] = &found[..] else { panic!("{found:?}") };
         assert!(written == "localhost:7" && !addresses.is_empty());

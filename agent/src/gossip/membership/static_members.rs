@@ -40,7 +40,7 @@ impl Gossip {
             if self.own_pause.turn(now) == InputAge::Stale {
                 continue;
             }
-            if self.driver.tell(&self.members, &mut self.peers, now).is_err() {
+            if self.driver.send(&self.members, &mut self.peers, now).is_err() {
                 return StopReason::Shutdown;
             }
             if let Some(end) = tasks.outnumbered_by().and_then(|by| self.outnumber(by, now)) {
@@ -58,7 +58,7 @@ fn member(peer: &GivenPeer) -> MemberView {
         address: *address,
         incarnation: ANY_LIFE,
         liveness: Liveness::Live,
-        heard: Duration::ZERO,
+        last_contact: Duration::ZERO,
         digests: 0,
         agent: PeerAgent::Unknown,
     }

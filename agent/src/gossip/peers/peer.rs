@@ -11,9 +11,9 @@ use breaker_client::wire::ProxyState;
 use super::{NodeRef, NodeValue, NodeVersions};
 use crate::core::calls::spans::aged;
 use crate::core::checks::{CHECKS_MAX, Mark, Pings};
-use crate::core::cluster::overrides::{LEGACY_ORDERS_MAX, Order, Subject};
+use crate::core::cluster::overrides::{ClusterOverride, LEGACY_OVERRIDES_MAX, Subject};
 use crate::core::cluster::peers::Channel;
-use crate::core::digest::{FailureDigest, HostStatus, Liveness, Testimony};
+use crate::core::digest::{FailureDigest, HostStatus, Liveness, PeerReport};
 use crate::core::drill::DrillStatus;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
@@ -23,7 +23,7 @@ use crate::gossip::publisher::PUBLISHED_MAX;
 use crate::gossip::wire::digest::Malformed;
 use crate::gossip::wire::entry::{KeyValue, pinged_of, service_of};
 use crate::mail::{GossipNews, MemberView, PeerAgent, ProxyKind};
-use crate::seal::keyring::KeysWord;
+use crate::seal::keyring::KeyringStatus;
 
 #[derive(Debug)]
 pub(super) struct Peer {
@@ -31,18 +31,18 @@ pub(super) struct Peer {
     pub(super) address: SocketAddr,
     pub(super) progress: NodeVersions,
     /// When its heartbeat last moved.
-    pub(super) heard: Option<MonoTime>,
+    pub(super) last_contact: Option<MonoTime>,
     pub(super) first_seen: MonoTime,
     pub(super) liveness: Liveness,
-    pub(super) word: Option<HostStatus>,
+    pub(super) status: Option<HostStatus>,
     agent: PeerAgent,
     /// The services that it publishes failure digests for. The driver keeps their contents.
     pub(super) digests: BTreeMap<ServiceName, LatestDigest>,
     /// Overrides not yet delivered to the driver, and when they were read.
-    pub(super) orders: BTreeMap<Subject, (Order, MonoTime)>,
+    pub(super) overrides: BTreeMap<Subject, (ClusterOverride, MonoTime)>,
     /// Its settings that should be the same on all hosts.
     pub(super) settings: Option<Arc<str>>,
-    pub(super) keys: Option<KeysWord>,
+    pub(super) keys: Option<KeyringStatus>,
     /// Its ping results for failing services.
     pub(super) pings: BTreeMap<ServiceName, Pings>,
     /// What it pings, list by list.
@@ -87,7 +87,7 @@ pub(super) enum PeerChange {
     Host,
     Digest(ServiceName),
     /// An override that it relays.
-    Order(Subject),
+    ClusterOverride(Subject),
     Keys,
     Pings(ServiceName),
     /// What it pings.
@@ -110,13 +110,13 @@ impl Peer {
             incarnation: who.incarnation,
             address: who.address,
             progress: NodeVersions::default(),
-            heard: None,
+            last_contact: None,
             first_seen: now,
             liveness: Liveness::Silent,
-            word: None,
+            status: None,
             agent: PeerAgent::Unknown,
             digests: BTreeMap::new(),
-            orders: BTreeMap::new(),
+            overrides: BTreeMap::new(),
             settings: None,
             keys: None,
             pings: BTreeMap::new(),
@@ -153,25 +153,27 @@ impl Peer {
                     let digest = FailureDigest { spans, ..digest };
                     changed.extend(self.take(PendingDigest { digest, age, read: reading.now }, counters));
                 }
-                Ok(KeyValue::Order { order, stamp }) if self.orders.len() < LEGACY_ORDERS_MAX => {
-                    let order = Order { age: stamp.age(reading.heartbeat), ..order };
-                    changed.insert(PeerChange::Order(order.subject()));
-                    self.orders.insert(order.subject(), (order, reading.now));
+                Ok(KeyValue::ClusterOverride { cluster_override, stamp })
+                    if self.overrides.len() < LEGACY_OVERRIDES_MAX =>
+                {
+                    let cluster_override = ClusterOverride { age: stamp.age(reading.heartbeat), ..cluster_override };
+                    changed.insert(PeerChange::ClusterOverride(cluster_override.subject()));
+                    self.overrides.insert(cluster_override.subject(), (cluster_override, reading.now));
                 }
-                Ok(KeyValue::Order { .. }) => counters.gossip_beyond_limits.one(),
+                Ok(KeyValue::ClusterOverride { .. }) => counters.gossip_beyond_limits.one(),
                 Ok(KeyValue::Agent(info)) => self.agent = PeerAgent::Current(info),
-                Ok(KeyValue::Host(word)) => {
+                Ok(KeyValue::Host(status)) => {
                     if self.agent == PeerAgent::Unknown {
                         self.agent = PeerAgent::Legacy;
                     }
-                    self.word = Some(word);
+                    self.status = Some(status);
                     changed.insert(PeerChange::Host);
                 }
-                Ok(KeyValue::Keys(word)) => {
-                    self.keys = Some(word);
+                Ok(KeyValue::Keys(status)) => {
+                    self.keys = Some(status);
                     changed.insert(PeerChange::Keys);
                 }
-                Ok(KeyValue::Settings(words)) => self.settings = Some(words),
+                Ok(KeyValue::Settings(statuses)) => self.settings = Some(statuses),
                 Ok(KeyValue::Pings { service, pings })
                     if self.pings.len() < CHECKS_MAX || self.pings.contains_key(&service) =>
                 {
@@ -183,8 +185,8 @@ impl Peer {
                     self.proxies = proxies;
                     changed.insert(PeerChange::Proxies);
                 }
-                Ok(KeyValue::Drill(word)) => {
-                    self.drill = word;
+                Ok(KeyValue::Drill(status)) => {
+                    self.drill = status;
                     changed.insert(PeerChange::Drill);
                 }
                 Ok(KeyValue::Waits(waits)) => {
@@ -236,7 +238,7 @@ impl Peer {
             address: self.address,
             incarnation: self.incarnation,
             liveness: self.liveness,
-            heard: self.silence(now),
+            last_contact: self.silence(now),
             digests: self.digests.len(),
             agent: self.agent.clone(),
         }
@@ -250,20 +252,20 @@ impl Peer {
     }
 
     fn zone(&self) -> Option<&Arc<str>> {
-        self.word.as_ref().and_then(|word| word.zone.as_ref())
+        self.status.as_ref().and_then(|status| status.zone.as_ref())
     }
 
     pub(super) fn status_news(&self, node: &HostId) -> Option<GossipNews> {
-        let word = self.word.clone()?;
-        Some(GossipNews::Said { host: node.clone(), incarnation: self.incarnation, word })
+        let status = self.status.clone()?;
+        Some(GossipNews::Status { host: node.clone(), incarnation: self.incarnation, status })
     }
 
     /// Returns the undelivered failure digest for a service, if any.
-    pub(super) fn heard(&self, node: &HostId, service: &ServiceName, now: MonoTime) -> Option<GossipNews> {
+    pub(super) fn report_news(&self, node: &HostId, service: &ServiceName, now: MonoTime) -> Option<GossipNews> {
         let pending = self.digests.get(service)?.pending.as_ref()?;
         let (age, digest) = (pending.age(now), pending.digest.clone());
-        let testimony = Testimony { host: node.clone(), incarnation: self.incarnation, age, digest };
-        Some(GossipNews::Heard { testimony: Box::new(testimony), way: Channel::State })
+        let peer_report = PeerReport { host: node.clone(), incarnation: self.incarnation, age, digest };
+        Some(GossipNews::Report { peer_report: Box::new(peer_report), way: Channel::State })
     }
 
     /// What it pings.
@@ -287,25 +289,28 @@ impl Peer {
     }
 
     /// Returns the undelivered override for a subject, if any.
-    pub(super) fn ordered(&self, node: &HostId, subject: &Subject, now: MonoTime) -> Option<GossipNews> {
-        let (order, read) = self.orders.get(subject)?;
-        let age = order.age.saturating_add(now.since(*read));
-        Some(GossipNews::Ordered { relay: node.clone(), order: Box::new(Order { age, ..order.clone() }) })
+    pub(super) fn overridden(&self, node: &HostId, subject: &Subject, now: MonoTime) -> Option<GossipNews> {
+        let (cluster_override, read) = self.overrides.get(subject)?;
+        let age = cluster_override.age.saturating_add(now.since(*read));
+        Some(GossipNews::Override {
+            relay: node.clone(),
+            cluster_override: Box::new(ClusterOverride { age, ..cluster_override.clone() }),
+        })
     }
 
     /// Updates the liveness. A peer that has left cannot return in the same incarnation.
     pub(super) fn judge(&mut self, now: MonoTime, silent_after: Duration) {
-        let is_heard = self.heard.is_some_and(|heard| now.since(heard) < silent_after);
+        let is_reachable = self.last_contact.is_some_and(|last_contact| now.since(last_contact) < silent_after);
         self.liveness = match self.liveness {
             Liveness::Left => Liveness::Left,
-            Liveness::Live | Liveness::Silent if is_heard => Liveness::Live,
+            Liveness::Live | Liveness::Silent if is_reachable => Liveness::Live,
             Liveness::Live | Liveness::Silent => Liveness::Silent,
         };
     }
 
     /// Time since its heartbeat last advanced, or else since it was first seen.
     pub(super) fn silence(&self, now: MonoTime) -> Duration {
-        now.since(self.heard.unwrap_or(self.first_seen))
+        now.since(self.last_contact.unwrap_or(self.first_seen))
     }
 
     /// Whether its failure digests no longer count.

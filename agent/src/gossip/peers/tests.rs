@@ -10,9 +10,9 @@ use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::Span;
 use crate::core::checks::Pings;
-use crate::core::digest::{FailureDigest, HostStatus, Testimony};
+use crate::core::digest::{FailureDigest, HostStatus, PeerReport};
 use crate::core::name::ServiceName;
-use crate::gossip::wire::digest::WORD_MAX;
+use crate::gossip::wire::digest::LABEL_MAX;
 use crate::gossip::wire::entry::{
     BYE, HOST, PROXIES, checks_key, checks_value, digest_key, digest_value, host_value, pings_key, pings_value,
     proxies_value,
@@ -64,13 +64,13 @@ impl Cluster {
         let mut told = Vec::new();
         while let Some(news) = self.peers.next_change(self.now) {
             told.push(match news {
-                GossipNews::Heard { testimony, .. } => {
-                    let Testimony { host, incarnation, age, digest } = *testimony;
+                GossipNews::Report { peer_report, .. } => {
+                    let PeerReport { host, incarnation, age, digest } = *peer_report;
                     self.ages.push(age);
                     format!("{host}.{incarnation} {} {}", digest.service, digest.failed)
                 }
-                GossipNews::Said { host, incarnation, word } => {
-                    format!("{host}.{incarnation} in {:?} {:?}", word.zone, word.rates)
+                GossipNews::Status { host, incarnation, status } => {
+                    format!("{host}.{incarnation} in {:?} {:?}", status.zone, status.rates)
                 }
                 GossipNews::Withdrawn { host, service } => format!("{host} no {service}"),
                 GossipNews::Pings { host, service, pings } => {
@@ -142,8 +142,8 @@ impl Somebody {
 
     fn says(&mut self, zone: &str, rates: &[(&str, u32)]) -> &mut Self {
         let rates = rates.iter().map(|(name, rate)| (ServiceName::parse(name).unwrap(), *rate)).collect();
-        let word = HostStatus { zone: Some(zone.into()), rates, ..HostStatus::default() };
-        self.write(HOST, host_value(&RoundedStatus::of(&word)))
+        let status = HostStatus { zone: Some(zone.into()), rates, ..HostStatus::default() };
+        self.write(HOST, host_value(&RoundedStatus::of(&status)))
     }
 }
 
@@ -210,10 +210,10 @@ fn the_spans_of_a_digest_are_two_intervals_older_than_they_were_written() {
     let stamp = Stamp { heartbeat: 1, beat: Duration::from_millis(50), held: Duration::ZERO };
     b.write(&digest_key(&digest.service), digest_value(&digest, stamp));
     cluster.peers.observe(b.shown(), b.progress, value_of(&b), cluster.now);
-    let Some(GossipNews::Heard { testimony, .. }) = cluster.peers.next_change(cluster.now) else {
+    let Some(GossipNews::Report { peer_report, .. }) = cluster.peers.next_change(cluster.now) else {
         panic!("it is heard")
     };
-    let Testimony { age, digest, .. } = *testimony;
+    let PeerReport { age, digest, .. } = *peer_report;
     let nothing = Span::default();
     // Of the 1,024 ms only the last 24 are known of, as the next longer span tells them.
     let expected = [nothing, nothing, nothing, written[1], written[4], written[5], written[6]];
@@ -234,7 +234,7 @@ fn a_peer_is_live_when_its_heartbeat_moves_and_silent_when_it_has_not_for_long_e
     cluster.turn(&[b.beat()]);
     for turns in 0..6 {
         assert_eq!(cluster.standing("b"), Some((1, Liveness::Live)));
-        assert_eq!(cluster.members()[0].heard, Duration::from_millis(500) * turns);
+        assert_eq!(cluster.members()[0].last_contact, Duration::from_millis(500) * turns);
         cluster.turn(&[&b]);
     }
     assert_eq!(cluster.standing("b"), Some((1, Liveness::Silent)));
@@ -379,8 +379,8 @@ fn as_many_peers_and_digests_are_kept_as_allowed_and_not_one_more() {
 #[test]
 fn a_peer_whose_name_cannot_be_printed_is_not_kept() {
     let mut cluster = Cluster::new();
-    for (node, kept) in [("z".repeat(WORD_MAX), 1), ("z".repeat(WORD_MAX + 1), 1), ("\u{1b}[2J".to_owned(), 1)] {
-        cluster.turn(&[&Somebody::new(&"z".repeat(WORD_MAX), 1), &Somebody::new(&node, 1)]);
+    for (node, kept) in [("z".repeat(LABEL_MAX), 1), ("z".repeat(LABEL_MAX + 1), 1), ("\u{1b}[2J".to_owned(), 1)] {
+        cluster.turn(&[&Somebody::new(&"z".repeat(LABEL_MAX), 1), &Somebody::new(&node, 1)]);
         assert_eq!(cluster.members().len(), kept);
     }
     assert_eq!(cluster.counted("gossip_beyond_limits"), 2);

@@ -18,9 +18,9 @@ impl<K, T> Default for TrackedMap<K, T> {
 impl<K: Ord + Clone, T: PartialEq + Clone> TrackedMap<K, T> {
     /// Returns the next changed entry and marks it as written. Its value is `None` if it was removed.
     pub(super) fn next(&mut self) -> Option<(K, Option<T>)> {
-        if let Some((key, word)) = self.wanted.iter().find(|(key, word)| self.written.get(*key) != Some(*word)) {
-            self.written.insert(key.clone(), word.clone());
-            return Some((key.clone(), Some(word.clone())));
+        if let Some((key, status)) = self.wanted.iter().find(|(key, status)| self.written.get(*key) != Some(*status)) {
+            self.written.insert(key.clone(), status.clone());
+            return Some((key.clone(), Some(status.clone())));
         }
         let gone = self.written.keys().find(|key| !self.wanted.contains_key(*key)).cloned()?;
         self.written.remove(&gone);

@@ -77,7 +77,7 @@ mod tests {
     use crate::core::digest::HostStatus;
     use crate::core::name::ServiceName;
 
-    fn word(rates: &[(&str, u32)]) -> RoundedStatus {
+    fn status(rates: &[(&str, u32)]) -> RoundedStatus {
         let rates = rates.iter().map(|(name, rate)| (ServiceName::parse(name).unwrap(), *rate)).collect();
         RoundedStatus::of(&HostStatus { rates, ..HostStatus::default() })
     }
@@ -103,25 +103,25 @@ mod tests {
 
     #[test]
     fn a_young_host_writes_often_and_later_twice_a_minute() {
-        let grows = |second: u64| word(&[("a", 1 << (second % 20 + 1))]);
+        let grows = |second: u64| status(&[("a", 1 << (second % 20 + 1))]);
         assert_eq!(seconds(grows), [0, 1, 2, 4, 8, 16, 46, 76, 106]);
     }
 
     #[test]
     fn what_does_not_change_is_written_once() {
-        assert_eq!(seconds(|_| word(&[("a", 7)])), [0]);
-        let hardly = |second: u64| word(&[("a", 100 + u32::try_from(second).unwrap() % 5)]);
+        assert_eq!(seconds(|_| status(&[("a", 7)])), [0]);
+        let hardly = |second: u64| status(&[("a", 100 + u32::try_from(second).unwrap() % 5)]);
         assert_eq!(seconds(hardly), [0], "a few calls more or less are no news");
     }
 
     #[test]
     fn a_rate_taken_back_does_not_wait_nor_does_a_host_that_becomes_sick_or_deaf() {
-        let taken_back = |second: u64| if second < 50 { word(&[("a", 7), ("b", 9)]) } else { word(&[("a", 7)]) };
+        let taken_back = |second: u64| if second < 50 { status(&[("a", 7), ("b", 9)]) } else { status(&[("a", 7)]) };
         assert_eq!(seconds(taken_back), [0, 50]);
-        for fall in [RoundedStatus { sick: true, ..word(&[]) }, RoundedStatus { deaf: true, ..word(&[]) }] {
-            assert_eq!(seconds(|second| if second < 50 { word(&[]) } else { fall.clone() }), [0, 50]);
+        for fall in [RoundedStatus { outlier: true, ..status(&[]) }, RoundedStatus { isolated: true, ..status(&[]) }] {
+            assert_eq!(seconds(|second| if second < 50 { status(&[]) } else { fall.clone() }), [0, 50]);
         }
-        let added = |second: u64| if second < 50 { word(&[("a", 7)]) } else { word(&[("a", 7), ("b", 9)]) };
+        let added = |second: u64| if second < 50 { status(&[("a", 7)]) } else { status(&[("a", 7), ("b", 9)]) };
         assert_eq!(seconds(added), [0, 50], "nothing was written for half a minute");
     }
 
@@ -131,7 +131,7 @@ mod tests {
         writing.restart(at(0));
         let mut written = 0;
         for turn in 0..100 {
-            writing.want(RoundedStatus { sick: turn % 2 == 0, ..RoundedStatus::default() });
+            writing.want(RoundedStatus { outlier: turn % 2 == 0, ..RoundedStatus::default() });
             if writing.need(at(turn * 100)).is_some() {
                 writing.write(at(turn * 100));
                 written += 1;

@@ -71,7 +71,7 @@ async fn where_membership_is_given_alerts_go_and_nothing_else_does() {
     let mut agents = Agent::given(&fabric, 9, Some(&key(1)));
     for agent in &mut agents {
         let members = agent.until(|seen| (seen.members.len() == 8).then(|| seen.members.clone())).await;
-        assert!(members.iter().all(|peer| peer.liveness == Liveness::Live && peer.heard == Duration::ZERO));
+        assert!(members.iter().all(|peer| peer.liveness == Liveness::Live && peer.last_contact == Duration::ZERO));
         assert_eq!(members[0].zone.as_deref(), Some("eu"));
     }
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -182,7 +182,7 @@ async fn a_host_that_was_away_drops_what_came_meanwhile() {
     let to = agents[1].address;
     agents[1].until(|seen| (seen.members.len() == 1).then_some(())).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
-    fabric.hold(to);
+    fabric.local_override(to);
     agents[0].alert(Urgency::Opening, opening(7, 3));
     tokio::time::sleep(Duration::from_millis(10)).await;
     assert!(fabric.release(to) > 0);
@@ -229,14 +229,14 @@ async fn a_dead_alert_task_is_noticed_and_comes_back_with_gossip() {
 async fn a_host_says_of_itself_where_it_is_how_often_it_calls_and_when_it_is_sick() {
     let fabric = Fabric::default();
     let [a, mut b, _c] = Agent::three(&fabric, Some(&key(1)));
-    let zone = b.until(|seen| seen.words.get("a").cloned()).await;
+    let zone = b.until(|seen| seen.statuses.get("a").cloned()).await;
     assert_eq!(zone, (1, HostStatus { zone: Some("zone-a".into()), ..HostStatus::default() }));
     tokio::time::sleep(Duration::from_secs(40)).await;
-    let word = HostStatus { rates: vec![(service("payments"), 10_000)], ..HostStatus::default() };
-    a.publish_host(word.clone());
-    b.until(|seen| seen.words.get("a").filter(|(_, word)| word.rates.len() == 1).cloned()).await;
+    let status = HostStatus { rates: vec![(service("payments"), 10_000)], ..HostStatus::default() };
+    a.publish_host(status.clone());
+    b.until(|seen| seen.statuses.get("a").filter(|(_, status)| status.rates.len() == 1).cloned()).await;
     let fell_sick = Instant::now();
-    a.publish_host(HostStatus { sick: true, ..word });
-    b.until(|seen| seen.words.get("a").filter(|(_, word)| word.sick).cloned()).await;
+    a.publish_host(HostStatus { outlier: true, ..status });
+    b.until(|seen| seen.statuses.get("a").filter(|(_, status)| status.outlier).cloned()).await;
     assert!(fell_sick.elapsed() <= Duration::from_secs(2) + INTERVAL * 2, "{:?}", fell_sick.elapsed());
 }

@@ -27,10 +27,10 @@ async fn a_pause_of_any_length_is_followed_by_no_flood() {
         let mut agents = Agent::three(&fabric, Some(&key(1)));
         agents[0].until(|seen| seen.live(["b", "c"])).await;
         sleep(Duration::from_secs(1)).await;
-        let usual = sent_in_a_second(&agents).await;
+        let baseline = sent_in_a_second(&agents).await;
         advance(Duration::from_secs(away)).await;
         let after = sent_in_a_second(&agents).await;
-        assert!(after <= usual * 2, "{after} datagrams after {away} s away, {usual} before");
+        assert!(after <= baseline * 2, "{after} datagrams after {away} s away, {baseline} before");
         agents[0].until(|seen| seen.member("b").filter(|b| b.incarnation == lives)).await;
         agents[0].until(|seen| seen.live(["b", "c"])).await;
         for agent in &agents {

@@ -58,7 +58,7 @@ async fn more_running_hosts_than_fit_raise_a_notice_while_it_lasts() {
     }
     assert_eq!((a.amiss(), a.counted("gossip_size_alarms")), (vec!["limit_members".to_owned()], 1));
     a.until(|seen| seen.members.iter().all(|member| member.liveness == Liveness::Silent).then_some(())).await;
-    a.until(|seen| seen.members.iter().all(|member| member.heard.as_secs() >= 5).then_some(())).await;
+    a.until(|seen| seen.members.iter().all(|member| member.last_contact.as_secs() >= 5).then_some(())).await;
     assert_eq!((a.amiss(), a.counted("gossip_deaths")), (vec![], 0));
 }
 

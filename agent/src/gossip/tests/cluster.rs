@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::fabric::Fabric;
 use crate::clock::Clock;
 use crate::core::breaker::state::StateKind;
-use crate::core::digest::{Alert, FailureDigest, HostStatus, Liveness, Testimony, Urgency};
+use crate::core::digest::{Alert, FailureDigest, HostStatus, Liveness, PeerReport, Urgency};
 use crate::core::name::ServiceName;
 use crate::counters::Counters;
 use crate::datagram::{Datagrams, Udp};
@@ -43,13 +43,13 @@ pub(super) struct Agent {
 pub(super) struct Seen {
     pub(super) health: Option<(GossipHealth, u64)>,
     pub(super) members: Vec<MemberView>,
-    heard: BTreeMap<(String, ServiceName), Heard>,
-    pub(super) words: BTreeMap<String, (u64, HostStatus)>,
+    heard: BTreeMap<(String, ServiceName), Report>,
+    pub(super) statuses: BTreeMap<String, (u64, HostStatus)>,
     pub(super) mails: Vec<GossipNews>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Heard {
+pub(super) struct Report {
     pub(super) incarnation: u64,
     pub(super) age: Duration,
     pub(super) digest: FailureDigest,
@@ -219,7 +219,7 @@ impl Agent {
 }
 
 impl Seen {
-    pub(super) fn heard(&self, node: &str, name: &str) -> Option<Heard> {
+    pub(super) fn heard(&self, node: &str, name: &str) -> Option<Report> {
         self.heard.get(&(node.to_owned(), service(name))).cloned()
     }
 
@@ -241,20 +241,20 @@ impl Seen {
         match news {
             GossipNews::Health { health, incarnation } => self.health = Some((health, incarnation)),
             GossipNews::Members(members) => self.members = members,
-            GossipNews::Heard { testimony, .. } => {
-                let Testimony { host, incarnation, age, digest } = *testimony;
+            GossipNews::Report { peer_report, .. } => {
+                let PeerReport { host, incarnation, age, digest } = *peer_report;
                 let key = (host.as_str().to_owned(), digest.service.clone());
-                self.heard.insert(key, Heard { incarnation, age, digest });
+                self.heard.insert(key, Report { incarnation, age, digest });
             }
-            GossipNews::Ordered { .. } | GossipNews::Replication { .. } | GossipNews::Keys { .. } => {}
+            GossipNews::Override { .. } | GossipNews::Replication { .. } | GossipNews::Keys { .. } => {}
             GossipNews::Pings { .. }
             | GossipNews::Checks { .. }
             | GossipNews::Proxies { .. }
             | GossipNews::Waits { .. }
             | GossipNews::Drill { .. } => {}
             GossipNews::Withdrawn { host, service } => drop(self.heard.remove(&(host.as_str().to_owned(), service))),
-            GossipNews::Said { host, incarnation, word } => {
-                self.words.insert(host.as_str().to_owned(), (incarnation, word));
+            GossipNews::Status { host, incarnation, status } => {
+                self.statuses.insert(host.as_str().to_owned(), (incarnation, status));
             }
         }
     }

@@ -81,7 +81,7 @@ impl Fabric {
     }
 
     /// Keeps what comes for an address, as the socket of a paused host does.
-    pub(super) fn hold(&self, address: SocketAddr) {
+    pub(super) fn local_override(&self, address: SocketAddr) {
         self.0.lock().unwrap().held.insert(address, Vec::new());
     }
 

@@ -48,7 +48,7 @@ struct WireRamp {
     share_ppm: u32,
     delayed: [u32; DELAY_CLASSES],
     failed: u32,
-    usual_us: u32,
+    baseline_us: u32,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -99,11 +99,11 @@ impl WireDigest {
             stay: stay.as_ref().map(WireStay::of),
             judged: None,
             demand: *demand,
-            ramp: ramp.as_deref().map(|RampStatus { share, seen: Delays { delayed, failed }, usual }| WireRamp {
+            ramp: ramp.as_deref().map(|RampStatus { share, seen: Delays { delayed, failed }, baseline }| WireRamp {
                 share_ppm: share.ppm(),
                 delayed: *delayed,
                 failed: *failed,
-                usual_us: u32::try_from(usual.as_micros()).unwrap_or(u32::MAX),
+                baseline_us: u32::try_from(baseline.as_micros()).unwrap_or(u32::MAX),
             }),
         }
     }
@@ -132,9 +132,9 @@ impl WireDigest {
 
 impl WireRamp {
     fn into_status(self) -> Result<RampStatus, Malformed> {
-        let Self { share_ppm, delayed, failed, usual_us } = self;
+        let Self { share_ppm, delayed, failed, baseline_us } = self;
         let share = Rate::from_ppm(share_ppm).ok_or(Malformed)?;
-        Ok(RampStatus { share, seen: Delays { delayed, failed }, usual: Duration::from_micros(usual_us.into()) })
+        Ok(RampStatus { share, seen: Delays { delayed, failed }, baseline: Duration::from_micros(baseline_us.into()) })
     }
 }
 
@@ -216,12 +216,15 @@ pub(crate) fn millis(age: Duration) -> u64 {
 
 /// Whether a text is fit to be a node's or a zone's name: it will be printed on terminals.
 pub(crate) fn is_valid_name(text: &str) -> bool {
-    !text.is_empty() && text.len() <= WORD_MAX && !text.chars().any(char::is_control)
+    !text.is_empty() && text.len() <= LABEL_MAX && !text.chars().any(char::is_control)
 }
 
 fn bits(flags: Flags) -> u8 {
-    let Flags { standing, sick, deaf, advisory, wanted, waiting } = flags;
-    (0..).zip([standing, sick, deaf, advisory, wanted, waiting]).map(|(bit, is_set)| u8::from(is_set) << bit).sum()
+    let Flags { standing, outlier, isolated, advisory, wanted, waiting } = flags;
+    (0..)
+        .zip([standing, outlier, isolated, advisory, wanted, waiting])
+        .map(|(bit, is_set)| u8::from(is_set) << bit)
+        .sum()
 }
 
 /// Ignores bits that a later version may add.
@@ -229,8 +232,8 @@ fn flags_of(bits: u8) -> Flags {
     let is_set = |bit: u8| bits & 1 << bit != 0;
     Flags {
         standing: is_set(0),
-        sick: is_set(1),
-        deaf: is_set(2),
+        outlier: is_set(1),
+        isolated: is_set(2),
         advisory: is_set(3),
         wanted: is_set(4),
         waiting: is_set(5),
@@ -260,7 +263,7 @@ fn sums(more: [(u32, u32); SPANS]) -> Result<Spans, Malformed> {
 }
 
 /// Longest host id or zone name in bytes.
-pub const WORD_MAX: usize = HOST_ID_MAX;
+pub const LABEL_MAX: usize = HOST_ID_MAX;
 
 #[cfg(test)]
 pub(crate) mod tests;

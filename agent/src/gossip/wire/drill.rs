@@ -41,8 +41,8 @@ enum WireStage {
 }
 
 impl WireDrill {
-    pub(crate) fn of(word: &DrillStatus) -> Self {
-        let DrillCounts { calls, failed, refused, opened, back } = word.seen;
+    pub(crate) fn of(status: &DrillStatus) -> Self {
+        let DrillCounts { calls, failed, refused, opened, back } = status.seen;
         let plan = |(plan, uid): &(DrillPlan, Option<u32>)| WirePlan {
             service: plan.service.to_string(),
             uid: *uid,
@@ -52,10 +52,10 @@ impl WireDrill {
             hosts: plan.hosts.iter().copied().collect(),
         };
         Self {
-            number: word.number,
-            plan: word.plan.as_ref().map(plan),
-            is_drilled: word.is_drilled,
-            stage: match &word.stage {
+            number: status.number,
+            plan: status.plan.as_ref().map(plan),
+            is_drilled: status.is_drilled,
+            stage: match &status.stage {
                 DrillStage::Failing => WireStage::Failing,
                 DrillStage::Recovering => WireStage::Recovering,
                 DrillStage::Over => WireStage::Over,
@@ -123,9 +123,9 @@ mod tests {
         let broken = DrillStage::Broken("😀".repeat(WHY_MAX));
         for stage in [DrillStage::Failing, DrillStage::Recovering, DrillStage::Over, broken] {
             for plan in [None, Some((plan.clone(), Some(u32::MAX)))] {
-                let word = DrillStatus { number: u32::MAX, plan, is_drilled: true, stage: stage.clone(), seen };
-                let read = KeyValue::read(DRILL, &drill_value(Some(&word))).unwrap();
-                assert_eq!(read, KeyValue::Drill(Some(Box::new(word))));
+                let status = DrillStatus { number: u32::MAX, plan, is_drilled: true, stage: stage.clone(), seen };
+                let read = KeyValue::read(DRILL, &drill_value(Some(&status))).unwrap();
+                assert_eq!(read, KeyValue::Drill(Some(Box::new(status))));
             }
         }
         assert_eq!(KeyValue::read(DRILL, &drill_value(None)).unwrap(), KeyValue::Drill(None));

@@ -33,16 +33,16 @@ use super::drill::WireDrill;
 use super::heartbeat::{Stamp, WireStamp};
 use super::host_status::{RoundedStatus, WireHost};
 use super::keys::WireKeys;
-use super::overrides::WireOrder;
+use super::overrides::WireOverride;
 use super::pings::{LISTS_MAX, WirePings, marks};
 use crate::core::checks::{Mark, Pings};
-use crate::core::cluster::overrides::{Order, Subject};
+use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, HostStatus};
 use crate::core::drill::DrillStatus;
 use crate::core::name::ServiceName;
 use crate::core::warnings::Waits;
 use crate::mail::AgentInfo;
-use crate::seal::keyring::KeysWord;
+use crate::seal::keyring::KeyringStatus;
 
 /// A decoded key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,15 +53,15 @@ pub enum KeyValue {
         stamp: Stamp,
     },
     /// A cluster-wide override, and when it was written.
-    Order {
-        order: Order,
+    ClusterOverride {
+        cluster_override: ClusterOverride,
         stamp: Stamp,
     },
     Agent(AgentInfo),
     Host(HostStatus),
     /// Its settings that should be the same on all hosts.
     Settings(Arc<str>),
-    Keys(KeysWord),
+    Keys(KeyringStatus),
     /// Its ping results for a service.
     Pings {
         service: ServiceName,
@@ -94,7 +94,7 @@ impl KeyValue {
             PROXIES => Ok(Self::Proxies(read(value, PROXIES_VALUE_MAX)?)),
             WAITS => {
                 let waits: Waits = read(value, WAITS_VALUE_MAX)?;
-                let is_name = |name: &str| ServiceName::heard(name).is_ok();
+                let is_name = |name: &str| ServiceName::from_peer(name).is_ok();
                 let are_names = waits.iter().all(|(caller, service)| is_name(caller) && is_name(service));
                 are_names.then_some(Self::Waits(waits)).ok_or(Malformed)
             }
@@ -114,15 +114,19 @@ impl KeyValue {
             }
             _ if key.starts_with(DIGEST_PREFIX) => {
                 let service = service_of(key).ok_or(Malformed)?;
-                let DigestValue { word, stamp } = read(value, DIGEST_VALUE_MAX)?;
-                Ok(Self::Digest { digest: word.into_digest(service)?, stamp: stamp.into() })
+                let DigestValue { content, stamp } = read(value, DIGEST_VALUE_MAX)?;
+                Ok(Self::Digest { digest: content.into_digest(service)?, stamp: stamp.into() })
             }
-            _ => match order_of(key) {
+            _ => match override_of(key) {
                 None => Ok(Self::Unknown),
                 Some(subject) => {
-                    let (order, stamp) =
-                        read::<WireOrder>(value, ORDER_VALUE_MAX)?.into_order(subject.service.clone())?;
-                    if order.subject() == subject { Ok(Self::Order { order, stamp }) } else { Err(Malformed) }
+                    let (cluster_override, stamp) =
+                        read::<WireOverride>(value, OVERRIDE_VALUE_MAX)?.into_override(subject.service.clone())?;
+                    if cluster_override.subject() == subject {
+                        Ok(Self::ClusterOverride { cluster_override, stamp })
+                    } else {
+                        Err(Malformed)
+                    }
                 }
             },
         }
@@ -131,21 +135,21 @@ impl KeyValue {
 
 /// Returns the service, if the key is a failure digest's.
 pub(crate) fn service_of(key: &str) -> Option<ServiceName> {
-    ServiceName::heard(key.strip_prefix(DIGEST_PREFIX)?).ok()
+    ServiceName::from_peer(key.strip_prefix(DIGEST_PREFIX)?).ok()
 }
 
 /// Returns the subject, if the key is an override's.
-pub(crate) fn order_of(key: &str) -> Option<Subject> {
+pub(crate) fn override_of(key: &str) -> Option<Subject> {
     let (is_deploy, service) = match key.strip_prefix(DEPLOY_PREFIX) {
         Some(service) => (true, service),
-        None => (false, key.strip_prefix(ORDER_PREFIX)?),
+        None => (false, key.strip_prefix(OVERRIDE_PREFIX)?),
     };
-    Some(Subject { service: ServiceName::heard(service).ok()?, is_deploy })
+    Some(Subject { service: ServiceName::from_peer(service).ok()?, is_deploy })
 }
 
 /// Returns the service, if the key holds ping results.
 pub(crate) fn pinged_of(key: &str) -> Option<ServiceName> {
-    ServiceName::heard(key.strip_prefix(PINGS_PREFIX)?).ok()
+    ServiceName::from_peer(key.strip_prefix(PINGS_PREFIX)?).ok()
 }
 
 pub(crate) fn pings_key(service: &ServiceName) -> String {
@@ -165,8 +169,8 @@ pub(crate) fn waits_value(waits: &Waits) -> String {
 }
 
 /// Encodes a drill status; `None` becomes the empty string.
-pub(crate) fn drill_value(word: Option<&DrillStatus>) -> String {
-    word.map_or_else(String::new, |word| write(&WireDrill::of(word)))
+pub(crate) fn drill_value(content: Option<&DrillStatus>) -> String {
+    content.map_or_else(String::new, |content| write(&WireDrill::of(content)))
 }
 
 /// The key of a list of what the host pings.
@@ -179,20 +183,20 @@ pub(crate) fn checks_value(list: &[u8]) -> String {
     STANDARD_NO_PAD.encode(list)
 }
 
-pub(crate) fn order_key(Subject { service, is_deploy }: &Subject) -> String {
-    format!("{}{service}", if *is_deploy { DEPLOY_PREFIX } else { ORDER_PREFIX })
+pub(crate) fn override_key(Subject { service, is_deploy }: &Subject) -> String {
+    format!("{}{service}", if *is_deploy { DEPLOY_PREFIX } else { OVERRIDE_PREFIX })
 }
 
-pub(crate) fn order_value(order: &Order, stamp: Stamp) -> String {
-    write(&WireOrder::of(order, stamp))
+pub(crate) fn override_value(cluster_override: &ClusterOverride, stamp: Stamp) -> String {
+    write(&WireOverride::of(cluster_override, stamp))
 }
 
 pub(crate) fn agent_value(info: &AgentInfo) -> String {
     write(&WireAgent::of(info))
 }
 
-pub(crate) fn keys_value(word: &KeysWord) -> String {
-    write(&WireKeys::of(word))
+pub(crate) fn keys_value(content: &KeyringStatus) -> String {
+    write(&WireKeys::of(content))
 }
 
 pub(crate) fn digest_key(service: &ServiceName) -> String {
@@ -200,7 +204,7 @@ pub(crate) fn digest_key(service: &ServiceName) -> String {
 }
 
 pub(crate) fn digest_value(digest: &FailureDigest, stamp: Stamp) -> String {
-    write(&DigestValue { word: WireDigest::of(digest), stamp: stamp.into() })
+    write(&DigestValue { content: WireDigest::of(digest), stamp: stamp.into() })
 }
 
 /// The decoded length of a base64 value.
@@ -215,7 +219,7 @@ pub(crate) fn host_value(host: &RoundedStatus) -> String {
 
 #[derive(Serialize, Deserialize)]
 struct DigestValue {
-    word: WireDigest,
+    content: WireDigest,
     stamp: WireStamp,
 }
 
@@ -269,7 +273,7 @@ const SETTINGS_MAX: usize = 400;
 
 const DIGEST_PREFIX: &str = "d/";
 
-const ORDER_PREFIX: &str = "o/";
+const OVERRIDE_PREFIX: &str = "o/";
 
 const DEPLOY_PREFIX: &str = "deploy/";
 
@@ -281,7 +285,7 @@ const CHECKS_PREFIX: &str = "checks/";
 const PINGS_VALUE_MAX: usize = 28;
 
 /// Longest override in base64: the longest reason and host, plus numbers.
-const ORDER_VALUE_MAX: usize = 500;
+const OVERRIDE_VALUE_MAX: usize = 500;
 
 /// Longest digest in base64: 300 bytes; with the largest numbers there are it takes 190.
 pub(crate) const DIGEST_VALUE_MAX: usize = 400;

@@ -17,8 +17,8 @@ use crate::core::name::ServiceName;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RoundedStatus {
     pub(crate) zone: Option<Arc<str>>,
-    pub(crate) sick: bool,
-    pub(crate) deaf: bool,
+    pub(crate) outlier: bool,
+    pub(crate) isolated: bool,
     pub(crate) rates: BTreeMap<ServiceName, Octaves>,
 }
 
@@ -44,14 +44,14 @@ struct WireRate {
 
 impl RoundedStatus {
     /// Rounds a status, omitting rates of zero.
-    pub(crate) fn of(word: &HostStatus) -> Self {
-        let rates = word.rates.iter().filter_map(|(service, rate)| Some((service.clone(), Octaves::of(*rate)?)));
-        Self { zone: word.zone.clone(), sick: word.sick, deaf: word.deaf, rates: rates.collect() }
+    pub(crate) fn of(status: &HostStatus) -> Self {
+        let rates = status.rates.iter().filter_map(|(service, rate)| Some((service.clone(), Octaves::of(*rate)?)));
+        Self { zone: status.zone.clone(), outlier: status.outlier, isolated: status.isolated, rates: rates.collect() }
     }
 
     /// Whether a rate was withdrawn since `before`, or the zone or a flag changed.
     pub(crate) fn is_urgent_after(&self, before: &Self) -> bool {
-        (&self.zone, self.sick, self.deaf) != (&before.zone, before.sick, before.deaf)
+        (&self.zone, self.outlier, self.isolated) != (&before.zone, before.outlier, before.isolated)
             || before.rates.keys().any(|service| !self.rates.contains_key(service))
     }
 
@@ -85,7 +85,7 @@ impl RoundedStatus {
             wire.push(WireRate { shared, rest, rate: *rate });
             before = name;
         }
-        let flags = u8::from(self.sick) | u8::from(self.deaf) << 1;
+        let flags = u8::from(self.outlier) | u8::from(self.isolated) << 1;
         encode(&WireHost { zone: self.zone.as_deref().map(str::to_owned), flags, rates: wire })
     }
 }
@@ -97,15 +97,15 @@ impl WireHost {
         if rates.len() > RATES_MAX || !zone.as_deref().is_none_or(is_valid_name) {
             return Err(Malformed);
         }
-        let mut word = HostStatus { zone: zone.map(Into::into), rates: Vec::new(), ..HostStatus::default() };
-        (word.sick, word.deaf) = (flags & 1 != 0, flags & 2 != 0);
+        let mut status = HostStatus { zone: zone.map(Into::into), rates: Vec::new(), ..HostStatus::default() };
+        (status.outlier, status.isolated) = (flags & 1 != 0, flags & 2 != 0);
         let mut before = String::new();
         for WireRate { shared, rest, rate } in rates {
             let name = before.get(..usize::from(shared)).ok_or(Malformed)?.to_owned() + &rest;
-            word.rates.push((ServiceName::heard(&name).or(Err(Malformed))?, rate.calls()?));
+            status.rates.push((ServiceName::from_peer(&name).or(Err(Malformed))?, rate.calls()?));
             before = name;
         }
-        Ok(word)
+        Ok(status)
     }
 }
 

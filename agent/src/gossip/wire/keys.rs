@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::digest::Malformed;
-use crate::seal::keyring::{Choice, KEYS_MAX, Key, KeyId, KeysWord, SharedKey};
+use crate::seal::keyring::{Choice, KEYS_MAX, Key, KeyId, KeyringStatus, SharedKey};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WireKeys {
@@ -21,31 +21,31 @@ enum WireKey {
 }
 
 impl WireKeys {
-    pub(crate) fn of(word: &KeysWord) -> Self {
-        let told = |told: &SharedKey| match told {
+    pub(crate) fn of(status: &KeyringStatus) -> Self {
+        let convert = |reported: &SharedKey| match reported {
             SharedKey::Held => WireKey::Held,
             SharedKey::Given(key) => WireKey::Given(*key.secret()),
             SharedKey::Removed(key) => WireKey::Removed(*key.secret()),
         };
         Self {
-            seals: word.seals.0,
-            chosen: word.chosen.map(|Choice { number, id }| (number, id.0)),
-            keys: word.keys.iter().map(|(id, (number, key))| (id.0, *number, told(key))).collect(),
+            seals: status.seals.0,
+            chosen: status.chosen.map(|Choice { number, id }| (number, id.0)),
+            keys: status.keys.iter().map(|(id, (number, key))| (id.0, *number, convert(key))).collect(),
         }
     }
 
-    pub(crate) fn into_status(self) -> Result<KeysWord, Malformed> {
+    pub(crate) fn into_status(self) -> Result<KeyringStatus, Malformed> {
         let Self { seals, chosen, keys } = self;
         if keys.len() > 2 * KEYS_MAX {
             return Err(Malformed);
         }
-        let told = |id, told| match told {
+        let convert = |id, reported| match reported {
             WireKey::Held => SharedKey::Held,
             WireKey::Given(secret) => SharedKey::Given(Key::new(id, secret)),
             WireKey::Removed(secret) => SharedKey::Removed(Key::new(id, secret)),
         };
-        let keys = keys.into_iter().map(|(id, number, key)| (KeyId(id), (number, told(KeyId(id), key))));
+        let keys = keys.into_iter().map(|(id, number, key)| (KeyId(id), (number, convert(KeyId(id), key))));
         let chosen = chosen.map(|(number, id)| Choice { number, id: KeyId(id) });
-        Ok(KeysWord { seals: KeyId(seals), chosen, keys: keys.collect() })
+        Ok(KeyringStatus { seals: KeyId(seals), chosen, keys: keys.collect() })
     }
 }

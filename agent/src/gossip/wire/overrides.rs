@@ -9,20 +9,20 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::{Malformed, is_valid_name, millis};
 use super::heartbeat::{Stamp, WireStamp};
-use crate::core::cluster::overrides::{Order, Replication, SHARD_MAX, SHARDS, ShardState, Subject};
+use crate::core::cluster::overrides::{ClusterOverride, Replication, SHARD_MAX, SHARDS, ShardState, Subject};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::override_wire;
 
 /// An override on the state plane, without its service, and when it was written.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct WireOrder {
-    fields: OrderFields,
+pub(crate) struct WireOverride {
+    fields: OverrideFields,
     stamp: WireStamp,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct OrderFields {
+struct OverrideFields {
     number: u64,
     host: String,
     uid: u32,
@@ -35,7 +35,7 @@ struct OrderFields {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WireEntry {
     service: String,
-    fields: OrderFields,
+    fields: OverrideFields,
     age_ms: u64,
     is_expired: bool,
     issued_ms: Option<u64>,
@@ -45,42 +45,42 @@ pub(crate) struct WireEntry {
 /// Append-only: variants are encoded by position.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum WireReplication {
-    Push { order: WireEntry, cluster_ms: u64 },
+    Push { cluster_override: WireEntry, cluster_ms: u64 },
     Confirm { host: String, service: String, is_deploy: bool, number: u64, is_applied: bool },
     Compare { sent_ns: u64, checksums: Vec<u64> },
     Differences { host: String, sent_ns: u64, clock_ms: u64, shards: Vec<(usize, u64, Vec<WireEntry>)> },
 }
 
-impl WireOrder {
-    pub(crate) fn of(order: &Order, stamp: Stamp) -> Self {
-        Self { fields: OrderFields::of(order), stamp: stamp.into() }
+impl WireOverride {
+    pub(crate) fn of(cluster_override: &ClusterOverride, stamp: Stamp) -> Self {
+        Self { fields: OverrideFields::of(cluster_override), stamp: stamp.into() }
     }
 
     /// Validates and decodes the override and its stamp.
-    pub(crate) fn into_order(self, service: ServiceName) -> Result<(Order, Stamp), Malformed> {
-        Ok((self.fields.into_order(service)?, self.stamp.into()))
+    pub(crate) fn into_override(self, service: ServiceName) -> Result<(ClusterOverride, Stamp), Malformed> {
+        Ok((self.fields.into_override(service)?, self.stamp.into()))
     }
 }
 
-impl OrderFields {
-    fn of(order: &Order) -> Self {
+impl OverrideFields {
+    fn of(cluster_override: &ClusterOverride) -> Self {
         Self {
-            number: order.number,
-            host: order.host.to_string(),
-            uid: order.uid,
-            command: override_wire::written(order.command),
-            reason: order.reason.as_deref().map(str::to_owned),
-            lasting_ms: order.lasting.map(millis),
+            number: cluster_override.number,
+            host: cluster_override.host.to_string(),
+            uid: cluster_override.uid,
+            command: override_wire::written(cluster_override.command),
+            reason: cluster_override.reason.as_deref().map(str::to_owned),
+            lasting_ms: cluster_override.lasting.map(millis),
         }
     }
 
-    fn into_order(self, service: ServiceName) -> Result<Order, Malformed> {
+    fn into_override(self, service: ServiceName) -> Result<ClusterOverride, Malformed> {
         let Self { number, host, uid, command, reason, lasting_ms } = self;
         let is_plain = |text: &String| text.len() <= REASON_MAX && !text.chars().any(char::is_control);
         if !reason.as_ref().is_none_or(is_plain) {
             return Err(Malformed);
         }
-        Ok(Order {
+        Ok(ClusterOverride {
             service,
             number,
             host: host_id(&host)?,
@@ -97,29 +97,32 @@ impl OrderFields {
 }
 
 impl WireEntry {
-    fn of(order: &Order) -> Self {
-        let (service, fields) = (order.service.to_string(), OrderFields::of(order));
-        let Order { is_expired, issued_ms, is_estimated, .. } = *order;
-        Self { service, fields, age_ms: millis(order.age), is_expired, issued_ms, is_estimated }
+    fn of(cluster_override: &ClusterOverride) -> Self {
+        let (service, fields) = (cluster_override.service.to_string(), OverrideFields::of(cluster_override));
+        let ClusterOverride { is_expired, issued_ms, is_estimated, .. } = *cluster_override;
+        Self { service, fields, age_ms: millis(cluster_override.age), is_expired, issued_ms, is_estimated }
     }
 
-    fn into_order(self) -> Result<Order, Malformed> {
+    fn into_override(self) -> Result<ClusterOverride, Malformed> {
         let Self { service, fields, age_ms, is_expired, issued_ms, is_estimated } = self;
-        Ok(Order {
+        Ok(ClusterOverride {
             age: Duration::from_millis(age_ms),
             is_expired,
             issued_ms,
             is_estimated,
-            ..fields.into_order(service_name(&service)?)?
+            ..fields.into_override(service_name(&service)?)?
         })
     }
 }
 
 impl WireReplication {
     pub(crate) fn of(message: Replication) -> Self {
-        let shard = |state: &ShardState| (state.index, state.horizon, state.orders.iter().map(WireEntry::of).collect());
+        let shard =
+            |state: &ShardState| (state.index, state.horizon, state.overrides.iter().map(WireEntry::of).collect());
         match message {
-            Replication::Push { order, cluster_ms } => Self::Push { order: WireEntry::of(&order), cluster_ms },
+            Replication::Push { cluster_override, cluster_ms } => {
+                Self::Push { cluster_override: WireEntry::of(&cluster_override), cluster_ms }
+            }
             Replication::Confirm { host, subject: Subject { service, is_deploy }, number, is_applied } => {
                 Self::Confirm { host: host.to_string(), service: service.to_string(), is_deploy, number, is_applied }
             }
@@ -134,15 +137,17 @@ impl WireReplication {
     }
 
     pub(crate) fn into_message(self) -> Result<Replication, Malformed> {
-        let shard = |(index, horizon, orders): (usize, u64, Vec<WireEntry>)| {
-            if index >= SHARDS || orders.len() > SHARD_MAX {
+        let shard = |(index, horizon, overrides): (usize, u64, Vec<WireEntry>)| {
+            if index >= SHARDS || overrides.len() > SHARD_MAX {
                 return Err(Malformed);
             }
-            let orders = orders.into_iter().map(WireEntry::into_order).collect::<Result<_, _>>()?;
-            Ok(ShardState { index, horizon, orders })
+            let overrides = overrides.into_iter().map(WireEntry::into_override).collect::<Result<_, _>>()?;
+            Ok(ShardState { index, horizon, overrides })
         };
         Ok(match self {
-            Self::Push { order, cluster_ms } => Replication::Push { order: order.into_order()?, cluster_ms },
+            Self::Push { cluster_override, cluster_ms } => {
+                Replication::Push { cluster_override: cluster_override.into_override()?, cluster_ms }
+            }
             Self::Confirm { host, service, is_deploy, number, is_applied } => {
                 let subject = Subject { service: service_name(&service)?, is_deploy };
                 Replication::Confirm { host: host_id(&host)?, subject, number, is_applied }
@@ -165,7 +170,7 @@ fn host_id(text: &str) -> Result<HostId, Malformed> {
 }
 
 fn service_name(text: &str) -> Result<ServiceName, Malformed> {
-    ServiceName::heard(text).or(Err(Malformed))
+    ServiceName::from_peer(text).or(Err(Malformed))
 }
 
 /// Longest reason, in bytes.
@@ -176,13 +181,13 @@ mod tests {
     use super::*;
     use crate::core::cluster::overrides::Command;
     use crate::core::name::NAME_MAX;
-    use crate::gossip::wire::digest::{WORD_MAX, decode, encode};
+    use crate::gossip::wire::digest::{LABEL_MAX, decode, encode};
     use crate::seal::MESSAGE_MAX;
 
     #[test]
     fn the_largest_messages_fit_and_read_back() {
-        let host = HostId::new(&"h".repeat(WORD_MAX));
-        let order = Order {
+        let host = HostId::new(&"h".repeat(LABEL_MAX));
+        let cluster_override = ClusterOverride {
             service: ServiceName::parse(&"s".repeat(NAME_MAX)).unwrap(),
             number: u64::MAX,
             host: host.clone(),
@@ -195,12 +200,17 @@ mod tests {
             issued_ms: Some(u64::MAX),
             is_estimated: true,
         };
-        let mut shards = vec![ShardState { index: SHARDS - 1, horizon: u64::MAX, orders: Vec::new() }; SHARDS];
-        shards[0].orders = vec![order.clone(); SHARD_MAX];
+        let mut shards = vec![ShardState { index: SHARDS - 1, horizon: u64::MAX, overrides: Vec::new() }; SHARDS];
+        shards[0].overrides = vec![cluster_override.clone(); SHARD_MAX];
         let sent = MonoTime::from_nanos(u64::MAX);
         for message in [
-            Replication::Confirm { host: host.clone(), subject: order.subject(), number: 7, is_applied: true },
-            Replication::Push { order, cluster_ms: u64::MAX },
+            Replication::Confirm {
+                host: host.clone(),
+                subject: cluster_override.subject(),
+                number: 7,
+                is_applied: true,
+            },
+            Replication::Push { cluster_override, cluster_ms: u64::MAX },
             Replication::Compare { sent, checksums: vec![u64::MAX; SHARDS] },
             Replication::Differences { host, sent, clock_ms: u64::MAX, shards },
         ] {

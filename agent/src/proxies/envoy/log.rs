@@ -46,7 +46,7 @@ pub(crate) async fn listen(
     loop {
         tokio::select! {
             biased;
-            () = log.due() => log.tell().await,
+            () = log.due() => log.flush().await,
             some = records.recv() => {
                 let Some((uid, some)) = some else { return };
                 for text in otlp::bodies(&some) {

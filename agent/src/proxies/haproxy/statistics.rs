@@ -40,10 +40,10 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
                 }
                 let calls = before.as_ref().map(|before| before.until(&mut now)).unwrap_or_default();
                 if now.has_applied_replies {
-                    driver.tell(proxy, ProxyMail::Applied).await;
+                    driver.send(proxy, ProxyMail::Applied).await;
                 }
                 if !now.own_errors.is_empty() {
-                    driver.tell(proxy, ProxyMail::Refused(std::mem::take(&mut now.own_errors))).await;
+                    driver.send(proxy, ProxyMail::Refused(std::mem::take(&mut now.own_errors))).await;
                 }
                 driver.counters.proxy_logs_dropped.add((now.servers.len() >= SERVICES_MAX).into());
                 before = Some(now);
@@ -56,7 +56,7 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
                 Vec::new()
             }
         };
-        driver.tell(proxy, ProxyMail::Calls(calls)).await;
+        driver.send(proxy, ProxyMail::Calls(calls)).await;
     }
 }
 
@@ -117,13 +117,13 @@ impl StatsSnapshot {
         let part = failures.div_ceil(FAILURES_MAX).max(1);
         // Small counts are rounded up to one, so many servers together could exceed the limit.
         let mut left = FAILURES_MAX;
-        let told =
+        let reported =
             passed.into_iter().map(|(server, passed)| (server, passed.one_of(part))).take_while(|(_, passed)| {
                 left = left.saturating_sub(passed.failures());
                 left > 0
             });
         let mut services: BTreeMap<ServiceName, Vec<(Target, Passed)>> = BTreeMap::new();
-        for (target, passed) in told.filter_map(|(server, passed)| Some((target(server)?, passed))) {
+        for (target, passed) in reported.filter_map(|(server, passed)| Some((target(server)?, passed))) {
             services.entry(target.service.clone()).or_default().push((target, passed));
         }
         services.values().flat_map(|servers| interleave::reports(servers)).collect()
@@ -195,8 +195,8 @@ impl StatsColumns {
     fn find(head: &str) -> Option<Self> {
         let head: Vec<&str> = head.strip_prefix("# ")?.trim_end().split(',').collect();
         let mut places = [0; NAMES.len()];
-        for (place, name) in places.iter_mut().zip(NAMES) {
-            *place = head.iter().position(|title| *title == name)?;
+        for (index, name) in places.iter_mut().zip(NAMES) {
+            *index = head.iter().position(|title| *title == name)?;
         }
         Some(Self(places))
     }
@@ -204,7 +204,7 @@ impl StatsColumns {
     /// The server of a line, and its counters.
     fn read(&self, cells: &[&str]) -> Option<(String, ServerCounters)> {
         let [_agent_status, _status, _is_backup, backend, server, counts @ ..] =
-            self.0.map(|place| cells.get(place).copied().unwrap_or_default());
+            self.0.map(|index| cells.get(index).copied().unwrap_or_default());
         if server.is_empty() {
             return None;
         }

@@ -24,7 +24,7 @@ use crate::mail::Guidance;
 /// The last answer for each name that HAProxy checks.
 #[derive(Debug, Default)]
 pub(super) struct Weights {
-    told: BTreeMap<String, SentWeight>,
+    sent: BTreeMap<String, SentWeight>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -44,17 +44,17 @@ struct WeightStep {
 impl Weights {
     /// Returns the weight to send now; 0 if calls are refused. `guidance` is `None` for an unknown service.
     pub(super) fn next(&mut self, now: Instant, service: &str, guidance: Option<&Guidance>) -> u32 {
-        let last = self.told.get(service).copied().filter(|told| told.is_fresh(now));
-        let step = last.and_then(|told| told.step);
+        let last = self.sent.get(service).copied().filter(|sent| sent.is_fresh(now));
+        let step = last.and_then(|sent| sent.step);
         let (weight, step) = guidance.map_or((ALL, None), |guidance| by_itself(now, guidance, step));
         self.remember(service, SentWeight { weight, step, asked: now });
         let instances = format!("{service}/");
-        if weight == ALL && last.is_some_and(|told| told.weight == 0) {
+        if weight == ALL && last.is_some_and(|sent| sent.weight == 0) {
             // The instances were refused only because of their service, so they return at once with it.
-            self.told.retain(|name, _| !name.starts_with(&instances));
+            self.sent.retain(|name, _| !name.starts_with(&instances));
         }
-        let instances = self.told.range(instances.clone()..).take_while(|(name, _)| name.starts_with(&instances));
-        let weights = instances.filter(|(_, told)| told.is_fresh(now)).map(|(_, told)| told.weight);
+        let instances = self.sent.range(instances.clone()..).take_while(|(name, _)| name.starts_with(&instances));
+        let weights = instances.filter(|(_, sent)| sent.is_fresh(now)).map(|(_, sent)| sent.weight);
         weight.min(weights.max().map_or(ALL, |best| best.max(FIRST)))
     }
 
@@ -64,12 +64,12 @@ impl Weights {
         self.next(now, &format!(" {instance}"), guidance)
     }
 
-    fn remember(&mut self, service: &str, told: SentWeight) {
-        if self.told.len() >= SERVICES_MAX {
-            self.told.retain(|_, other| other.is_fresh(told.asked));
+    fn remember(&mut self, service: &str, sent: SentWeight) {
+        if self.sent.len() >= SERVICES_MAX {
+            self.sent.retain(|_, other| other.is_fresh(sent.asked));
         }
-        if self.told.len() < SERVICES_MAX {
-            self.told.insert(service.to_owned(), told);
+        if self.sent.len() < SERVICES_MAX {
+            self.sent.insert(service.to_owned(), sent);
         }
     }
 }

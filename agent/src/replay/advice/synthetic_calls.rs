@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use breaker_client::wire::{DrillHost, DrillReport, Figures, IncidentReport, PastPage, Stretch};
+use breaker_client::wire::{DrillHost, DrillReport, Figures, HistoryPage, IncidentReport, Stretch};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -25,11 +25,11 @@ impl ServiceCalls {
     /// Synthesizes calls around the recorded incidents and drills. Returns `None` if there were none.
     pub fn remembered(
         service: &str,
-        past: &PastPage,
+        history: &HistoryPage,
         incidents: &[IncidentReport],
         drills: &[DrillReport],
     ) -> Option<Self> {
-        let week = past.stretches.iter().filter(|stretch| stretch.lasting_ms == DAY_MS);
+        let week = history.stretches.iter().filter(|stretch| stretch.lasting_ms == DAY_MS);
         let days = week.clone().count() as u64;
         let week = week.fold(Figures::default(), |sum, day| sum.and(day.figures));
         let failed: u64 = incidents.iter().map(|report| report.cost.failed).sum();
@@ -41,7 +41,7 @@ impl ServiceCalls {
         let took = Duration::from_micros(week.took_us.checked_div(week.timed).unwrap_or(0));
         let mut calls = SyntheticCalls { made: Vec::new(), now_ms: 0, took, rng: StdRng::seed_from_u64(1) };
         for report in incidents.iter().rev() {
-            let outage = TrafficPeriod::of_incident(report, past);
+            let outage = TrafficPeriod::of_incident(report, history);
             let around = TrafficPeriod { rate: outage.rate, ..usually };
             [around, outage, around].into_iter().for_each(|stretch| calls.make(stretch));
         }
@@ -61,11 +61,11 @@ impl ServiceCalls {
 
 impl TrafficPeriod {
     /// Estimates the outage behind an incident, as a period in which all calls fail.
-    fn of_incident(IncidentReport { incident, cost, .. }: &IncidentReport, past: &PastPage) -> Self {
+    fn of_incident(IncidentReport { incident, cost, .. }: &IncidentReport, history: &HistoryPage) -> Self {
         let incident_ms = incident.noticed_ms.unwrap_or(0) + incident.lasted_ms.unwrap_or(incident.ago_ms);
         let calls = cost.failed + cost.refused;
         // An incident's successes are not recorded. In shadow mode they can be most of its calls, which the usual rate shows.
-        let rate = rate(calls, incident_ms).max(rate_at(past, incident.ago_ms)).max(RATE_MIN);
+        let rate = rate(calls, incident_ms).max(rate_at(history, incident.ago_ms)).max(RATE_MIN);
         let failing = (cost.failed + cost.spared_ppm / MILLION).max(calls * FAILING_MIN / MILLION);
         // Without any failure, as after slow calls in shadow mode, only the incident's length is known.
         let outage_ms = if failing == 0 { incident_ms } else { failing.saturating_mul(MILLION).div_ceil(rate) };
@@ -81,13 +81,13 @@ fn rate(calls: u64, ms: u64) -> u64 {
 }
 
 /// The call rate `ago_ms` ago. A stretch may have had calls for only a part of its time, so the busiest one counts.
-fn rate_at(past: &PastPage, ago_ms: u64) -> u64 {
+fn rate_at(history: &HistoryPage, ago_ms: u64) -> u64 {
     // Stretches are aligned to the clock, so that time lies in one of two.
     let is_near = |stretch: &&Stretch| {
         stretch.ago.checked_sub(ago_ms / stretch.lasting_ms.max(1)).is_some_and(|later| later <= 1)
     };
     let rate = |stretch: &Stretch| rate(stretch.figures.calls + stretch.figures.refused, stretch.lasting_ms);
-    past.stretches.iter().filter(is_near).map(rate).max().unwrap_or(0)
+    history.stretches.iter().filter(is_near).map(rate).max().unwrap_or(0)
 }
 
 struct SyntheticCalls {
@@ -142,7 +142,7 @@ mod tests {
     fn remembered(cost: Cost) -> Option<ServiceCalls> {
         let figures = Figures { calls: 864_000, failed: 8_740, timed: 10, took_us: 200_000, ..Figures::default() };
         let stretches = vec![Stretch { lasting_ms: DAY_MS, ago: 0, figures }];
-        let past = PastPage { hosts: 1, answered: 1, stretches, incidents: Vec::new() };
+        let history = HistoryPage { hosts: 1, answered: 1, stretches, incidents: Vec::new() };
         let incident = Incident {
             service: "pay".to_owned(),
             ago_ms: 3_600_000,
@@ -152,12 +152,12 @@ mod tests {
             recovered: true,
             hosts: 1,
         };
-        ServiceCalls::remembered("pay", &past, &[IncidentReport { incident, first_cause: None, cost }], &[])
+        ServiceCalls::remembered("pay", &history, &[IncidentReport { incident, first_cause: None, cost }], &[])
     }
 
     #[test]
     fn no_incident_gives_no_calls() {
-        assert!(ServiceCalls::remembered("pay", &PastPage::default(), &[], &[]).is_none());
+        assert!(ServiceCalls::remembered("pay", &HistoryPage::default(), &[], &[]).is_none());
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub struct Choice {
 
 /// What an agent publishes about its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeysWord {
+pub struct KeyringStatus {
     /// The sealing key.
     pub seals: KeyId,
     /// The choice of sealing key, if the agent relays changes.
@@ -146,10 +146,10 @@ impl Ring {
     }
 
     /// Merges a peer's keys and returns whether anything changed.
-    pub fn hear(&mut self, word: &KeysWord) -> bool {
+    pub fn receive(&mut self, status: &KeyringStatus) -> bool {
         let before = self.clone();
-        for (id, (number, told)) in &word.keys {
-            let (key, is_removed) = match told {
+        for (id, (number, reported)) in &status.keys {
+            let (key, is_removed) = match reported {
                 SharedKey::Held => continue,
                 SharedKey::Given(key) => (key, false),
                 SharedKey::Removed(key) => (key, true),
@@ -160,21 +160,21 @@ impl Ring {
             }
         }
         self.chosen =
-            word.chosen.filter(|chosen| is_number(chosen.number)).map_or(self.chosen, |it| it.max(self.chosen));
+            status.chosen.filter(|chosen| is_number(chosen.number)).map_or(self.chosen, |it| it.max(self.chosen));
         self.forget();
         *self != before
     }
 
     /// Returns what to publish: all changes if `passes_on`, otherwise only the key ids.
-    pub fn word(&self, passes_on: bool) -> KeysWord {
-        let told = |entry: &KnownKey| match (entry.is_removed, passes_on && entry.number > 0) {
+    pub fn status(&self, passes_on: bool) -> KeyringStatus {
+        let shared = |entry: &KnownKey| match (entry.is_removed, passes_on && entry.number > 0) {
             (false, true) => Some(SharedKey::Given(entry.key.clone())),
             (false, false) => Some(SharedKey::Held),
             (true, true) => Some(SharedKey::Removed(entry.key.clone())),
             (true, false) => None,
         };
-        let keys = self.keys.iter().filter_map(|(id, entry)| Some((*id, (entry.number, told(entry)?)))).collect();
-        KeysWord { seals: self.seals(), chosen: Some(self.chosen).filter(|it| passes_on && it.number > 0), keys }
+        let keys = self.keys.iter().filter_map(|(id, entry)| Some((*id, (entry.number, shared(entry)?)))).collect();
+        KeyringStatus { seals: self.seals(), chosen: Some(self.chosen).filter(|it| passes_on && it.number > 0), keys }
     }
 
     /// The changes as text, to be read by [`Ring::restored`]; `None` if there are none.
@@ -194,7 +194,7 @@ impl Ring {
     /// Applies saved changes to the file's keys. Returns `None` if the text is corrupt.
     pub fn restored(file: &Keyring, changes: &str) -> Option<Self> {
         let mut ring = Self::of(file);
-        let mut word = KeysWord { seals: ring.seals(), chosen: None, keys: BTreeMap::new() };
+        let mut status = KeyringStatus { seals: ring.seals(), chosen: None, keys: BTreeMap::new() };
         let mut lines = changes.lines();
         lines.next().filter(|head| *head == HEAD)?;
         for line in lines {
@@ -202,13 +202,13 @@ impl Ring {
             let (kind, number, id) = (words.next()?, words.next()?.parse().ok()?, KeyId::parse(words.next()?)?);
             let key = words.next().map(|secret| parse_secret(secret).map(|secret| Key { id, secret }));
             match (kind, key) {
-                ("seals", None) => word.chosen = Some(Choice { number, id }),
-                ("key", Some(key)) => drop(word.keys.insert(id, (number, SharedKey::Given(key?)))),
-                ("removed", Some(key)) => drop(word.keys.insert(id, (number, SharedKey::Removed(key?)))),
+                ("seals", None) => status.chosen = Some(Choice { number, id }),
+                ("key", Some(key)) => drop(status.keys.insert(id, (number, SharedKey::Given(key?)))),
+                ("removed", Some(key)) => drop(status.keys.insert(id, (number, SharedKey::Removed(key?)))),
                 _ => return None,
             }
         }
-        ring.hear(&word);
+        ring.receive(&status);
         Some(ring)
     }
 
@@ -246,10 +246,10 @@ impl KnownKey {
     }
 }
 
-impl KeysWord {
+impl KeyringStatus {
     /// Whether the publishing agent can open datagrams sealed with this key.
     pub fn has(&self, id: KeyId) -> bool {
-        self.keys.get(&id).is_some_and(|(_, told)| !matches!(told, SharedKey::Removed(_)))
+        self.keys.get(&id).is_some_and(|(_, reported)| !matches!(reported, SharedKey::Removed(_)))
     }
 }
 

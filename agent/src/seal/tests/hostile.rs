@@ -124,8 +124,8 @@ fn a_datagram_led_to_another_receiver_or_back_to_its_sender_is_refused() {
 fn a_plane_not_known_yet_is_refused_and_counted() {
     let [a, mut b] = End::met(Some(&key(1)));
     let header = Header { sender: a.seal.boot, counter: 1_000, receiver: Some(b.seal.boot) };
-    let place = PartNumber { message: 1, index: 0, count: 1 };
-    let mut text = header::write(header, Body::Part { plane: Plane::State, place, bytes: b"alert" });
+    let part_number = PartNumber { message: 1, index: 0, count: 1 };
+    let mut text = header::write(header, Body::Part { plane: Plane::State, part_number, bytes: b"alert" });
     text[0] = 3;
     let datagram = envelope::close(Some(&key(1)), &text, &mut StdRng::seed_from_u64(1));
     assert_eq!(refused(&mut b, &datagram), "seal_unknown_plane");

@@ -22,12 +22,12 @@ use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 use super::BindError;
 use super::file::identity;
-use crate::socket::path::{Directory, SocketPlace};
+use crate::socket::path::{Directory, ListenPath};
 
 /// Exclusive use of a path, until dropped.
 #[derive(Debug)]
 pub(super) struct Claim {
-    place: SocketPlace,
+    location: ListenPath,
     /// The parent directory at the time of the claim; `None` if the path names none.
     directory: Option<DirectorySnapshot>,
     lock: OwnedFd,
@@ -43,8 +43,8 @@ struct DirectorySnapshot {
 
 impl Claim {
     /// Prepares the directory, takes the lock, and clears a dead socket away.
-    pub(super) fn new(place: &SocketPlace) -> Result<Self, BindError> {
-        let path = &place.path;
+    pub(super) fn new(location: &ListenPath) -> Result<Self, BindError> {
+        let path = &location.path;
         let bytes = path.as_os_str().len();
         if bytes > SOCKET_PATH_MAX {
             return Err(BindError::PathTooLong { path: path.clone(), bytes });
@@ -53,9 +53,9 @@ impl Claim {
             let no_file = io::Error::new(io::ErrorKind::InvalidInput, "it does not name a file");
             return Err(BindError::refused("use as a socket", path)(no_file));
         }
-        prepare(place)?;
+        prepare(location)?;
         let lock = lock(path)?;
-        let claim = Self { place: place.clone(), directory: DirectorySnapshot::of(path), lock };
+        let claim = Self { location: location.clone(), directory: DirectorySnapshot::of(path), lock };
         claim.clear()?;
         Ok(claim)
     }
@@ -66,21 +66,21 @@ impl Claim {
             directory.make_anew()?;
         }
         if !self.holds_lock() {
-            prepare(&self.place)?;
-            self.lock = lock(&self.place.path)?;
+            prepare(&self.location)?;
+            self.lock = lock(&self.location.path)?;
         }
         Ok(())
     }
 
     /// Removes a dead socket; anything else in the way is an error.
     pub(super) fn clear(&self) -> Result<(), BindError> {
-        clear(&self.place.path)
+        clear(&self.location.path)
     }
 
     /// Whether the file we have locked is the one that others would try to lock.
     fn holds_lock(&self) -> bool {
         let held = rustix::fs::fstat(&self.lock).map(|held| (held.st_dev, held.st_ino));
-        identity(&lock_path(&self.place.path)).ok() == held.ok()
+        identity(&lock_path(&self.location.path)).ok() == held.ok()
     }
 }
 
@@ -104,8 +104,8 @@ impl DirectorySnapshot {
 }
 
 /// Ensures that the socket's directory exists and is safe to use.
-fn prepare(place: &SocketPlace) -> Result<(), BindError> {
-    match (place.path.parent(), place.directory) {
+fn prepare(location: &ListenPath) -> Result<(), BindError> {
+    match (location.path.parent(), location.directory) {
         (None, _) | (_, Directory::AsFound) => Ok(()),
         (Some(directory), Directory::Shared) => create_shared(directory),
         (Some(directory), Directory::Private) => create_private(directory),

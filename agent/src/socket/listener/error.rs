@@ -45,7 +45,7 @@ pub enum BindError {
     },
     /// None of several places can be used.
     #[error("no place for the socket: {}", list(tried))]
-    NoPlace {
+    NoLocation {
         /// The error for each location.
         tried: Vec<Self>,
     },
@@ -67,7 +67,7 @@ impl BindError {
             | Self::NotASocket { .. }
             | Self::DirectoryNotOurs { .. }
             | Self::PathTooLong { .. }
-            | Self::NoPlace { .. } => false,
+            | Self::NoLocation { .. } => false,
         }
     }
 }

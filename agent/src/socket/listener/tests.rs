@@ -24,12 +24,12 @@ impl Scratch {
         Self(path)
     }
 
-    fn place(&self) -> SocketPlace {
-        SocketPlace::given(self.0.join("agent.sock"))
+    fn location(&self) -> ListenPath {
+        ListenPath::given(self.0.join("agent.sock"))
     }
 
-    fn place_within(&self, directory: &str, kind: Directory) -> SocketPlace {
-        SocketPlace { path: self.0.join(directory).join("agent.sock"), directory: kind }
+    fn place_within(&self, directory: &str, kind: Directory) -> ListenPath {
+        ListenPath { path: self.0.join(directory).join("agent.sock"), directory: kind }
     }
 }
 
@@ -62,8 +62,8 @@ fn leave_stale_socket(path: &Path) {
 #[tokio::test]
 async fn a_client_reaches_the_agent_and_the_agent_learns_its_user() {
     let scratch = Scratch::new();
-    let mut socket = UnixSocket::bind(&scratch.place(), OWN).unwrap();
-    let (accepted, _client) = tokio::join!(socket.accept(), UnixStream::connect(scratch.place().path));
+    let mut socket = UnixSocket::bind(&scratch.location(), OWN).unwrap();
+    let (accepted, _client) = tokio::join!(socket.accept(), UnixStream::connect(scratch.location().path));
     let (_, uid) = accepted.unwrap();
     assert_eq!(uid, Some(own_uid()));
 }
@@ -71,61 +71,61 @@ async fn a_client_reaches_the_agent_and_the_agent_learns_its_user() {
 #[tokio::test]
 async fn a_second_agent_on_a_live_socket_is_refused_and_the_first_goes_on() {
     let scratch = Scratch::new();
-    let place = scratch.place();
-    let first = UnixSocket::bind(&place, OWN).unwrap();
-    let refusal = UnixSocket::bind(&place, OWN).unwrap_err();
-    assert!(matches!(&refusal, BindError::Live { path } if *path == place.path), "{refusal}");
+    let location = scratch.location();
+    let first = UnixSocket::bind(&location, OWN).unwrap();
+    let refusal = UnixSocket::bind(&location, OWN).unwrap_err();
+    assert!(matches!(&refusal, BindError::Live { path } if *path == location.path), "{refusal}");
     assert!(refusal.to_string().starts_with("another agent is live on "), "{refusal}");
-    assert!(connects(&place.path));
+    assert!(connects(&location.path));
     drop(first);
-    UnixSocket::bind(&place, OWN).unwrap();
+    UnixSocket::bind(&location, OWN).unwrap();
 }
 
 /// A program that takes no lock, so that only connecting can tell.
 #[tokio::test]
 async fn whoever_answers_on_the_socket_is_live_lock_or_no_lock() {
     let scratch = Scratch::new();
-    let place = scratch.place();
-    let other = std::os::unix::net::UnixListener::bind(&place.path).unwrap();
-    let refusal = UnixSocket::bind(&place, OWN).unwrap_err();
+    let location = scratch.location();
+    let other = std::os::unix::net::UnixListener::bind(&location.path).unwrap();
+    let refusal = UnixSocket::bind(&location, OWN).unwrap_err();
     assert!(matches!(refusal, BindError::Live { .. }), "{refusal}");
-    assert!(connects(&place.path));
+    assert!(connects(&location.path));
     drop(other);
 }
 
 #[tokio::test]
 async fn a_stale_socket_is_replaced() {
     let scratch = Scratch::new();
-    let place = scratch.place();
-    leave_stale_socket(&place.path);
-    let _socket = UnixSocket::bind(&place, OWN).unwrap();
-    assert!(connects(&place.path));
+    let location = scratch.location();
+    leave_stale_socket(&location.path);
+    let _socket = UnixSocket::bind(&location, OWN).unwrap();
+    assert!(connects(&location.path));
 }
 
 #[tokio::test]
 async fn what_is_not_a_stream_socket_is_never_removed() {
     let scratch = Scratch::new();
-    let place = scratch.place();
+    let location = scratch.location();
     let target = scratch.0.join("target");
     leave_stale_socket(&target);
     let obstacles: [(&str, &dyn Fn()); 4] = [
-        ("file", &|| fs::write(&place.path, "precious").unwrap()),
-        ("directory", &|| fs::create_dir(&place.path).unwrap()),
-        ("link", &|| symlink(&target, &place.path).unwrap()),
-        ("dangling link", &|| symlink(scratch.0.join("nowhere"), &place.path).unwrap()),
+        ("file", &|| fs::write(&location.path, "precious").unwrap()),
+        ("directory", &|| fs::create_dir(&location.path).unwrap()),
+        ("link", &|| symlink(&target, &location.path).unwrap()),
+        ("dangling link", &|| symlink(scratch.0.join("nowhere"), &location.path).unwrap()),
     ];
     for (name, put) in obstacles {
         put();
-        let before = identity(&place.path).unwrap();
-        let refusal = UnixSocket::bind(&place, OWN).unwrap_err();
+        let before = identity(&location.path).unwrap();
+        let refusal = UnixSocket::bind(&location, OWN).unwrap_err();
         assert!(matches!(refusal, BindError::NotASocket { .. }), "{name}: {refusal}");
-        assert_eq!(identity(&place.path).unwrap(), before, "{name}");
-        fs::remove_file(&place.path).or_else(|_| fs::remove_dir(&place.path)).unwrap();
+        assert_eq!(identity(&location.path).unwrap(), before, "{name}");
+        fs::remove_file(&location.path).or_else(|_| fs::remove_dir(&location.path)).unwrap();
     }
     assert!(target.exists());
 
-    let datagrams = UnixDatagram::bind(&place.path).unwrap();
-    let refusal = UnixSocket::bind(&place, OWN).unwrap_err();
+    let datagrams = UnixDatagram::bind(&location.path).unwrap();
+    let refusal = UnixSocket::bind(&location, OWN).unwrap_err();
     assert!(matches!(refusal, BindError::NotASocket { .. }), "datagrams: {refusal}");
     drop(datagrams);
 }
@@ -135,7 +135,7 @@ async fn of_agents_that_start_together_on_a_stale_socket_exactly_one_wins() {
     const AGENTS: usize = 8;
     for _ in 0..20 {
         let scratch = Arc::new(Scratch::new());
-        leave_stale_socket(&scratch.place().path);
+        leave_stale_socket(&scratch.location().path);
         let together = Arc::new(Barrier::new(AGENTS));
         let runtime = tokio::runtime::Handle::current();
         let agents: Vec<_> = (0..AGENTS)
@@ -144,14 +144,14 @@ async fn of_agents_that_start_together_on_a_stale_socket_exactly_one_wins() {
                 thread::spawn(move || {
                     let _within = runtime.enter();
                     together.wait();
-                    UnixSocket::bind(&scratch.place(), OWN)
+                    UnixSocket::bind(&scratch.location(), OWN)
                 })
             })
             .collect();
         let outcomes: Vec<_> = agents.into_iter().map(|agent| agent.join().unwrap()).collect();
         let live = outcomes.iter().filter(|bound| matches!(bound, Err(BindError::Live { .. }))).count();
         assert_eq!((live, outcomes.iter().filter(|bound| bound.is_ok()).count()), (AGENTS - 1, 1), "{outcomes:?}");
-        assert!(connects(&scratch.place().path));
+        assert!(connects(&scratch.location().path));
     }
 }
 
@@ -163,9 +163,9 @@ async fn mode_and_owner_are_set_before_anyone_can_connect() {
     let owner = if own_uid() == 0 { 12_345 } else { own_uid() };
     for wanted in [0o600, 0o660, 0o666, 0o777].repeat(25) {
         let scratch = Scratch::new();
-        let place = scratch.place();
+        let location = scratch.location();
         let watcher = {
-            let path = place.path.clone();
+            let path = location.path.clone();
             thread::spawn(move || {
                 let begun = Instant::now();
                 while !connects(&path) {
@@ -174,7 +174,7 @@ async fn mode_and_owner_are_set_before_anyone_can_connect() {
                 (mode(&path), fs::symlink_metadata(&path).unwrap().uid())
             })
         };
-        let socket = UnixSocket::bind(&place, Access { mode: wanted, owner: Some(owner), group: None }).unwrap();
+        let socket = UnixSocket::bind(&location, Access { mode: wanted, owner: Some(owner), group: None }).unwrap();
         assert_eq!(watcher.join().unwrap(), (wanted, owner));
         drop(socket);
     }
@@ -183,19 +183,19 @@ async fn mode_and_owner_are_set_before_anyone_can_connect() {
 #[tokio::test]
 async fn the_socket_is_removed_at_the_end_if_it_is_still_ours() {
     let scratch = Scratch::new();
-    let place = scratch.place();
-    drop(UnixSocket::bind(&place, OWN).unwrap());
-    assert!(!place.path.exists());
+    let location = scratch.location();
+    drop(UnixSocket::bind(&location, OWN).unwrap());
+    assert!(!location.path.exists());
 
-    let replaced = UnixSocket::bind(&place, OWN).unwrap();
-    fs::rename(&place.path, scratch.0.join("aside")).unwrap();
-    leave_stale_socket(&place.path);
+    let replaced = UnixSocket::bind(&location, OWN).unwrap();
+    fs::rename(&location.path, scratch.0.join("aside")).unwrap();
+    leave_stale_socket(&location.path);
     drop(replaced);
-    assert!(fs::symlink_metadata(&place.path).unwrap().file_type().is_socket(), "it was not ours");
+    assert!(fs::symlink_metadata(&location.path).unwrap().file_type().is_socket(), "it was not ours");
 
-    fs::remove_file(&place.path).unwrap();
-    let removed = UnixSocket::bind(&place, OWN).unwrap();
-    fs::remove_file(&place.path).unwrap();
+    fs::remove_file(&location.path).unwrap();
+    let removed = UnixSocket::bind(&location, OWN).unwrap();
+    fs::remove_file(&location.path).unwrap();
     drop(removed);
 }
 
@@ -203,98 +203,101 @@ async fn the_socket_is_removed_at_the_end_if_it_is_still_ours() {
 #[tokio::test]
 async fn a_socket_whose_file_is_gone_gets_a_new_one_and_loses_no_client() {
     let scratch = Scratch::new();
-    let place = scratch.place();
-    let mut socket = UnixSocket::bind(&place, Access { mode: 0o620, ..OWN }).unwrap();
+    let location = scratch.location();
+    let mut socket = UnixSocket::bind(&location, Access { mode: 0o620, ..OWN }).unwrap();
     for _ in 0..2 * LISTENERS_MAX {
-        let _early = StdUnixStream::connect(&place.path).unwrap();
-        fs::remove_file(&place.path).unwrap();
+        let _early = StdUnixStream::connect(&location.path).unwrap();
+        fs::remove_file(&location.path).unwrap();
         socket.look_after_file();
-        assert_eq!((mode(&place.path), socket.last_error.as_ref()), (0o620, None));
-        let _late = StdUnixStream::connect(&place.path).unwrap();
+        assert_eq!((mode(&location.path), socket.last_error.as_ref()), (0o620, None));
+        let _late = StdUnixStream::connect(&location.path).unwrap();
         for _ in 0..2 {
             assert_eq!(socket.accept().await.unwrap().1, Some(own_uid()));
         }
         assert!(socket.listeners.len() <= LISTENERS_MAX);
     }
     drop(socket);
-    assert!(!place.path.exists());
+    assert!(!location.path.exists());
 }
 
 #[tokio::test]
 async fn a_directory_that_is_gone_comes_back_as_it_was() {
     for kind in [Directory::AsFound, Directory::Shared, Directory::Private] {
         let scratch = Scratch::new();
-        let place = scratch.place_within("dir", kind);
-        let directory = place.path.parent().unwrap();
+        let location = scratch.place_within("dir", kind);
+        let directory = location.path.parent().unwrap();
         fs::create_dir(directory).unwrap();
         fs::set_permissions(directory, fs::Permissions::from_mode(0o750)).unwrap();
-        let mut socket = UnixSocket::bind(&place, OWN).unwrap();
+        let mut socket = UnixSocket::bind(&location, OWN).unwrap();
         fs::remove_dir_all(directory).unwrap();
         socket.look_after_file();
-        assert!(connects(&place.path), "{kind:?}: {:?}", socket.last_error);
+        assert!(connects(&location.path), "{kind:?}: {:?}", socket.last_error);
         assert_eq!(mode(directory), 0o750, "{kind:?}");
-        assert!(matches!(UnixSocket::bind(&place, OWN), Err(BindError::Live { .. })), "{kind:?}");
+        assert!(matches!(UnixSocket::bind(&location, OWN), Err(BindError::Live { .. })), "{kind:?}");
     }
 }
 
 #[tokio::test]
 async fn what_stands_where_the_file_was_stays_and_the_socket_comes_back_after_it() {
     let scratch = Scratch::new();
-    let place = scratch.place();
-    let mut socket = UnixSocket::bind(&place, OWN).unwrap();
-    fs::remove_file(&place.path).unwrap();
-    fs::write(&place.path, "precious").unwrap();
+    let location = scratch.location();
+    let mut socket = UnixSocket::bind(&location, OWN).unwrap();
+    fs::remove_file(&location.path).unwrap();
+    fs::write(&location.path, "precious").unwrap();
     for _ in 0..2 {
         socket.look_after_file();
-        assert_eq!(fs::read_to_string(&place.path).unwrap(), "precious");
+        assert_eq!(fs::read_to_string(&location.path).unwrap(), "precious");
         assert!(socket.last_error.as_ref().is_some_and(|why| why.contains("is not a stream socket")), "{socket:?}");
     }
-    fs::remove_file(&place.path).unwrap();
+    fs::remove_file(&location.path).unwrap();
 
     // Another agent, which found neither a socket nor a lock.
     fs::remove_file(scratch.0.join("agent.sock.lock")).unwrap();
-    let other = UnixSocket::bind(&place, OWN).unwrap();
-    let theirs = identity(&place.path).unwrap();
+    let other = UnixSocket::bind(&location, OWN).unwrap();
+    let theirs = identity(&location.path).unwrap();
     socket.look_after_file();
-    assert_eq!(identity(&place.path).unwrap(), theirs);
+    assert_eq!(identity(&location.path).unwrap(), theirs);
     assert!(socket.last_error.as_ref().is_some_and(|why| why.contains("another agent is live")), "{socket:?}");
     drop(other);
     socket.look_after_file();
-    assert!(connects(&place.path) && socket.last_error.is_none(), "{socket:?}");
+    assert!(connects(&location.path) && socket.last_error.is_none(), "{socket:?}");
 }
 
 #[tokio::test]
 async fn a_lock_that_was_removed_is_taken_again() {
     let scratch = Scratch::new();
-    let place = scratch.place();
-    let mut socket = UnixSocket::bind(&place, OWN).unwrap();
-    let (file, lock) = (identity(&place.path).unwrap(), scratch.0.join("agent.sock.lock"));
+    let location = scratch.location();
+    let mut socket = UnixSocket::bind(&location, OWN).unwrap();
+    let (file, lock) = (identity(&location.path).unwrap(), scratch.0.join("agent.sock.lock"));
     fs::remove_file(&lock).unwrap();
     socket.look_after_file();
     assert!(lock.exists());
-    assert_eq!(identity(&place.path).unwrap(), file, "the socket was there all the time");
-    fs::remove_file(&place.path).unwrap();
-    assert!(matches!(UnixSocket::bind(&place, OWN), Err(BindError::Live { .. })), "the lock alone keeps others away");
+    assert_eq!(identity(&location.path).unwrap(), file, "the socket was there all the time");
+    fs::remove_file(&location.path).unwrap();
+    assert!(
+        matches!(UnixSocket::bind(&location, OWN), Err(BindError::Live { .. })),
+        "the lock alone keeps others away"
+    );
 }
 
 #[tokio::test]
 async fn a_failed_step_leaves_no_socket_behind() {
     let scratch = Scratch::new();
-    let place = scratch.place();
-    let refusal = UnixSocket::bind(&place, Access { mode: 0o600, owner: Some(u32::MAX), group: None }).unwrap_err();
+    let location = scratch.location();
+    let refusal = UnixSocket::bind(&location, Access { mode: 0o600, owner: Some(u32::MAX), group: None }).unwrap_err();
     assert!(refusal.to_string().contains("cannot set the owner of"), "{refusal}");
-    assert!(!place.path.exists());
+    assert!(!location.path.exists());
 }
 
 #[tokio::test]
 async fn the_longest_path_is_bound_and_one_byte_more_is_a_clear_error() {
     let scratch = Scratch::new();
     let room = SOCKET_PATH_MAX - scratch.0.as_os_str().len() - 1;
-    let longest = SocketPlace::given(scratch.0.join("x".repeat(room)));
+    let longest = ListenPath::given(scratch.0.join("x".repeat(room)));
     let _socket = UnixSocket::bind(&longest, OWN).unwrap();
     assert!(connects(&longest.path));
 
-    let longer = SocketPlace::given(scratch.0.join("x".repeat(room + 1)));
+    let longer = ListenPath::given(scratch.0.join("x".repeat(room + 1)));
     let refusal = UnixSocket::bind(&longer, OWN).unwrap_err();
     assert!(matches!(refusal, BindError::PathTooLong { bytes: 108, .. }), "{refusal}");
     assert!(refusal.to_string().contains("has 108 bytes, at most 107 are possible"), "{refusal}");
@@ -319,13 +322,13 @@ async fn a_private_directory_is_made_for_us_alone_and_a_shared_one_for_all_to_pa
 #[tokio::test]
 async fn a_private_directory_that_is_not_ours_alone_is_refused() {
     let scratch = Scratch::new();
-    let place = scratch.place_within("dir", Directory::Private);
-    let directory = place.path.parent().unwrap();
+    let location = scratch.place_within("dir", Directory::Private);
+    let directory = location.path.parent().unwrap();
     let refuses = |why: &str| {
-        let refusal = UnixSocket::bind(&place, OWN).unwrap_err();
+        let refusal = UnixSocket::bind(&location, OWN).unwrap_err();
         assert!(matches!(refusal, BindError::DirectoryNotOurs { .. }), "{refusal}");
         assert!(refusal.to_string().contains(why), "{refusal}");
-        assert!(!place.path.exists());
+        assert!(!location.path.exists());
     };
 
     fs::create_dir(scratch.0.join("elsewhere")).unwrap();
@@ -339,21 +342,21 @@ async fn a_private_directory_that_is_not_ours_alone_is_refused() {
         refuses("can be written by other users");
     }
     fs::set_permissions(directory, fs::Permissions::from_mode(0o755)).unwrap();
-    UnixSocket::bind(&place, OWN).unwrap();
+    UnixSocket::bind(&location, OWN).unwrap();
 }
 
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_private_directory_of_another_user_is_refused() {
     let scratch = Scratch::new();
-    let place = scratch.place_within("private", Directory::Private);
-    let directory = place.path.parent().unwrap();
+    let location = scratch.place_within("private", Directory::Private);
+    let directory = location.path.parent().unwrap();
     fs::create_dir(directory).unwrap();
     std::os::unix::fs::chown(directory, Some(12_345), None).expect("this test needs root");
-    let refusal = UnixSocket::bind(&place, OWN).unwrap_err();
+    let refusal = UnixSocket::bind(&location, OWN).unwrap_err();
     assert!(matches!(refusal, BindError::DirectoryNotOurs { .. }), "{refusal}");
     assert!(refusal.to_string().contains("belongs to another user"), "{refusal}");
-    assert!(!place.path.exists());
+    assert!(!location.path.exists());
 }
 
 #[tokio::test]
@@ -376,11 +379,11 @@ async fn the_first_place_that_can_be_written_is_taken() {
     assert!(!spare.path.exists());
 
     let refusal = UnixSocket::bind_first(&[nowhere.clone(), not_a_directory], OWN).unwrap_err();
-    assert!(matches!(&refusal, BindError::NoPlace { tried } if tried.len() == 2), "{refusal}");
+    assert!(matches!(&refusal, BindError::NoLocation { tried } if tried.len() == 2), "{refusal}");
     let refusal = UnixSocket::bind_first(&[nowhere], OWN).unwrap_err();
     assert!(matches!(&refusal, BindError::Refused { .. }), "{refusal}");
     let refusal = UnixSocket::bind_first(&[], OWN).unwrap_err();
-    assert!(matches!(&refusal, BindError::NoPlace { tried } if tried.is_empty()), "{refusal}");
+    assert!(matches!(&refusal, BindError::NoLocation { tried } if tried.is_empty()), "{refusal}");
 }
 
 #[tokio::test]
@@ -399,10 +402,10 @@ async fn a_path_no_system_can_have_is_an_error() {
     use std::os::unix::ffi::OsStringExt;
     let scratch = Scratch::new();
     let with_zero = std::ffi::OsString::from_vec(b"agent\0.sock".to_vec());
-    let refusal = UnixSocket::bind(&SocketPlace::given(scratch.0.join(with_zero)), OWN).unwrap_err();
+    let refusal = UnixSocket::bind(&ListenPath::given(scratch.0.join(with_zero)), OWN).unwrap_err();
     assert!(matches!(refusal, BindError::Refused { .. }), "{refusal}");
     for no_file in ["", "/", ".."] {
-        let refusal = UnixSocket::bind(&SocketPlace::given(no_file.into()), OWN).unwrap_err();
+        let refusal = UnixSocket::bind(&ListenPath::given(no_file.into()), OWN).unwrap_err();
         assert!(refusal.to_string().ends_with("it does not name a file"), "{refusal}");
     }
 }

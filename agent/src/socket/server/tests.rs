@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::mail::Mail;
 use crate::socket::listener::{Access, UnixSocket};
-use crate::socket::path::SocketPlace;
+use crate::socket::path::ListenPath;
 use crate::socket::session::WRITE_STALL_MAX;
 use stand_in::{Client, Seen, acquire, bytes, links, query, seen, soon, stand_in};
 
@@ -263,7 +263,7 @@ async fn a_well_formed_client_is_answered_throughout_ten_thousand_malformed_ones
     let (links, mut diary) = stand_in();
     let path = std::env::temp_dir().join(format!("breakerd-server-{}.sock", std::process::id()));
     let socket =
-        UnixSocket::bind(&SocketPlace::given(path.clone()), Access { mode: 0o600, owner: None, group: None }).unwrap();
+        UnixSocket::bind(&ListenPath::given(path.clone()), Access { mode: 0o600, owner: None, group: None }).unwrap();
     let server = tokio::spawn(run(socket, links.clone()));
     let mut client = Client::welcome(tokio::net::UnixStream::connect(&path).await.unwrap()).await;
 

@@ -3,14 +3,14 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::breaker::adaptive::{Hour, UsualSnapshot};
+use crate::core::breaker::adaptive::{BaselineSnapshot, Hour};
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::{OutcomeCounts, Totals};
 use crate::core::fnv::Fnv;
 use crate::core::name::ServiceName;
-use crate::history::metrics::Troubles;
+use crate::history::metrics::OutageStats;
 use crate::storage::saved::SavedService;
 
 /// A directory that is removed with the value.
@@ -38,10 +38,10 @@ impl Drop for Folder {
     }
 }
 
-fn kept(place: SnapshotState) -> Snapshot {
+fn kept(state: SnapshotState) -> Snapshot {
     Snapshot {
         service: ServiceName::parse("pay/a").unwrap(),
-        place,
+        state,
         reason: Some("10 failures in a row".into()),
         openings: 3,
         row: 2,
@@ -51,20 +51,30 @@ fn kept(place: SnapshotState) -> Snapshot {
             ended: OutcomeCounts { succeeded: 7, ..OutcomeCounts::default() },
             ..Totals::default()
         },
-        usual: Some(UsualSnapshot {
+        baseline: Some(BaselineSnapshot {
             hours: vec![Hour { calls: 900, failures: 3, highest: 7_000 }, Hour::default()],
             known_for: Duration::from_secs(5_000),
         }),
     }
 }
 
-fn state(at_ms: u64, place: SnapshotState) -> Saved {
-    let troubles = Some(Troubles { recovered: 4, ..Troubles::default() });
-    Saved { at_ms, node: "web-07".into(), services: vec![SavedService::of(&kept(place), troubles)], ..Saved::default() }
+fn saved_state(at_ms: u64, state: SnapshotState) -> Saved {
+    let outage_stats = Some(OutageStats { recovered: 4, ..OutageStats::default() });
+    Saved {
+        at_ms,
+        node: "web-07".into(),
+        services: vec![SavedService::of(&kept(state), outage_stats)],
+        ..Saved::default()
+    }
 }
 
 fn held(state: StateKind, left_ms: u64) -> SnapshotState {
-    SnapshotState::Held { state, uid: 7, said: Some("deploy".into()), left: Some(Duration::from_millis(left_ms)) }
+    SnapshotState::Overridden {
+        state,
+        uid: 7,
+        comment: Some("deploy".into()),
+        left: Some(Duration::from_millis(left_ms)),
+    }
 }
 
 fn save(store: &mut Store, saved: &Saved) -> Result<(), String> {
@@ -85,12 +95,12 @@ fn every_state_comes_back_as_it_was() {
     let automatic = [SnapshotState::Closed, SnapshotState::Away { left: Duration::from_millis(250) }];
     let overridden =
         [StateKind::ForcedOpen, StateKind::Disabled, StateKind::MetricsOnly].map(|state| held(state, 5_000));
-    for place in automatic.into_iter().chain(overridden) {
-        let saved = state(9_000, place.clone());
+    for state in automatic.into_iter().chain(overridden) {
+        let saved = saved_state(9_000, state.clone());
         save(&mut folder.open().0, &saved).unwrap();
         let mut read = folder.open().1.saved.unwrap();
         assert_eq!(read, saved);
-        assert_eq!(read.services.remove(0).kept().unwrap().0, kept(place));
+        assert_eq!(read.services.remove(0).kept().unwrap().0, kept(state));
     }
 }
 
@@ -98,16 +108,16 @@ fn every_state_comes_back_as_it_was() {
 fn the_passing_of_time_writes_nothing() {
     let folder = Folder::new("idle");
     let (mut store, _) = folder.open();
-    save(&mut store, &state(1_000, held(StateKind::ForcedOpen, 60_000))).unwrap();
+    save(&mut store, &saved_state(1_000, held(StateKind::ForcedOpen, 60_000))).unwrap();
     let before = fs::read(folder.state()).unwrap();
-    save(&mut store, &state(31_000, held(StateKind::ForcedOpen, 30_000))).unwrap();
+    save(&mut store, &saved_state(31_000, held(StateKind::ForcedOpen, 30_000))).unwrap();
     assert!(fs::read(folder.state()).unwrap() == before);
 }
 
 #[test]
 fn a_partial_save_keeps_other_records_and_a_complete_one_deletes_them() {
     let folder = Folder::new("scopes");
-    let saved = state(1_000, SnapshotState::Closed);
+    let saved = saved_state(1_000, SnapshotState::Closed);
     let nothing = Saved { services: Vec::new(), ..saved.clone() };
     let removal = Saved { removed: vec![ServiceName::parse("pay/a").unwrap()], ..nothing.clone() };
     for (scope, page, left) in
@@ -127,7 +137,7 @@ fn a_partial_save_keeps_other_records_and_a_complete_one_deletes_them() {
 fn a_removed_directory_is_an_error_until_it_is_back() {
     let folder = Folder::new("removed");
     let (mut store, _) = folder.open();
-    let saved = state(1_000, SnapshotState::Closed);
+    let saved = saved_state(1_000, SnapshotState::Closed);
     save(&mut store, &saved).unwrap();
     fs::remove_dir_all(&folder.0).unwrap();
     assert!(save(&mut store, &saved).unwrap_err().contains("agent.state: No such file"));
@@ -152,11 +162,11 @@ fn format_1_migrates_whole_and_stays_beside_the_new_file() {
     assert_eq!(migrated, saved);
 
     let services: Vec<_> = saved.services.into_iter().filter_map(SavedService::kept).collect();
-    assert_eq!(services[0].0.place, SnapshotState::Away { left: Duration::from_millis(1_500) });
+    assert_eq!(services[0].0.state, SnapshotState::Away { left: Duration::from_millis(1_500) });
     assert_eq!(services[0].1.unwrap().prevented_ppm, 3_000_000);
-    assert!(matches!(services[1].0.place, SnapshotState::Held { state: StateKind::Disabled, left: None, .. }));
-    let orders = saved.shards[0].clone().snapshot(Duration::ZERO).state.orders;
-    assert_eq!((orders.len(), saved.events.len(), saved.told), (1, 1, 1));
+    assert!(matches!(services[1].0.state, SnapshotState::Overridden { state: StateKind::Disabled, left: None, .. }));
+    let overrides = saved.shards[0].clone().snapshot(Duration::ZERO).state.overrides;
+    assert_eq!((overrides.len(), saved.events.len(), saved.told), (1, 1, 1));
 }
 
 #[test]
@@ -164,9 +174,9 @@ fn a_damaged_file_of_format_1_is_never_read_as_another_one() {
     let whole = first_format_file().into_bytes();
     let read = |bytes: &[u8]| first_format::read(io::Cursor::new(bytes)).ok();
     let saved = read(&whole).unwrap();
-    proptest!(ProptestConfig::with_cases(128), |(place in 0..whole.len(), byte in any::<u8>(), cut in any::<bool>())| {
+    proptest!(ProptestConfig::with_cases(128), |(state in 0..whole.len(), byte in any::<u8>(), cut in any::<bool>())| {
         let mut bytes = whole.clone();
-        if cut { bytes.truncate(place) } else { bytes[place] = byte }
+        if cut { bytes.truncate(state) } else { bytes[state] = byte }
         prop_assert!(read(&bytes).is_none_or(|read| read == saved));
     });
 }
@@ -174,7 +184,7 @@ fn a_damaged_file_of_format_1_is_never_read_as_another_one() {
 #[test]
 fn a_damaged_database_is_set_aside() {
     let folder = Folder::new("damaged");
-    save(&mut folder.open().0, &state(1_000, SnapshotState::Closed)).unwrap();
+    save(&mut folder.open().0, &saved_state(1_000, SnapshotState::Closed)).unwrap();
     let whole = fs::read(folder.state()).unwrap();
     let mut altered = whole.clone();
     for at in (0..whole.len()).filter(|at| whole[*at..].starts_with(b"10 failures")) {

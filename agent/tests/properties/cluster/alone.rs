@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{HostNotice, Notice};
-use breaker_agent::core::digest::{HostView, Liveness, Testimony};
+use breaker_agent::core::digest::{HostView, Liveness, PeerReport};
 
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::cluster::ClusterSettings;
@@ -12,7 +12,7 @@ use breaker_agent::core::registry::Settings;
 use breaker_agent::core::services::OpenEnds;
 use proptest::prelude::*;
 
-use super::strategies::any_testimonies;
+use super::strategies::any_peer_reports;
 use super::world::{id, settings};
 use crate::registry::{NAMES, Run, Steps, any_steps};
 use crate::steps::any_policy;
@@ -65,25 +65,25 @@ proptest! {
     fn with_all_peers_gone_every_decision_is_that_of_the_lone_breaker(
         policy in any_policy(),
         settings_alone in any_alone(),
-        told in any_testimonies(5),
+        told in any_peer_reports(5),
         gone_for_ms in 3_001_u64..120_000,
         steps in any_steps(),
     ) {
         let mut alone = Run::new(policy.clone(), settings_alone.clone());
         let cluster = settings(ME);
         let mut together = Run::new(policy, Settings { cluster, ..settings_alone });
-        let hosts = (0..5).map(|host| HostView { host: id(host), incarnation: 1, heard: Duration::ZERO, liveness: Liveness::Live });
-        together.stand.turn(|registry, turn| registry.update_members(turn, hosts.collect()));
-        for (made, mut testimony) in told {
-            testimony.digest.service = breaker_agent::core::name::ServiceName::parse(NAMES[made as usize % 6]).expect("a name");
+        let hosts = (0..5).map(|host| HostView { host: id(host), incarnation: 1, last_contact: Duration::ZERO, liveness: Liveness::Live });
+        together.stand.context(|registry, context| registry.update_members(context, hosts.collect()));
+        for (made, mut peer_report) in told {
+            peer_report.digest.service = breaker_agent::core::name::ServiceName::parse(NAMES[made as usize % 6]).expect("a name");
             together.stand.at_ms(made);
-            together.stand.turn(|registry, turn| registry.hear(turn, &Testimony { age: Duration::ZERO, ..testimony }, Channel::State));
+            together.stand.context(|registry, context| registry.receive(context, &PeerReport { age: Duration::ZERO, ..peer_report }, Channel::State));
         }
         for run in [&mut alone, &mut together] {
             run.stand.at_ms(3_000 + gone_for_ms).advance();
         }
         compare(&mut alone, &mut together, &steps)?;
-        let changes = together.stand.effects.host.iter().filter(|notice| matches!(notice, HostNotice::Sick(true)));
+        let changes = together.stand.effects.host.iter().filter(|notice| matches!(notice, HostNotice::Outlier(true)));
         prop_assert_eq!(changes.count(), 0, "nobody to compare with");
         let clustered = together.stand.notices.iter().filter(|(_, notice)| matches!(notice, Notice::Cluster(_)));
         prop_assert_eq!(clustered.count(), 0);

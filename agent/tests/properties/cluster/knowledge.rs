@@ -5,13 +5,13 @@ use std::time::Duration;
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::calls::spans::{Span, Spans};
 use breaker_agent::core::cluster::peers::Channel;
-use breaker_agent::core::digest::{Phase, Stay, Testimony};
+use breaker_agent::core::digest::{PeerReport, Phase, Stay};
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::Policy;
 use breaker_agent::core::recovery::probes::Probes;
 use proptest::prelude::*;
 
-use super::strategies::{any_digest, any_stay, any_testimonies, busy, service};
+use super::strategies::{any_digest, any_peer_reports, any_stay, busy, service};
 use super::world::{id, registry_settings, settings};
 use crate::support::{S, Stand};
 
@@ -21,16 +21,16 @@ fn host() -> Stand {
     Stand::with(Policy::default(), registry_settings(settings(ME)))
 }
 
-fn hear(stand: &mut Stand, testimony: &Testimony) {
-    stand.turn(|registry, turn| registry.hear(turn, testimony, Channel::State));
+fn receive(stand: &mut Stand, peer_report: &PeerReport) {
+    stand.context(|registry, context| registry.receive(context, peer_report, Channel::State));
 }
 
 /// Delivers each testimony at its time, aged by its time in transit.
-fn tell(stand: &mut Stand, told: &[(u64, &(u64, Testimony))]) {
-    for (at, (made, testimony)) in told {
+fn tell(stand: &mut Stand, told: &[(u64, &(u64, PeerReport))]) {
+    for (at, (made, peer_report)) in told {
         stand.at_ms(*at);
         let age = Duration::from_millis(at - made);
-        hear(stand, &Testimony { age, ..testimony.clone() });
+        receive(stand, &PeerReport { age, ..peer_report.clone() });
     }
 }
 
@@ -39,7 +39,7 @@ proptest! {
 
     #[test]
     fn order_repetition_and_delay_of_words_end_in_the_same_knowledge_and_the_same_place(
-        told in any_testimonies(4),
+        told in any_peer_reports(4),
         arrivals in prop::collection::vec((any::<prop::sample::Index>(), 0_u64..3_000), 0..60),
     ) {
         let mut on_time = host();
@@ -55,25 +55,25 @@ proptest! {
         }
         prop_assert_eq!(on_time.registry.cluster_view(on_time.now, S), muddled.registry.cluster_view(muddled.now, S));
         prop_assert_eq!(on_time.ask(S), muddled.ask(S));
-        let place = |stand: &Stand| stand.registry.services().opening_view(stand.now, S);
-        prop_assert_eq!(place(&on_time), place(&muddled));
+        let opening = |stand: &Stand| stand.registry.services().opening_view(stand.now, S);
+        prop_assert_eq!(opening(&on_time), opening(&muddled));
     }
 
     // Without promises, so that being in an opening does not excuse a host's silence either.
     #[test]
     fn being_in_an_opening_adds_nothing_to_the_evidence(
-        told in any_testimonies(6),
+        told in any_peer_reports(6),
         stays in prop::collection::vec(prop::option::of(any_stay()), 30),
     ) {
         let [mut without, mut with] = [host(), host()];
-        for ((made, testimony), stay) in told.iter().zip(stays.iter().cycle()) {
-            let mut bare = testimony.clone();
+        for ((made, peer_report), stay) in told.iter().zip(stays.iter().cycle()) {
+            let mut bare = peer_report.clone();
             bare.digest.stay = None;
-            let told = Testimony { digest: breaker_agent::core::digest::FailureDigest { stay: *stay, ..bare.digest.clone() }, ..bare.clone() };
+            let told = PeerReport { digest: breaker_agent::core::digest::FailureDigest { stay: *stay, ..bare.digest.clone() }, ..bare.clone() };
             without.at_ms(*made);
             with.at_ms(*made);
-            hear(&mut without, &bare);
-            hear(&mut with, &told);
+            receive(&mut without, &bare);
+            receive(&mut with, &told);
         }
         let judged = |stand: &Stand| stand.registry.cluster_view(stand.now, S).expect("spoken of").judgement;
         prop_assert_eq!(judged(&without).trips, judged(&with).trips);
@@ -90,13 +90,13 @@ proptest! {
         for (sequence, (wait, digest)) in told.into_iter().enumerate() {
             stand.wait_ms(wait);
             for other in 1..=others {
-                stand.turn(|registry, turn| registry.hear_status(turn, &id(other), 1, busy(10_000)));
-                let alive = Testimony { host: id(other), incarnation: 1, age: Duration::ZERO, digest: quiet(sequence) };
-                hear(&mut stand, &alive);
+                stand.context(|registry, context| registry.receive_status(context, &id(other), 1, busy(10_000)));
+                let alive = PeerReport { host: id(other), incarnation: 1, age: Duration::ZERO, digest: quiet(sequence) };
+                receive(&mut stand, &alive);
             }
-            stand.turn(|registry, turn| registry.hear_status(turn, &id(0), 1, busy(rate)));
+            stand.context(|registry, context| registry.receive_status(context, &id(0), 1, busy(rate)));
             let digest = breaker_agent::core::digest::FailureDigest { sequence: sequence as u64, ..digest };
-            hear(&mut stand, &Testimony { host: id(0), incarnation: 1, age: Duration::ZERO, digest });
+            receive(&mut stand, &PeerReport { host: id(0), incarnation: 1, age: Duration::ZERO, digest });
             prop_assert!(stand.call(S, Outcome::Success), "refused: {:?}", stand.notices);
         }
         prop_assert!(stand.notices.is_empty(), "{:?}", stand.notices);
@@ -104,15 +104,15 @@ proptest! {
 
     #[test]
     fn nothing_a_peer_says_alters_what_this_host_testifies(
-        told in any_testimonies(3),
+        told in any_peer_reports(3),
         outcomes in prop::collection::vec(any::<bool>(), 30),
     ) {
         let [mut alone, mut among] = [host(), host()];
-        for ((made, testimony), good) in told.iter().zip(outcomes.iter().cycle()) {
+        for ((made, peer_report), good) in told.iter().zip(outcomes.iter().cycle()) {
             for stand in [&mut alone, &mut among] {
                 stand.at_ms(*made);
             }
-            hear(&mut among, testimony);
+            receive(&mut among, peer_report);
             // Once in an opening it makes no calls, and begins anew when it leaves it.
             if among.ask(S) != alone.ask(S) || !among.notices.is_empty() {
                 break;
@@ -133,17 +133,17 @@ fn quiet(sequence: usize) -> breaker_agent::core::digest::FailureDigest {
     breaker_agent::core::digest::FailureDigest { sequence: sequence as u64, ..digest }
 }
 
-fn failing(host: usize, sequence: u64, stay: Option<Stay>) -> Testimony {
+fn failing(host: usize, sequence: u64, stay: Option<Stay>) -> PeerReport {
     let spans: Spans = [Span { calls: 100, failed: 100 }; 7];
     let digest = breaker_agent::core::digest::FailureDigest { spans, stay, ..quiet(sequence as usize) };
-    Testimony { host: id(host), incarnation: 1, age: Duration::ZERO, digest }
+    PeerReport { host: id(host), incarnation: 1, age: Duration::ZERO, digest }
 }
 
 #[test]
 fn what_is_said_about_oneself_is_dropped() {
     let mut stand = host();
-    hear(&mut stand, &failing(ME, 9, None));
-    stand.turn(|registry, turn| registry.hear_status(turn, &id(ME), 9, busy(5)));
+    receive(&mut stand, &failing(ME, 9, None));
+    stand.context(|registry, context| registry.receive_status(context, &id(ME), 9, busy(5)));
     assert_eq!(stand.registry.cluster_view(stand.now, S), None);
 }
 
@@ -151,15 +151,15 @@ fn what_is_said_about_oneself_is_dropped() {
 fn a_service_nobody_asked_for_here_is_known_and_judged_on_its_first_ask() {
     let mut stand = host();
     for peer in 1..=3 {
-        hear(&mut stand, &failing(peer, 1, None));
+        receive(&mut stand, &failing(peer, 1, None));
     }
     assert!(stand.registry.services().view(S).is_none());
     assert!(stand.registry.cluster_view(stand.now, S).expect("spoken of").judgement.trips);
     assert_eq!(stand.registry.peers().services_after(None).collect::<Vec<_>>(), [&service()]);
     let refusal = stand.refused(S);
     assert_eq!((refusal.state, refusal.reason.code()), (StateKind::Open, "cluster_opened"));
-    let place = stand.registry.services().opening_view(stand.now, S).expect("in an opening");
-    assert!(place.on_hearsay);
+    let opening = stand.registry.services().opening_view(stand.now, S).expect("in an opening");
+    assert!(opening.on_hearsay);
 }
 
 // When thousands of stays end at once, some hosts learn of the beginning after the end.
@@ -169,7 +169,7 @@ fn what_one_peer_has_closed_is_not_adopted_any_more_and_another_opening_is() {
     let tell = |stand: &mut Stand, peer, number, phase| {
         let mut told = failing(peer, 1, in_it(number, phase));
         told.digest.spans = Spans::default();
-        hear(stand, &told);
+        receive(stand, &told);
     };
     let mut stand = host();
     stand.call(S, Outcome::Success);
@@ -177,7 +177,7 @@ fn what_one_peer_has_closed_is_not_adopted_any_more_and_another_opening_is() {
     (2..=5).for_each(|peer| tell(&mut stand, peer, 4, Phase::Open));
     assert_eq!(stand.registry.services().opening_view(stand.now, S), None);
     (6..=15).for_each(|peer| tell(&mut stand, peer, 5, Phase::Open));
-    assert_eq!(stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number), Some(5));
+    assert_eq!(stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number), Some(5));
 }
 
 // Most are cut off from the service, and the others call so much that this host has no call in the judged span.
@@ -190,9 +190,9 @@ fn who_has_reached_the_service_since_most_entered_an_opening_does_not_adopt_it()
         for peer in 1..=8 {
             let mut told = failing(peer, 1, (peer > 3).then_some(stay));
             told.digest.spans = if peer > 3 { Spans::default() } else { [Span { calls: 100, failed: 1 }; 7] };
-            hear(&mut stand, &told);
+            receive(&mut stand, &told);
         }
-        let number = stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number);
+        let number = stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number);
         assert_eq!(number, adopted, "called at {called_at} ms");
     }
 }
@@ -208,9 +208,9 @@ fn as_many_as_judge_together_are_joined_and_two_where_own_calls_fail() {
         for (peer, sequence, stay) in words {
             let mut told = failing(peer, sequence, stay);
             told.digest.spans = Spans::default();
-            hear(&mut stand, &told);
+            receive(&mut stand, &told);
         }
-        stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number)
+        stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number)
     };
     assert_eq!(joins(3, Outcome::Success), None, "four of eleven are enough");
     assert_eq!(joins(4, Outcome::Success), Some(4));
@@ -235,9 +235,9 @@ fn host_that_calls_more_often(others: usize) -> Stand {
 fn on_a_service_among_the_least_called_of_many_nobody_is_followed_until_an_own_call_fails() {
     for (others, followed) in [(99, true), (100, false)] {
         let mut stand = host_that_calls_more_often(others);
-        (1..=3).for_each(|peer| hear(&mut stand, &failing(peer, 1, None)));
+        (1..=3).for_each(|peer| receive(&mut stand, &failing(peer, 1, None)));
         let number =
-            |stand: &Stand| stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number);
+            |stand: &Stand| stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number);
         assert_eq!(number(&stand).is_some(), followed, "beside {others}");
         stand.call(S, Outcome::Failure);
         assert_eq!(number(&stand), Some(1), "beside {others}");
@@ -248,11 +248,12 @@ fn on_a_service_among_the_least_called_of_many_nobody_is_followed_until_an_own_c
 fn in_an_opening_of_such_a_service_a_host_goes_on_with_the_others_when_its_own_failures_are_long_over() {
     let mut stand = host_that_calls_more_often(100);
     stand.call(S, Outcome::Failure);
-    (1..=3).for_each(|peer| hear(&mut stand, &failing(peer, 1, None)));
-    let number = |stand: &Stand| stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number);
+    (1..=3).for_each(|peer| receive(&mut stand, &failing(peer, 1, None)));
+    let number =
+        |stand: &Stand| stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number);
     assert_eq!(number(&stand), Some(1));
     let stay = Stay { number: 5, phase: Phase::HalfOpen, age: Duration::ZERO, probes: Probes::default() };
     stand.at_ms(70_000);
-    (1..=3).for_each(|peer| hear(&mut stand, &failing(peer, 2, Some(stay))));
+    (1..=3).for_each(|peer| receive(&mut stand, &failing(peer, 2, Some(stay))));
     assert_eq!(number(&stand), Some(5));
 }

@@ -8,7 +8,7 @@ use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::calls::spans::Span;
 use breaker_agent::core::cluster::peers::Channel;
 use breaker_agent::core::cluster::{Authority, ClusterSettings};
-use breaker_agent::core::digest::{FailureDigest, Flags, Phase, Stay, Testimony};
+use breaker_agent::core::digest::{FailureDigest, Flags, PeerReport, Phase, Stay};
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::policy::Policy;
@@ -16,7 +16,7 @@ use breaker_agent::core::recovery::probes::Probes;
 use breaker_agent::core::registry::ReportFate;
 
 use super::world::{id, registry_settings, settings};
-use crate::support::{S, Stand, hold};
+use crate::support::{S, Stand, local_override};
 
 fn host(change: impl Fn(&mut ClusterSettings)) -> Stand {
     let mut cluster = settings(50);
@@ -24,20 +24,20 @@ fn host(change: impl Fn(&mut ClusterSettings)) -> Stand {
     Stand::with(Policy::default(), registry_settings(cluster))
 }
 
-fn told(service: &str, peer: usize, stay: Option<(u64, Phase)>) -> Testimony {
+fn told(service: &str, peer: usize, stay: Option<(u64, Phase)>) -> PeerReport {
     let stay = stay.map(|(number, phase)| Stay { number, phase, age: Duration::ZERO, probes: Probes::default() });
     let spans = [Span { calls: 100, failed: 100 }; 7];
     let name = ServiceName::parse(service).expect("a name");
     let flags = Flags { wanted: true, ..Flags::default() };
     let digest = FailureDigest { sequence: 1, spans, stay, flags, ..FailureDigest::of(name, StateKind::Closed) };
-    Testimony { host: id(peer), incarnation: 1, age: Duration::ZERO, digest }
+    PeerReport { host: id(peer), incarnation: 1, age: Duration::ZERO, digest }
 }
 
 /// Three peers find the service failing.
 fn fail_elsewhere(stand: &mut Stand, service: &str, stay: Option<(u64, Phase)>) {
     for peer in 1..=3 {
-        let testimony = told(service, peer, stay);
-        stand.turn(|registry, turn| registry.hear(turn, &testimony, Channel::State));
+        let peer_report = told(service, peer, stay);
+        stand.context(|registry, context| registry.receive(context, &peer_report, Channel::State));
     }
 }
 
@@ -55,7 +55,7 @@ fn an_operators_word_beats_an_opening_and_when_it_ends_the_opening_decides_again
     fail_elsewhere(&mut stand, S, None);
     stand.refused(S);
     let until = stand.now + Duration::from_millis(500);
-    stand.operate(S, Action::Disable(hold(Some(until))));
+    stand.operate(S, Action::Disable(local_override(Some(until))));
     assert!(stand.call(S, Outcome::Failure));
     assert_eq!(effective(&stand, S), StateKind::Disabled);
     stand.at_ms(500).advance();
@@ -74,20 +74,20 @@ fn after_an_operators_word_one_of_two_hosts_is_in_the_opening_again_unless_that_
     for closed in [false, true] {
         let mut stand = host(|_| {});
         let mut other = told(S, 1, Some((4, Phase::Open)));
-        stand.turn(|registry, turn| registry.hear(turn, &other, Channel::State));
+        stand.context(|registry, context| registry.receive(context, &other, Channel::State));
         assert!(stand.call(S, Outcome::Failure));
         let until = stand.now + Duration::from_secs(9);
-        stand.operate(S, Action::ForceOpen(hold(Some(until)))).wait_ms(8_000);
+        stand.operate(S, Action::ForceOpen(local_override(Some(until)))).wait_ms(8_000);
         assert!(stand.registry.digests(stand.now, 9).is_empty(), "it takes no part");
         assert_eq!(stand.registry.services().opening_view(stand.now, S), None, "the refusals are the operator's");
         if closed {
             (other.digest.sequence, other.digest.spans) = (2, Default::default());
             other.digest.stay = Some(Stay { phase: Phase::Closed, ..other.digest.stay.expect("it was in") });
-            stand.turn(|registry, turn| registry.hear(turn, &other, Channel::State));
+            stand.context(|registry, context| registry.receive(context, &other, Channel::State));
         }
         stand.wait_ms(1_000).advance();
-        let place = stand.registry.services().opening_view(stand.now, S);
-        assert_eq!(place.map(|place| place.stay.number), (!closed).then_some(4));
+        let opening = stand.registry.services().opening_view(stand.now, S);
+        assert_eq!(opening.map(|opening| opening.stay.number), (!closed).then_some(4));
         assert_eq!(effective(&stand, S), StateKind::HalfOpen, "it may be probed at once");
     }
 }
@@ -98,7 +98,7 @@ fn what_is_learned_from_a_service_in_an_opening_is_a_closed_breaker() {
     fail_elsewhere(&mut stand, S, Some((4, Phase::Open)));
     stand.refused(S);
     let (known, name) = (stand.registry.services(), ServiceName::parse(S).expect("a name"));
-    copy.turn(|registry, turn| registry.learn_from(turn, known, &name));
+    copy.context(|registry, context| registry.learn_from(context, known, &name));
     assert_eq!(effective(&copy, S), StateKind::Closed);
     assert!(copy.call(S, Outcome::Failure) && copy.counts(S).failed == 1);
 }
@@ -138,7 +138,7 @@ fn who_was_closed_by_hand_in_an_outage_goes_back_to_the_others_with_the_first_fa
 fn one_of_two_hosts_that_was_closed_by_hand_goes_back_too() {
     let mut stand = host(|_| {});
     let other = told(S, 1, Some((4, Phase::Open)));
-    stand.turn(|registry, turn| registry.hear(turn, &other, Channel::State));
+    stand.context(|registry, context| registry.receive(context, &other, Channel::State));
     assert!(stand.call(S, Outcome::Failure), "the word of one host is not enough");
     assert_eq!(effective(&stand, S), StateKind::Open);
     stand.operate(S, Action::ForceClose(None));
@@ -155,9 +155,9 @@ fn who_was_closed_by_hand_stays_so_while_calls_go_well_or_the_others_have_left()
     stand.operate(S, Action::ForceClose(None)).wait_ms(300).calls(S, Outcome::Success, 20);
     assert!(stand.call(S, Outcome::Failure) && stand.call(S, Outcome::Success), "one of many failed");
     for peer in 1..=3 {
-        let mut testimony = told(S, peer, Some((4, Phase::Closed)));
-        (testimony.digest.sequence, testimony.digest.spans) = (2, Default::default());
-        stand.turn(|registry, turn| registry.hear(turn, &testimony, Channel::State));
+        let mut peer_report = told(S, peer, Some((4, Phase::Closed)));
+        (peer_report.digest.sequence, peer_report.digest.spans) = (2, Default::default());
+        stand.context(|registry, context| registry.receive(context, &peer_report, Channel::State));
     }
     stand.wait_ms(70_000).calls(S, Outcome::Failure, 2);
     assert_eq!((effective(&stand, S), entered(&stand)), (StateKind::Closed, 1));
@@ -165,7 +165,7 @@ fn who_was_closed_by_hand_stays_so_while_calls_go_well_or_the_others_have_left()
 
 #[test]
 fn where_an_operator_decides_nothing_is_entered() {
-    for action in [Action::Disable(hold(None)), Action::MetricsOnly(hold(None))] {
+    for action in [Action::Disable(local_override(None)), Action::MetricsOnly(local_override(None))] {
         let mut stand = host(|_| {});
         stand.operate(S, action);
         fail_elsewhere(&mut stand, S, Some((4, Phase::Open)));
@@ -225,5 +225,5 @@ fn with_its_guard_off_a_number_is_entered_again() {
     stand.refused("a");
     stand.operate("a", Action::ForceClose(None));
     stand.wait_ms(200).advance();
-    assert_eq!(stand.registry.services().opening_view(stand.now, "a").map(|place| place.stay.number), Some(4));
+    assert_eq!(stand.registry.services().opening_view(stand.now, "a").map(|opening| opening.stay.number), Some(4));
 }

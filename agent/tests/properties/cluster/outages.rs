@@ -71,12 +71,12 @@ fn services_called_once_a_minute_still_pool() {
 fn a_host_that_fails_everywhere_alone_says_within_ten_seconds_that_it_is_sick_and_is_well_after() {
     let mut world = World::new(8);
     let services = ["a", "b", "c", "d"];
-    let run = |world: &mut World, to, sick: Option<usize>| {
+    let run = |world: &mut World, to, outlier: Option<usize>| {
         world.run_to(to, |world, at| {
             for host in world.ids() {
                 for (index, service) in services.into_iter().enumerate() {
                     if (at + 40 * host as u64 + 20 * index as u64).is_multiple_of(100) {
-                        let fails = sick == Some(host);
+                        let fails = outlier == Some(host);
                         world.hosts[host].call(service, outcome(fails));
                     }
                 }
@@ -85,11 +85,11 @@ fn a_host_that_fails_everywhere_alone_says_within_ten_seconds_that_it_is_sick_an
     };
     run(&mut world, 2_000, None);
     run(&mut world, 11_900, Some(5));
-    assert!(world.is_sick(5), "it is not told");
+    assert!(world.is_outlier(5), "it is not told");
     run(&mut world, 30_000, Some(5));
-    assert!(world.is_sick(5), "it is well too early");
+    assert!(world.is_outlier(5), "it is well too early");
     run(&mut world, 110_000, None);
-    assert!(!world.is_sick(5) && world.was_told(5, HostNotice::Sick(false)));
+    assert!(!world.is_outlier(5) && world.was_told(5, HostNotice::Outlier(false)));
     assert!(services.into_iter().all(|service| world.all_are(service, StateKind::Closed)));
     assert_eq!(world.entered, []);
 }
@@ -98,22 +98,22 @@ fn a_host_that_fails_everywhere_alone_says_within_ten_seconds_that_it_is_sick_an
 fn a_sick_host_stays_sick_while_its_own_breakers_try_again_in_turn() {
     let mut world = World::new(4);
     let services = ["a", "b", "c"];
-    let each_calls = |world: &mut World, to, sick: Option<usize>| {
+    let each_calls = |world: &mut World, to, outlier: Option<usize>| {
         world.run_to(to, |world, at| {
             for host in world.ids() {
                 // The sick host soon asks so seldom for a probe that it is HalfOpen for seconds.
-                let every = if sick == Some(host) && at >= 12_000 { 4_000 } else { 100 };
+                let every = if outlier == Some(host) && at >= 12_000 { 4_000 } else { 100 };
                 for service in services.iter().filter(|_| (at + 40 * host as u64).is_multiple_of(every)) {
-                    world.hosts[host].call(service, outcome(sick == Some(host)));
+                    world.hosts[host].call(service, outcome(outlier == Some(host)));
                 }
             }
         });
     };
     each_calls(&mut world, 2_000, None);
     each_calls(&mut world, 12_000, Some(3));
-    assert!(world.is_sick(3), "it is not told");
+    assert!(world.is_outlier(3), "it is not told");
     each_calls(&mut world, 100_000, Some(3));
-    assert!(!world.was_told(3, HostNotice::Sick(false)), "it was told that it is well");
+    assert!(!world.was_told(3, HostNotice::Outlier(false)), "it was told that it is well");
 }
 
 #[test]
@@ -128,11 +128,11 @@ fn a_sick_host_is_well_again_when_it_no_longer_calls_what_failed() {
             }
         }
         if at == 10_000 {
-            assert!(world.is_sick(3), "after {at} ms");
+            assert!(world.is_outlier(3), "after {at} ms");
         }
     });
     assert!(services.into_iter().all(|service| world.state(3, service) == StateKind::Closed), "it follows its peers");
-    assert!(!world.is_sick(3), "what it does not call keeps it sick");
+    assert!(!world.is_outlier(3), "what it does not call keeps it sick");
 }
 
 #[test]

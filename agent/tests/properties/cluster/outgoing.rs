@@ -6,7 +6,7 @@ use breaker_agent::core::outcome::{Call, Origin, Outcome};
 use breaker_agent::core::policy::Policy;
 
 use super::world::{registry_settings, settings};
-use crate::support::{S, Stand, hold};
+use crate::support::{S, Stand, local_override};
 
 fn host() -> Stand {
     Stand::with(Policy::default(), registry_settings(settings(50)))
@@ -103,7 +103,7 @@ fn a_service_that_falls_silent_is_promised_no_longer() {
 
 #[test]
 fn what_an_operator_lets_through_or_refuses_is_neither_promised_nor_told() {
-    for action in [Action::Disable(hold(None)), Action::ForceOpen(hold(None))] {
+    for action in [Action::Disable(local_override(None)), Action::ForceOpen(local_override(None))] {
         let mut stand = host();
         for _ in 0..400 {
             stand.wait_ms(10).call(S, Outcome::Success);
@@ -118,7 +118,7 @@ fn what_an_operator_lets_through_or_refuses_is_neither_promised_nor_told() {
 #[test]
 fn a_service_that_only_measures_testifies_like_a_closed_one() {
     let mut stand = host();
-    stand.operate(S, Action::MetricsOnly(hold(None)));
+    stand.operate(S, Action::MetricsOnly(local_override(None)));
     stand.calls(S, Outcome::Failure, 2);
     let digests = stand.registry.digests(stand.now, 9);
     assert_eq!(

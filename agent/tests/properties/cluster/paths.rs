@@ -4,7 +4,7 @@ use breaker_agent::core::breaker::state::{Action, StateKind};
 use breaker_agent::core::outcome::Outcome;
 
 use super::world::{World, registry_settings, settings, without_ramp};
-use crate::support::{Stand, hold};
+use crate::support::{Stand, local_override};
 
 fn failed(stand: &mut Stand, name: &str) -> u32 {
     let digests = stand.registry.digests(stand.now, 99);
@@ -63,7 +63,7 @@ fn what_a_child_takes_along_leaves_the_testimony_above_it_once() {
 fn one_child_that_fails_everywhere_never_opens_its_parent_for_the_others() {
     let mut world = World::new(8);
     for host in world.ids() {
-        world.hosts[host].operate("p/a", Action::MetricsOnly(hold(None)));
+        world.hosts[host].operate("p/a", Action::MetricsOnly(local_override(None)));
     }
     world.run_to(20_000, |world, at| {
         for host in world.ids() {

@@ -7,7 +7,7 @@ use breaker_agent::core::breaker::notice::{ClusterNotice, Notice};
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::calls::spans::Span;
 use breaker_agent::core::cluster::peers::Channel;
-use breaker_agent::core::digest::{FailureDigest, Flags, Phase, Stay, Testimony};
+use breaker_agent::core::digest::{FailureDigest, Flags, PeerReport, Phase, Stay};
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::outcome::{Call, Origin, Outcome};
 use breaker_agent::core::policy::{Policy, Rate};
@@ -47,8 +47,8 @@ fn tell_of_failures(stand: &mut Stand, peer: usize, sequence: u64, stay: Option<
     let service = ServiceName::parse(S).expect("a name");
     let spans = [Span { calls: 100, failed: 100 }; 7];
     let digest = FailureDigest { sequence, stay, flags, spans, ..FailureDigest::of(service, StateKind::HalfOpen) };
-    let testimony = Testimony { host: id(peer), incarnation: 1, age: Duration::ZERO, digest };
-    stand.turn(|registry, turn| registry.hear(turn, &testimony, Channel::State));
+    let peer_report = PeerReport { host: id(peer), incarnation: 1, age: Duration::ZERO, digest };
+    stand.context(|registry, context| registry.receive(context, &peer_report, Channel::State));
 }
 
 fn effective(stand: &Stand) -> StateKind {
@@ -180,7 +180,7 @@ fn what_failed_before_an_opening_was_closed_opens_nothing_and_what_fails_after_i
     }
     (4..=6).for_each(|peer| tell_of_failures(&mut stand, peer, 2, None, Demand::None));
     assert_eq!(effective(&stand), StateKind::Open);
-    assert_eq!(stand.registry.services().opening_view(stand.now, S).map(|place| place.stay.number), Some(2));
+    assert_eq!(stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number), Some(2));
 }
 
 #[test]

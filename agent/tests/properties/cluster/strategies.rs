@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::calls::spans::{SPANS, Span, Spans};
-use breaker_agent::core::digest::{FailureDigest, Flags, HostStatus, Phase, Stay, Testimony};
+use breaker_agent::core::digest::{FailureDigest, Flags, HostStatus, PeerReport, Phase, Stay};
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::recovery::probes::Probes;
 use proptest::prelude::*;
@@ -53,13 +53,13 @@ pub(crate) fn any_digest() -> impl Strategy<Value = FailureDigest> {
 }
 
 /// Digests of `hosts` hosts, each with when it was made. Each host makes one a millisecond at most, in order.
-pub(crate) fn any_testimonies(hosts: usize) -> impl Strategy<Value = Vec<(u64, Testimony)>> {
+pub(crate) fn any_peer_reports(hosts: usize) -> impl Strategy<Value = Vec<(u64, PeerReport)>> {
     prop::collection::vec((0..hosts, 0_u64..3_000, any_digest()), 1..30).prop_map(|all| {
-        let testimony = |(host, made, digest)| {
+        let peer_report = |(host, made, digest)| {
             let digest = FailureDigest { sequence: made + 1, ..digest };
-            (made, Testimony { host: id(host), incarnation: 1, age: Duration::ZERO, digest })
+            (made, PeerReport { host: id(host), incarnation: 1, age: Duration::ZERO, digest })
         };
-        let mut all: Vec<_> = all.into_iter().map(testimony).collect();
+        let mut all: Vec<_> = all.into_iter().map(peer_report).collect();
         all.sort_by(|(a, one), (b, other)| (a, &one.host).cmp(&(b, &other.host)));
         all.dedup_by(|(a, one), (b, other)| a == b && one.host == other.host);
         all

@@ -6,7 +6,7 @@ use breaker_agent::core::outcome::Outcome;
 use breaker_agent::core::time::MonoTime;
 
 use super::world::{World, id};
-use crate::support::{S, hold};
+use crate::support::{S, local_override};
 
 /// The last host of four, which stops calling.
 const IDLE: usize = 3;
@@ -51,7 +51,9 @@ fn a_local_trip_ends_when_peers_call_successfully() {
 #[test]
 fn a_rare_caller_whose_calls_fail_keeps_its_breaker() {
     let mut world = world();
-    world.hosts[IDLE].turn(|registry, turn| registry.open(turn, S, Some(std::time::Duration::from_secs(40)))).unwrap();
+    world.hosts[IDLE]
+        .context(|registry, context| registry.open(context, S, Some(std::time::Duration::from_secs(40))))
+        .unwrap();
     for until_ms in [15_000, 30_000] {
         others_call(&mut world, until_ms, Outcome::Success);
         world.hosts[IDLE].refused(S);
@@ -76,7 +78,9 @@ fn a_host_that_missed_the_end_of_an_opening_follows_later() {
     world.cut.clear();
     // Gossip withdraws the digests that the peers have deleted meanwhile.
     let service = ServiceName::parse(S).unwrap();
-    (0..IDLE).for_each(|peer| world.hosts[IDLE].turn(|registry, turn| registry.withdrawn(turn, &id(peer), &service)));
+    (0..IDLE).for_each(|peer| {
+        world.hosts[IDLE].context(|registry, context| registry.withdrawn(context, &id(peer), &service))
+    });
     others_call(&mut world, 45_000, Outcome::Success);
     assert_eq!((world.state(IDLE, S), last_reason(&world)), (StateKind::Closed, "recovered_elsewhere"));
 }
@@ -93,7 +97,7 @@ fn idle_hosts_do_not_keep_each_other_in_an_opening() {
 #[test]
 fn an_override_that_ends_during_an_outage_leaves_an_idle_host_open_until_the_recovery() {
     let mut world = world();
-    world.hosts[IDLE].operate(S, Action::ForceOpen(hold(Some(MonoTime::from_millis(5_000)))));
+    world.hosts[IDLE].operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(5_000)))));
     others_call(&mut world, 30_000, Outcome::Failure);
     assert_ne!(world.state(IDLE, S), StateKind::Closed);
     others_call(&mut world, 45_000, Outcome::Success);

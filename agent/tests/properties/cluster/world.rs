@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, HostNotice, Notice};
-use breaker_agent::core::digest::{HostStatus, HostView, Liveness, Testimony, Urgency};
+use breaker_agent::core::digest::{HostStatus, HostView, Liveness, PeerReport, Urgency};
 
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::cluster::peers::{Channel, PeerTimeouts};
@@ -33,7 +33,7 @@ pub(crate) struct World {
     pub(crate) lost_on_the_way: Duration,
     /// Hosts that do nothing: crashed or paused.
     pub(crate) still: Vec<usize>,
-    under_way: BTreeMap<(MonoTime, u64), (usize, usize, News)>,
+    in_flight_total: BTreeMap<(MonoTime, u64), (usize, usize, News)>,
     sent: u64,
     heard: BTreeMap<(usize, usize), MonoTime>,
     told: BTreeMap<usize, usize>,
@@ -50,7 +50,7 @@ pub(crate) fn without_ramp() -> Policy {
 
 #[derive(Clone, Debug)]
 enum News {
-    Testimony(Testimony),
+    PeerReport(PeerReport),
     Word(HostStatus),
 }
 
@@ -89,7 +89,7 @@ impl World {
             cut: Vec::new(),
             lost_on_the_way: Duration::ZERO,
             still: Vec::new(),
-            under_way: BTreeMap::new(),
+            in_flight_total: BTreeMap::new(),
             sent: 0,
             heard: BTreeMap::new(),
             told: BTreeMap::new(),
@@ -114,7 +114,7 @@ impl World {
             self.hosts[host].now = now;
             self.hosts[host].advance();
         }
-        while let Some(entry) = self.under_way.first_entry().filter(|entry| entry.key().0 <= now) {
+        while let Some(entry) = self.in_flight_total.first_entry().filter(|entry| entry.key().0 <= now) {
             let ((_, _), (from, to, news)) = entry.remove_entry();
             self.deliver(from, to, news);
         }
@@ -166,11 +166,11 @@ impl World {
     }
 
     pub(crate) fn number(&self, host: usize, service: &str) -> Option<u64> {
-        self.hosts[host].registry.services().opening_view(self.now, service).map(|place| place.stay.number)
+        self.hosts[host].registry.services().opening_view(self.now, service).map(|opening| opening.stay.number)
     }
 
-    pub(crate) fn is_sick(&self, host: usize) -> bool {
-        self.hosts[host].registry.cluster().status().sick
+    pub(crate) fn is_outlier(&self, host: usize) -> bool {
+        self.hosts[host].registry.cluster().status().outlier
     }
 
     pub(crate) fn was_told(&self, host: usize, notice: HostNotice) -> bool {
@@ -181,8 +181,8 @@ impl World {
         for host in self.ids() {
             let alerts = std::mem::take(&mut self.hosts[host].effects.alerts);
             for alert in alerts.into_iter().filter(|alert| alert.urgency != Urgency::Lone) {
-                let own = Testimony { host: id(host), incarnation: 1, age: Duration::ZERO, digest: alert.digest };
-                self.send_to_all(host, &News::Testimony(own));
+                let own = PeerReport { host: id(host), incarnation: 1, age: Duration::ZERO, digest: alert.digest };
+                self.send_to_all(host, &News::PeerReport(own));
             }
             let seen = self.told.insert(host, self.hosts[host].notices.len()).unwrap_or(0);
             for (service, notice) in &self.hosts[host].notices[seen..] {
@@ -204,8 +204,8 @@ impl World {
         let word = registry.cluster().status();
         self.send_to_all(host, &News::Word(word));
         for digest in digests {
-            let testimony = Testimony { host: id(host), incarnation: 1, age: Duration::ZERO, digest };
-            self.send_to_all(host, &News::Testimony(testimony));
+            let peer_report = PeerReport { host: id(host), incarnation: 1, age: Duration::ZERO, digest };
+            self.send_to_all(host, &News::PeerReport(peer_report));
         }
     }
 
@@ -214,11 +214,11 @@ impl World {
         let view = |other: usize| HostView {
             host: id(other),
             incarnation: 1,
-            heard: now.since(self.heard.get(&(other, host)).copied().unwrap_or(MonoTime::START)),
+            last_contact: now.since(self.heard.get(&(other, host)).copied().unwrap_or(MonoTime::START)),
             liveness: Liveness::Live,
         };
         let views = others.map(view).collect();
-        self.hosts[host].turn(|registry, turn| registry.update_members(turn, views));
+        self.hosts[host].context(|registry, context| registry.update_members(context, views));
     }
 
     fn send_to_all(&mut self, from: usize, news: &News) {
@@ -228,7 +228,7 @@ impl World {
             }
             self.sent += 1;
             let arrives = self.now + Duration::from_millis(2) + self.lost_on_the_way;
-            self.under_way.insert((arrives, self.sent), (from, to, news.clone()));
+            self.in_flight_total.insert((arrives, self.sent), (from, to, news.clone()));
         }
     }
 
@@ -238,12 +238,12 @@ impl World {
         }
         self.heard.insert((from, to), self.now);
         match news {
-            News::Testimony(mut testimony) => {
-                testimony.age += Duration::from_millis(2);
-                self.hosts[to].turn(|registry, turn| registry.hear(turn, &testimony, Channel::State));
+            News::PeerReport(mut peer_report) => {
+                peer_report.age += Duration::from_millis(2);
+                self.hosts[to].context(|registry, context| registry.receive(context, &peer_report, Channel::State));
             }
             News::Word(word) => {
-                self.hosts[to].turn(|registry, turn| registry.hear_status(turn, &id(from), 1, word));
+                self.hosts[to].context(|registry, context| registry.receive_status(context, &id(from), 1, word));
             }
         }
     }

@@ -47,12 +47,12 @@ pub(crate) fn explained(trouble: CliError, socket: Option<&Path>) -> CliError {
         places.into_iter().map(|path| (path.clone(), look_at(&path))).collect();
     let denied =
         found.iter().find(|(_, found)| matches!(found, SocketDiagnosis::Closed(_) | SocketDiagnosis::Denied { .. }));
-    let telling = match trouble.exit {
+    let diagnosed = match trouble.exit {
         Exit::NotPermitted => denied,
         _ => found.iter().find(|(_, found)| matches!(found, SocketDiagnosis::Deserted | SocketDiagnosis::NoSocket)),
     };
-    let Some(said) = telling.and_then(|(path, found)| found.said(path)) else { return trouble };
-    CliError { text: format!("{}; {said}", trouble.text), ..trouble }
+    let Some(diagnosis) = diagnosed.and_then(|(path, found)| found.diagnosis(path)) else { return trouble };
+    CliError { text: format!("{}; {diagnosis}", trouble.text), ..trouble }
 }
 
 fn look_at(path: &Path) -> SocketDiagnosis {
@@ -87,7 +87,7 @@ fn is_deserted(path: &Path) -> bool {
 }
 
 impl SocketDiagnosis {
-    fn said(&self, path: &Path) -> Option<String> {
+    fn diagnosis(&self, path: &Path) -> Option<String> {
         let path = path.display();
         Some(match self {
             Self::Closed(folder) => {
@@ -121,12 +121,14 @@ mod tests {
 
     #[test]
     fn who_may_not_open_it_is_told_the_group_or_the_key() {
-        let said = |mode, group: &str| {
-            SocketDiagnosis::Denied { mode, group: group.into() }.said(Path::new("/a.sock")).unwrap()
+        let diagnosis = |mode, group: &str| {
+            SocketDiagnosis::Denied { mode, group: group.into() }.diagnosis(Path::new("/a.sock")).unwrap()
         };
-        assert!(said(0o140_660, "breakerd").starts_with("members of the group breakerd may"));
-        assert!(said(0o140_600, "breakerd").starts_with("its mode is 0600 and its group breakerd: `socket: {owner"));
-        assert!(said(0o140_660, "root").starts_with("its mode is 0660 and its group root: `socket: {owner"));
+        assert!(diagnosis(0o140_660, "breakerd").starts_with("members of the group breakerd may"));
+        assert!(
+            diagnosis(0o140_600, "breakerd").starts_with("its mode is 0600 and its group breakerd: `socket: {owner")
+        );
+        assert!(diagnosis(0o140_660, "root").starts_with("its mode is 0660 and its group root: `socket: {owner"));
     }
 
     #[test]

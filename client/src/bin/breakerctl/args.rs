@@ -103,13 +103,13 @@ pub(crate) enum Verb {
     /// Write manual pages into a folder
     Man { folder: PathBuf },
     /// Refuse every call
-    ForceOpen(Held),
+    ForceOpen(OverrideArgs),
     /// Close now; automatic from then on
     ForceClose(Done),
     /// Let every call through and record nothing
-    Disable(Held),
+    Disable(OverrideArgs),
     /// Record and report, never refuse
-    MetricsOnly(Held),
+    MetricsOnly(OverrideArgs),
     /// Close now and forget the backoff
     Reset(Done),
     /// Say that a service is being deployed, on all hosts of the cluster: it trips sooner where detection is adaptive
@@ -238,7 +238,7 @@ pub(crate) struct Part(pub(crate) u32);
 
 /// An action that holds.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct OverrideArgs {
     pub(crate) service: String,
     /// How long it holds, such as 10m; without it, until another action
     #[arg(long = "for", value_name = "DURATION", value_parser = lasting)]
@@ -345,7 +345,7 @@ impl Drill {
     }
 }
 
-impl Held {
+impl OverrideArgs {
     fn operation(&self, action: Action) -> Operation {
         Operation { service: self.service.clone(), action, lasting: self.lasting, reason: self.reason.clone() }
     }

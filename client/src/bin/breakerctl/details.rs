@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use breaker_client::documents::{StatusDocument, details_of, latency_of, usual_of};
+use breaker_client::documents::{StatusDocument, baseline_of, details_of, latency_of};
 use breaker_client::wire::{
-    DetailsPage, Known, Mesh, Rejection, ServiceDetails, ServiceLatency, ServiceStatus, ServiceUsual, State, StatusPage,
+    DetailsPage, Known, Mesh, Rejection, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, State,
+    StatusPage,
 };
 
 use super::text::{brief, count, percent, state};
@@ -19,7 +20,7 @@ pub(crate) struct FullStatus {
     pub(crate) details: DetailsPage,
     pub(crate) mesh: Mesh,
     pub(crate) latency: Vec<ServiceLatency>,
-    pub(crate) usual: Vec<ServiceUsual>,
+    pub(crate) baseline: Vec<ServiceBaseline>,
 }
 
 impl FullStatus {
@@ -34,14 +35,14 @@ impl FullStatus {
     }
 
     /// Returns a service's baseline.
-    pub(crate) fn usual(&self, service: &str) -> Option<&ServiceUsual> {
-        usual_of(&self.usual, service)
+    pub(crate) fn baseline(&self, service: &str) -> Option<&ServiceBaseline> {
+        baseline_of(&self.baseline, service)
     }
 
     /// Returns a service's warning, if any.
     pub(crate) fn warning(&self, service: &str) -> Option<String> {
         let warning = self.latency(service)?.warning.as_ref()?;
-        let exceeded = self.usual(service).and_then(|usual| usual.exceeded).filter(|_| !warning.failing);
+        let exceeded = self.baseline(service).and_then(|baseline| baseline.exceeded).filter(|_| !warning.failing);
         Some(match exceeded {
             Some(exceeded) => view::too_slow(service, &warning.first_cause, &exceeded),
             None => view::warning(service, &warning.first_cause, warning.failing),
@@ -53,7 +54,7 @@ impl FullStatus {
         StatusDocument::new(&self.page, &self.details, refusal)
             .beside(&self.mesh)
             .with_latency(&self.latency)
-            .with_usual(&self.usual)
+            .with_baselines(&self.baseline)
     }
 
     /// Returns the nearest ancestor that refuses calls, unless the service has its own override.

@@ -14,7 +14,7 @@ use super::table::{Cell, Column, Table};
 use super::text::{brief, count, state};
 
 /// Names the opening, as in `cluster, opening 3`; `None` if the state is not the cluster's decision.
-pub(crate) fn place(service: &ServiceStatus) -> Option<String> {
+pub(crate) fn opening_summary(service: &ServiceStatus) -> Option<String> {
     let opening = service.cluster.as_ref()?.opening.as_ref()?;
     if opening.phase == Phase::Closed {
         return None;

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use breaker_client::text::visible;
-use breaker_client::wire::{Figures, Incident, PastPage, STRETCHES};
+use breaker_client::wire::{Figures, HistoryPage, Incident, STRETCHES};
 use breaker_client::{Client, Reach};
 
 use super::exit::{CliError, Exit};
@@ -18,13 +18,13 @@ pub(crate) async fn history(
     here: bool,
     output: &Output,
 ) -> Result<Exit, CliError> {
-    let page = client.past(service, if here { Reach::Host } else { Reach::Cluster }).await?;
+    let page = client.history(service, if here { Reach::Host } else { Reach::Cluster }).await?;
     let now = SystemTime::now();
     output.answer(|screen| render(service, &page, now, screen), &page)?;
     Ok(Exit::Ok)
 }
 
-fn render(service: Option<&str>, page: &PastPage, now: SystemTime, screen: Screen) -> String {
+fn render(service: Option<&str>, page: &HistoryPage, now: SystemTime, screen: Screen) -> String {
     let of = service.map_or("all services".to_owned(), |service| visible(service).into_owned());
     if page.stretches.is_empty() && page.incidents.is_empty() {
         return screen.sentence(&format!("No calls to {of} in the last five weeks, as far as is known."));

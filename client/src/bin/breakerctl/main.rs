@@ -45,7 +45,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         // The parser knows whether this is help (standard output, status 0) or an error. A failed write is harmless.
         Err(error) => {
-            let _ = say(&error, &words);
+            let _ = print_usage(&error, &words);
             return if error.use_stderr() { Exit::Usage.into() } else { Exit::Ok.into() };
         }
     };
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
 }
 
 /// Prints the parser's message. It may quote the arguments, so it is sanitized if they contain hidden characters.
-fn say(error: &clap::Error, words: &[OsString]) -> std::io::Result<()> {
+fn print_usage(error: &clap::Error, words: &[OsString]) -> std::io::Result<()> {
     let is_plain = |word: &OsString| matches!(visible(&word.to_string_lossy()), Cow::Borrowed(_));
     if words.iter().all(is_plain) {
         return error.print();

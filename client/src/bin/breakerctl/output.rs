@@ -87,10 +87,13 @@ fn screen() -> Screen {
         return Screen::PIPE;
     }
     let variable = |name| std::env::var_os(name);
-    let (told, kind, no_color) = (variable("COLUMNS"), variable("TERM"), variable("NO_COLOR"));
+    let (configured, kind, no_color) = (variable("COLUMNS"), variable("TERM"), variable("NO_COLOR"));
     // 0 if the terminal does not report its width.
     let columns = rustix::termios::tcgetwinsize(&stdout).map_or(0, |size| size.ws_col.into());
-    Screen::terminal(Terminal { columns, told: told.as_deref(), kind: kind.as_deref() }, no_color.as_deref())
+    Screen::terminal(
+        Terminal { columns, configured: configured.as_deref(), kind: kind.as_deref() },
+        no_color.as_deref(),
+    )
 }
 
 fn one_line(document: &impl Serialize) -> Result<String, CliError> {

@@ -8,7 +8,7 @@ mod page;
 use std::time::{Duration, SystemTime};
 
 use breaker_client::text::visible;
-use breaker_client::wire::{DrillReport, Figures, PastPage, STRETCHES, Stretch};
+use breaker_client::wire::{DrillReport, Figures, HistoryPage, STRETCHES, Stretch};
 use breaker_client::{Client, Reach};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
@@ -66,17 +66,17 @@ struct Row {
 pub(crate) async fn worth(client: &Client, wanted: &Worth, output: &Output) -> Result<Exit, CliError> {
     let service = wanted.only.as_deref();
     let reach = if wanted.here { Reach::Host } else { Reach::Cluster };
-    let all = client.past(service, reach).await?;
+    let all = client.history(service, reach).await?;
     let mut names: Vec<&str> = all.incidents.iter().map(|incident| incident.service.as_str()).collect();
     names.sort_unstable();
     names.dedup();
     names.retain(|_| service.is_none());
     // An agent asks the others a few questions at a time.
-    let asked = stream::iter(&names).map(|name| client.past(Some(name), reach)).buffered(AT_ONCE);
-    let pages: Vec<PastPage> = asked.try_collect().await?;
+    let asked = stream::iter(&names).map(|name| client.history(Some(name), reach)).buffered(AT_ONCE);
+    let pages: Vec<HistoryPage> = asked.try_collect().await?;
     let now = SystemTime::now();
     let span = Span::of(wanted.since.unwrap_or(WEEK));
-    let row = |service: Option<&str>, page: &PastPage| Row::of(service, page, span, wanted.cost_per_failed_call);
+    let row = |service: Option<&str>, page: &HistoryPage| Row::of(service, page, span, wanted.cost_per_failed_call);
     let mut services: Vec<Row> = names.iter().zip(&pages).map(|(name, page)| row(Some(name), page)).collect();
     services.sort_by_key(|row| std::cmp::Reverse((row.spared, row.failed)));
     services.insert(0, row(service, &all));
@@ -123,7 +123,7 @@ impl Span {
 }
 
 impl Row {
-    fn of(service: Option<&str>, page: &PastPage, span: Span, cost: Option<Money>) -> Self {
+    fn of(service: Option<&str>, page: &HistoryPage, span: Span, cost: Option<Money>) -> Self {
         let is_in = |stretch: &&Stretch| stretch.lasting_ms == span.lasting_ms && stretch.ago < span.stretches;
         let stretches = page.stretches.iter().filter(is_in);
         let stretches: Vec<Figures> = stretches.map(|stretch| stretch.figures).collect();

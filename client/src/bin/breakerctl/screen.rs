@@ -40,7 +40,7 @@ pub(crate) struct Terminal<'a> {
     /// What the terminal itself says; 0 where it does not know.
     pub(crate) columns: usize,
     /// `$COLUMNS`.
-    pub(crate) told: Option<&'a OsStr>,
+    pub(crate) configured: Option<&'a OsStr>,
     /// `$TERM`.
     pub(crate) kind: Option<&'a OsStr>,
 }
@@ -51,8 +51,9 @@ impl Screen {
 
     /// A terminal; without colours if it has none, or `NO_COLOR` is set to anything.
     pub(crate) fn terminal(terminal: Terminal<'_>, no_color: Option<&OsStr>) -> Self {
-        let told = || terminal.told?.to_str()?.parse().ok().filter(|columns| *columns > 0);
-        let columns = Some(terminal.columns).filter(|columns| *columns > 0).or_else(told).unwrap_or(COLUMNS_USUAL);
+        let configured = || terminal.configured?.to_str()?.parse().ok().filter(|columns| *columns > 0);
+        let columns =
+            Some(terminal.columns).filter(|columns| *columns > 0).or_else(configured).unwrap_or(COLUMNS_DEFAULT);
         let wants_none = no_color.is_some_and(|value| !value.is_empty());
         let palette = match terminal.kind {
             Some(kind) if kind != "dumb" && !wants_none => Palette::Ansi,
@@ -101,7 +102,7 @@ impl Screen {
 const INDENT: usize = 2 + 9;
 
 /// A terminal's default width.
-const COLUMNS_USUAL: usize = 80;
+const COLUMNS_DEFAULT: usize = 80;
 
 /// Narrower ones break the lines themselves: no word of ours would be whole.
 const COLUMNS_MIN: usize = 20;
@@ -110,8 +111,8 @@ const COLUMNS_MIN: usize = 20;
 mod tests {
     use super::*;
 
-    fn of(columns: usize, told: &str, kind: &str, no_color: &str) -> Screen {
-        let terminal = Terminal { columns, told: Some(told.as_ref()), kind: Some(kind.as_ref()) };
+    fn of(columns: usize, configured: &str, kind: &str, no_color: &str) -> Screen {
+        let terminal = Terminal { columns, configured: Some(configured.as_ref()), kind: Some(kind.as_ref()) };
         Screen::terminal(terminal, Some(no_color.as_ref()))
     }
 
@@ -125,7 +126,7 @@ mod tests {
 
     #[test]
     fn the_terminal_knows_its_width_best() {
-        let width = |columns, told| of(columns, told, "xterm", "").width;
+        let width = |columns, configured| of(columns, configured, "xterm", "").width;
         assert_eq!((width(132, "40"), width(0, "40")), (Some(132), Some(40)));
         assert_eq!((width(0, "0"), width(0, "wide"), width(0, "")), (Some(80), Some(80), Some(80)));
         assert_eq!(width(3, ""), Some(20));

@@ -127,7 +127,7 @@ fn services(seen: &FullStatus) -> Table {
 /// Builds the reason column: enforcement or a refusing ancestor, recovery, the cluster's opening, and the reason.
 fn why(seen: &FullStatus, service: &ServiceStatus, above: Option<&ServiceStatus>) -> String {
     let reason = service.reason.as_ref().map(|reason| reason.text.clone());
-    let because: Vec<String> = evidence::place(service).into_iter().chain(reason).collect();
+    let because: Vec<String> = evidence::opening_summary(service).into_iter().chain(reason).collect();
     let said = [
         seen.beside(&service.service).and_then(details::enforcement),
         above.map(details::above),

@@ -4,7 +4,7 @@
 //! own, in sentences that wrap where the terminal ends. Pure, like everything that prints: it turns the wire's
 //! values into text, and everything that comes from elsewhere is made visible before it is shown.
 
-use breaker_client::wire::{CheckedService, Quantiles, Rejection, ServiceStatus, ServiceUsual};
+use breaker_client::wire::{CheckedService, Quantiles, Rejection, ServiceBaseline, ServiceStatus};
 
 use super::details::{self, FullStatus};
 use super::evidence;
@@ -29,7 +29,7 @@ pub(crate) fn render(
     let refused = refusal.filter(says_more).map(|refusal| ("refused", rejection_sentence(&service.service, refusal)));
     let warning = seen.warning(&service.service).map(|warning| ("warning", warning));
     let latency = seen.latency(&service.service).and_then(|latency| latency.quantiles).map(latency);
-    let usual = seen.usual(&service.service).map(usual).unwrap_or_default();
+    let baseline = seen.baseline(&service.service).map(baseline).unwrap_or_default();
     let kinds = beside.map(details::facts).unwrap_or_default();
     let checks = seen.mesh.checks.iter().find(|check| check.service == service.service).map(check);
     for (title, content) in unknown
@@ -38,7 +38,7 @@ pub(crate) fn render(
         .chain(warning)
         .chain(facts(service))
         .chain(latency)
-        .chain(usual)
+        .chain(baseline)
         .chain(checks)
         .chain(kinds)
     {
@@ -59,9 +59,10 @@ fn latency(quantiles: Quantiles) -> (&'static str, String) {
 }
 
 /// Describes the baseline and any deploy.
-fn usual(usual: &ServiceUsual) -> Vec<(&'static str, String)> {
-    let failing = usual.failing_ppm.map(|ppm| ("usual", format!("{} of the calls fail, at most", percent(Some(ppm)))));
-    let deploy = usual.deploy.as_ref().map(|deploy| ("deployed", view::deploy(deploy)));
+fn baseline(baseline: &ServiceBaseline) -> Vec<(&'static str, String)> {
+    let failing =
+        baseline.failing_ppm.map(|ppm| ("usual", format!("{} of the calls fail, at most", percent(Some(ppm)))));
+    let deploy = baseline.deploy.as_ref().map(|deploy| ("deployed", view::deploy(deploy)));
     failing.into_iter().chain(deploy).collect()
 }
 
@@ -75,11 +76,11 @@ fn check(check: &CheckedService) -> (&'static str, String) {
 }
 
 fn headline(service: &ServiceStatus) -> String {
-    let place = evidence::place(service);
+    let opening_summary = evidence::opening_summary(service);
     let retry = service.retry_after_ms.map(|ms| format!("calls may be tried in {}", brief(ms)));
     let then = comeback(service).or(retry).map(|then| format!(", {then}")).unwrap_or_default();
-    let place = place.map(|place| format!(" ({place})")).unwrap_or_default();
-    format!("{}: {}{place} for {}{then}", service.service, state(service.state), brief(service.since_ms))
+    let opening_summary = opening_summary.map(|opening_summary| format!(" ({opening_summary})")).unwrap_or_default();
+    format!("{}: {}{opening_summary} for {}{then}", service.service, state(service.state), brief(service.since_ms))
 }
 
 fn facts(service: &ServiceStatus) -> Vec<(&'static str, String)> {

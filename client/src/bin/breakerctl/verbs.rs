@@ -27,7 +27,7 @@ use super::{details, drill, history, incidents, keys, report, status, status_det
 pub(crate) fn client(cli: &Cli) -> Client {
     let connector = match &cli.socket {
         Some(path) => Connector::path(path),
-        None => Connector::default_places(&Environment::of_process()),
+        None => Connector::default_locations(&Environment::of_process()),
     };
     // Skip the page: there is only one call, and it needs the full reasons.
     let options = Options { use_page: false, ..Options::with_deadline(cli.deadline) };
@@ -86,8 +86,8 @@ async fn show_all(client: &Client, peers: bool, output: &Output) -> Result<Exit,
     let details = client.details(None).await.unwrap_or_default();
     let mesh = client.mesh(None).await.unwrap_or_default();
     let latency = client.latency(None).await.unwrap_or_default();
-    let usual = client.usual(None).await.unwrap_or_default();
-    let seen = FullStatus { page, details, mesh, latency, usual };
+    let baseline = client.baseline(None).await.unwrap_or_default();
+    let seen = FullStatus { page, details, mesh, latency, baseline };
     output.answer(|screen| status::render(&seen, screen), &seen.document(None))?;
     Ok(Exit::Ok)
 }
@@ -104,14 +104,19 @@ async fn show_one(client: &Client, service: &str, peers: bool, output: &Output) 
 async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
     let (seen, refusal) = look_at(client, service, true).await?;
     // Older agents keep no events; then only the current state is explained.
-    let past = client.events(Some(service), None).await.unwrap_or_default();
+    let recorded = client.events(Some(service), None).await.unwrap_or_default();
     let hosts = client.hosts(service).await.unwrap_or_default();
     let details = seen.beside(service);
     let found = seen.page.services.first();
-    let sentences = found.map(|found| explain::explain(found, details, refusal.as_ref(), &past.events));
+    let sentences = found.map(|found| explain::explain(found, details, refusal.as_ref(), &recorded.events));
     let sentences = sentences.unwrap_or_default();
-    let document =
-        ExplainedDocument::new(seen.document(refusal.as_ref()), &sentences, &hosts, &past.events, SystemTime::now());
+    let document = ExplainedDocument::new(
+        seen.document(refusal.as_ref()),
+        &sentences,
+        &hosts,
+        &recorded.events,
+        SystemTime::now(),
+    );
     output.answer(|screen| sentences.iter().map(|sentence| screen.sentence(sentence)).collect(), &document)?;
     note_unknown(service, &seen.details, output);
     Ok(Exit::Ok)
@@ -131,8 +136,8 @@ async fn look_at(client: &Client, service: &str, peers: bool) -> Result<(FullSta
     };
     let mesh = client.mesh(Some(service)).await.unwrap_or_default();
     let latency = client.latency(Some(service)).await.unwrap_or_default();
-    let usual = client.usual(Some(service)).await.unwrap_or_default();
-    Ok((FullStatus { page, details, mesh, latency, usual }, refusal))
+    let baseline = client.baseline(Some(service)).await.unwrap_or_default();
+    Ok((FullStatus { page, details, mesh, latency, baseline }, refusal))
 }
 
 async fn events(

@@ -176,7 +176,7 @@ pub(crate) fn events(now: SystemTime, page: &EventsPage) -> String {
         0 => String::new(),
         missed => format!("{missed} earlier events are no longer kept\n"),
     };
-    let lines = page.events.iter().map(|past| event(past.at(now), &past.event));
+    let lines = page.events.iter().map(|recorded| event(recorded.at(now), &recorded.event));
     std::iter::once(missed).chain(lines).collect()
 }
 

@@ -123,12 +123,12 @@ async fn exchange<'s>(
     match answer.response {
         Response::Granted(permit) => Ok(Ok(Permit::granted(client, entry, answer.connection, &permit, Duration::ZERO))),
         Response::Rejected(rejection) => Ok(Err(Rejected::by_agent(rejection))),
-        Response::Delayed(Delayed { wait_us, answer: told }) => {
+        Response::Delayed(Delayed { wait_us, answer: granted }) => {
             let wait = Duration::from_micros(wait_us);
             // Built before the sleep, so that dropping the future cancels or abandons the permit as usual.
-            let told = told.map(|permit| Permit::granted(client, entry, answer.connection, &permit, wait));
+            let granted = granted.map(|permit| Permit::granted(client, entry, answer.connection, &permit, wait));
             sleep(wait).await;
-            Ok(told.map_err(Rejected::by_agent))
+            Ok(granted.map_err(Rejected::by_agent))
         }
         _ => Err(AskError::protocol("an acquire was answered by neither a grant nor a rejection")),
     }

@@ -46,7 +46,7 @@ impl FallbackCounters {
             && reported.at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
         {
             reported.at = Some(Instant::now());
-            self.tell(&mut reported);
+            self.send_reports(&mut reported);
         }
     }
 
@@ -57,7 +57,7 @@ impl FallbackCounters {
         FallbackCount { tried: tried.load(Ordering::Relaxed).max(succeeded), succeeded }
     }
 
-    fn tell(&self, reported: &mut LastReport) {
+    fn send_reports(&self, reported: &mut LastReport) {
         let mut uses = Vec::new();
         for kind in KINDS {
             let now = self.count(kind);
@@ -74,7 +74,7 @@ impl FallbackCounters {
         if !uses.is_empty() {
             self.service
                 .client()
-                .tell(QueuedRequest::one_way(Request::TellFallbacks { uses }, None, 0), Priority::Normal);
+                .enqueue(QueuedRequest::one_way(Request::TellFallbacks { uses }, None, 0), Priority::Normal);
         }
     }
 }
@@ -83,7 +83,7 @@ impl Drop for FallbackCounters {
     /// Reports the remaining attempts.
     fn drop(&mut self) {
         let mut reported = std::mem::take(self.reported.get_mut().unwrap_or_else(PoisonError::into_inner));
-        self.tell(&mut reported);
+        self.send_reports(&mut reported);
     }
 }
 

@@ -18,12 +18,15 @@ fn reason(text: &str) -> Reason {
     Reason { code: "test".into(), text: text.into() }
 }
 
-fn past(ago_ms: u64, event: Event) -> PastEvent {
-    PastEvent { id: EventId::default(), ago_ms, event }
+fn history(ago_ms: u64, event: Event) -> RecordedEvent {
+    RecordedEvent { id: EventId::default(), ago_ms, event }
 }
 
-fn change(ago_ms: u64, from: State, to: State, why: &str) -> PastEvent {
-    past(ago_ms, Event::Transition { service: "payments".into(), from, to, reason: reason(why), retry_after_ms: None })
+fn change(ago_ms: u64, from: State, to: State, why: &str) -> RecordedEvent {
+    history(
+        ago_ms,
+        Event::Transition { service: "payments".into(), from, to, reason: reason(why), retry_after_ms: None },
+    )
 }
 
 fn details(enforced_ppm: u32) -> ServiceDetails {
@@ -65,7 +68,7 @@ fn a_service_that_is_probed_still_says_why_it_was_opened() {
 #[test]
 fn a_share_that_was_cut_says_what_cut_it() {
     let ramping = service(State::Ramping, Some(Recovery::Ramping { share_ppm: 250_000, next_ms: 600 }));
-    let share = |why| past(300, Event::Share { service: "payments".into(), share_ppm: 250_000, why });
+    let share = |why| history(300, Event::Share { service: "payments".into(), share_ppm: 250_000, why });
     let said = |why| explain(&ramping, None, None, &[share(why)]).join(" ");
     assert!(said(ShareChange::Delay).contains("It was cut to 25 % 300ms ago, because calls were delayed."));
     assert!(said(ShareChange::Failures).contains("because calls failed."));

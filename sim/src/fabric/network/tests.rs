@@ -11,9 +11,9 @@ fn hosts(numbers: impl IntoIterator<Item = usize>) -> Vec<Endpoint> {
 
 /// Four hosts and the service `db`, seat 4.
 fn network(link: Link) -> Network {
-    let mut places = hosts(0..4);
-    places.push(Endpoint::Service("db".to_owned()));
-    Network::new(link, places.into_iter().enumerate().map(|(seat, place)| (place, EndpointId(seat))).collect())
+    let mut endpoints = hosts(0..4);
+    endpoints.push(Endpoint::Service("db".to_owned()));
+    Network::new(link, endpoints.into_iter().enumerate().map(|(seat, endpoint)| (endpoint, EndpointId(seat))).collect())
 }
 
 fn link(min_us: u64, max_us: u64, loss: f64) -> Link {

@@ -14,7 +14,7 @@ pub(super) fn agent(found: &Found<'_>, findings: &mut Findings) -> Config {
         for fault in errors.faults() {
             let (key, what) = fault.text.split_once(": ").unwrap_or(("", &fault.text));
             let key = if key.is_empty() { found.key.clone() } else { format!("{}.{key}", found.key) };
-            findings.add(fault.place.unwrap_or_else(|| found.place()), &key, what);
+            findings.add(fault.position.unwrap_or_else(|| found.position()), &key, what);
         }
         Config::default()
     })

@@ -31,26 +31,26 @@ struct LocatedError {
 impl ScenarioErrors {
     /// Attaches the source lines from `text` to the errors.
     pub(super) fn new(errors: &ConfigErrors, text: &str) -> Self {
-        let line_of = |place: Position| {
-            let index = usize::try_from(place.line).ok()?.checked_sub(1)?;
+        let line_of = |position: Position| {
+            let index = usize::try_from(position.line).ok()?.checked_sub(1)?;
             text.lines().nth(index).map(str::to_owned)
         };
         let faults = errors
             .faults()
             .iter()
-            .map(|error| LocatedError { error: error.clone(), line: error.place.and_then(line_of) });
+            .map(|error| LocatedError { error: error.clone(), line: error.position.and_then(line_of) });
         Self { file: errors.file().to_owned(), faults: faults.collect() }
     }
 
     /// Creates an error about the file as a whole.
     pub(super) fn whole(file: &str, text: String) -> Self {
-        let error = ConfigError { place: Some(Position { line: 1, column: 1 }), text };
+        let error = ConfigError { position: Some(Position { line: 1, column: 1 }), text };
         Self { file: file.to_owned(), faults: vec![LocatedError { error, line: None }] }
     }
 
     /// Creates an error about a command-line override.
     pub(super) fn outside(text: String) -> Self {
-        let error = ConfigError { place: None, text };
+        let error = ConfigError { position: None, text };
         Self { file: String::new(), faults: vec![LocatedError { error, line: None }] }
     }
 }
@@ -61,10 +61,10 @@ impl fmt::Display for ScenarioErrors {
             if index > 0 {
                 writeln!(f)?;
             }
-            match fault.error.place.filter(|place| place.line > 0) {
-                Some(place) => {
-                    write!(f, "{}:{}:{}: {}", self.file, place.line, place.column, fault.error.text)?;
-                    fault.line.as_deref().map_or(Ok(()), |line| pointed(f, place, line))?;
+            match fault.error.position.filter(|position| position.line > 0) {
+                Some(position) => {
+                    write!(f, "{}:{}:{}: {}", self.file, position.line, position.column, fault.error.text)?;
+                    fault.line.as_deref().map_or(Ok(()), |line| pointed(f, position, line))?;
                 }
                 None => write!(f, "--set {}", fault.error.text)?,
             }
@@ -79,8 +79,8 @@ impl fmt::Display for ScenarioErrors {
 impl std::error::Error for ScenarioErrors {}
 
 /// The line, and a caret below the place.
-fn pointed(f: &mut fmt::Formatter<'_>, place: Position, line: &str) -> fmt::Result {
-    let column = usize::try_from(place.column).unwrap_or(usize::MAX).saturating_sub(1);
+fn pointed(f: &mut fmt::Formatter<'_>, position: Position, line: &str) -> fmt::Result {
+    let column = usize::try_from(position.column).unwrap_or(usize::MAX).saturating_sub(1);
     let fits = line.chars().count() <= LINE_SHOWN_MAX;
     let skipped = if fits { 0 } else { column.saturating_sub(LINE_SHOWN_MAX / 2) };
     // Replace characters one for one, to keep the caret aligned.
@@ -91,7 +91,7 @@ fn pointed(f: &mut fmt::Formatter<'_>, place: Position, line: &str) -> fmt::Resu
     let shown: String = line.chars().skip(skipped).take(LINE_SHOWN_MAX).map(plain).collect();
     let from_there = shown.chars().skip(column - skipped);
     let carets = from_there.take_while(|c| !" ,:]}".contains(*c)).count().max(1);
-    let number = place.line.to_string();
+    let number = position.line.to_string();
     write!(f, "\n {number} | {}", shown.trim_end())?;
     let margin = number.len() + 1;
     write!(f, "\n{:margin$} | {:at$}{}", "", "", "^".repeat(carets), at = column - skipped)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::section::Found;
 
-use super::word::{decimal, duration_of, percentage_of, word};
+use super::scalar::{decimal, duration_of, percentage_of, word};
 use crate::metric::{METRICS, Metric, Unit};
 
 /// The bounds by the names of metrics without their `_ms`; times in seconds.

@@ -14,8 +14,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::hosts::Endpoints;
+use super::scalar::{duration, plain_duration, time, word};
 use super::services::required;
-use super::word::{duration, plain_duration, time, word};
 use crate::plan::{Fault, FaultKind};
 
 use self::kinds::{KINDS, Kind, Length};
@@ -26,7 +26,7 @@ mod operations;
 /// The context needed to read a fault.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stage<'a> {
-    pub(super) places: &'a Endpoints,
+    pub(super) endpoints: &'a Endpoints,
     pub(super) duration: Duration,
     /// Draws lengths that are given as a range.
     pub(super) seed: u64,
@@ -104,7 +104,7 @@ impl<'a> Reader<'a, '_> {
                 match entries.iter().map(|(key, _)| key).find(|key| !is_beside(&key.text)) {
                     Some(key) => {
                         let unknown = format!("there is no fault {}, {expected}", quoted(&key.text));
-                        self.findings.add(key.place, &self.line.key, unknown);
+                        self.findings.add(key.position, &self.line.key, unknown);
                     }
                     None => self.line.complain(self.findings, expected),
                 }
@@ -161,7 +161,7 @@ impl<'a> Reader<'a, '_> {
 
     /// Restarts have ends of their own.
     fn ends_in_time(&mut self, times: Times, what: &[FaultKind], value: &Found<'_>) -> Option<()> {
-        let hosts = u32::try_from(self.stage.places.hosts()).unwrap_or(u32::MAX);
+        let hosts = u32::try_from(self.stage.endpoints.hosts()).unwrap_or(u32::MAX);
         let latest = what.iter().filter_map(|what| match what {
             FaultKind::Crash { restart_after, .. } => *restart_after,
             FaultKind::RollingRestart { every } => Some(every.saturating_mul(hosts)),

@@ -17,7 +17,11 @@ use super::hosts::{Endpoints, Named, items};
 use crate::plan::Endpoint;
 
 /// Sides of a partition: at least two.
-pub(super) fn partition(places: &Endpoints, found: &Found<'_>, findings: &mut Findings) -> Option<Vec<Vec<Endpoint>>> {
+pub(super) fn partition(
+    endpoints: &Endpoints,
+    found: &Found<'_>,
+    findings: &mut Findings,
+) -> Option<Vec<Vec<Endpoint>>> {
     let Value::List(nodes) = &found.node.value else {
         found.refuse(findings, "groups such as [[h0..h4], rest] or [50%, 50%]");
         return None;
@@ -26,10 +30,10 @@ pub(super) fn partition(places: &Endpoints, found: &Found<'_>, findings: &mut Fi
         found.complain(findings, "expected at least two groups: one is no partition");
         return None;
     }
-    let groups = Groups::read(places, items(found), findings)?;
+    let groups = Groups::read(endpoints, items(found), findings)?;
     let filled = groups.fill(Dealt::FromTheStart, findings)?;
     let placed: BTreeSet<_> = filled.iter().flatten().collect();
-    let lost = (0..places.hosts()).find(|host| !placed.contains(&Endpoint::Host(*host)));
+    let lost = (0..endpoints.hosts()).find(|host| !placed.contains(&Endpoint::Host(*host)));
     if let Some(lost) = lost {
         found.complain(findings, format!("h{lost} is in no group (rest is the group of all others)"));
     }
@@ -37,8 +41,12 @@ pub(super) fn partition(places: &Endpoints, found: &Found<'_>, findings: &mut Fi
 }
 
 /// The two ends of a fault that goes one way.
-pub(super) fn ends(places: &Endpoints, ends: &[Found<'_>; 2], findings: &mut Findings) -> Option<[Vec<Endpoint>; 2]> {
-    Groups::read(places, ends.to_vec(), findings)?.fill(Dealt::FromTheEnd, findings)?.try_into().ok()
+pub(super) fn ends(
+    endpoints: &Endpoints,
+    ends: &[Found<'_>; 2],
+    findings: &mut Findings,
+) -> Option<[Vec<Endpoint>; 2]> {
+    Groups::read(endpoints, ends.to_vec(), findings)?.fill(Dealt::FromTheEnd, findings)?.try_into().ok()
 }
 
 /// The end of the host list from which counts are filled.
@@ -55,17 +63,17 @@ struct Groups<'a> {
 }
 
 impl<'a> Groups<'a> {
-    fn read(places: &Endpoints, written: Vec<Found<'a>>, findings: &mut Findings) -> Option<Self> {
+    fn read(endpoints: &Endpoints, written: Vec<Found<'a>>, findings: &mut Findings) -> Option<Self> {
         let mut groups = Vec::new();
         for group in written {
-            let named = items(&group).iter().map(|item| places.named(item, findings)).collect::<Option<Vec<_>>>()?;
+            let named = items(&group).iter().map(|item| endpoints.named(item, findings)).collect::<Option<Vec<_>>>()?;
             groups.push((group, named));
         }
-        Some(Self { hosts: places.hosts(), groups })
+        Some(Self { hosts: endpoints.hosts(), groups })
     }
 
     fn fill(&self, dealt: Dealt, findings: &mut Findings) -> Option<Vec<Vec<Endpoint>>> {
-        let mut filled = self.named_places(findings)?;
+        let mut filled = self.named_endpoints(findings)?;
         let taken: BTreeSet<_> = filled.iter().flatten().cloned().collect();
         let mut free: Vec<usize> = (0..self.hosts).filter(|host| !taken.contains(&Endpoint::Host(*host))).collect();
         if dealt == Dealt::FromTheEnd {
@@ -81,12 +89,12 @@ impl<'a> Groups<'a> {
         Some(filled)
     }
 
-    fn named_places(&self, findings: &mut Findings) -> Option<Vec<Vec<Endpoint>>> {
+    fn named_endpoints(&self, findings: &mut Findings) -> Option<Vec<Vec<Endpoint>>> {
         let mut taken = BTreeSet::new();
         let mut filled = Vec::new();
         for (found, named) in &self.groups {
-            let places: Vec<_> = named.iter().filter_map(Named::places).flatten().cloned().collect();
-            if let Some(again) = places.iter().find(|place| !taken.insert((*place).clone())) {
+            let endpoints: Vec<_> = named.iter().filter_map(Named::endpoints).flatten().cloned().collect();
+            if let Some(again) = endpoints.iter().find(|endpoint| !taken.insert((*endpoint).clone())) {
                 let name = match again {
                     Endpoint::Host(host) => format!("h{host}"),
                     Endpoint::Service(name) => name.clone(),
@@ -94,7 +102,7 @@ impl<'a> Groups<'a> {
                 found.complain(findings, format!("{name} is named twice"));
                 return None;
             }
-            filled.push(places);
+            filled.push(endpoints);
         }
         Some(filled)
     }

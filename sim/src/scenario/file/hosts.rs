@@ -11,7 +11,7 @@ use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::section::Found;
 use breaker_agent::config::yaml::tree::{Scalar, Value, quoted};
 
-use super::word::{count_of, percentage_of};
+use super::scalar::{count_of, percentage_of};
 use crate::plan::{Endpoint, Zone};
 
 /// The hosts, zones and services that a scenario can name.
@@ -61,9 +61,9 @@ impl Endpoints {
         for (item, named) in items(found).iter().zip(named) {
             match named {
                 Named::Some(count) => hosts.extend(self.hosts - count..self.hosts),
-                Named::Endpoints(places) => {
-                    for place in places {
-                        let Endpoint::Host(host) = place else {
+                Named::Endpoints(endpoints) => {
+                    for endpoint in endpoints {
+                        let Endpoint::Host(host) = endpoint else {
                             item.refuse(findings, HOSTS_EXPECTED);
                             return None;
                         };
@@ -137,9 +137,9 @@ impl Endpoints {
 }
 
 impl Named {
-    pub(super) fn places(&self) -> Option<&Vec<Endpoint>> {
+    pub(super) fn endpoints(&self) -> Option<&Vec<Endpoint>> {
         match self {
-            Self::Endpoints(places) => Some(places),
+            Self::Endpoints(endpoints) => Some(endpoints),
             Self::Some(_) | Self::Rest => None,
         }
     }
@@ -147,7 +147,7 @@ impl Named {
     /// Whether it names no host by its number or zone, nor all that are left.
     pub(super) fn is_no_host(&self) -> bool {
         match self {
-            Self::Endpoints(places) => places.iter().all(|place| matches!(place, Endpoint::Service(_))),
+            Self::Endpoints(endpoints) => endpoints.iter().all(|endpoint| matches!(endpoint, Endpoint::Service(_))),
             Self::Some(_) => true,
             Self::Rest => false,
         }

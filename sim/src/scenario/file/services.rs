@@ -16,7 +16,7 @@ use breaker_agent::config::yaml::tree::{Scalar, Value, quoted};
 use breaker_agent::core::name::ServiceName;
 
 use super::hosts::{Endpoints, REST, host_number};
-use super::word::{
+use super::scalar::{
     count, count_of, decimal, duration, duration_of, percentage_of, rate, rate_of, share, switch, text, unknown, word,
 };
 use crate::metric::plain;
@@ -26,7 +26,7 @@ use crate::plan::{Callers, Service, Shape, Warmup};
 pub(super) fn names<'a>(found: &Found<'a>, zones: &[&str], findings: &mut Findings) -> BTreeMap<String, Found<'a>> {
     let mut services = BTreeMap::new();
     for (key, below) in found.entries(findings) {
-        let names = expanded(&key.text).inspect_err(|wrong| findings.add(key.place, &below.key, wrong));
+        let names = expanded(&key.text).inspect_err(|wrong| findings.add(key.position, &below.key, wrong));
         for name in names.unwrap_or_default() {
             let wrong = match ServiceName::parse(&name) {
                 Err(error) => Some(error.to_string()),
@@ -37,7 +37,7 @@ pub(super) fn names<'a>(found: &Found<'a>, zones: &[&str], findings: &mut Findin
                 Ok(_) => None,
             };
             match wrong {
-                Some(wrong) => findings.add(key.place, &below.key, wrong),
+                Some(wrong) => findings.add(key.position, &below.key, wrong),
                 None => drop(services.insert(name, below.clone())),
             }
         }

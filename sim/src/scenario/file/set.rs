@@ -52,7 +52,7 @@ impl Set {
     /// Puts the value into a tree.
     pub(super) fn apply(&self, tree: &mut Node) -> Result<(), String> {
         let mut value = Node::parse(&self.value).map_err(|error| format!("{}: {}", self.path, error.text))?;
-        forget_places(&mut value);
+        forget_positions(&mut value);
         put(tree, KeyPath { whole: &self.path, rest: &self.path }, value)
     }
 }
@@ -86,8 +86,8 @@ fn put(node: &mut Node, path: KeyPath<'_>, value: Node) -> Result<(), String> {
                 }
                 None => {
                     let (key, rest) = path.rest.split_once('.').unwrap_or((path.rest, ""));
-                    let nothing = Node { place: Position::default(), value: Value::Nothing };
-                    entries.push((Key { place: Position::default(), text: key.to_owned(), quoted: true }, nothing));
+                    let nothing = Node { position: Position::default(), value: Value::Nothing };
+                    entries.push((Key { position: Position::default(), text: key.to_owned(), quoted: true }, nothing));
                     (entries.len() - 1, rest)
                 }
             };
@@ -125,14 +125,14 @@ fn entry<'p>(entries: &[(Key, Node)], rest: &'p str) -> Option<(usize, &'p str)>
 }
 
 /// Clears source positions, because an override is not in the file.
-pub(super) fn forget_places(node: &mut Node) {
-    node.place = Position::default();
+pub(super) fn forget_positions(node: &mut Node) {
+    node.position = Position::default();
     match &mut node.value {
-        Value::List(items) => items.iter_mut().for_each(forget_places),
+        Value::List(items) => items.iter_mut().for_each(forget_positions),
         Value::Map(entries) => {
             for (key, below) in entries {
-                key.place = Position::default();
-                forget_places(below);
+                key.position = Position::default();
+                forget_positions(below);
             }
         }
         Value::Nothing | Value::Scalar(_) => {}

@@ -11,8 +11,8 @@ use breaker_agent::config::yaml::tree::{Node, Value, quoted};
 use breaker_agent::core::guards::Guards;
 
 use super::hosts::{Endpoints, REST, host_number};
+use super::scalar::{count, duration, plain_duration, share, switch, word};
 use super::services::{self, required};
-use super::word::{count, duration, plain_duration, share, switch, word};
 use super::{Changes, agent, expect, faults};
 use crate::plan::{Callers, FaultKind, Link, Scenario, Zone};
 
@@ -42,7 +42,7 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         saved_state: false,
     };
     let places = services_and_callers(&top, &mut scenario, findings);
-    let stage = faults::Stage { places: &places, duration: scenario.duration, seed: changes.seed };
+    let stage = faults::Stage { endpoints: &places, duration: scenario.duration, seed: changes.seed };
     scenario.faults = top.found("faults").map(|found| faults::faults(&found, stage, findings)).unwrap_or_default();
     let has_operators = scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Operator { .. }));
     scenario.saved_state = top.found("saved_state").map_or(Some(has_operators), |found| switch(&found, findings))?;
@@ -109,7 +109,7 @@ fn named_zones(found: &Found<'_>, findings: &mut Findings) -> Option<Vec<Zone>> 
     for (key, below) in found.entries(findings) {
         if !is_plain(&key.text) || host_number(&key.text).is_some() || key.text == REST {
             let what = "expected a zone's name of letters, digits, dots, dashes or underscores, and not that of a host";
-            findings.add(key.place, &below.key, format!("{what}, got {}", quoted(&key.text)));
+            findings.add(key.position, &below.key, format!("{what}, got {}", quoted(&key.text)));
             return None;
         }
         let hosts = count(&below, findings, &(1..=HOSTS_MAX))?;

@@ -57,17 +57,17 @@ impl Operations {
         if let Some(host) = free.pop_if(|_| self.rng.random_bool(0.4)) {
             // Its last order must outlive it.
             let at = self.time(late.start..late.start + 10_000);
-            self.order(at - 2_000, host);
+            self.cluster_override(at - 2_000, host);
             self.fault(at, &format!("leave: h{host}"));
         }
         if let Some(host) = free.pop_if(|_| self.rng.random_bool(0.5)) {
-            let at = self.time(ORDERS_BEGIN_MS + 3_000..late.start);
+            let at = self.time(OVERRIDES_BEGIN_MS + 3_000..late.start);
             let back = self.time(if self.is_long() { late.end - 10_000..late.end } else { at + 1_000..late.end });
-            self.order(at - 2_500, host);
+            self.cluster_override(at - 2_500, host);
             self.fault(at, &format!("crash: h{host}, restart_after: {}ms", back - at));
         } else if !disturbed.contains(&0) && self.rng.random_bool(0.4) {
             // A host that is down for longer than its peers remember it would be locked out, by design.
-            let at = self.time(ORDERS_BEGIN_MS..late.start);
+            let at = self.time(OVERRIDES_BEGIN_MS..late.start);
             self.fault(at, "operator: {run: rotate-keys}");
         }
         free.extend([0, hosts - 1].into_iter().filter(|host| !disturbed.contains(host)));
@@ -91,8 +91,8 @@ impl Operations {
         for _ in 0..self.rng.random_range(1..=5).min(hosts.len() * 5) {
             let host = hosts[self.rng.random_range(0..hosts.len())];
             let end = if self.rng.random_bool(0.7) { super::END_MS } else { self.late().end };
-            let at = self.time(ORDERS_BEGIN_MS..end);
-            self.order(at, host);
+            let at = self.time(OVERRIDES_BEGIN_MS..end);
+            self.cluster_override(at, host);
             if self.rng.random_bool(0.2) {
                 let at = self.time(at..end);
                 self.fault(at, &format!("operator: {{run: reload, host: h{host}}}"));
@@ -100,8 +100,8 @@ impl Operations {
         }
     }
 
-    fn order(&mut self, at: u64, host: usize) {
-        let (run, is_timed) = ORDERS[self.rng.random_range(0..ORDERS.len())];
+    fn cluster_override(&mut self, at: u64, host: usize) {
+        let (run, is_timed) = OVERRIDES[self.rng.random_range(0..OVERRIDES.len())];
         let length = if is_timed { format!("for: {}ms, ", self.time(1_000..30_000)) } else { String::new() };
         self.fault(at, &format!("{length}operator: {{run: {run}, service: managed, host: h{host}}}"));
     }
@@ -135,7 +135,7 @@ impl Operations {
 pub(super) const SERVICE: &str = "  managed: {capacity: 100/s, latency: 20ms, queue: 1s}";
 
 /// The orders to draw from, and whether each has a duration.
-const ORDERS: [(&str, bool); 9] = [
+const OVERRIDES: [(&str, bool); 9] = [
     ("force-open", true),
     ("force-open", true),
     ("force-open", true),
@@ -150,7 +150,7 @@ const ORDERS: [(&str, bool); 9] = [
 /// The length of a run with operations that is not long.
 const SHORT_S: u64 = 100;
 
-const ORDERS_BEGIN_MS: u64 = 7_000;
+const OVERRIDES_BEGIN_MS: u64 = 7_000;
 
 /// Nothing begins in this last part of a run.
 const AFTERMATH_MS: u64 = 40_000;

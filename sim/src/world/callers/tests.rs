@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use breaker_agent::config::Config;
 use tokio::sync::Notify;
 
-use super::super::{Turn, World};
+use super::super::{FaultEdge, World};
 use super::*;
 use crate::plan::{
     Cuts, Down, Endpoint, FabricKind, Fault, FaultKind, Link, Mode, Run, Scenario, Service, Shape, Zone,
@@ -103,7 +103,7 @@ async fn lived(run: &Run) -> (super::super::ledger::Bin, Vec<u64>, World) {
     let world = World::new(run, &Recorder::hashing());
     let start = Instant::now();
     world.clock(Arc::new(move || start.elapsed()));
-    (0..run.scenario.faults.len()).for_each(|index| world.fault(Duration::ZERO, index, Turn::Begins));
+    (0..run.scenario.faults.len()).for_each(|index| world.fault(Duration::ZERO, index, FaultEdge::Begins));
     let wire = Arc::new(Wire::default());
     let end = |end| Arc::new(WireEnd { wire: Arc::clone(&wire), end });
     let services = Arc::new(BTreeMap::from([("payments".to_owned(), end(1).local_addr().unwrap())]));

@@ -19,7 +19,7 @@ impl Invariant for OwnBreakerOnly {
         "L9"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "one host, one caller or gossip off: the own breaker alone"
     }
 

@@ -29,7 +29,7 @@ impl Invariant for HasCause {
         "S14"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "every refusal has a cause that is still true: an override in force, or a recent failure"
     }
 
@@ -60,8 +60,10 @@ impl Invariant for HasCause {
 impl HasCause {
     fn forced_open(&mut self, facts: &Facts, at: Duration, host: usize, path: PathId) -> Option<String> {
         self.forced.insert(path, at);
-        let mut orders = facts.orders.on(path);
-        let has_cause = orders.any(|(_, order)| order.action == Action::ForceOpen && facts.orders.may_last(order, at));
+        let mut overrides = facts.overrides.on(path);
+        let has_cause = overrides.any(|(_, cluster_override)| {
+            cluster_override.action == Action::ForceOpen && facts.overrides.may_last(cluster_override, at)
+        });
         (!has_cause).then(|| format!("{} is forced open, but no force-open lasts", breaker_label(facts, host, path)))
     }
 
@@ -71,7 +73,7 @@ impl HasCause {
         let calls_enough = |of: usize| truth.is_live(of) && roster.rate(of, path) >= RATE_MIN;
         let shows_recovery = match roster.callers(path).contains_key(&host) {
             true => calls_enough(host),
-            false => roster.follows_orders && (0..roster.hosts()).any(calls_enough),
+            false => roster.follows_overrides && (0..roster.hosts()).any(calls_enough),
         };
         let calm = truth.calm_since(roster, host, path).filter(|_| shows_recovery)?;
         let failures = roster

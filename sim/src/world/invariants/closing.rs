@@ -58,10 +58,10 @@ impl Closing {
     }
 
     fn judges(&self, facts: &Facts, host: usize) -> bool {
-        let was_sick = facts.truth.faults().any(|(fault, begun, _)| {
+        let was_outlier = facts.truth.faults().any(|(fault, begun, _)| {
             begun.is_some() && matches!(&fault.what, FaultKind::SickHost { hosts, .. } if hosts.contains(&host))
         });
-        was_sick == (self.of == JudgedHosts::Cured)
+        was_outlier == (self.of == JudgedHosts::Cured)
     }
 }
 
@@ -73,7 +73,7 @@ impl Invariant for Closing {
         }
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         match self.of {
             JudgedHosts::Well => {
                 "well and connected: every breaker Closed within the Open time left, a probe wait and its probes"
@@ -151,14 +151,14 @@ impl OpenDeadlines {
         let calls = Duration::try_from_secs_f64(PROBES * CALLS / rate).ok()?;
         let doublings = (facts.roster.hosts() as f64).log2().ceil();
         let probes = PROBE_WAIT + RANK.mul_f64(doublings) + SPACED + facts.roster.timeout(path);
-        Some(end.until.max(calm).max(life.since) + HEARING + probes + calls)
+        Some(end.until.max(calm).max(life.since) + PROPAGATION + probes + calls)
     }
 }
 
 /// Returns whether recent failures justify a trip: the host's own or, in an opening, those of any host without injected
 /// failures.
 fn has_failed(facts: &Facts, at: Duration, host: usize, path: PathId) -> bool {
-    let window = Window::before(at, HEARING);
+    let window = Window::before(at, PROPAGATION);
     let failed = |of: usize, service: PathId| facts.ledger.last(of, service).failed.is_some_and(|at| window.has(at));
     let is_pooled = facts.agents.number(host, path).is_some();
     let rests_on =
@@ -180,7 +180,7 @@ impl Invariant for OneNumber {
         "L5"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "after a heal: one number, or each Closed within the bound of L2"
     }
 
@@ -213,7 +213,7 @@ fn numbers(facts: &Facts, path: PathId) -> BTreeSet<u64> {
 }
 
 /// The time a restarted or isolated host needs to regain contact.
-const HEARING: Duration = Duration::from_secs(4);
+const PROPAGATION: Duration = Duration::from_secs(4);
 
 /// The longest wait for the first probe, even if few hosts want one.
 const PROBE_WAIT: Duration = Duration::from_secs(3);

@@ -27,7 +27,7 @@ impl Invariant for NotAgainstOwnCalls {
         "S1"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         super::trips::WARRANTED
     }
 
@@ -36,8 +36,8 @@ impl Invariant for NotAgainstOwnCalls {
         let ClusterNotice::Entered { number, from: None, judged, .. } = notice else { return None };
         let remembered = judged.span.mul_f64(FORGOTTEN) + REPORT_DELAY;
         let known_since = before.since.max(facts.truth.host(*host).since);
-        let is_sick = facts.agents.host(*host).is_some_and(|agent| agent.sick_since.is_some());
-        if is_sick || known_since + remembered > at || facts.roster.covers(*path) != [*path] {
+        let is_outlier = facts.agents.host(*host).is_some_and(|agent| agent.outlier_since.is_some());
+        if is_outlier || known_since + remembered > at || facts.roster.covers(*path) != [*path] {
             return None;
         }
         let good = good_calls(facts, *host, *path, Window::before(at, judged.span.mul_f64(COUNTED_WHOLE)));
@@ -52,8 +52,8 @@ impl Invariant for NotAgainstOwnCalls {
 
 /// Good calls in a window that the agent knows of by its end.
 fn good_calls(facts: &Facts, host: usize, path: PathId, window: Window) -> usize {
-    let told = Window { to: window.to.saturating_sub(REPORT_DELAY), ..window };
-    facts.ledger.good(host, path).filter(|at| told.has(*at)).count()
+    let reported = Window { to: window.to.saturating_sub(REPORT_DELAY), ..window };
+    facts.ledger.good(host, path).filter(|at| reported.has(*at)).count()
 }
 
 /// Fewest good calls that win: fewer may be luck.

@@ -11,14 +11,14 @@ use crate::world::truth::Window;
 use super::Invariant;
 
 /// L11.
-pub(super) struct AllHearEachOther;
+pub(super) struct AllReachEachOther;
 
-impl Invariant for AllHearEachOther {
+impl Invariant for AllReachEachOther {
     fn name(&self) -> &'static str {
         "L11"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "hosts that have been running and connected for 30 s list each other as live"
     }
 
@@ -26,7 +26,7 @@ impl Invariant for AllHearEachOther {
         let WorldEvent::Polled { host, status } = what else { return None };
         let Facts { truth, roster, .. } = facts;
         let is_settled = |host: &usize| truth.is_live(*host) && truth.host(*host).since + SETTLING <= at;
-        if !roster.follows_orders || !is_settled(host) || truth.is_network_troubled(Window::before(at, SETTLING)) {
+        if !roster.follows_overrides || !is_settled(host) || truth.is_network_troubled(Window::before(at, SETTLING)) {
             return None;
         }
         let mut peers = truth.live().filter(|peer| peer != host).filter(is_settled).map(host_name);

@@ -19,7 +19,7 @@ impl Invariant for GenuineOnly {
         "S4"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "recorded datagrams replayed change nothing"
     }
 
@@ -39,13 +39,13 @@ impl Invariant for Budgets {
         "S13"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "a host sends at most 300 datagrams of alerts a second, none at rest, and writes four values"
     }
 
     fn finish(&mut self, facts: &Facts, _: Duration, network: &NetworkFacts) -> Option<String> {
         // The ramp after an override sends reports too.
-        let alerts = if facts.ledger.has_failures() || !facts.orders.is_empty() { ALERTS_PER_SECOND } else { 0.0 };
+        let alerts = if facts.ledger.has_failures() || !facts.overrides.is_empty() { ALERTS_PER_SECOND } else { 0.0 };
         network.lives.iter().find_map(|life| {
             let alerts =
                 excess(&life.spent, alerts, |spent| spent.alerts).map(|excess| ("datagrams of alerts", excess));

@@ -36,7 +36,7 @@ impl Invariant for Rising {
         "S8"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "no host re-enters a number, and whoever starts one starts above all it has heard of"
     }
 
@@ -70,9 +70,9 @@ impl Invariant for Rising {
                 self.known.entry((*host, *path)).or_default().may_return = true;
                 None
             }
-            WorldEvent::Heard { host, testimony } => {
-                let stay = testimony.digest.stay?;
-                let path = facts.roster.find(testimony.digest.service.as_str())?;
+            WorldEvent::Report { host, peer_report } => {
+                let stay = peer_report.digest.stay?;
+                let path = facts.roster.find(peer_report.digest.service.as_str())?;
                 let known = self.known.entry((*host, path)).or_default();
                 known.heard = known.heard.max(stay.number);
                 None
@@ -97,7 +97,7 @@ impl Invariant for NoEcho {
         "S12"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "once calls have stopped and the spans have passed no number rises"
     }
 

@@ -18,32 +18,33 @@ use super::Invariant;
 
 /// L8.
 #[derive(Default)]
-pub(super) struct SickReport {
+pub(super) struct OutlierReport {
     /// Since when a host is plainly sick.
-    sick: BTreeMap<usize, Duration>,
+    outlier: BTreeMap<usize, Duration>,
 }
 
-impl Invariant for SickReport {
+impl Invariant for OutlierReport {
     fn name(&self) -> &'static str {
         "L8"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "a sick host is told within 10 s and Closed again one Open time after its cure"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
-            WorldEvent::Host { host, notice: HostNotice::Sick(true) } => drop(self.sick.remove(host)),
-            WorldEvent::HostChange { host, .. } => drop(self.sick.remove(host)),
+            WorldEvent::Host { host, notice: HostNotice::Outlier(true) } => drop(self.outlier.remove(host)),
+            WorldEvent::HostChange { host, .. } => drop(self.outlier.remove(host)),
             WorldEvent::Fault => {
-                self.sick.clear();
+                self.outlier.clear();
                 if is_plain(facts, at) {
-                    self.sick.extend(sick(facts, at).filter(|host| is_told(facts, *host)).map(|host| (host, at)));
+                    self.outlier
+                        .extend(outlier(facts, at).filter(|host| is_reported(facts, *host)).map(|host| (host, at)));
                 }
             }
             WorldEvent::Sweep => {
-                let (host, since) = self.sick.iter().find(|(_, since)| at.saturating_sub(**since) > WITHIN)?;
+                let (host, since) = self.outlier.iter().find(|(_, since)| at.saturating_sub(**since) > WITHIN)?;
                 let since = since.as_secs_f64();
                 return Some(format!("{} is sick since {since:.3} s and was not told", host_name(*host)));
             }
@@ -54,7 +55,7 @@ impl Invariant for SickReport {
 }
 
 /// The hosts that fail nearly all their calls now.
-fn sick(facts: &Facts, at: Duration) -> impl Iterator<Item = usize> {
+fn outlier(facts: &Facts, at: Duration) -> impl Iterator<Item = usize> {
     let in_force = facts.truth.in_force(Window::moment(at));
     let plainly = in_force.filter_map(|what| match what {
         FaultKind::SickHost { hosts, fails } if *fails >= FAILS_MIN => Some(hosts),
@@ -69,16 +70,16 @@ fn is_plain(facts: &Facts, at: Duration) -> bool {
     let mut others = facts.truth.in_force(Window::before(at, REMEMBERED));
     gossips
         && others.all(|what| matches!(what, FaultKind::SickHost { .. }))
-        && sick(facts, at).count() * FEW <= facts.roster.hosts()
+        && outlier(facts, at).count() * FEW <= facts.roster.hosts()
         && at >= ACQUAINTED
 }
 
 /// Returns whether a sick host can be expected to detect it: it has not yet, and it calls enough.
-fn is_told(facts: &Facts, host: usize) -> bool {
+fn is_reported(facts: &Facts, host: usize) -> bool {
     let often =
         |path: &crate::world::roster::PathId| facts.roster.rate(host, *path) >= RATE_MIN && facts.roster.is_top(*path);
     let calls = facts.roster.paths().filter(often).count();
-    let knows = facts.agents.host(host).is_some_and(|agent| agent.sick_since.is_some());
+    let knows = facts.agents.host(host).is_some_and(|agent| agent.outlier_since.is_some());
     facts.truth.is_live(host) && !knows && calls >= SERVICES_MIN
 }
 

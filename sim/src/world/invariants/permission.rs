@@ -27,8 +27,8 @@ impl Invariant for OnlyClaimedProbes {
         "S5"
     }
 
-    fn says(&self) -> &'static str {
-        SAYS
+    fn description(&self) -> &'static str {
+        DESCRIPTION
     }
 
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -62,4 +62,4 @@ impl Invariant for OnlyClaimedProbes {
 }
 
 /// S5, of which the ramp's part is judged elsewhere.
-pub(super) const SAYS: &str = "Open permits nothing, HalfOpen only claimed probes, a ramp only its share";
+pub(super) const DESCRIPTION: &str = "Open permits nothing, HalfOpen only claimed probes, a ramp only its share";

@@ -36,7 +36,7 @@ impl Invariant for ProbeBudget {
         "S6"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "probes per service within a connected group <= 1.25 x budget over any 60 s"
     }
 
@@ -53,9 +53,9 @@ impl Invariant for ProbeBudget {
                 }
             }
             ClusterNotice::Probe { .. } => {
-                let deaf = facts.agents.host(*host).is_some_and(|agent| agent.deaf_since.is_some());
+                let isolated = facts.agents.host(*host).is_some_and(|agent| agent.isolated_since.is_some());
                 let alone = vec![Some(*host)];
-                let group = if deaf { alone } else { facts.truth.group(*host, Window::moment(at)) };
+                let group = if isolated { alone } else { facts.truth.group(*host, Window::moment(at)) };
                 return self.probe(facts, at, *path, &group);
             }
             _ => {}
@@ -98,7 +98,7 @@ impl Invariant for InTime {
         "L3"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "HalfOpen and calls arriving: a probe within 0.4 s + 100 ms x log2 N"
     }
 
@@ -119,8 +119,9 @@ impl Invariant for InTime {
 }
 
 fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Option<String> {
-    let fit =
-        |host: &usize| facts.agents.host(*host).is_some_and(|it| it.deaf_since.is_none() && it.sick_since.is_none());
+    let fit = |host: &usize| {
+        facts.agents.host(*host).is_some_and(|it| it.isolated_since.is_none() && it.outlier_since.is_none())
+    };
     let halfway = |host: &usize| facts.agents.of(*host, path).stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
     let callers: Vec<usize> = facts.truth.live().filter(|host| fit(host) && halfway(host)).collect();
     let asks_to_wait = facts.truth.faults().any(|(fault, begun, ended)| match fault.what {

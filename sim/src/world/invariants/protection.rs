@@ -45,13 +45,13 @@ impl Invariant for Protected {
         "L1"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "dead for all callers: refused by 99 % of hosts within max(3 x minimum, 0.25 s x demand) failed calls"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
-            WorldEvent::Fault => self.turn(facts, at),
+            WorldEvent::Fault => self.apply_edge(facts, at),
             WorldEvent::HostChange { .. } => self.awaited().for_each(|outage| outage.end = OutageProgress::Clouded),
             WorldEvent::Notice { .. } => self.awaited().for_each(|outage| outage.look(facts, at)),
             _ => {}
@@ -69,14 +69,14 @@ impl Protected {
         self.outages.iter_mut().filter(|outage| matches!(outage.end, OutageProgress::Awaited))
     }
 
-    fn turn(&mut self, facts: &Facts, at: Duration) {
+    fn apply_edge(&mut self, facts: &Facts, at: Duration) {
         for outage in self.awaited() {
             let (_, _, ended) = facts.truth.faults().nth(outage.fault).expect("invariant: it began");
             let in_flight = facts.ledger.in_flight(outage.service);
             outage.end = if ended.is_some() { OutageProgress::Over { at, in_flight } } else { OutageProgress::Clouded };
         }
-        for (fault, (told, begun, _)) in facts.truth.faults().enumerate() {
-            let FaultKind::ServiceDown { service, .. } = &told.what else { continue };
+        for (fault, (span, begun, _)) in facts.truth.faults().enumerate() {
+            let FaultKind::ServiceDown { service, .. } = &span.what else { continue };
             let Some(service) = facts.roster.find(service).filter(|_| begun == Some(at)) else { continue };
             if is_clear(facts, at, service) && !self.outages.iter().any(|outage| outage.fault == fault) {
                 let in_flight = facts.ledger.in_flight(service);

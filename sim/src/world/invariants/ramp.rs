@@ -44,8 +44,8 @@ impl Invariant for WithinShare {
         "S5"
     }
 
-    fn says(&self) -> &'static str {
-        permission::SAYS
+    fn description(&self) -> &'static str {
+        permission::DESCRIPTION
     }
 
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -85,7 +85,7 @@ impl Invariant for StepByStep {
         "S7"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "a ramp rises by a step in a dwell at most"
     }
 
@@ -111,7 +111,7 @@ impl Invariant for GoesOn {
         "L4"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "no stage of a ramp lasts longer than 10 s"
     }
 

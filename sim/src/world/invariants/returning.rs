@@ -77,7 +77,7 @@ impl Invariant for Returning {
         }
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         match self.from {
             Absence::Restart => "restarted while most are in an opening: adopted within 3 s + 2 intervals",
             Absence::Stop => "stopped for long: on the cluster's place within 3 s + 2 intervals",
@@ -87,11 +87,11 @@ impl Invariant for Returning {
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         match what {
             WorldEvent::HostChange { host, lives } => self.host_changed(facts, at, *host, *lives),
-            WorldEvent::Notice { host, path, notice: Notice::Cluster(_), .. } if is_placed(facts, *host, *path) => {
+            WorldEvent::Notice { host, path, notice: Notice::Cluster(_), .. } if is_in_opening(facts, *host, *path) => {
                 self.awaited.remove(&(*host, *path));
             }
             WorldEvent::Sweep => {
-                let bound = HEARING + facts.roster.interval * 2 + SLACK;
+                let bound = PROPAGATION + facts.roster.interval * 2 + SLACK;
                 let from = self.from;
                 self.awaited.retain(|(host, path), awaited| is_awaited(facts, at, from, *host, *path, awaited));
                 let late = self.awaited.iter().find(|(_, awaited)| at.saturating_sub(awaited.since) > bound)?;
@@ -115,12 +115,12 @@ fn is_awaited(facts: &Facts, at: Duration, from: Absence, host: usize, path: Pat
     let breaker = facts.agents.of(host, path);
     let last = facts.roster.covers(path).iter().map(|service| facts.ledger.last(host, *service));
     let (asked, good) = last.fold((None, None), |(asked, good), last| (asked.max(last.asked), good.max(last.good)));
-    let sick = facts.truth.in_force(window).any(|what| {
+    let outlier = facts.truth.in_force(window).any(|what| {
         matches!(what, crate::plan::FaultKind::SickHost { hosts, .. } | crate::plan::FaultKind::Liar { hosts, .. } if hosts.contains(&host))
     });
     let knows_better = good.is_some_and(|good| good >= awaited.back);
-    let is_overridden = facts.orders.on(path).next().is_some();
-    if facts.truth.is_network_troubled(window) || sick || knows_better || is_overridden {
+    let is_overridden = facts.overrides.on(path).next().is_some();
+    if facts.truth.is_network_troubled(window) || outlier || knows_better || is_overridden {
         return false;
     }
     let Some(number) = most(facts, path) else { return at.saturating_sub(awaited.back) < SETTLING };
@@ -135,7 +135,7 @@ fn is_awaited(facts: &Facts, at: Duration, from: Absence, host: usize, path: Pat
 }
 
 /// Whether a host is in the opening that most are in.
-fn is_placed(facts: &Facts, host: usize, path: PathId) -> bool {
+fn is_in_opening(facts: &Facts, host: usize, path: PathId) -> bool {
     facts.agents.number(host, path).is_some_and(|number| Some(number) == most(facts, path))
 }
 
@@ -151,7 +151,7 @@ fn most(facts: &Facts, path: PathId) -> Option<u64> {
 }
 
 /// The time until peers count as heard, and a resumed host as hearing.
-const HEARING: Duration = Duration::from_secs(3);
+const PROPAGATION: Duration = Duration::from_secs(3);
 
 /// States are checked once per bin, and an adoption waits for the next judgement.
 const SLACK: Duration = Duration::from_secs(1);

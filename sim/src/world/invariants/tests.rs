@@ -6,7 +6,7 @@ use breaker_agent::core::breaker::state::StateKind;
 use crate::plan::{Callers, Cuts, Down, Endpoint, Fault, FaultKind, Mode, Run, Zone};
 use crate::world::calls::AttemptOutcome;
 use crate::world::tests::{Stand, adopted, fault, run, started};
-use crate::world::{HostChange, IncarnationFacts, Spent, Turn};
+use crate::world::{FaultEdge, HostChange, IncarnationFacts, Spent};
 
 mod first_hand;
 mod liveness;
@@ -74,7 +74,7 @@ fn only_the_first_violation_is_kept() {
 #[test]
 fn an_honest_outage_breaks_nothing() {
     let stand = stand(10, vec![fault(10, 20, down())]);
-    stand.until(10_000).fault(0, Turn::Begins);
+    stand.until(10_000).fault(0, FaultEdge::Begins);
     for host in 0..10 {
         stand.call(host, "a", AttemptOutcome::Failed);
     }
@@ -89,7 +89,7 @@ fn an_honest_outage_breaks_nothing() {
     for probe in 1..10 {
         stand.until(12_000 + 1_000 * u64::from(probe)).probes(0, "a", probe).call(0, "a", AttemptOutcome::Failed);
     }
-    stand.fault(0, Turn::Ends);
+    stand.fault(0, FaultEdge::Ends);
     for probe in 10..13 {
         stand.until(12_000 + 1_000 * u64::from(probe)).probes(1, "a", probe).call(1, "a", AttemptOutcome::Good);
     }

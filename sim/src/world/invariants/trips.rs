@@ -26,7 +26,7 @@ impl Invariant for Warranted {
         "S1"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         WARRANTED
     }
 
@@ -35,7 +35,7 @@ impl Invariant for Warranted {
         let ClusterNotice::Entered { number, how: WayIn::Started | WayIn::Joined, judged, .. } = notice else {
             return None;
         };
-        let window = Window::before(at, judged.span + judged.span.mul_f64(HEARD_LATE) + ON_ITS_WAY);
+        let window = Window::before(at, judged.span + judged.span.mul_f64(RECEIVED_LATE) + ON_ITS_WAY);
         let failing = (0..facts.roster.hosts()).filter(|caller| may_fail(facts, *caller, *path, window)).count();
         let needed = usize::try_from(judged.hosts_needed).unwrap_or(usize::MAX).max(FAILING_MIN);
         (failing < needed).then(|| {
@@ -61,7 +61,7 @@ impl Invariant for OthersStayClosed {
         "S2"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "with under 30 % sick or lying hosts and a well service no other host leaves Closed"
     }
 
@@ -97,7 +97,7 @@ pub(super) const WARRANTED: &str =
     "no start or join unless that many callers had calls fail or stood Open, none against own good calls";
 
 /// The part of a span's length for which its reported counts stay in use.
-const HEARD_LATE: f64 = 0.75;
+const RECEIVED_LATE: f64 = 0.75;
 
 /// How old testimony may be and still count.
 const ON_ITS_WAY: Duration = Duration::from_secs(3);

@@ -29,7 +29,7 @@ pub(super) enum Stand {
 
 impl Agreement {
     pub(super) fn look(&mut self, facts: &Facts, at: Duration) {
-        let Some(last) = facts.truth.last_turn() else { return };
+        let Some(last) = facts.truth.last_change() else { return };
         if !facts.truth.is_all_over() || !facts.roster.paths().all(|path| agree(facts, path)) {
             self.within = None;
         } else if self.within.is_none() {

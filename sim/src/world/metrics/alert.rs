@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use breaker_agent::core::breaker::notice::{ClusterNotice, Notice, WayIn};
 use breaker_agent::core::breaker::state::StateKind;
-use breaker_agent::core::digest::Testimony;
+use breaker_agent::core::digest::PeerReport;
 
 use crate::fabric::host_name;
 
@@ -48,10 +48,11 @@ impl Alert {
                 let heard = BTreeSet::new();
                 self.trip = Some(Trip { at, host: *host, node, service, number, heard, known: None });
             }
-            WorldEvent::Heard { host, testimony } => {
-                if let Some(trip) = self.trip.as_mut().filter(|trip| trip.known.is_none() && trip.is_told_by(testimony))
+            WorldEvent::Report { host, peer_report } => {
+                if let Some(trip) =
+                    self.trip.as_mut().filter(|trip| trip.known.is_none() && trip.is_reported_by(peer_report))
                 {
-                    trip.hear(facts, at, *host);
+                    trip.receive(facts, at, *host);
                 }
             }
             WorldEvent::Notice { .. }
@@ -73,16 +74,16 @@ impl Alert {
 }
 
 impl Trip {
-    fn is_told_by(&self, testimony: &Testimony) -> bool {
-        let digest = &testimony.digest;
+    fn is_reported_by(&self, peer_report: &PeerReport) -> bool {
+        let digest = &peer_report.digest;
         let tells = match self.number {
             Some(number) => digest.stay.is_some_and(|stay| stay.number == number),
             None => digest.flags.standing || digest.state == StateKind::Open,
         };
-        tells && testimony.host.as_str() == self.node && digest.service.as_str() == self.service
+        tells && peer_report.host.as_str() == self.node && digest.service.as_str() == self.service
     }
 
-    fn hear(&mut self, facts: &Facts, at: Duration, host: usize) {
+    fn receive(&mut self, facts: &Facts, at: Duration, host: usize) {
         self.heard.insert(host);
         let others: Vec<usize> = facts.truth.live().filter(|other| *other != self.host).collect();
         let of_them = others.iter().filter(|other| self.heard.contains(other)).count();

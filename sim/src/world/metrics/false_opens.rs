@@ -40,7 +40,7 @@ impl FalseOpens {
             }
             WorldEvent::Notice { .. }
             | WorldEvent::Host { .. }
-            | WorldEvent::Heard { .. }
+            | WorldEvent::Report { .. }
             | WorldEvent::Granted { .. }
             | WorldEvent::Polled { .. }
             | WorldEvent::Replied { .. }

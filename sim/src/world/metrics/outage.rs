@@ -69,7 +69,7 @@ impl Outage {
             }
             WorldEvent::HostChange { .. } => self.down.iter_mut().for_each(|down| down.look(facts, at)),
             WorldEvent::Host { .. }
-            | WorldEvent::Heard { .. }
+            | WorldEvent::Report { .. }
             | WorldEvent::Granted { .. }
             | WorldEvent::Pinged { .. }
             | WorldEvent::Polled { .. }

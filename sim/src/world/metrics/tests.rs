@@ -6,7 +6,7 @@ use breaker_agent::core::breaker::state::StateKind;
 use super::super::calls::AttemptOutcome;
 use super::super::ledger::Bin;
 use super::super::tests::{Stand, adopted, fault, run, started};
-use super::super::{HostChange, IncarnationFacts, NetworkFacts, Turn};
+use super::super::{FaultEdge, HostChange, IncarnationFacts, NetworkFacts};
 use super::*;
 use crate::plan::{Cuts, Down, Endpoint, FaultKind, Run, Warmup};
 
@@ -17,7 +17,7 @@ fn down() -> FaultKind {
 /// An outage from 10 s to 20 s of a service that 10 hosts call.
 fn outage() -> Stand {
     let stand = Stand::of(&run(10, &["a"], vec![fault(10, 20, down())]));
-    stand.until(10_000).fault(0, Turn::Begins);
+    stand.until(10_000).fault(0, FaultEdge::Begins);
     stand
 }
 
@@ -130,7 +130,7 @@ fn an_open_has_its_reason_for_three_seconds() {
     for what in faults {
         for (at, expected) in [(22_999, 0.0), (23_000, 1.0)] {
             let stand = Stand::of(&run(2, &["a"], vec![fault(10, 20, what.clone())]));
-            stand.until(10_000).fault(0, Turn::Begins).until(20_000).fault(0, Turn::Ends);
+            stand.until(10_000).fault(0, FaultEdge::Begins).until(20_000).fault(0, FaultEdge::Ends);
             stand.until(at).changes(0, "a", StateKind::Open).until(30_000);
             assert_eq!(stand.metric("false_opens"), Some(expected), "{what:?} at {at} ms");
         }
@@ -147,7 +147,7 @@ fn trouble_of_others_is_no_reason() {
     ];
     for what in faults {
         let stand = Stand::of(&run(2, &["a", "b"], vec![fault(10, 20, what.clone())]));
-        stand.until(10_000).fault(0, Turn::Begins).until(11_000).changes(0, "a", StateKind::Open).until(15_000);
+        stand.until(10_000).fault(0, FaultEdge::Begins).until(11_000).changes(0, "a", StateKind::Open).until(15_000);
         assert_eq!(stand.metric("false_opens"), Some(1.0), "{what:?}");
     }
 }
@@ -158,7 +158,7 @@ fn hosts_agree_when_all_are_in_one_opening_or_all_in_none() {
     (0..9).for_each(|host| {
         stand.enters(host, "a", started(1));
     });
-    stand.enters(9, "a", started(2)).until(20_000).fault(0, Turn::Ends).until(21_000);
+    stand.enters(9, "a", started(2)).until(20_000).fault(0, FaultEdge::Ends).until(21_000);
     assert_eq!(stand.metric("converged_within_ms"), None);
     stand.enters(9, "a", started(3));
     (0..9).for_each(|host| {
@@ -193,7 +193,7 @@ fn load_is_judged_in_sliding_seconds_since_the_service_is_back() {
     write(&stand, 19_000, vec![Bin { offered: 1_000, delay: Duration::from_secs(9), ..served(20, 0) }; 10]);
     let burst = (0..40).map(|bin| Bin { offered: if bin == 15 { 120 } else { 20 }, ..served(20, 20) });
     write(&stand, 20_000, burst);
-    stand.until(20_000).fault(0, Turn::Ends);
+    stand.until(20_000).fault(0, FaultEdge::Ends);
     let (overshoot, overload) = (stand.metric("overshoot").unwrap(), stand.metric("overload_seconds").unwrap());
     assert!((overshoot - 300.0 / 240.0).abs() < 1e-9, "{overshoot}");
     assert!((overload - 1.0).abs() < 1e-9, "the burst is in ten sliding seconds: {overload}");
@@ -207,7 +207,7 @@ fn calls_that_wait_nearly_as_long_as_their_callers_are_a_collapse() {
     write(&stand, 20_000, bins);
     let probe = Bin { granted: 1, probes: 1, delay: Duration::from_millis(450), ..Bin::default() };
     write(&stand, 21_000, [probe]);
-    stand.until(20_000).fault(0, Turn::Ends);
+    stand.until(20_000).fault(0, FaultEdge::Ends);
     assert_eq!(stand.metric("queue_delay_max_ms"), Some(450.0));
     assert_eq!(stand.metric("collapse_seconds"), Some(0.2));
 }
@@ -221,7 +221,7 @@ fn recovered_is_the_start_of_the_first_five_full_seconds() {
     let again = std::iter::repeat_n(served(20, 0), 10);
     let well = std::iter::repeat_n(served(20, 20), 200);
     write(&stand, 20_000, lost.chain(full).chain(again).chain(well));
-    stand.until(20_000).fault(0, Turn::Ends);
+    stand.until(20_000).fault(0, FaultEdge::Ends);
     let metrics = stand.finish().metrics;
     assert_eq!(metrics["recovered_ms"], Some(5_000.0));
     assert_eq!(metrics["oracle_recovered_ms"], Some(0.0));
@@ -236,11 +236,11 @@ fn recovered_is_the_start_of_the_first_five_full_seconds() {
 fn errors_the_scenario_injects_are_no_lost_demand_and_no_outage() {
     let errors = FaultKind::ServiceErrors { service: "a".to_owned(), rate: 0.5, mode: Down::Refuse };
     let stand = Stand::of(&run(10, &["a"], vec![fault(10, 20, down()), fault(5, 60, errors)]));
-    stand.until(5_000).fault(1, Turn::Begins);
-    stand.until(10_000).fault(0, Turn::Begins);
+    stand.until(5_000).fault(1, FaultEdge::Begins);
+    stand.until(10_000).fault(0, FaultEdge::Begins);
     write(&stand, 20_000, vec![Bin { excused: 10, ..served(20, 10) }; 450]);
-    stand.until(20_000).fault(0, Turn::Ends);
-    stand.until(60_000).fault(1, Turn::Ends);
+    stand.until(20_000).fault(0, FaultEdge::Ends);
+    stand.until(60_000).fault(1, FaultEdge::Ends);
     assert_eq!(stand.metric("recovered_ms"), Some(0.0));
     assert_eq!(stand.metric("lost_demand_seconds"), Some(0.0));
 }
@@ -251,7 +251,7 @@ fn a_relapse_is_counted_once_until_all_is_well_again() {
     let well = || std::iter::repeat_n(served(20, 20), 100);
     let lost = || std::iter::repeat_n(served(20, 2), 30);
     write(&stand, 20_000, well().chain(lost()).chain(well()).chain(lost()).chain(well()));
-    stand.until(20_000).fault(0, Turn::Ends);
+    stand.until(20_000).fault(0, FaultEdge::Ends);
     assert_eq!(stand.metric("relapses"), Some(2.0));
 }
 
@@ -269,9 +269,9 @@ fn the_oracle_of_a_cold_service_needs_the_time_it_takes_to_warm_up() {
     let service = run.scenario.services.get_mut("a").unwrap();
     (service.capacity, service.warmup) = (240.0, Some(Warmup { from: 60.0, work: 2_400.0 }));
     let stand = Stand::of(&run);
-    stand.until(10_000).fault(0, Turn::Begins);
+    stand.until(10_000).fault(0, FaultEdge::Begins);
     write(&stand, 20_000, vec![served(20, 0); 400]);
-    stand.until(20_000).fault(0, Turn::Ends);
+    stand.until(20_000).fault(0, FaultEdge::Ends);
     let oracle = stand.metric("oracle_recovered_ms").unwrap();
     // It serves 200/s after 16 s, and 98.5 % of that over five seconds a little before.
     assert!((14_000.0..16_000.0).contains(&oracle), "{oracle}");
@@ -281,8 +281,8 @@ fn the_oracle_of_a_cold_service_needs_the_time_it_takes_to_warm_up() {
 fn goodput_of_a_brownout_is_the_share_of_the_possible() {
     let what = FaultKind::Capacity { service: "a".to_owned(), to: 0.5 };
     let stand = Stand::of(&run(10, &["a"], vec![fault(10, 20, what)]));
-    stand.until(10_000).fault(0, Turn::Begins);
-    stand.until(20_000).fault(0, Turn::Ends);
+    stand.until(10_000).fault(0, FaultEdge::Begins);
+    stand.until(20_000).fault(0, FaultEdge::Ends);
     write(&stand, 10_000, vec![Bin { capacity: 120.0, ..served(20, 9) }; 100]);
     write(&stand, 20_000, vec![served(20, 0); 100]);
     assert_eq!(stand.metric("brownout_goodput"), Some(0.75));
@@ -307,6 +307,6 @@ fn what_the_network_counted_is_told_where_there_is_gossip() {
 #[test]
 fn a_deaf_host_is_no_trip() {
     let stand = outage();
-    stand.say(0, HostNotice::Deaf(true));
+    stand.say(0, HostNotice::Isolated(true));
     assert_eq!(stand.metric("first_trip_ms"), None);
 }

@@ -11,13 +11,13 @@ use breaker_agent::replay::advice::{Candidate, ScoredCalls, ServiceCalls};
 use breaker_agent::storage::edit::{EditError, edit};
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
-use breaker_client::wire::{DrillReport, DrillState, IncidentsPage, PastPage};
+use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentsPage};
 use breaker_client::{AskError, Client, Connector, Options, Reach};
 
 use super::report::Report;
 use super::running;
 use crate::cli::Advise;
-use crate::{BoxError, read_config_file, say};
+use crate::{BoxError, print, read_config_file};
 
 /// A configuration file, as it was read.
 struct ConfigFile<'a> {
@@ -35,8 +35,8 @@ pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) 
         return Err("--write needs --config FILE".into());
     }
     let (service, socket) = (&asked.service, asked.socket.as_deref().or(socket));
-    let (past, page, drills) = ask(service, socket)?;
-    let Some(calls) = ServiceCalls::remembered(service.as_str(), &past, &page.incidents, &drills) else {
+    let (history, page, drills) = ask(service, socket)?;
+    let Some(calls) = ServiceCalls::remembered(service.as_str(), &history, &page.incidents, &drills) else {
         return Report::print_none(service, asked.format);
     };
     let file = named.or(packaged.filter(|_| asked.write)).map(ConfigFile::read).transpose()?;
@@ -65,7 +65,7 @@ pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) 
     report.print(asked.format, &source)?;
     match (file.filter(|_| asked.write), report.advice.change()) {
         (None, _) => Ok(()),
-        (Some(_), None) => say("There is nothing to change.\n"),
+        (Some(_), None) => print("There is nothing to change.\n"),
         (Some(file), Some(policy)) => file.write(service, policy),
     }
 }
@@ -92,7 +92,9 @@ impl<'a> ConfigFile<'a> {
         })?;
         let notes: String = notes.iter().map(|note| format!("note: {}\n", visible(note))).collect();
         match edit(self.path, &self.bytes, &bytes) {
-            Ok(()) => say(&format!("wrote it into {}; run `breakerctl reload` to apply it\n{notes}", visible(&shown))),
+            Ok(()) => {
+                print(&format!("wrote it into {}; run `breakerctl reload` to apply it\n{notes}", visible(&shown)))
+            }
             Err(EditError::Changed) => Err(format!("{shown} has changed meanwhile: try again").into()),
             Err(EditError::Io(error)) => Err(format!("cannot write {shown}: {error}").into()),
         }
@@ -116,20 +118,24 @@ fn agent_socket(given: Option<&Path>) -> PathBuf {
 }
 
 /// Fetches the service's history on this host only, because each host has its own breaker.
-fn ask(service: &ServiceName, socket: Option<&Path>) -> Result<(PastPage, IncidentsPage, Vec<DrillReport>), BoxError> {
+fn ask(
+    service: &ServiceName,
+    socket: Option<&Path>,
+) -> Result<(HistoryPage, IncidentsPage, Vec<DrillReport>), BoxError> {
     let connector = match socket {
         Some(path) => Connector::path(path),
-        None => Connector::default_places(&Environment::of_process()),
+        None => Connector::default_locations(&Environment::of_process()),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answers = runtime.block_on(async {
         let options = Options { use_page: false, ..Options::with_deadline(DEADLINE) };
         let (client, service) = (Client::connect_with(connector, &options), Some(service.as_str()));
-        let (past, page) = (client.past(service, Reach::Host).await?, client.incidents(service, Reach::Host).await?);
+        let (history, page) =
+            (client.history(service, Reach::Host).await?, client.incidents(service, Reach::Host).await?);
         // Older agents do not support drills.
         let drills = client.drills().await.unwrap_or_default().into_iter();
         let drills = drills.filter(|drill| drill.state == DrillState::Over).collect();
-        Ok::<_, AskError>((past, page, drills))
+        Ok::<_, AskError>((history, page, drills))
     });
     Ok(answers?)
 }

@@ -7,11 +7,11 @@ use breaker_client::text::brief;
 
 use super::report::Report;
 use crate::cli::LogFormat;
-use crate::{BoxError, say};
+use crate::{BoxError, print};
 
 /// Plays the calls against the built-in policies and against `config`, and prints the result. Returns whether
 /// a breaker is advised.
-pub(super) fn print(
+pub(super) fn print_advice(
     service: &ServiceName,
     calls: &ServiceCalls,
     config: Option<&Config>,
@@ -29,7 +29,7 @@ pub(super) fn print(
     let report = Report::new(&scored, &candidates);
     report.print(format, &format!("in {span}"))?;
     if format == LogFormat::Text {
-        say("\n")?;
+        print("\n")?;
     }
     Ok(report.advice.best.is_some())
 }

@@ -9,7 +9,7 @@ use breaker_client::text::{visible, visible_json};
 use serde_json::{Value, json};
 
 use crate::cli::LogFormat;
-use crate::{BoxError, say};
+use crate::{BoxError, print};
 
 /// The advice for one service.
 pub(super) struct Report<'a> {
@@ -48,8 +48,8 @@ impl<'a> Report<'a> {
     /// `source` says where the calls come from, such as `in 9m`.
     pub(super) fn print(&self, format: LogFormat, source: &str) -> Result<(), BoxError> {
         match format {
-            LogFormat::Text => say(&[self.heading(source), self.table(), self.conclusion()].concat()),
-            LogFormat::Json => say_json(&self.document()),
+            LogFormat::Text => print(&[self.heading(source), self.table(), self.conclusion()].concat()),
+            LogFormat::Json => print_json(&self.document()),
         }
     }
 
@@ -58,9 +58,9 @@ impl<'a> Report<'a> {
         match format {
             LogFormat::Text => {
                 let name = visible(service.as_str());
-                say(&format!("No incident of {name} was recorded on this host. There is nothing to learn from.\n"))
+                print(&format!("No incident of {name} was recorded on this host. There is nothing to learn from.\n"))
             }
-            LogFormat::Json => say_json(&json!({
+            LogFormat::Json => print_json(&json!({
                 "service": service.as_str(), "calls": 0, "failed": 0, "abandoned": 0, "throttled": 0, "slow": 0,
                 "seconds": 0, "policies": [], "present": YOURS, "best": YOURS,
             })),
@@ -132,8 +132,8 @@ impl<'a> Report<'a> {
     }
 }
 
-fn say_json(document: &Value) -> Result<(), BoxError> {
-    say(&format!("{}\n", visible_json(&document.to_string())))
+fn print_json(document: &Value) -> Result<(), BoxError> {
+    print(&format!("{}\n", visible_json(&document.to_string())))
 }
 
 /// The name of the agent's policy, when [`YOURS`] is the file's.

@@ -13,27 +13,27 @@ use std::path::Path;
 use breaker_agent::config::{SocketSettings, Source};
 use breaker_agent::socket::access::who_may_connect;
 use breaker_agent::socket::listener::{Access, BindError, UnixSocket};
-use breaker_agent::socket::path::SocketPlace;
+use breaker_agent::socket::path::ListenPath;
 
 /// Binds a socket with the `inherited` permissions. A mode or owner that is set in the configuration takes precedence.
 pub(super) fn bind(
-    place: &SocketPlace,
+    location: &ListenPath,
     inherited: Access,
     configured: Access,
     settings: &SocketSettings,
 ) -> Result<UnixSocket, BindError> {
     let mode = if settings.mode.source == Source::Default { inherited.mode } else { configured.mode };
     if settings.owner.value.is_some() {
-        return UnixSocket::bind(place, Access { mode, ..configured });
+        return UnixSocket::bind(location, Access { mode, ..configured });
     }
     let wanted = Access { mode, ..inherited };
-    let socket = UnixSocket::bind(place, wanted)
-        .or_else(|_| UnixSocket::bind(place, Access { owner: None, ..wanted }))
-        .or_else(|_| UnixSocket::bind(place, Access { owner: None, group: None, ..wanted }))?;
-    if access_of(&place.path).is_ok_and(|actual| locks_out(wanted, actual)) {
+    let socket = UnixSocket::bind(location, wanted)
+        .or_else(|_| UnixSocket::bind(location, Access { owner: None, ..wanted }))
+        .or_else(|_| UnixSocket::bind(location, Access { owner: None, group: None, ..wanted }))?;
+    if access_of(&location.path).is_ok_and(|actual| locks_out(wanted, actual)) {
         tracing::warn!(
-            socket = %place.path.display(),
-            clients = who_may_connect(&place.path),
+            socket = %location.path.display(),
+            clients = who_may_connect(&location.path),
             "cannot give the HTTP socket the owner of the main socket; grant access with SocketGroup, and add the \
              agent to that group with SupplementaryGroups"
         );

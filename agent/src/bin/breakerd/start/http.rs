@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use breaker_agent::config::{Config, HttpSocket, Source};
 use breaker_agent::http::Doors;
 use breaker_agent::socket::listener::{Access, UnixSocket};
-use breaker_agent::socket::path::SocketPlace;
+use breaker_agent::socket::path::ListenPath;
 use tokio::net::{TcpListener, TcpSocket};
 
 use super::activation;
@@ -27,11 +27,11 @@ pub(super) fn doors(config: &Config, main: &UnixSocket, access: Access) -> Resul
     };
     // If the inherited socket's file is gone, there are no permissions to copy.
     let inherited = main.is_inherited().then(|| activation::access_of(main.path()).ok()).flatten();
-    let bind = |place| match inherited {
-        Some(inherited) => activation::bind(&place, inherited, access, &config.socket),
-        None => UnixSocket::bind(&place, access),
+    let bind = |location| match inherited {
+        Some(inherited) => activation::bind(&location, inherited, access, &config.socket),
+        None => UnixSocket::bind(&location, access),
     };
-    let socket = match path.map(SocketPlace::given).map(bind).transpose() {
+    let socket = match path.map(ListenPath::given).map(bind).transpose() {
         Err(error) if http.socket.source == Source::Default => {
             tracing::warn!(%error, "no socket for HTTP; `http: {{socket: PATH}}` puts it elsewhere, `http: off` goes without");
             None

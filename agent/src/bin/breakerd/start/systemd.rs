@@ -15,23 +15,23 @@ pub(super) fn socket() -> io::Result<Option<UnixListener>> {
 
 /// Reports that the agent is ready.
 pub(super) fn ready() {
-    tell(NotifyState::Ready);
+    notify(NotifyState::Ready);
 }
 
 /// Returns the manager's watchdog, if it is enabled.
 pub(super) fn watchdog() -> Option<Watchdog> {
     // Feed it twice as often as required, so that one delay is harmless.
     let every = sd_notify::watchdog_enabled()? / 2;
-    Some(Watchdog { every, feed: Box::new(|| tell(NotifyState::Watchdog)) })
+    Some(Watchdog { every, feed: Box::new(|| notify(NotifyState::Watchdog)) })
 }
 
 /// Waits for `end`, then reports that the agent is stopping.
 pub(super) async fn notify_stopping(end: impl Future<Output = ()>) {
     end.await;
-    tell(NotifyState::Stopping);
+    notify(NotifyState::Stopping);
 }
 
-fn tell(state: NotifyState<'_>) {
+fn notify(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
         tracing::warn!(%error, "the service manager cannot be told");
     }

@@ -27,7 +27,7 @@ impl Headers {
         for (name, value) in entries {
             if let Err(fault) = headers.add(&name.text, &value.node.value) {
                 // The log shows an error's key. A mistyped name can include its value, so it stays out of the key.
-                findings.add(name.place, &found.key, fault);
+                findings.add(name.position, &found.key, fault);
             }
         }
         headers

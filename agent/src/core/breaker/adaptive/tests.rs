@@ -7,7 +7,7 @@ use super::*;
 
 /// A service that is called ten times a second.
 struct Service {
-    usual: Usual,
+    baseline: FailureBaseline,
     now: MonoTime,
     sensitivity: Sensitivity,
     is_deployed: bool,
@@ -17,7 +17,7 @@ struct Service {
 impl Service {
     fn new(seed: u32) -> Self {
         Self {
-            usual: Usual::default(),
+            baseline: FailureBaseline::default(),
             now: MonoTime::START,
             sensitivity: Sensitivity::default(),
             is_deployed: false,
@@ -34,9 +34,11 @@ impl Service {
 
     /// After how many failures it trips if it dies now.
     fn dead(&self) -> u64 {
-        let mut usual = self.usual.clone();
+        let mut baseline = self.baseline.clone();
         (1..200)
-            .find(|_| usual.note(self.now, Span { calls: 1, failed: 1 }, self.sensitivity, self.is_deployed).is_some())
+            .find(|_| {
+                baseline.note(self.now, Span { calls: 1, failed: 1 }, self.sensitivity, self.is_deployed).is_some()
+            })
             .expect("it is dead")
     }
 
@@ -48,9 +50,9 @@ impl Service {
             let drawn = self.rng.random::<f64>().ln() / (1.0 - f64::from(failing) / 1_000.0).ln();
             let successes = (drawn.abs() as u32).min(left - 1).min(6_000);
             self.now = self.now + Duration::from_millis(100) * (successes + 1);
-            self.usual.note(self.now, Span { calls: successes, failed: 0 }, self.sensitivity, false);
+            self.baseline.note(self.now, Span { calls: successes, failed: 0 }, self.sensitivity, false);
             let last = Span { calls: 1, failed: u32::from(successes == drawn.abs() as u32) };
-            if self.usual.note(self.now, last, self.sensitivity, false).is_some() {
+            if self.baseline.note(self.now, last, self.sensitivity, false).is_some() {
                 return;
             }
             left -= successes + 1;
@@ -62,7 +64,7 @@ impl Service {
         (0..calls).find_map(|_| {
             self.now = self.now + Duration::from_millis(100);
             let failed = self.rng.random_range(0..1_000) < failing;
-            match self.usual.note(
+            match self.baseline.note(
                 self.now,
                 Span { calls: 1, failed: failed.into() },
                 self.sensitivity,
@@ -79,36 +81,39 @@ const SIX_HOURS: u32 = 6 * 36_000;
 
 #[test]
 fn a_dead_service_is_found_after_a_few_failures_more_where_more_fail_usually() {
-    let needed = [0, 10, 50, 200].map(|usual| Service::known(usual).calls(100, 1_000).expect("it is dead"));
+    let needed = [0, 10, 50, 200].map(|baseline| Service::known(baseline).calls(100, 1_000).expect("it is dead"));
     assert!(needed.is_sorted() && needed[0] == 3 && needed[3] < 25, "{needed:?}");
 }
 
 #[test]
 fn what_fails_twice_as_often_is_found_and_what_fails_as_usual_is_not() {
-    for usual in [0, 10, 50, 200] {
-        let mut service = Service::known(usual);
-        assert_eq!(service.calls(500_000, usual), None, "half a day of usual calls, {usual} in a thousand");
-        assert!(service.calls(2_000, usual * 2 + 150).is_some(), "{usual} in a thousand");
+    for baseline in [0, 10, 50, 200] {
+        let mut service = Service::known(baseline);
+        assert_eq!(service.calls(500_000, baseline), None, "half a day of usual calls, {baseline} in a thousand");
+        assert!(service.calls(2_000, baseline * 2 + 150).is_some(), "{baseline} in a thousand");
     }
 }
 
 #[test]
 fn while_a_service_is_deployed_two_failures_trip_and_usual_ones_do_not() {
-    for usual in [0, 10, 50, 200] {
-        let mut service = Service::known(usual);
+    for baseline in [0, 10, 50, 200] {
+        let mut service = Service::known(baseline);
         let before = service.dead();
         service.is_deployed = true;
         let needed = service.dead();
-        assert!(needed <= before && (usual > 0 || needed == 2), "{needed} instead of {before}, {usual} in a thousand");
+        assert!(
+            needed <= before && (baseline > 0 || needed == 2),
+            "{needed} instead of {before}, {baseline} in a thousand"
+        );
         let false_trips = (0..200).filter(|_| {
             // Ten minutes, after hours of other times.
-            let tripped = service.calls(6_000, usual).is_some();
+            let tripped = service.calls(6_000, baseline).is_some();
             service.is_deployed = false;
-            service.usual_calls(60_000, usual);
+            service.usual_calls(60_000, baseline);
             service.is_deployed = true;
             tripped
         });
-        assert!(false_trips.count() <= 4, "{usual} in a thousand");
+        assert!(false_trips.count() <= 4, "{baseline} in a thousand");
     }
 }
 
@@ -132,7 +137,7 @@ fn what_fails_every_night_is_usual_at_night_alone() {
         let false_trips = (0..SIX_HOURS * 2 / 100).filter(|_| {
             let tripped = service.calls(100, 150).is_some();
             if tripped {
-                service.usual.learn_false_trip(service.now);
+                service.baseline.learn_false_trip(service.now);
             }
             tripped
         });
@@ -145,14 +150,14 @@ fn what_fails_every_night_is_usual_at_night_alone() {
 #[test]
 fn what_is_known_outlives_the_agent() {
     let service = Service::known(10);
-    let mut next = Usual::default();
-    next.restore(&service.usual.kept(service.now), Duration::from_secs(60));
+    let mut next = FailureBaseline::default();
+    next.restore(&service.baseline.kept(service.now), Duration::from_secs(60));
     assert!(next.is_known());
-    let failing = |usual: &Usual, now| usual.failing(now).unwrap().ppm();
-    assert!(failing(&next, MonoTime::START).abs_diff(failing(&service.usual, service.now)) <= 1_000);
+    let failing = |baseline: &FailureBaseline, now| baseline.failing(now).unwrap().ppm();
+    assert!(failing(&next, MonoTime::START).abs_diff(failing(&service.baseline, service.now)) <= 1_000);
     let away = |hours: u64| {
-        let mut next = Usual::default();
-        next.restore(&service.usual.kept(service.now), Duration::from_secs(hours * 3_600));
+        let mut next = FailureBaseline::default();
+        next.restore(&service.baseline.kept(service.now), Duration::from_secs(hours * 3_600));
         next.is_known()
     };
     assert_eq!([20, 30].map(away), [true, false], "a day later it is forgotten");
@@ -173,9 +178,9 @@ fn bursts_that_led_to_nothing_are_usual() {
     let burst = |service: &mut Service| {
         let tripped = service.calls(12, 1_000).is_some();
         if tripped {
-            service.usual.learn_false_trip(service.now);
+            service.baseline.learn_false_trip(service.now);
         }
-        service.usual.begin_anew();
+        service.baseline.begin_anew();
         service.calls(36_000, 0);
         tripped
     };
@@ -186,8 +191,8 @@ fn bursts_that_led_to_nothing_are_usual() {
 
 #[test]
 fn many_successes_at_once_are_many() {
-    let mut usual = Usual::default();
-    usual.note(MonoTime::START, Span { calls: 1_000_000, failed: 0 }, Sensitivity::default(), false);
-    assert!(usual.is_known());
-    assert_eq!(usual.rate(MonoTime::START).ppm(), RARE_PPM);
+    let mut baseline = FailureBaseline::default();
+    baseline.note(MonoTime::START, Span { calls: 1_000_000, failed: 0 }, Sensitivity::default(), false);
+    assert!(baseline.is_known());
+    assert_eq!(baseline.rate(MonoTime::START).ppm(), RARE_PPM);
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::clocks::SKEW_MAX;
-use super::order::{Entry, Order, Subject};
+use super::cluster_override::{ClusterOverride, Entry, Subject};
 use crate::core::fnv::Fnv;
 use crate::core::time::{Moment, MonoTime};
 
@@ -17,7 +17,7 @@ use crate::core::time::{Moment, MonoTime};
 pub struct ShardState {
     pub index: usize,
     pub horizon: u64,
-    pub orders: Vec<Order>,
+    pub overrides: Vec<ClusterOverride>,
 }
 
 /// A shard with what this host alone knows, as it is saved.
@@ -27,7 +27,7 @@ pub struct ShardSnapshot {
     /// The subjects whose order this host has yet to apply.
     pub pending: Vec<Subject>,
     /// The commands for this host alone.
-    pub local: Vec<Order>,
+    pub local: Vec<ClusterOverride>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,17 +47,18 @@ pub(super) struct Shard {
 
 impl Shard {
     /// Merges one order. Returns whether anything changed.
-    pub(super) fn merge_order(&mut self, now: MonoTime, order: Order) -> bool {
-        self.insert(now, order);
+    pub(super) fn merge_override(&mut self, now: MonoTime, cluster_override: ClusterOverride) -> bool {
+        self.insert(now, cluster_override);
         self.refresh()
     }
 
     /// Merges a peer's whole shard. Returns whether anything changed.
-    pub(super) fn merge(&mut self, now: MonoTime, ShardState { horizon, orders, .. }: ShardState) -> bool {
-        let theirs: BTreeSet<Subject> = orders.iter().map(Order::subject).collect();
-        orders.into_iter().for_each(|order| self.insert(now, order));
-        let is_replaced =
-            |subject: &Subject, entry: &mut Entry| entry.order.number <= horizon && !theirs.contains(subject);
+    pub(super) fn merge(&mut self, now: MonoTime, ShardState { horizon, overrides, .. }: ShardState) -> bool {
+        let theirs: BTreeSet<Subject> = overrides.iter().map(ClusterOverride::subject).collect();
+        overrides.into_iter().for_each(|cluster_override| self.insert(now, cluster_override));
+        let is_replaced = |subject: &Subject, entry: &mut Entry| {
+            entry.cluster_override.number <= horizon && !theirs.contains(subject)
+        };
         let replaced = self.entries.extract_if(.., is_replaced).filter(|(_, entry)| entry.is_in_force(now));
         self.pending.extend(replaced.map(|(subject, _)| subject));
         self.horizon = self.horizon.max(horizon);
@@ -70,15 +71,16 @@ impl Shard {
         if !is_due(self.next_expiry) {
             return false;
         }
-        self.entries.values_mut().for_each(|entry| entry.order.is_expired |= is_due(entry.expires));
+        self.entries.values_mut().for_each(|entry| entry.cluster_override.is_expired |= is_due(entry.expires));
         self.refresh()
     }
 
     /// Corrects the estimated ages of timed orders that a wrong wall clock has falsified.
     pub(super) fn correct_ages(&mut self, now: MonoTime, cluster_ms: u64) {
-        for (subject, Entry { order, issued, .. }) in &mut self.entries {
-            let is_uncertain = order.is_estimated && order.lasting.is_some() && !order.is_expired;
-            let Some(issued_ms) = order.issued_ms.filter(|_| is_uncertain) else { continue };
+        for (subject, Entry { cluster_override, issued, .. }) in &mut self.entries {
+            let is_uncertain =
+                cluster_override.is_estimated && cluster_override.lasting.is_some() && !cluster_override.is_expired;
+            let Some(issued_ms) = cluster_override.issued_ms.filter(|_| is_uncertain) else { continue };
             let (estimate, age) = (issued.age(now), Duration::from_millis(cluster_ms.saturating_sub(issued_ms)));
             // The issuer's clock and this one may each be off by the tolerance.
             if age.abs_diff(estimate) > SKEW_MAX * 2 {
@@ -93,8 +95,8 @@ impl Shard {
         }
     }
 
-    pub(super) fn record_local(&mut self, now: MonoTime, order: Order) {
-        self.local.insert(order.subject(), Entry::new(now, order));
+    pub(super) fn record_local(&mut self, now: MonoTime, cluster_override: ClusterOverride) {
+        self.local.insert(cluster_override.subject(), Entry::new(now, cluster_override));
         if self.local.len() > LOCAL_MAX {
             let oldest = self.local.iter().min_by_key(|(_, entry)| entry.issued).map(|(subject, _)| subject.clone());
             oldest.and_then(|subject| self.local.remove(&subject));
@@ -108,31 +110,31 @@ impl Shard {
     }
 
     pub(super) fn state(&self, now: MonoTime, index: usize) -> ShardState {
-        let orders = self.entries.values().map(|entry| entry.order_at(now)).collect();
-        ShardState { index, horizon: self.horizon, orders }
+        let overrides = self.entries.values().map(|entry| entry.override_at(now)).collect();
+        ShardState { index, horizon: self.horizon, overrides }
     }
 
     pub(super) fn snapshot(&self, now: MonoTime, index: usize) -> ShardSnapshot {
         ShardSnapshot {
             state: self.state(now, index),
             pending: self.pending.iter().cloned().collect(),
-            local: self.local.values().map(|entry| entry.order_at(now)).collect(),
+            local: self.local.values().map(|entry| entry.override_at(now)).collect(),
         }
     }
 
-    fn insert(&mut self, now: MonoTime, order: Order) {
-        let subject = order.subject();
+    fn insert(&mut self, now: MonoTime, cluster_override: ClusterOverride) {
+        let subject = cluster_override.subject();
         match self.entries.get_mut(&subject) {
-            None if order.number <= self.horizon => {}
-            Some(known) if known.order.rank() > order.rank() => {}
-            Some(known) if known.order.rank() == order.rank() => {
-                if order.is_expired && known.is_in_force(now) {
+            None if cluster_override.number <= self.horizon => {}
+            Some(known) if known.cluster_override.rank() > cluster_override.rank() => {}
+            Some(known) if known.cluster_override.rank() == cluster_override.rank() => {
+                if cluster_override.is_expired && known.is_in_force(now) {
                     self.pending.insert(subject);
                 }
-                known.order.is_expired |= order.is_expired;
+                known.cluster_override.is_expired |= cluster_override.is_expired;
             }
             _ => {
-                self.entries.insert(subject.clone(), Entry::new(now, order));
+                self.entries.insert(subject.clone(), Entry::new(now, cluster_override));
                 self.pending.insert(subject);
             }
         }
@@ -141,20 +143,30 @@ impl Shard {
     /// Enforces the size limit, and updates the derived fields. Returns whether the checksum changed.
     pub(super) fn refresh(&mut self) -> bool {
         while self.entries.len() > SHARD_MAX {
-            let oldest = self.entries.iter().min_by_key(|(_, entry)| (!entry.order.has_ended(), entry.order.number));
-            let Some((subject, number)) = oldest.map(|(subject, entry)| (subject.clone(), entry.order.number)) else {
+            let oldest = self
+                .entries
+                .iter()
+                .min_by_key(|(_, entry)| (!entry.cluster_override.has_ended(), entry.cluster_override.number));
+            let Some((subject, number)) =
+                oldest.map(|(subject, entry)| (subject.clone(), entry.cluster_override.number))
+            else {
                 break;
             };
-            if self.entries.remove(&subject).is_some_and(|entry| !entry.order.has_ended()) {
+            if self.entries.remove(&subject).is_some_and(|entry| !entry.cluster_override.has_ended()) {
                 self.pending.insert(subject);
             }
             self.horizon = self.horizon.max(number);
         }
-        let unmarked = self.entries.values().filter(|entry| !entry.order.is_expired);
+        let unmarked = self.entries.values().filter(|entry| !entry.cluster_override.is_expired);
         self.next_expiry = unmarked.filter_map(|entry| entry.expires).min();
-        let hash = |Entry { order, .. }: &Entry| {
-            let names = Fnv::of(order.service.as_str().as_bytes()).with(b" ").with(order.host.as_str().as_bytes());
-            names.with(&order.number.to_le_bytes()).with(&[order.command as u8, order.is_expired.into()]).mixed()
+        let hash = |Entry { cluster_override, .. }: &Entry| {
+            let names = Fnv::of(cluster_override.service.as_str().as_bytes())
+                .with(b" ")
+                .with(cluster_override.host.as_str().as_bytes());
+            names
+                .with(&cluster_override.number.to_le_bytes())
+                .with(&[cluster_override.command as u8, cluster_override.is_expired.into()])
+                .mixed()
         };
         let checksum = self.entries.values().map(hash).fold(self.horizon, u64::wrapping_add);
         let has_changed = std::mem::replace(&mut self.checksum, checksum) != checksum;

@@ -13,8 +13,8 @@ fn at(seconds: u64) -> MonoTime {
     MonoTime::from_millis(seconds * 1_000)
 }
 
-fn order(service: &str, host: &str, command: Command, lasting: Option<u64>) -> Order {
-    Order {
+fn cluster_override(service: &str, host: &str, command: Command, lasting: Option<u64>) -> ClusterOverride {
+    ClusterOverride {
         service: ServiceName::parse(service).unwrap(),
         number: 0,
         host: HostId::new(host),
@@ -29,14 +29,14 @@ fn order(service: &str, host: &str, command: Command, lasting: Option<u64>) -> O
     }
 }
 
-fn issue(orders: &mut Orders, second: u64, order: Order) -> Order {
-    let order = orders.stamp(at(second), EPOCH_MS + second * 1_000, order).unwrap();
-    orders.record(at(second), order.clone());
-    order
+fn issue(overrides: &mut OverrideRegister, second: u64, cluster_override: ClusterOverride) -> ClusterOverride {
+    let cluster_override = overrides.stamp(at(second), EPOCH_MS + second * 1_000, cluster_override).unwrap();
+    overrides.record(at(second), cluster_override.clone());
+    cluster_override
 }
 
 /// `to` fetches everything that `from` has differently.
-fn pull(to: &mut Orders, from: &Orders, second: u64) {
+fn pull(to: &mut OverrideRegister, from: &OverrideRegister, second: u64) {
     for first in 0..SHARDS {
         from.differences(at(second), &to.checksums(), first)
             .into_iter()
@@ -45,20 +45,20 @@ fn pull(to: &mut Orders, from: &Orders, second: u64) {
 }
 
 /// Carries out the pending changes and returns them.
-fn effects(orders: &mut Orders, second: u64) -> Vec<Effect> {
-    let pending = orders.pending(at(second));
-    pending.iter().for_each(|(subject, effect)| orders.settle(subject, effect));
+fn effects(overrides: &mut OverrideRegister, second: u64) -> Vec<Effect> {
+    let pending = overrides.pending(at(second));
+    pending.iter().for_each(|(subject, effect)| overrides.settle(subject, effect));
     pending.into_iter().map(|(_, effect)| effect).collect()
 }
 
-fn latest(orders: &Orders, second: u64, service: &str) -> Option<Order> {
-    let subject = order(service, "a", Command::Reset, None).subject();
-    orders.shard(&subject).entries.get(&subject).map(|entry| entry.order_at(at(second)))
+fn latest(overrides: &OverrideRegister, second: u64, service: &str) -> Option<ClusterOverride> {
+    let subject = cluster_override(service, "a", Command::Reset, None).subject();
+    overrides.shard(&subject).entries.get(&subject).map(|entry| entry.override_at(at(second)))
 }
 
 /// Names that share the shard of [`S`].
 fn neighbours() -> impl Iterator<Item = String> {
-    let index = |name: &str| index_of(&order(name, "a", Command::Reset, None).subject());
+    let index = |name: &str| index_of(&cluster_override(name, "a", Command::Reset, None).subject());
     (0..).map(|number| format!("s{number}")).filter(move |name| index(name) == index(S))
 }
 
@@ -67,12 +67,12 @@ fn all_hosts_end_with_the_latest_command_whoever_meets_whom() {
     let commands = [Command::ForceOpen, Command::Disable, Command::MetricsOnly, Command::ForceClose, Command::Reset];
     let step = (0..3_usize, 0..3_usize, prop::option::of((0..3_usize, 0..5_usize)));
     proptest!(ProptestConfig::with_cases(48), |(steps in prop::collection::vec(step, 1..16))| {
-        let mut hosts = vec![Orders::default(); 3];
+        let mut hosts = vec![OverrideRegister::default(); 3];
         let mut last = BTreeMap::new();
         for (second, (host, other, command)) in (1..).zip(steps) {
             if let Some((service, command)) = command {
                 let service = format!("s{service}");
-                let issued = order(&service, &format!("h{host}"), commands[command], None);
+                let issued = cluster_override(&service, &format!("h{host}"), commands[command], None);
                 last.insert(service, issue(&mut hosts[host], second, issued).number);
             } else {
                 let other = hosts[other].clone();
@@ -86,7 +86,7 @@ fn all_hosts_end_with_the_latest_command_whoever_meets_whom() {
         for host in &hosts {
             prop_assert_eq!(host.checksum(), hosts[0].checksum());
             for (service, number) in &last {
-                prop_assert_eq!(latest(host, 99, service).map(|order| order.number), Some(*number));
+                prop_assert_eq!(latest(host, 99, service).map(|cluster_override| cluster_override.number), Some(*number));
             }
         }
     });
@@ -94,40 +94,40 @@ fn all_hosts_end_with_the_latest_command_whoever_meets_whom() {
 
 #[test]
 fn a_command_wins_over_one_that_its_host_knows_even_if_its_clock_is_behind() {
-    let mut orders = Orders::default();
-    let first = issue(&mut orders, 9_000, order(S, "z", Command::ForceOpen, None));
-    let second = orders.stamp(at(9_001), 5, order(S, "a", Command::ForceClose, None)).unwrap();
+    let mut overrides = OverrideRegister::default();
+    let first = issue(&mut overrides, 9_000, cluster_override(S, "z", Command::ForceOpen, None));
+    let second = overrides.stamp(at(9_001), 5, cluster_override(S, "a", Command::ForceClose, None)).unwrap();
     assert_eq!(second.number, first.number + 1);
 }
 
 #[test]
 fn a_late_host_applies_the_remaining_time_and_nothing_after_the_end() {
-    let mut first = Orders::default();
-    issue(&mut first, 100, order(S, "a", Command::ForceOpen, Some(60)));
-    let mut late = Orders::default();
+    let mut first = OverrideRegister::default();
+    issue(&mut first, 100, cluster_override(S, "a", Command::ForceOpen, Some(60)));
+    let mut late = OverrideRegister::default();
     pull(&mut late, &first, 130);
     let [Effect::Apply(applied)] = &effects(&mut late, 130)[..] else { panic!("it is in force") };
-    assert_eq!(applied.hold(at(130)).until, Some(at(160)));
+    assert_eq!(applied.local_override(at(130)).until, Some(at(160)));
     pull(&mut late, &first, 131);
     assert_eq!(effects(&mut late, 131), [], "it is applied once");
 
-    let mut later = Orders::default();
+    let mut later = OverrideRegister::default();
     pull(&mut later, &first, 160);
     assert!(matches!(effects(&mut later, 160)[..], [Effect::Lift(_)]));
 }
 
 #[test]
 fn a_wrong_age_neither_prolongs_an_order_nor_ends_it_for_others() {
-    let mut first = Orders::default();
-    let issued = issue(&mut first, 0, order(S, "a", Command::ForceOpen, Some(60)));
-    let mut too_old = Orders::default();
-    too_old.merge_order(at(1), Order { age: Duration::from_secs(9_999), ..issued.clone() });
+    let mut first = OverrideRegister::default();
+    let issued = issue(&mut first, 0, cluster_override(S, "a", Command::ForceOpen, Some(60)));
+    let mut too_old = OverrideRegister::default();
+    too_old.merge_override(at(1), ClusterOverride { age: Duration::from_secs(9_999), ..issued.clone() });
     too_old.expire(at(30));
     pull(&mut first, &too_old, 30);
     assert!(latest(&first, 30, S).unwrap().is_in_force());
 
-    let mut too_young = Orders::default();
-    too_young.merge_order(at(50), issued);
+    let mut too_young = OverrideRegister::default();
+    too_young.merge_override(at(50), issued);
     effects(&mut too_young, 50);
     assert!(first.expire(at(62)));
     pull(&mut too_young, &first, 62);
@@ -136,10 +136,10 @@ fn a_wrong_age_neither_prolongs_an_order_nor_ends_it_for_others() {
 
 #[test]
 fn an_old_release_only_lifts_an_override() {
-    let mut first = Orders::default();
-    issue(&mut first, 100, order(S, "a", Command::ForceClose, None));
+    let mut first = OverrideRegister::default();
+    issue(&mut first, 100, cluster_override(S, "a", Command::ForceClose, None));
     for (second, is_applied) in [(109, true), (110, false)] {
-        let mut peer = Orders::default();
+        let mut peer = OverrideRegister::default();
         pull(&mut peer, &first, second);
         assert_eq!(matches!(effects(&mut peer, second)[..], [Effect::Apply(_)]), is_applied, "{second}");
     }
@@ -147,13 +147,13 @@ fn an_old_release_only_lifts_an_override() {
 
 #[test]
 fn a_local_command_stands_against_an_earlier_order_that_arrives_later() {
-    let (mut first, mut isolated) = (Orders::default(), Orders::default());
-    let opened = issue(&mut first, 10, order(S, "a", Command::ForceOpen, None));
-    isolated.record_local(at(20), order(S, "b", Command::Disable, None));
+    let (mut first, mut isolated) = (OverrideRegister::default(), OverrideRegister::default());
+    let opened = issue(&mut first, 10, cluster_override(S, "a", Command::ForceOpen, None));
+    isolated.record_local(at(20), cluster_override(S, "b", Command::Disable, None));
     pull(&mut isolated, &first, 30);
     assert_eq!(effects(&mut isolated, 30), [Effect::Keep]);
     assert_eq!(isolated.is_applied(&opened), Some(false));
-    let closed = issue(&mut first, 40, order(S, "a", Command::ForceClose, None));
+    let closed = issue(&mut first, 40, cluster_override(S, "a", Command::ForceClose, None));
     assert_eq!(isolated.is_applied(&closed), None);
     pull(&mut isolated, &first, 41);
     assert!(matches!(effects(&mut isolated, 41)[..], [Effect::Apply(_)]));
@@ -162,16 +162,16 @@ fn a_local_command_stands_against_an_earlier_order_that_arrives_later() {
 
 #[test]
 fn a_revoked_order_does_not_return_after_its_tombstone_was_dropped() {
-    let (mut present, mut absent) = (Orders::default(), Orders::default());
+    let (mut present, mut absent) = (OverrideRegister::default(), OverrideRegister::default());
     let mut names = neighbours();
     let lasting = names.next().unwrap();
-    issue(&mut present, 1, order(&lasting, "a", Command::Disable, None));
-    issue(&mut present, 2, order(S, "a", Command::ForceOpen, None));
+    issue(&mut present, 1, cluster_override(&lasting, "a", Command::Disable, None));
+    issue(&mut present, 2, cluster_override(S, "a", Command::ForceOpen, None));
     pull(&mut absent, &present, 2);
     effects(&mut absent, 2);
-    issue(&mut present, 3, order(S, "a", Command::ForceClose, None));
+    issue(&mut present, 3, cluster_override(S, "a", Command::ForceClose, None));
     for (second, name) in (4..).zip(names.take(SHARD_MAX)) {
-        issue(&mut present, second, order(&name, "a", Command::Reset, None));
+        issue(&mut present, second, cluster_override(&name, "a", Command::Reset, None));
     }
     assert_eq!(latest(&present, 999, S), None);
 
@@ -180,71 +180,82 @@ fn a_revoked_order_does_not_return_after_its_tombstone_was_dropped() {
     pull(&mut absent, &present, 999);
     assert!(effects(&mut absent, 999).contains(&Effect::Lift(None)));
     assert_eq!(absent.checksum(), present.checksum());
-    let mut new = Orders::default();
+    let mut new = OverrideRegister::default();
     pull(&mut new, &present, 999);
     assert!(latest(&new, 999, &lasting).unwrap().is_in_force(), "an order in force outlives the horizon");
 }
 
 #[test]
 fn only_orders_in_force_count_towards_the_limit() {
-    let mut orders = Orders::default();
-    let of = |number: usize, command| order(&format!("s{number}"), "a", command, None);
-    for number in 0..ORDERS_MAX {
-        issue(&mut orders, 1, Order { lasting: Some(Duration::from_secs(60)), ..of(number, Command::ForceOpen) });
+    let mut overrides = OverrideRegister::default();
+    let of = |number: usize, command| cluster_override(&format!("s{number}"), "a", command, None);
+    for number in 0..OVERRIDES_MAX {
+        issue(
+            &mut overrides,
+            1,
+            ClusterOverride { lasting: Some(Duration::from_secs(60)), ..of(number, Command::ForceOpen) },
+        );
     }
-    let stamp = |second, order| orders.stamp(at(second), EPOCH_MS, order).map(drop);
-    assert_eq!(stamp(2, of(ORDERS_MAX, Command::ForceOpen)), Err(TooMany));
-    assert_eq!(stamp(2, of(ORDERS_MAX, Command::ForceClose)), Ok(()));
+    let stamp = |second, cluster_override| overrides.stamp(at(second), EPOCH_MS, cluster_override).map(drop);
+    assert_eq!(stamp(2, of(OVERRIDES_MAX, Command::ForceOpen)), Err(TooMany));
+    assert_eq!(stamp(2, of(OVERRIDES_MAX, Command::ForceClose)), Ok(()));
     assert_eq!(stamp(2, of(0, Command::Disable)), Ok(()), "it replaces one");
-    assert_eq!(stamp(61, of(ORDERS_MAX, Command::ForceOpen)), Ok(()));
+    assert_eq!(stamp(61, of(OVERRIDES_MAX, Command::ForceOpen)), Ok(()));
 }
 
 #[test]
 fn snapshots_restore_the_same_register() {
-    let mut orders = Orders::default();
-    issue(&mut orders, 0, order(S, "a", Command::ForceOpen, Some(60)));
-    orders.merge_order(at(0), Order { number: 5, ..order("cart", "b", Command::Deploy, Some(9)) });
-    orders.record_local(at(0), order("mail", "a", Command::Disable, None));
-    let mut restored = Orders::default();
-    orders.snapshots(at(0), true).into_iter().for_each(|snapshot| restored.restore(snapshot));
-    assert_eq!(orders.snapshots(at(0), true), []);
-    assert_eq!(restored.snapshots(at(0), false), orders.snapshots(at(0), false));
-    assert_eq!(restored.checksum(), orders.checksum());
+    let mut overrides = OverrideRegister::default();
+    issue(&mut overrides, 0, cluster_override(S, "a", Command::ForceOpen, Some(60)));
+    overrides.merge_override(
+        at(0),
+        ClusterOverride { number: 5, ..cluster_override("cart", "b", Command::Deploy, Some(9)) },
+    );
+    overrides.record_local(at(0), cluster_override("mail", "a", Command::Disable, None));
+    let mut restored = OverrideRegister::default();
+    overrides.snapshots(at(0), true).into_iter().for_each(|snapshot| restored.restore(snapshot));
+    assert_eq!(overrides.snapshots(at(0), true), []);
+    assert_eq!(restored.snapshots(at(0), false), overrides.snapshots(at(0), false));
+    assert_eq!(restored.checksum(), overrides.checksum());
 }
 
 #[test]
 fn invalid_stamps_and_shards_are_ignored() {
-    let mut orders = Orders::default();
-    let valid = Order { number: 1, ..order(S, "a", Command::ForceOpen, None) };
+    let mut overrides = OverrideRegister::default();
+    let valid = ClusterOverride { number: 1, ..cluster_override(S, "a", Command::ForceOpen, None) };
     let index = index_of(&valid.subject());
-    assert!(!orders.merge_order(at(0), Order { number: u64::MAX, ..valid.clone() }));
-    assert!(!orders.merge(at(0), ShardState { index: (index + 1) % SHARDS, horizon: 0, orders: vec![valid] }));
-    assert!(!orders.merge(at(0), ShardState { index, horizon: u64::MAX, orders: Vec::new() }));
-    assert!(!orders.merge(at(0), ShardState { index: SHARDS, horizon: 1, orders: Vec::new() }));
+    assert!(!overrides.merge_override(at(0), ClusterOverride { number: u64::MAX, ..valid.clone() }));
+    assert!(!overrides.merge(at(0), ShardState { index: (index + 1) % SHARDS, horizon: 0, overrides: vec![valid] }));
+    assert!(!overrides.merge(at(0), ShardState { index, horizon: u64::MAX, overrides: Vec::new() }));
+    assert!(!overrides.merge(at(0), ShardState { index: SHARDS, horizon: 1, overrides: Vec::new() }));
 }
 
 #[test]
 fn a_new_command_of_a_legacy_agent_wins_and_a_stale_one_does_not() {
     let old = HostId::new("old");
-    let counted = |age| Order { number: 1, age: Duration::from_secs(age), ..order(S, "old", Command::ForceOpen, None) };
-    let mut orders = Orders::default();
-    issue(&mut orders, 100, order(S, "a", Command::ForceClose, None));
+    let counted = |age| ClusterOverride {
+        number: 1,
+        age: Duration::from_secs(age),
+        ..cluster_override(S, "old", Command::ForceOpen, None)
+    };
+    let mut overrides = OverrideRegister::default();
+    issue(&mut overrides, 100, cluster_override(S, "a", Command::ForceClose, None));
     let clock = EPOCH_MS + 200_000;
-    assert!(!orders.merge_legacy(at(200), clock, &old, counted(150)));
-    assert!(!orders.merge_legacy(at(200), clock, &HostId::new("carrier"), counted(0)));
-    assert!(orders.merge_legacy(at(200), clock, &old, counted(1)));
-    assert!(!orders.merge_legacy(at(201), clock, &old, counted(1)), "it is the same command");
+    assert!(!overrides.merge_legacy(at(200), clock, &old, counted(150)));
+    assert!(!overrides.merge_legacy(at(200), clock, &HostId::new("carrier"), counted(0)));
+    assert!(overrides.merge_legacy(at(200), clock, &old, counted(1)));
+    assert!(!overrides.merge_legacy(at(201), clock, &old, counted(1)), "it is the same command");
 }
 
 #[test]
 fn few_hosts_publish_an_order_for_legacy_agents_and_none_after_its_end() {
     let hosts: Vec<HostId> = (0..100).map(|number| HostId::new(&format!("host-{number}"))).collect();
-    let mut orders = Orders::default();
-    issue(&mut orders, 1, order(S, "gone", Command::Disable, Some(60)));
+    let mut overrides = OverrideRegister::default();
+    issue(&mut overrides, 1, cluster_override(S, "gone", Command::Disable, Some(60)));
     let publishers = |second| {
         let publishes = |me: &&HostId| {
             let others: Vec<HostId> = hosts.iter().filter(|host| host != me).cloned().collect();
-            !orders.for_legacy_peers(at(second), me, &others).is_empty()
+            !overrides.for_legacy_peers(at(second), me, &others).is_empty()
         };
         hosts.iter().filter(publishes).count()
     };

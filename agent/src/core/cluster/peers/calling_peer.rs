@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Cutoff;
 use crate::core::calls::spans::{SPANS, Span, Spans, span};
-use crate::core::digest::{HostStatus, Stay, Testimony};
+use crate::core::digest::{HostStatus, PeerReport, Stay};
 use crate::core::name::HostId;
 use crate::core::policy::Rate;
 
@@ -19,15 +19,15 @@ pub struct CallingPeer<'a> {
     /// How often it calls, in calls per 1,000 s; 0 if it does not say.
     pub rate: u32,
     /// Its latest testimony, with its age.
-    pub told: Option<(&'a Testimony, Duration)>,
+    pub latest: Option<(&'a PeerReport, Duration)>,
 }
 
 impl<'a> CallingPeer<'a> {
     /// Returns its reported calls since this host last closed an opening, and the report's age.
     pub fn spans(self, cutoff: Cutoff) -> (Spans, Duration) {
-        let Some((told, age)) = self.told else { return (Spans::default(), Duration::ZERO) };
-        let mut spans = told.digest.spans;
-        match &told.digest.stay {
+        let Some((latest, age)) = self.latest else { return (Spans::default(), Duration::ZERO) };
+        let mut spans = latest.digest.spans;
+        match &latest.digest.stay {
             // It is still in an opening that is closed here: all of them are from before.
             Some(stay) if stay.is_in() && stay.number <= cutoff.left_number => return (Spans::default(), age),
             // It is in a later one, or has closed this one too, and forgot what was before.
@@ -48,21 +48,21 @@ impl<'a> CallingPeer<'a> {
 
     /// Its stay in an opening, if it is in one.
     pub fn stay(self) -> Option<&'a Stay> {
-        self.told.and_then(|(told, _)| told.digest.stay.as_ref()).filter(|stay| stay.is_in())
+        self.latest.and_then(|(latest, _)| latest.digest.stay.as_ref()).filter(|stay| stay.is_in())
     }
 
     /// Whether it says that it fails where others do not.
-    pub fn is_sick(self) -> bool {
-        self.status.sick || self.told.is_some_and(|(told, _)| told.digest.flags.sick)
+    pub fn is_outlier(self) -> bool {
+        self.status.outlier || self.latest.is_some_and(|(latest, _)| latest.digest.flags.outlier)
     }
 
     /// Whether its own breaker is Open on the service's failures. A trip is ignored if it belongs to an opening that
     /// this host has left, or predates the last close here.
     pub fn is_standing(self, cutoff: Cutoff) -> bool {
-        let Some((told, age)) = self.told.filter(|(told, _)| told.digest.flags.standing) else { return false };
+        let Some((latest, age)) = self.latest.filter(|(latest, _)| latest.digest.flags.standing) else { return false };
         match self.stay() {
             Some(stay) => stay.number > cutoff.left_number,
-            None => told.digest.age.saturating_add(age) <= cutoff.closed_ago,
+            None => latest.digest.age.saturating_add(age) <= cutoff.closed_ago,
         }
     }
 
@@ -74,13 +74,13 @@ impl<'a> CallingPeer<'a> {
 
     /// The ramp it is on, with the number of the opening that it followed.
     pub fn ramp(self) -> Option<(u64, Rate)> {
-        let digest = &self.told?.0.digest;
+        let digest = &self.latest?.0.digest;
         Some((digest.stay?.number, digest.ramp.as_ref()?.share))
     }
 
     /// Whether the peer's breaker is forced open or disabled.
-    pub fn is_held(self) -> bool {
-        self.told.is_some_and(|(told, _)| told.digest.state.is_held())
+    pub fn is_overridden(self) -> bool {
+        self.latest.is_some_and(|(latest, _)| latest.digest.state.is_overridden())
     }
 }
 

@@ -8,7 +8,7 @@ use crate::core::time::{Moment, MonoTime};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     pub(super) incarnation: u64,
-    heard: Option<Moment>,
+    last_contact: Option<Moment>,
     /// It announced its departure, and can only return as a new incarnation.
     has_left: bool,
     /// Whether membership knows it.
@@ -23,11 +23,12 @@ pub struct Member {
 impl Member {
     /// Begins another incarnation. What membership says of the host stays.
     pub(super) fn restart(&mut self, incarnation: u64) {
-        (self.incarnation, self.heard, self.has_left, self.status) = (incarnation, None, false, HostStatus::default());
+        (self.incarnation, self.last_contact, self.has_left, self.status) =
+            (incarnation, None, false, HostStatus::default());
     }
 
-    pub(super) fn heard_at(&mut self, moment: Moment) {
-        self.heard = self.heard.max(Some(moment));
+    pub(super) fn contacted_at(&mut self, moment: Moment) {
+        self.last_contact = self.last_contact.max(Some(moment));
     }
 
     pub(super) fn view(&mut self, now: MonoTime, view: &HostView) {
@@ -38,7 +39,7 @@ impl Member {
             self.returned = Some(now);
         }
         if self.incarnation == view.incarnation || view.incarnation == ANY_LIFE {
-            self.heard_at(Moment::before(now, view.heard));
+            self.contacted_at(Moment::before(now, view.last_contact));
             self.has_left |= view.liveness == Liveness::Left;
         }
     }
@@ -48,11 +49,11 @@ impl Member {
     }
 
     pub(super) fn is_forgotten(&self, now: MonoTime, known_for: Duration) -> bool {
-        !self.is_listed && self.heard.is_none_or(|heard| heard.age(now) > known_for)
+        !self.is_listed && self.last_contact.is_none_or(|last_contact| last_contact.age(now) > known_for)
     }
 
     /// Whether a message from it was processed in the last `within`.
-    pub fn is_heard(&self, now: MonoTime, within: Duration) -> bool {
-        !self.has_left && self.heard.is_some_and(|heard| heard.age(now) <= within)
+    pub fn is_reachable(&self, now: MonoTime, within: Duration) -> bool {
+        !self.has_left && self.last_contact.is_some_and(|last_contact| last_contact.age(now) <= within)
     }
 }

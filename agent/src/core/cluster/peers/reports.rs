@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Channel;
-use crate::core::digest::{Phase, Stay, Testimony};
+use crate::core::digest::{PeerReport, Phase, Stay};
 use crate::core::name::HostId;
 use crate::core::time::{Moment, MonoTime};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceReports {
-    reports: BTreeMap<HostId, PeerReport>,
+    reports: BTreeMap<HostId, ServiceReport>,
     pub numbers: OpeningNumbers,
     /// Whether it is in the eviction queue of services without reports.
     pub(super) is_queued: bool,
@@ -18,15 +18,15 @@ pub struct ServiceReports {
 
 /// What one peer says of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PeerReport {
+pub struct ServiceReport {
     /// How often it calls, in calls per 1,000 s; 0 if it does not say.
     pub rate: u32,
-    told: Option<Box<LatestTestimony>>,
+    latest: Option<Box<LatestReport>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LatestTestimony {
-    pub testimony: Testimony,
+pub struct LatestReport {
+    pub peer_report: PeerReport,
     pub made: Moment,
     validity: Validity,
 }
@@ -70,43 +70,43 @@ impl Cutoff {
 
 impl ServiceReports {
     /// Returns each peer's report.
-    pub fn reports(&self) -> impl Iterator<Item = (&HostId, &PeerReport)> {
+    pub fn reports(&self) -> impl Iterator<Item = (&HostId, &ServiceReport)> {
         self.reports.iter()
     }
 
     /// Returns all testimonies that are not withdrawn, including those of silent peers.
-    pub fn testimonies(&self) -> impl Iterator<Item = &LatestTestimony> {
-        self.reports.values().filter_map(PeerReport::testimony)
+    pub fn peer_reports(&self) -> impl Iterator<Item = &LatestReport> {
+        self.reports.values().filter_map(ServiceReport::peer_report)
     }
 
     /// Whether a testimony of this host is kept, though it may be withdrawn.
     pub(super) fn knows(&self, host: &HostId) -> bool {
-        self.reports.get(host).is_some_and(|report| report.told.is_some())
+        self.reports.get(host).is_some_and(|report| report.latest.is_some())
     }
 
     /// Stores a testimony. Returns whether it was new.
-    pub(super) fn hear(&mut self, host: &HostId, made: Moment, testimony: &Testimony, way: Channel) -> bool {
+    pub(super) fn receive(&mut self, host: &HostId, made: Moment, peer_report: &PeerReport, way: Channel) -> bool {
         let validity = if way == Channel::Alert { Validity::Alerted } else { Validity::Holds };
-        let mut told = LatestTestimony { testimony: testimony.clone(), made, validity };
-        match self.reports.get_mut(host).and_then(|report| report.told.as_mut()) {
-            Some(known) if known.order() >= told.order() => {
-                if known.order() == told.order() {
+        let mut latest = LatestReport { peer_report: peer_report.clone(), made, validity };
+        match self.reports.get_mut(host).and_then(|report| report.latest.as_mut()) {
+            Some(known) if known.order() >= latest.order() => {
+                if known.order() == latest.order() {
                     known.made = known.made.min(made);
                 }
                 if known.validity == Validity::Alerted {
-                    known.validity = told.validity;
+                    known.validity = latest.validity;
                 }
                 false
             }
             Some(known) => {
                 if known.validity == Validity::Holds {
-                    told.validity = Validity::Holds;
+                    latest.validity = Validity::Holds;
                 }
-                **known = told;
+                **known = latest;
                 true
             }
             None => {
-                self.reports.entry(host.clone()).or_default().told = Some(Box::new(told));
+                self.reports.entry(host.clone()).or_default().latest = Some(Box::new(latest));
                 true
             }
         }
@@ -114,8 +114,8 @@ impl ServiceReports {
 
     /// Returns how many testimonies were removed.
     pub(super) fn withdraw(&mut self, now: MonoTime, host: &HostId) -> usize {
-        if let Some(told) = self.reports.get_mut(host).and_then(|report| report.told.as_mut()) {
-            told.validity = Validity::Withdrawn;
+        if let Some(latest) = self.reports.get_mut(host).and_then(|report| report.latest.as_mut()) {
+            latest.validity = Validity::Withdrawn;
         }
         self.sweep(now)
     }
@@ -124,12 +124,12 @@ impl ServiceReports {
     pub(super) fn sweep(&mut self, now: MonoTime) -> usize {
         let mut gone = 0;
         for report in self.reports.values_mut() {
-            let over = |told: &mut Box<LatestTestimony>| match told.validity {
+            let over = |latest: &mut Box<LatestReport>| match latest.validity {
                 Validity::Holds => false,
-                Validity::Alerted => told.made.age(now) > ALERTED_FOR,
-                Validity::Withdrawn => told.made.age(now) > LATE_MAX,
+                Validity::Alerted => latest.made.age(now) > ALERTED_FOR,
+                Validity::Withdrawn => latest.made.age(now) > LATE_MAX,
             };
-            gone += usize::from(report.told.take_if(over).is_some());
+            gone += usize::from(report.latest.take_if(over).is_some());
         }
         self.clean();
         gone
@@ -138,7 +138,7 @@ impl ServiceReports {
     pub(super) fn calls_at(&mut self, host: &HostId, rate: u32) {
         match self.reports.get_mut(host) {
             Some(report) => report.rate = rate,
-            None if rate > 0 => drop(self.reports.insert(host.clone(), PeerReport { rate, told: None })),
+            None if rate > 0 => drop(self.reports.insert(host.clone(), ServiceReport { rate, latest: None })),
             None => {}
         }
         self.clean();
@@ -146,7 +146,7 @@ impl ServiceReports {
 
     /// Returns how many testimonies were removed.
     pub(super) fn forget(&mut self, host: &HostId) -> usize {
-        self.reports.remove(host).map_or(0, |report| usize::from(report.told.is_some()))
+        self.reports.remove(host).map_or(0, |report| usize::from(report.latest.is_some()))
     }
 
     /// Whether no peer reports on it any more.
@@ -155,34 +155,34 @@ impl ServiceReports {
     }
 
     fn clean(&mut self) {
-        self.reports.retain(|_, report| report.rate > 0 || report.told.is_some());
+        self.reports.retain(|_, report| report.rate > 0 || report.latest.is_some());
     }
 }
 
-impl PeerReport {
+impl ServiceReport {
     /// Its testimony, unless withdrawn.
-    pub fn testimony(&self) -> Option<&LatestTestimony> {
-        self.told.as_deref().filter(|told| told.validity != Validity::Withdrawn)
+    pub fn peer_report(&self) -> Option<&LatestReport> {
+        self.latest.as_deref().filter(|latest| latest.validity != Validity::Withdrawn)
     }
 }
 
-impl LatestTestimony {
+impl LatestReport {
     fn order(&self) -> (u64, u64) {
-        (self.testimony.incarnation, self.testimony.digest.sequence)
+        (self.peer_report.incarnation, self.peer_report.digest.sequence)
     }
 }
 
 impl OpeningNumbers {
     /// Records a peer's stay.
-    pub fn told(&mut self, stay: &Stay) {
-        self.hear(stay.number);
+    pub fn record_stay(&mut self, stay: &Stay) {
+        self.receive(stay.number);
         if stay.phase == Phase::Closed {
             self.closed = self.closed.max(stay.number);
         }
     }
 
     /// Records that an opening with this number exists.
-    pub fn hear(&mut self, number: u64) {
+    pub fn receive(&mut self, number: u64) {
         self.highest = self.highest.max(number);
     }
 
@@ -213,7 +213,7 @@ impl OpeningNumbers {
 
     /// Records that this host left an opening.
     pub fn leave(&mut self, number: u64) {
-        self.hear(number);
+        self.receive(number);
         self.left = self.left.max(number);
         self.left_unprobed = None;
     }

@@ -58,7 +58,7 @@ impl<'a> Witnesses<'a> {
     }
 
     fn pool(&self, index: usize) -> Pool {
-        let heard: Vec<SpanEvidence> = self.heard(index).map(|(_, heard)| heard).collect();
+        let heard: Vec<SpanEvidence> = self.reports(index).map(|(_, heard)| heard).collect();
         let sum = |of: fn(&SpanEvidence) -> u64| heard.iter().map(of).fold(0, u64::saturating_add);
         // `owed` calls were promised but not reported. `spare` calls exceed a promise, at most one per host.
         let owed = sum(|heard| heard.promised.saturating_sub(heard.calls));
@@ -82,12 +82,12 @@ impl<'a> Witnesses<'a> {
     /// failing hosts represent 32.
     fn agreement(&self, index: usize, is_such: impl Fn(&SpanEvidence) -> bool) -> Quorum {
         let of_all = (u64::from(self.count()) * QUORUM_PERCENT as u64).div_ceil(100) * PARTS;
-        let most = (of_all / QUORUM_HEARD_MIN).max(PARTS);
-        let stand_for = self.heard(index).filter(|(_, heard)| is_such(heard)).map(|(witness, heard)| {
-            let told = aged_span(&witness.spans, SPANS - 1, witness.age).calls;
-            let told = (u64::from(told) * PARTS) >> (2 * (SPANS - 1 - index));
+        let most = (of_all / QUORUM_REPORTED_MIN).max(PARTS);
+        let stand_for = self.reports(index).filter(|(_, heard)| is_such(heard)).map(|(witness, heard)| {
+            let reported = aged_span(&witness.spans, SPANS - 1, witness.age).calls;
+            let reported = (u64::from(reported) * PARTS) >> (2 * (SPANS - 1 - index));
             // One call may be chance; further calls show the host's real rate.
-            let often = heard.expected.max(told).max(heard.calls.saturating_sub(PARTS));
+            let often = heard.expected.max(reported).max(heard.calls.saturating_sub(PARTS));
             let chance = if heard.standing { PARTS } else { often };
             (PARTS * PARTS / chance.clamp(1, PARTS)).min(most)
         });
@@ -116,14 +116,14 @@ impl<'a> Witnesses<'a> {
 
     /// This host's calls in a span, if it is a witness.
     fn own(&self, index: usize) -> Option<SpanEvidence> {
-        self.witnesses.iter().find(|witness| witness.myself).map(|witness| self.hear(witness, index))
+        self.witnesses.iter().find(|witness| witness.myself).map(|witness| self.receive(witness, index))
     }
 
-    fn heard(&self, index: usize) -> impl Iterator<Item = (&'a Witness<'a>, SpanEvidence)> {
-        self.witnesses.iter().map(move |witness| (*witness, self.hear(witness, index)))
+    fn reports(&self, index: usize) -> impl Iterator<Item = (&'a Witness<'a>, SpanEvidence)> {
+        self.witnesses.iter().map(move |witness| (*witness, self.receive(witness, index)))
     }
 
-    fn hear(&self, witness: &Witness<'_>, index: usize) -> SpanEvidence {
+    fn receive(&self, witness: &Witness<'_>, index: usize) -> SpanEvidence {
         let Span { calls, failed } = aged_span(&witness.spans, index, witness.age);
         let (calls, failed) = (u64::from(calls) * PARTS, u64::from(failed.min(calls)) * PARTS);
         let span_ms = u64::try_from(span(index).as_millis()).unwrap_or(u64::MAX);
@@ -169,7 +169,7 @@ const PARTS: u64 = 1_000_000;
 
 /// Fewest hosts, heard in one span, that can stand for the others of the quorum. Chosen by feel: two unlucky calls of
 /// infrequent callers must not complete the quorum of a few busy sick hosts.
-const QUORUM_HEARD_MIN: u64 = 5;
+const QUORUM_REPORTED_MIN: u64 = 5;
 
 /// Fewest local calls that can overrule peers: two successes may be luck.
 const FIRST_HAND_MIN: u64 = 3;

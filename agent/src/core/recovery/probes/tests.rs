@@ -6,17 +6,17 @@ fn at(ms: u64) -> MonoTime {
     MonoTime::from_millis(ms)
 }
 
-fn told(highest: u32, failed: u32, good: u32) -> Probes {
+fn published(highest: u32, failed: u32, good: u32) -> Probes {
     Probes { claimed: 0, highest, failed, failures: failed, good, fastest_us: None }
 }
 
 #[test]
 fn what_is_learned_twice_or_late_changes_nothing() {
     let mut book = ProbeBudget::default();
-    book.learn(at(10), &told(5, 3, 1));
+    book.learn(at(10), &published(5, 3, 1));
     let once = book.clone();
-    book.learn(at(20), &told(5, 3, 1));
-    book.learn(at(30), &told(2, 1, 2));
+    book.learn(at(20), &published(5, 3, 1));
+    book.learn(at(30), &published(2, 1, 2));
     assert_eq!(book, once);
 }
 
@@ -25,7 +25,7 @@ fn the_first_probe_is_due_at_once_and_each_one_half_as_much_later_than_the_one_b
     let mut book = ProbeBudget::default();
     assert_eq!(book.due(at(7)), at(7));
     for (sent, wait) in [(1, 50), (2, 75), (3, 112), (7, 400), (PROBES_MAX, 400)] {
-        book.learn(at(1_000), &told(sent, 0, 0));
+        book.learn(at(1_000), &published(sent, 0, 0));
         assert_eq!(book.due(at(7)).since(at(1_000)).as_millis(), wait, "after {sent}");
     }
     assert_eq!(book.due(at(5_000)), at(5_000), "HalfOpen began later here");
@@ -49,25 +49,33 @@ fn after_a_success_nothing_is_waited_for_and_after_a_failure_it_is_again() {
 #[test]
 fn a_success_counts_only_above_the_last_failure_anybody_has_heard_of() {
     let mut book = ProbeBudget::default();
-    book.learn(at(0), &told(4, 0, 0));
+    book.learn(at(0), &published(4, 0, 0));
     book.claim(at(1), 1);
     book.succeeded(5, None);
-    assert_eq!(book.pool([told(4, 0, 2), told(4, 3, 2)].iter()), 3, "two of one that knows as much, and the own one");
-    book.learn(at(2), &told(4, 3, 2));
-    assert_eq!(book.pool([told(4, 0, 2), told(4, 3, 2)].iter()), 3, "two of one that knows as much, and the own one");
-    book.learn(at(3), &told(6, 6, 0));
-    assert_eq!(book.pool([told(4, 3, 2)].iter()), 0);
+    assert_eq!(
+        book.pool([published(4, 0, 2), published(4, 3, 2)].iter()),
+        3,
+        "two of one that knows as much, and the own one"
+    );
+    book.learn(at(2), &published(4, 3, 2));
+    assert_eq!(
+        book.pool([published(4, 0, 2), published(4, 3, 2)].iter()),
+        3,
+        "two of one that knows as much, and the own one"
+    );
+    book.learn(at(3), &published(6, 6, 0));
+    assert_eq!(book.pool([published(4, 3, 2)].iter()), 0);
     book.succeeded(5, None);
-    assert_eq!(book.told().good, 0);
+    assert_eq!(book.published().good, 0);
 }
 
 #[test]
 fn numbers_no_cluster_comes_to_are_not_believed() {
     let mut book = ProbeBudget::default();
-    book.learn(at(0), &told(PROBES_MAX + 1, 0, 0));
-    book.learn(at(0), &told(0, PROBES_MAX + 1, 0));
+    book.learn(at(0), &published(PROBES_MAX + 1, 0, 0));
+    book.learn(at(0), &published(0, PROBES_MAX + 1, 0));
     assert_eq!(book, ProbeBudget::default());
-    book.learn(at(0), &told(PROBES_MAX, 0, 0));
+    book.learn(at(0), &published(PROBES_MAX, 0, 0));
     assert_eq!(book.next(), PROBES_MAX + 1);
 }
 

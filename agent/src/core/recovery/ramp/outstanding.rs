@@ -52,13 +52,13 @@ impl Outstanding {
         self.calls.len() as u64 - self.excused
     }
 
-    pub(super) fn begin(&mut self, now: MonoTime, number: u64, usual: Duration, limits: CallLimits) {
-        let tolerable = tolerable_latency(usual, limits.timeout);
+    pub(super) fn begin(&mut self, now: MonoTime, number: u64, baseline: Duration, limits: CallLimits) {
+        let tolerable = tolerable_latency(baseline, limits.timeout);
         self.tolerable = if self.calls.is_empty() { tolerable } else { self.tolerable.max(tolerable) };
         let call = PendingCall {
             at: now,
             timeout: limits.timeout,
-            tolerable_delay: tolerable.saturating_sub(usual),
+            tolerable_delay: tolerable.saturating_sub(baseline),
             hangs_at: now + tolerable * 2,
             is_excused: false,
             until: now + limits.lease.min((tolerable * 4).max(MISSED_MIN)),
@@ -76,18 +76,18 @@ impl Outstanding {
     }
 
     /// Judges the calls in flight by a new baseline latency.
-    pub(super) fn rebase(&mut self, usual: Duration) {
+    pub(super) fn rebase(&mut self, baseline: Duration) {
         for call in self.calls.values_mut() {
-            call.tolerable_delay = tolerable_latency(usual, call.timeout).saturating_sub(usual);
+            call.tolerable_delay = tolerable_latency(baseline, call.timeout).saturating_sub(baseline);
         }
     }
 
     /// Returns the delays so far of the calls in flight. Calls that are not yet delayed are left out.
-    pub(super) fn so_far(&self, now: MonoTime, usual: Duration) -> Delays {
-        let delays = self.calls.values().filter(|call| now < call.hangs_at).map(|call| call.delay(now, usual));
+    pub(super) fn so_far(&self, now: MonoTime, baseline: Duration) -> Delays {
+        let delays = self.calls.values().filter(|call| now < call.hangs_at).map(|call| call.delay(now, baseline));
         let delays = delays.filter(|delay| *delay >= DELAY_NONE);
         // A long call is in flight during several spans, but completes in one. So only a part of them is counted.
-        let spans = usize::try_from(usual.as_millis() / SPAN.as_millis()).unwrap_or(usize::MAX).max(1);
+        let spans = usize::try_from(baseline.as_millis() / SPAN.as_millis()).unwrap_or(usize::MAX).max(1);
         delays.skip(spans - 1).step_by(spans).fold(Delays::default(), |seen, delay| seen + Delays::delayed_by(delay))
     }
 
@@ -106,17 +106,17 @@ impl Outstanding {
 
 impl PendingCall {
     /// Returns its time above the baseline at `now`, in thousandths of the tolerable delay.
-    pub(super) fn delay(&self, now: MonoTime, usual: Duration) -> u32 {
-        let late = now.since(self.at).saturating_sub(usual).as_nanos();
+    pub(super) fn delay(&self, now: MonoTime, baseline: Duration) -> u32 {
+        let late = now.since(self.at).saturating_sub(baseline).as_nanos();
         u32::try_from(late * u128::from(TOLERABLE) / self.tolerable_delay.as_nanos().max(1)).unwrap_or(u32::MAX)
     }
 }
 
 /// Returns the latency at which a call is too late, even if it has not ended: two fifths of its timeout, but between
 /// two and ten times the baseline.
-pub(super) fn tolerable_latency(usual: Duration, timeout: Option<Duration>) -> Duration {
-    let most = (usual * 10).max(TOLERABLE_MIN);
-    timeout.map_or(most, |timeout| (timeout * 2 / 5).min(most).max(usual * 2).min(timeout))
+pub(super) fn tolerable_latency(baseline: Duration, timeout: Option<Duration>) -> Duration {
+    let most = (baseline * 10).max(TOLERABLE_MIN);
+    timeout.map_or(most, |timeout| (timeout * 2 / 5).min(most).max(baseline * 2).min(timeout))
 }
 
 /// The shortest wait before a call with a valid lease is given up, however fast other calls are.

@@ -13,7 +13,7 @@ pub struct RampStart {
     /// Fixed shares to step through: up while calls are not delayed, down while they are. `None` for an adaptive ramp.
     pub steps: Option<Arc<[Rate]>>,
     /// The latency without load, estimated from the fastest successful probe.
-    pub usual: Duration,
+    pub baseline: Duration,
     /// The latency of the faster calls before the outage. Any queueing in it was tolerable.
     pub before: Duration,
     /// The failure rate before the trip, if it was below the threshold.
@@ -92,7 +92,7 @@ pub struct PeerRamp {
     pub share: Rate,
     pub seen: Delays,
     /// Its estimate of the latency without a queue.
-    pub usual: Duration,
+    pub baseline: Duration,
     pub age: Duration,
 }
 

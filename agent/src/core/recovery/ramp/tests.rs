@@ -25,7 +25,7 @@ fn start(share: Rate) -> RampStart {
     RampStart {
         share,
         steps: None,
-        usual: Duration::from_millis(20),
+        baseline: Duration::from_millis(20),
         before: Duration::ZERO,
         failing: Rate::default(),
         harmless: Rate::default(),
@@ -47,7 +47,7 @@ fn heard(delay: u32, failed: u32) -> PeerRamp {
     PeerRamp {
         share: Rate::percent(20),
         seen: Delays { failed, ..seen },
-        usual: Duration::from_millis(20),
+        baseline: Duration::from_millis(20),
         age: Duration::from_millis(10),
     }
 }
@@ -191,7 +191,7 @@ fn half_of_three_calls_end_a_climb_only_if_they_were_much_delayed() {
         let mut ramp = ramp(20);
         look(&mut ramp, 0..700, &[heard(0, 0)]);
         let seen = (0..3).fold(Delays::default(), |seen, _| seen + Delays::delayed_by(delay));
-        let few = PeerRamp { share: Rate::percent(20), seen, usual: Duration::ZERO, age: Duration::ZERO };
+        let few = PeerRamp { share: Rate::percent(20), seen, baseline: Duration::ZERO, age: Duration::ZERO };
         assert_eq!(!look(&mut ramp, 700..800, &[few]).is_empty(), ends, "{delay}");
     }
 }
@@ -199,30 +199,32 @@ fn half_of_three_calls_end_a_climb_only_if_they_were_much_delayed() {
 /// The probes were unlucky: it would take a queue for calls to look late.
 #[test]
 fn what_is_usual_is_learnt_from_the_first_calls_and_from_others_but_not_believed_without_bounds() {
-    let usual = |ramp: &Ramp| ramp.usual().as_millis();
-    let mut ramp = Ramp::begin(at(0), RampStart { usual: Duration::from_millis(60), ..start(Rate::percent(20)) });
+    let baseline = |ramp: &Ramp| ramp.baseline().as_millis();
+    let mut ramp = Ramp::begin(at(0), RampStart { baseline: Duration::from_millis(60), ..start(Rate::percent(20)) });
     for (number, met, known) in [(1, CallEnd::Failure, 60), (2, CallEnd::Answer, 60), (3, CallEnd::Success, 45)] {
         ramp.granted(at(100), number, LIMITS);
         ramp.ended(at(125), number, met);
-        assert_eq!(usual(&ramp), known);
+        assert_eq!(baseline(&ramp), known);
     }
-    let told = |ms| PeerRamp { usual: Duration::from_millis(ms), ..heard(0, 0) };
+    let told = |ms| PeerRamp { baseline: Duration::from_millis(ms), ..heard(0, 0) };
     for (ms, known) in [(50, 45), (0, 45), (40, 40), (1, 30)] {
         ramp.look(at(200), &[told(ms)]);
-        assert_eq!(usual(&ramp), known, "told of {ms}");
+        assert_eq!(baseline(&ramp), known, "told of {ms}");
     }
     look(&mut ramp, 300..2_000, &[told(40)]);
     ramp.granted(at(2_000), 4, LIMITS);
     ramp.ended(at(2_001), 4, CallEnd::Success);
-    assert_eq!(usual(&ramp), 30, "by now there may be a queue, and calls that were answered by something before it");
+    assert_eq!(baseline(&ramp), 30, "by now there may be a queue, and calls that were answered by something before it");
 }
 
 #[test]
 fn a_service_that_took_as_long_before_the_trouble_is_not_held_back() {
     for (before, expected) in [(0, false), (40, true)] {
-        let usual = Duration::from_millis(4);
-        let mut ramp =
-            Ramp::begin(at(0), RampStart { usual, before: Duration::from_millis(before), ..start(Rate::percent(30)) });
+        let baseline = Duration::from_millis(4);
+        let mut ramp = Ramp::begin(
+            at(0),
+            RampStart { baseline, before: Duration::from_millis(before), ..start(Rate::percent(30)) },
+        );
         let mut moves = Vec::new();
         for ms in 0..20_000 {
             ramp.asked(at(0), false, 100_000);
@@ -348,7 +350,7 @@ fn where_nobody_calls_the_share_grows_and_calls_that_are_under_way_are_waited_fo
     let mut silent = ramp(10);
     let moves = look(&mut silent, 0..2_000, &[]);
     assert!(matches!(moves[5], (1_800, RampStep::To { share: Rate::ALL, .. })), "{moves:?}");
-    let mut waits = Ramp::begin(at(0), RampStart { usual: Duration::from_millis(100), ..start(Rate::percent(10)) });
+    let mut waits = Ramp::begin(at(0), RampStart { baseline: Duration::from_millis(100), ..start(Rate::percent(10)) });
     waits.granted(at(0), 1, CallLimits { timeout: None, ..LIMITS });
     look(&mut waits, 0..1_000, &[]);
     assert!(waits.share() < Rate::percent(11), "{}", waits.share());

@@ -28,7 +28,7 @@ fn it_tells_the_phase_of_the_breaker_and_closed_its_own_for_ten_seconds() {
     let mut breaker = Breaker::new(Arc::default(), at(0));
     breaker.join(at(9_000), opening.entering.reason(), Duration::ZERO, Duration::from_secs(1));
     let age = |breaker: &Breaker, opening: &Opening| {
-        let told = opening.told(at(12_000), breaker);
+        let told = opening.published(at(12_000), breaker);
         (told.phase, told.age.as_secs())
     };
     assert_eq!(age(&breaker, &opening), (Phase::Open, 3));

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::{Holder, Permit, PermitId, Permits};
 use crate::core::breaker::Grant;
 use crate::core::name::SEGMENTS_MAX;
+use crate::core::services::SlotId;
 use crate::core::time::MonoTime;
 
 /// The permit limit in these tests.
@@ -40,7 +41,14 @@ fn any_step() -> impl Strategy<Value = Step> {
 }
 
 fn permit(holder: Holder, until: MonoTime, is_probe: bool) -> Permit {
-    Permit { holder, since: MonoTime::START, until, service: 0, grants: [Grant::Unenforced; SEGMENTS_MAX], is_probe }
+    Permit {
+        holder,
+        since: MonoTime::START,
+        until,
+        service: SlotId(0),
+        grants: [Grant::Unenforced; SEGMENTS_MAX],
+        is_probe,
+    }
 }
 
 proptest! {

@@ -22,10 +22,10 @@ impl SeenAlerts {
     }
 }
 
-fn testimony(host: &str, service: &str, sequence: u64, stay: Option<Stay>) -> Testimony {
+fn peer_report(host: &str, service: &str, sequence: u64, stay: Option<Stay>) -> PeerReport {
     let service = ServiceName::parse(service).unwrap();
     let digest = FailureDigest { sequence, stay, ..FailureDigest::of(service, StateKind::Open) };
-    Testimony { host: HostId::new(host), incarnation: 1, age: Duration::ZERO, digest }
+    PeerReport { host: HostId::new(host), incarnation: 1, age: Duration::ZERO, digest }
 }
 
 fn stay(number: u64, probes: Probes) -> Option<Stay> {
@@ -33,18 +33,18 @@ fn stay(number: u64, probes: Probes) -> Option<Stay> {
 }
 
 fn is_fresh(memory: &mut SeenAlerts, host: &str, service: &str) -> bool {
-    memory.take(&testimony(host, service, 1, None), MonoTime::START).is_fresh
+    memory.take(&peer_report(host, service, 1, None), MonoTime::START).is_fresh
 }
 
 fn is_news(memory: &mut SeenAlerts, host: &str, stay: Option<Stay>) -> bool {
-    memory.take(&testimony(host, "pay", 1, stay), MonoTime::START).of_opening.is_some()
+    memory.take(&peer_report(host, "pay", 1, stay), MonoTime::START).of_opening.is_some()
 }
 
 /// A testimony that says whether its host's own breaker stands open.
-fn standing(sequence: u64, stands: bool) -> Testimony {
-    let mut testimony = testimony("h", "pay", sequence, None);
-    testimony.digest.flags.standing = stands;
-    testimony
+fn standing(sequence: u64, stands: bool) -> PeerReport {
+    let mut peer_report = peer_report("h", "pay", sequence, None);
+    peer_report.digest.flags.standing = stands;
+    peer_report
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn as_many_hosts_and_services_are_remembered_as_allowed_and_the_longest_untouche
 fn as_many_services_openings_and_probers_are_remembered_as_allowed() {
     let mut memory = SeenAlerts::new();
     for number in 0..=SERVICES_MAX {
-        memory.take(&testimony("h", &number.to_string(), 1, stay(1, Probes::default())), MonoTime::START);
+        memory.take(&peer_report("h", &number.to_string(), 1, stay(1, Probes::default())), MonoTime::START);
     }
     assert_eq!(memory.services.kept.len(), SERVICES_MAX);
 
@@ -96,10 +96,10 @@ fn as_many_services_openings_and_probers_are_remembered_as_allowed() {
 #[test]
 fn a_newer_life_is_newer_whatever_its_numbers() {
     let mut memory = SeenAlerts::new();
-    assert!(memory.take(&testimony("h", "pay", 99, None), MonoTime::START).is_fresh);
-    let reborn = Testimony { incarnation: 2, ..testimony("h", "pay", 1, None) };
+    assert!(memory.take(&peer_report("h", "pay", 99, None), MonoTime::START).is_fresh);
+    let reborn = PeerReport { incarnation: 2, ..peer_report("h", "pay", 1, None) };
     assert!(memory.take(&reborn, MonoTime::START).is_fresh);
-    assert!(!memory.take(&testimony("h", "pay", 100, None), MonoTime::START).is_fresh);
+    assert!(!memory.take(&peer_report("h", "pay", 100, None), MonoTime::START).is_fresh);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn an_opening_and_its_phase_are_more_urgent_news_than_its_probes() {
     let mut news = |phase, highest| {
         let probes = Probes { highest, ..Probes::default() };
         let stay = Some(Stay { number: 1, phase, age: Duration::ZERO, probes });
-        memory.take(&testimony("h", "pay", 1, stay), MonoTime::START).of_opening
+        memory.take(&peer_report("h", "pay", 1, stay), MonoTime::START).of_opening
     };
     let told = [(Phase::Open, 0), (Phase::Open, 1), (Phase::HalfOpen, 2), (Phase::HalfOpen, 3), (Phase::Open, 3)];
     let (opening, probe) = (Some(OpeningNews::Opening), Some(OpeningNews::Probe));

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use super::*;
 use crate::core::breaker::state::StateKind;
-use crate::core::digest::{FailureDigest, Testimony};
+use crate::core::digest::{FailureDigest, PeerReport};
 
 fn waiting(name: &str, sequence: u64) -> QueuedAlert {
     let service = ServiceName::parse(name).unwrap();
     let digest = FailureDigest { sequence, ..FailureDigest::of(service, StateKind::Open) };
-    let testimony = Testimony { host: HostId::new("h"), incarnation: 1, age: Duration::ZERO, digest };
-    QueuedAlert { testimony, since: MonoTime::START, from: None }
+    let peer_report = PeerReport { host: HostId::new("h"), incarnation: 1, age: Duration::ZERO, digest };
+    QueuedAlert { peer_report, since: MonoTime::START, from: None }
 }
 
 fn order(queue: &AlertQueue) -> Vec<(String, u64)> {
-    let digest = |waiting: &QueuedAlert| waiting.testimony.digest.clone();
+    let digest = |waiting: &QueuedAlert| waiting.peer_report.digest.clone();
     queue.iter().map(|(_, waiting)| (digest(waiting).service.to_string(), digest(waiting).sequence)).collect()
 }
 

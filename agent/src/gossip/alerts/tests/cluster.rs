@@ -91,7 +91,7 @@ impl Cluster {
             self.datagrams[from] += 1;
             self.bytes += (message.len() + crate::seal::OVERHEAD) as u64;
             for told in wire::read(ClusterTag::of("test"), &message) {
-                let Testimony { host, digest, .. } = told.unwrap().testimony;
+                let PeerReport { host, digest, .. } = told.unwrap().peer_report;
                 let key = (from, host, digest.service, digest.sequence);
                 self.told.entry(key).or_default().insert(self.now);
             }
@@ -110,7 +110,7 @@ impl Cluster {
     fn arrive(&mut self) {
         let Some((_, (to, from, message))) = self.under_way.pop_first() else { return };
         let came = ReceivedAlerts { from, message: &message, waited: Duration::ZERO };
-        for Testimony { host, digest, .. } in self.hosts[to].receive(came, self.now) {
+        for PeerReport { host, digest, .. } in self.hosts[to].receive(came, self.now) {
             self.heard.entry((to, host, digest.service)).or_insert(self.now);
         }
     }

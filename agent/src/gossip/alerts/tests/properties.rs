@@ -60,7 +60,7 @@ proptest! {
         mixed.shuffle(&mut StdRng::seed_from_u64(seed));
         let [one, other] = [once, mixed].map(|said| {
             let mut me = Host::with_peers(9);
-            said.iter().for_each(|told| drop(me.hear(7, std::slice::from_ref(told))));
+            said.iter().for_each(|told| drop(me.receive(7, std::slice::from_ref(told))));
             me.alerts.memory.known()
         });
         prop_assert_eq!(one, other);
@@ -73,9 +73,9 @@ proptest! {
         let mut newest = BTreeMap::new();
         for (host, digest) in said {
             let (key, sequence) = ((host, digest.service.clone()), digest.sequence);
-            let is_told = !me.hear(7, &[told_of(host, digest)]).is_empty();
+            let is_reported = !me.receive(7, &[told_of(host, digest)]).is_empty();
             let is_newer = newest.get(&key).is_none_or(|known| sequence > *known);
-            prop_assert_eq!(is_told, is_newer);
+            prop_assert_eq!(is_reported, is_newer);
             if is_newer {
                 newest.insert(key, sequence);
             }

@@ -6,9 +6,9 @@ use super::*;
 /// Whether a peer's testimony that arrives after `later` is relayed.
 fn passes_on(mut me: Host, later: Duration) -> bool {
     me.sent_within(later.as_millis().try_into().unwrap());
-    assert_eq!(me.hear(4, &[told_of(5, failing("pay", 1))]), ["host-5 pay"], "the driver is always told");
+    assert_eq!(me.receive(4, &[told_of(5, failing("pay", 1))]), ["host-5 pay"], "the driver is always told");
     let (sent, suppressed) = (me.sent_within(10), me.counted("s_suppressed"));
-    assert_eq!(sent.len() == FAN_OUT_TESTIMONY, suppressed == 0);
+    assert_eq!(sent.len() == FAN_OUT_REPORT, suppressed == 0);
     assert_eq!(sent.is_empty(), suppressed == 1);
     suppressed == 0
 }
@@ -16,7 +16,7 @@ fn passes_on(mut me: Host, later: Duration) -> bool {
 /// A host that has just received an opening update.
 fn told_of_a_place() -> Host {
     let mut me = Host::with_peers(20);
-    me.hear(3, &[told_of(3, open("pay", 1, 3))]);
+    me.receive(3, &[told_of(3, open("pay", 1, 3))]);
     me
 }
 
@@ -32,7 +32,7 @@ fn our_own_failures_are_pushed_unless_our_newest_digest_says_that_we_are_in_an_o
     let mut me = Host::with_peers(20);
     me.alerts.published(&[open("published", 1, 3)].into_iter().collect());
     me.push(Urgency::Opening, open("pushed", 2, 3));
-    me.hear(3, &[told_of(3, open("heard", 1, 3))]);
+    me.receive(3, &[told_of(3, open("heard", 1, 3))]);
     me.sent_within(100);
     for name in ["published", "pushed"] {
         me.push(Urgency::Failing, failing(name, 3));
@@ -40,12 +40,12 @@ fn our_own_failures_are_pushed_unless_our_newest_digest_says_that_we_are_in_an_o
     }
     for (name, urgency) in [("heard", Urgency::Failing), ("heard", Urgency::Lone)] {
         me.push(urgency, failing(name, 4));
-        assert_eq!(me.sent_within(10).len(), FAN_OUT_TESTIMONY, "this host did not join, and says what it sees");
+        assert_eq!(me.sent_within(10).len(), FAN_OUT_REPORT, "this host did not join, and says what it sees");
     }
     assert_eq!(me.counted("s_suppressed"), 2);
     for name in ["published", "pushed"] {
         me.push(Urgency::Failing, failing(name, 5));
-        assert_eq!(me.sent_within(10).len(), FAN_OUT_TESTIMONY, "the digest before this one said it is closed: {name}");
+        assert_eq!(me.sent_within(10).len(), FAN_OUT_REPORT, "the digest before this one said it is closed: {name}");
     }
 }
 
@@ -59,7 +59,7 @@ fn with_what_is_published_our_own_failures_are_left_unsaid_and_told_again() {
         assert_eq!(me.sent_within(10), []);
         me.alerts.published(&Published::default());
         me.push(Urgency::Failing, failing("pay", 10 * sequence + 4));
-        assert_eq!(me.sent_within(10).len(), FAN_OUT_TESTIMONY);
+        assert_eq!(me.sent_within(10).len(), FAN_OUT_REPORT);
     }
     assert_eq!(me.counted("s_suppressed"), 6);
 }
@@ -86,7 +86,7 @@ fn each_later_place_settles_anew_and_a_closed_one_settles_nothing() {
     let then = |phase| {
         let mut me = told_of_a_place();
         me.sent_within(1_000);
-        me.hear(3, &[told_of(3, opening("pay", 2, 3, phase, Probes::default()))]);
+        me.receive(3, &[told_of(3, opening("pay", 2, 3, phase, Probes::default()))]);
         assert_eq!(me.sent_within(0).len(), FAN_OUT);
         me
     };

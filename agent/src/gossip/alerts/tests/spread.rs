@@ -69,12 +69,12 @@ fn it_is_as_fast_while_everybody_testifies() {
 /// Shows that a fan-out of four is enough. It averages over random draws, because a single one may do worse.
 #[test]
 fn of_a_hundred_hosts_98_hear_testimony_within_twenty_milliseconds() {
-    let hear = |seed| {
+    let receive = |seed| {
         let mut cluster = Cluster::new(100, LOSSY, seed);
         cluster.push(0, Urgency::Failing, failing("pay", 9));
         cluster.run(Duration::from_millis(20));
         cluster.heard.keys().filter(|(_, _, service)| service.as_str() == "pay").count() + 1
     };
-    let all: Vec<_> = (0..40).map(hear).collect();
+    let all: Vec<_> = (0..40).map(receive).collect();
     assert!(all.iter().sum::<usize>() >= 98 * all.len(), "{all:?}");
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 fn ages(sent: &[OutgoingAlerts]) -> BTreeSet<(HostId, Duration)> {
-    sent.iter().flat_map(read).map(|told| (told.testimony.host, told.testimony.age)).collect()
+    sent.iter().flat_map(read).map(|told| (told.peer_report.host, told.peer_report.age)).collect()
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn what_waited_for_three_seconds_here_is_told_and_what_waited_longer_is_counted(
         me.push(Urgency::Failing, failing("a", 1));
         me.sent_within(0);
         me.push(Urgency::Failing, failing("b", 2));
-        me.hear(4, &[told_of(5, failing("b", 3))]);
+        me.receive(4, &[told_of(5, failing("b", 3))]);
         me.now = me.now + waited;
         let sent = me.alerts.send(me.now, &mut me.rng);
         assert_eq!((sent.is_empty(), me.counted("s_late")), (late == 1, 2 * late));

@@ -15,11 +15,11 @@ fn tag() -> ClusterTag {
 
 fn told(to: Audience, digest: FailureDigest) -> AlertEntry {
     let (host, age) = (HostId::new("web-042"), Duration::from_micros(1_234));
-    AlertEntry { to, testimony: Testimony { host, incarnation: 1_760_000_000, age, digest } }
+    AlertEntry { to, peer_report: PeerReport { host, incarnation: 1_760_000_000, age, digest } }
 }
 
 fn written(told: &AlertEntry, held: Duration) -> Option<Vec<u8>> {
-    entry(told.to, &told.testimony, held)
+    entry(told.to, &told.peer_report, held)
 }
 
 fn message(entries: &[Vec<u8>]) -> Vec<u8> {
@@ -29,7 +29,7 @@ fn message(entries: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// A host that fails at ten calls a second, and has tripped.
-fn usual() -> FailureDigest {
+fn baseline() -> FailureDigest {
     let span = |calls, failed| Span { calls, failed };
     let stay = Stay { number: 3, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
     FailureDigest {
@@ -47,9 +47,9 @@ fn usual() -> FailureDigest {
 #[allow(clippy::print_stderr, reason = "a figure for whoever runs the test by itself")]
 #[test]
 fn a_usual_entry_takes_some_seventy_bytes() {
-    let bytes = written(&told(Audience::All, usual()), Duration::ZERO).unwrap().len();
-    let testimony = FailureDigest { stay: None, ..usual() };
-    let without = written(&told(Audience::All, testimony), Duration::ZERO).unwrap().len();
+    let bytes = written(&told(Audience::All, baseline()), Duration::ZERO).unwrap().len();
+    let peer_report = FailureDigest { stay: None, ..baseline() };
+    let without = written(&told(Audience::All, peer_report), Duration::ZERO).unwrap().len();
     eprintln!("an entry takes {bytes} bytes, {without} without a place");
     assert!(bytes <= 75 && without <= 66, "{bytes} {without}");
 }
@@ -58,8 +58,8 @@ fn a_usual_entry_takes_some_seventy_bytes() {
 fn an_entry_as_long_as_allowed_is_written_and_one_byte_more_is_not() {
     let named = |host: usize| {
         let service = ServiceName::parse(&"s".repeat(200)).unwrap();
-        let mut told = told(Audience::All, FailureDigest { service, ..usual() });
-        told.testimony.host = HostId::new(&"h".repeat(host));
+        let mut told = told(Audience::All, FailureDigest { service, ..baseline() });
+        told.peer_report.host = HostId::new(&"h".repeat(host));
         written(&told, Duration::ZERO).map(|bytes| bytes.len())
     };
     let longest = (1..=64).filter_map(named).max().unwrap();
@@ -69,7 +69,7 @@ fn an_entry_as_long_as_allowed_is_written_and_one_byte_more_is_not() {
 
 #[test]
 fn the_cluster_and_the_version_must_be_ours() {
-    let good = message(&[written(&told(Audience::All, usual()), Duration::ZERO).unwrap()]);
+    let good = message(&[written(&told(Audience::All, baseline()), Duration::ZERO).unwrap()]);
     assert!(read(tag(), &good).all(|told| told.is_ok()));
     assert_eq!(read(ClusterTag::of("other"), &good).collect::<Vec<_>>(), [Err(Malformed)]);
     let later = [&[VERSION + 1], &good[1..]].concat();
@@ -84,7 +84,7 @@ fn a_greeting_says_nothing() {
 
 #[test]
 fn a_malformed_entry_spoils_no_other_and_a_broken_frame_ends_the_message() {
-    let good = written(&told(Audience::All, usual()), Duration::ZERO).unwrap();
+    let good = written(&told(Audience::All, baseline()), Duration::ZERO).unwrap();
     let long = [&good[..], &[0]].concat();
     let results = |entries: &[Vec<u8>]| read(tag(), &message(entries)).map(|told| told.is_ok()).collect::<Vec<_>>();
     assert_eq!(results(&[good.clone(), long, good.clone(), vec![]]), [true, false, true, false]);
@@ -95,15 +95,15 @@ fn a_malformed_entry_spoils_no_other_and_a_broken_frame_ends_the_message() {
     half_a_length.push(1);
     assert_eq!(read(tag(), &half_a_length).map(|told| told.is_ok()).collect::<Vec<_>>(), [true, false]);
     for host in [String::new(), "\u{1b}[2J".to_owned(), "h".repeat(65)] {
-        let mut told = told(Audience::All, usual());
-        told.testimony.host = HostId::from(std::sync::Arc::from(host.as_str()));
+        let mut told = told(Audience::All, baseline());
+        told.peer_report.host = HostId::from(std::sync::Arc::from(host.as_str()));
         assert_eq!(results(&[written(&told, Duration::ZERO).unwrap()]), [false], "{host:?}");
     }
 }
 
 #[test]
 fn a_message_as_long_as_allowed_is_read_and_one_byte_more_is_not() {
-    let good = written(&told(Audience::All, usual()), Duration::ZERO).unwrap();
+    let good = written(&told(Audience::All, baseline()), Duration::ZERO).unwrap();
     let mut full = AlertMessage::new(tag());
     while full.has_room_for(&good) {
         full.add(&good);
@@ -128,7 +128,7 @@ proptest! {
             let bytes = message(&[written(&told, held).unwrap()]);
             let mut read: Vec<_> = read(tag(), &bytes).collect::<Result<_, _>>().unwrap();
             prop_assert_eq!(read.len(), 1);
-            read[0].testimony.age -= held;
+            read[0].peer_report.age -= held;
             prop_assert_eq!(&read[0], &told);
         }
     }

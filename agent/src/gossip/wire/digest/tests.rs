@@ -32,9 +32,9 @@ pub(crate) fn digests() -> impl Strategy<Value = FailureDigest> {
         probes,
     });
     let seen = (prop::array::uniform6(any::<u32>()), any::<u32>());
-    let ramp = (0..=1_000_000_u32, seen, any::<u32>()).prop_map(|(ppm, (delayed, failed), usual_us)| {
-        let usual = Duration::from_micros(usual_us.into());
-        Box::new(RampStatus { share: Rate::from_ppm(ppm).unwrap(), seen: Delays { delayed, failed }, usual })
+    let ramp = (0..=1_000_000_u32, seen, any::<u32>()).prop_map(|(ppm, (delayed, failed), baseline_us)| {
+        let baseline = Duration::from_micros(baseline_us.into());
+        Box::new(RampStatus { share: Rate::from_ppm(ppm).unwrap(), seen: Delays { delayed, failed }, baseline })
     });
     let recovery = (any::<u32>(), prop::option::of(ramp));
     let numbers = (any::<u64>(), any::<u32>(), any::<u32>(), any::<u32>());

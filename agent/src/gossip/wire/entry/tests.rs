@@ -12,7 +12,7 @@ use crate::core::digest::{Flags, Phase, RampStatus, Stay};
 use crate::core::policy::Rate;
 use crate::core::recovery::probes::Probes;
 use crate::core::recovery::ramp::Delays;
-use crate::gossip::wire::digest::WORD_MAX;
+use crate::gossip::wire::digest::LABEL_MAX;
 use crate::gossip::wire::digest::tests::digests;
 
 const STAMP: Stamp = Stamp { heartbeat: 900, beat: Duration::from_millis(50), held: Duration::from_millis(7) };
@@ -69,8 +69,8 @@ fn the_encoding_stands_still() {
     }
     assert_eq!(digest_key(&service()), "d/payments/10.0.0.5:8080");
     let rates = vec![(service(), 10_000), (ServiceName::parse("payments/10.0.0.6:8080").unwrap(), 7)];
-    let word = HostStatus { zone: Some("eu-1".into()), rates, sick: false, deaf: true };
-    let bytes = STANDARD_NO_PAD.decode(host_value(&RoundedStatus::of(&word))).unwrap();
+    let content = HostStatus { zone: Some("eu-1".into()), rates, outlier: false, isolated: true };
+    let bytes = STANDARD_NO_PAD.decode(host_value(&RoundedStatus::of(&content))).unwrap();
     let mut expected = b"\x01\x04eu-1\x02\x02\x00\x16payments/10.0.0.5:8080".to_vec();
     expected.extend([26, 16, 6]);
     expected.extend(b"6:8080\x05");
@@ -109,7 +109,7 @@ fn the_largest_numbers_fit_the_longest_value() {
         ramp: Some(Box::new(RampStatus {
             share: Rate::ALL,
             seen: Delays { delayed: [all; 6], failed: all },
-            usual: Duration::from_micros(all.into()),
+            baseline: Duration::from_micros(all.into()),
         })),
         ..FailureDigest::of(service(), StateKind::Open)
     };
@@ -139,8 +139,8 @@ fn a_malformed_value_is_told_whatever_is_wrong_with_it() {
 #[test]
 fn a_zone_as_long_as_allowed_is_taken_and_not_one_byte_more_nor_one_a_terminal_would_obey() {
     let zone = |text: &str| KeyValue::read(HOST, &host_value(&host(Some(text))));
-    assert!(zone(&"z".repeat(WORD_MAX)).is_ok());
-    assert_eq!(zone(&"z".repeat(WORD_MAX + 1)), Err(Malformed));
+    assert!(zone(&"z".repeat(LABEL_MAX)).is_ok());
+    assert_eq!(zone(&"z".repeat(LABEL_MAX + 1)), Err(Malformed));
     assert_eq!(zone("\u{1b}[2J"), Err(Malformed));
     assert_eq!(zone(""), Err(Malformed));
     assert_eq!(KeyValue::read(HOST, &host_value(&host(None))), Ok(KeyValue::Host(HostStatus::default())));

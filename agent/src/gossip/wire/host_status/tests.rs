@@ -9,8 +9,8 @@ fn service(name: &str) -> ServiceName {
     ServiceName::parse(name).unwrap()
 }
 
-fn word(rates: Vec<(ServiceName, u32)>) -> HostStatus {
-    HostStatus { zone: Some("eu".into()), rates, sick: true, deaf: false }
+fn status(rates: Vec<(ServiceName, u32)>) -> HostStatus {
+    HostStatus { zone: Some("eu".into()), rates, outlier: true, isolated: false }
 }
 
 fn read(bytes: &[u8]) -> Result<HostStatus, Malformed> {
@@ -29,10 +29,10 @@ proptest! {
     #[test]
     fn a_word_reads_back_with_its_names(rates in prop::collection::btree_map("[a-zé]{1,9}(/[0-9]{1,3})?", 1_u32..9_000_000, 0..40)) {
         let rates: Vec<_> = rates.iter().map(|(name, rate)| (service(name), *rate)).collect();
-        let coarse = RoundedStatus::of(&word(rates));
+        let coarse = RoundedStatus::of(&status(rates));
         let back = read(&coarse.fit(1_500)).unwrap();
         prop_assert_eq!(RoundedStatus::of(&back), coarse);
-        prop_assert!(back.sick && !back.deaf && back.zone.as_deref() == Some("eu"));
+        prop_assert!(back.outlier && !back.isolated && back.zone.as_deref() == Some("eu"));
     }
 
     #[test]
@@ -44,7 +44,7 @@ proptest! {
 #[test]
 fn what_does_not_fit_is_left_out_the_busiest_last() {
     let rates: Vec<_> = (0..RATES_MAX).map(|at| (service(&format!("{:x<40}", at * 7_919)), 1 << (at % 30))).collect();
-    let coarse = RoundedStatus::of(&word(rates));
+    let coarse = RoundedStatus::of(&status(rates));
     let (bytes, all) = (coarse.fit(1_500), coarse.fit(usize::MAX));
     assert!(bytes.len() <= 1_500 && bytes.len() > 1_400 && all.len() > 1_500, "{} {}", bytes.len(), all.len());
     let kept = RoundedStatus::of(&read(&bytes).unwrap()).rates;
@@ -56,7 +56,7 @@ fn what_does_not_fit_is_left_out_the_busiest_last() {
 #[test]
 fn two_hundred_instances_of_a_service_fit() {
     let rates = (0..RATES_MAX).map(|at| (service(&format!("payments/10.0.{}.{}:8080", at / 100, at % 100)), 900));
-    let coarse = RoundedStatus::of(&word(rates.collect()));
+    let coarse = RoundedStatus::of(&status(rates.collect()));
     assert_eq!(read(&coarse.fit(2_500)).unwrap().rates.len(), RATES_MAX);
     assert!(read(&coarse.fit(1_500)).unwrap().rates.len() >= 130);
 }
@@ -79,5 +79,5 @@ fn as_many_rates_as_allowed_are_taken_and_not_one_more() {
 
 #[test]
 fn a_rate_of_nothing_is_none() {
-    assert!(RoundedStatus::of(&word(vec![(service("a"), 0)])).rates.is_empty());
+    assert!(RoundedStatus::of(&status(vec![(service("a"), 0)])).rates.is_empty());
 }

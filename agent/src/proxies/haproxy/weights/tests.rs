@@ -14,7 +14,7 @@ impl Asking {
         Self { weights: Weights::default(), now: Instant::now() }
     }
 
-    fn told(&mut self, guidance: &Guidance) -> u32 {
+    fn sent(&mut self, guidance: &Guidance) -> u32 {
         self.now += Duration::from_secs(2);
         self.weights.next(self.now, "payments", Some(guidance))
     }
@@ -32,11 +32,11 @@ fn refused(state: StateKind, percent: u32) -> Guidance {
 #[test]
 fn what_is_refused_has_no_weight() {
     let mut haproxy = Asking::new();
-    assert_eq!(haproxy.told(&refused(StateKind::Open, 0)), 0);
-    assert_eq!(haproxy.told(&refused(StateKind::ForcedOpen, 0)), 0);
-    assert_eq!(haproxy.told(&refused(StateKind::HalfOpen, 100)), 0, "it is another host's turn");
+    assert_eq!(haproxy.sent(&refused(StateKind::Open, 0)), 0);
+    assert_eq!(haproxy.sent(&refused(StateKind::ForcedOpen, 0)), 0);
+    assert_eq!(haproxy.sent(&refused(StateKind::HalfOpen, 100)), 0, "it is another host's turn");
     for state in [StateKind::Closed, StateKind::Disabled, StateKind::MetricsOnly] {
-        assert_eq!(haproxy.told(&goes(state, 100)), 100, "{state:?}");
+        assert_eq!(haproxy.sent(&goes(state, 100)), 100, "{state:?}");
     }
 }
 
@@ -44,44 +44,44 @@ fn what_is_refused_has_no_weight() {
 fn a_weight_lasts_for_two_checks_and_never_passes_the_share() {
     let mut haproxy = Asking::new();
     let probed = goes(StateKind::HalfOpen, 100);
-    assert_eq!([(); 3].map(|()| haproxy.told(&probed)), [10, 10, 20]);
-    assert_eq!(haproxy.told(&refused(StateKind::Ramping, 15)), 15, "a ramp that falls is followed at once");
-    assert_eq!([(); 3].map(|()| haproxy.told(&refused(StateKind::Ramping, 60))), [15, 30, 30]);
+    assert_eq!([(); 3].map(|()| haproxy.sent(&probed)), [10, 10, 20]);
+    assert_eq!(haproxy.sent(&refused(StateKind::Ramping, 15)), 15, "a ramp that falls is followed at once");
+    assert_eq!([(); 3].map(|()| haproxy.sent(&refused(StateKind::Ramping, 60))), [15, 30, 30]);
     // Over already: the rest goes in the same steps.
     let closed = goes(StateKind::Closed, 100);
-    assert_eq!([(); 5].map(|()| haproxy.told(&closed)), [60, 60, 100, 100, 100]);
+    assert_eq!([(); 5].map(|()| haproxy.sent(&closed)), [60, 60, 100, 100, 100]);
 }
 
 #[test]
 fn each_way_back_begins_small() {
     let mut haproxy = Asking::new();
     let probed = goes(StateKind::HalfOpen, 100);
-    assert_eq!([(); 3].map(|()| haproxy.told(&probed)), [10, 10, 20]);
-    assert_eq!(haproxy.told(&refused(StateKind::Open, 0)), 0);
-    assert_eq!(haproxy.told(&goes(StateKind::Open, 100)), 10, "the wait is over");
+    assert_eq!([(); 3].map(|()| haproxy.sent(&probed)), [10, 10, 20]);
+    assert_eq!(haproxy.sent(&refused(StateKind::Open, 0)), 0);
+    assert_eq!(haproxy.sent(&goes(StateKind::Open, 100)), 10, "the wait is over");
     haproxy.now += Duration::from_secs(60);
-    assert_eq!(haproxy.told(&probed), 10, "HAProxy has not asked for long, and may have been restarted");
+    assert_eq!(haproxy.sent(&probed), 10, "HAProxy has not asked for long, and may have been restarted");
 }
 
 #[test]
 fn refusals_that_are_not_enforced_take_no_weight() {
     let mut haproxy = Asking::new();
-    for (enforced, told) in [(0, [100, 100, 100, 100]), (10, [90, 91, 91, 92])] {
+    for (enforced, sent) in [(0, [100, 100, 100, 100]), (10, [90, 91, 91, 92])] {
         let partly = |guidance| Guidance { enforced: Rate::percent(enforced), ..guidance };
         let open = partly(goes(StateKind::Open, 100 - enforced));
         let mut guided = vec![open];
         guided.extend([(); 3].map(|()| partly(goes(StateKind::HalfOpen, 100))));
-        assert_eq!(guided.iter().map(|guidance| haproxy.told(guidance)).collect::<Vec<_>>(), told, "{enforced} %");
+        assert_eq!(guided.iter().map(|guidance| haproxy.sent(guidance)).collect::<Vec<_>>(), sent, "{enforced} %");
     }
     let open = Guidance { enforced: Rate::percent(10), ..refused(StateKind::Open, 90) };
-    assert_eq!(haproxy.told(&open), 90);
+    assert_eq!(haproxy.sent(&open), 90);
 }
 
 #[test]
 fn a_service_has_no_more_weight_than_its_best_instance() {
     let (mut weights, mut now) = (Weights::default(), Instant::now());
     let closed = goes(StateKind::Closed, 100);
-    let mut told = |web1: &Guidance, web2: Option<&Guidance>| {
+    let mut sent = |web1: &Guidance, web2: Option<&Guidance>| {
         now += Duration::from_secs(4);
         let instances = [("payments/web1", Some(web1)), ("payments/web2", web2)];
         let instances = instances.map(|(name, guidance)| weights.next(now, name, guidance));
@@ -89,12 +89,12 @@ fn a_service_has_no_more_weight_than_its_best_instance() {
         (instances, weights.next(now, "payments", Some(&closed)))
     };
     let (open, probed) = (refused(StateKind::Open, 0), goes(StateKind::HalfOpen, 100));
-    assert_eq!(told(&open, Some(&closed)), ([0, 100], 100), "the other takes all calls");
-    assert_eq!(told(&open, None), ([0, 100], 100), "also one that nobody has called yet");
-    assert_eq!(told(&open, Some(&open)), ([0, 0], 10), "held down before the first is back");
-    assert_eq!(told(&probed, Some(&open)), ([10, 0], 10));
-    assert_eq!(told(&probed, Some(&probed)), ([20, 10], 20));
-    assert_eq!(told(&closed, Some(&closed)), ([40, 20], 40));
+    assert_eq!(sent(&open, Some(&closed)), ([0, 100], 100), "the other takes all calls");
+    assert_eq!(sent(&open, None), ([0, 100], 100), "also one that nobody has called yet");
+    assert_eq!(sent(&open, Some(&open)), ([0, 0], 10), "held down before the first is back");
+    assert_eq!(sent(&probed, Some(&open)), ([10, 0], 10));
+    assert_eq!(sent(&probed, Some(&probed)), ([20, 10], 20));
+    assert_eq!(sent(&closed, Some(&closed)), ([40, 20], 40));
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn what_is_remembered_has_an_end() {
     for number in 0..SERVICES_MAX + 5 {
         assert_eq!(weights.next(now, &number.to_string(), Some(&goes(StateKind::HalfOpen, 100))), 10);
     }
-    assert_eq!(weights.told.len(), SERVICES_MAX);
+    assert_eq!(weights.sent.len(), SERVICES_MAX);
     weights.next(now + FORGOTTEN_AFTER, "payments", None);
-    assert_eq!(weights.told.len(), 1, "what nobody asks for any more makes room");
+    assert_eq!(weights.sent.len(), 1, "what nobody asks for any more makes room");
 }

@@ -54,7 +54,9 @@ impl Keys {
     /// Replaces the usual keys of the assigned fields.
     pub(super) fn with(mut self, assigned: &[Field]) -> Self {
         for field in assigned {
-            self.fields.retain(|usual| usual.role.topic() != field.role.topic() || is_status_detail(usual.role));
+            self.fields.retain(|default_field| {
+                default_field.role.topic() != field.role.topic() || is_status_detail(default_field.role)
+            });
             self.fields.push(field.clone());
         }
         self
@@ -112,23 +114,35 @@ pub(super) fn has_value(object: &Object, key: &str) -> bool {
 }
 
 fn assigned_field(what: &str, key: &str) -> Option<Field> {
-    let usual = names::field(names::COMMON, key, key);
+    let default_field = names::field(names::COMMON, key, key);
     let unit_of_key = || {
-        let by_name = usual.as_ref().map(|usual| usual.unit);
+        let by_name = default_field.as_ref().map(|default_field| default_field.unit);
         by_name.or_else(|| Unit::parse(key.rsplit_once('_')?.1)).unwrap_or(Unit::Unknown)
     };
     let (role, unit) = match what {
-        "time" => {
-            (usual.as_ref().map(|usual| usual.role).filter(|role| *role == Role::Start).unwrap_or(Role::End), None)
-        }
+        "time" => (
+            default_field
+                .as_ref()
+                .map(|default_field| default_field.role)
+                .filter(|role| *role == Role::Start)
+                .unwrap_or(Role::End),
+            None,
+        ),
         "start" => (Role::Start, None),
-        "status" => (usual.as_ref().map(|usual| usual.role).filter(is_own_status).unwrap_or(Role::Status), None),
+        "status" => (
+            default_field
+                .as_ref()
+                .map(|default_field| default_field.role)
+                .filter(is_own_status)
+                .unwrap_or(Role::Status),
+            None,
+        ),
         "service" => (Role::Upstream, None),
         "instance" => (Role::Instance, None),
         "duration" => (Role::Total, Some(unit_of_key())),
         _ => (Role::Total, Some(Unit::parse(what.strip_prefix("duration_")?)?)),
     };
-    let follows_redirects = usual.is_some_and(|usual| usual.follows_redirects);
+    let follows_redirects = default_field.is_some_and(|default_field| default_field.follows_redirects);
     (!key.is_empty()).then(|| Field {
         name: key.to_owned(),
         role,

@@ -68,7 +68,7 @@ impl<'f> AccessReader<'f> {
             self.is_unterminated = lines.is_unterminated();
             if let Err(why) = self.line(&line, 1) {
                 let text = || line.chars().take(SAMPLE_MAX).collect();
-                let sample = || Some(Sample { place: format!("{file}:{}", lines.number()), text: text() });
+                let sample = || Some(Sample { location: format!("{file}:{}", lines.number()), text: text() });
                 self.summary.note_skipped(why, 1, sample);
             }
             if self.calls > CALLS_MAX {

@@ -124,8 +124,8 @@ impl Collected {
         }
         seconds.sort_unstable();
         for second in seconds.chunk_by(|one, next| one.0 == next.0) {
-            for (place, (_, index)) in (0..).zip(second) {
-                self.calls.calls[*index as usize].began_ms += place * 1_000 / second.len() as u64;
+            for (rank, (_, index)) in (0..).zip(second) {
+                self.calls.calls[*index as usize].began_ms += rank * 1_000 / second.len() as u64;
             }
         }
     }

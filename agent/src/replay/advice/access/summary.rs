@@ -44,7 +44,7 @@ struct Skipped {
 /// Where a line is, and how it begins.
 #[derive(Debug)]
 pub(super) struct Sample {
-    pub(super) place: String,
+    pub(super) location: String,
     pub(super) text: String,
 }
 
@@ -98,8 +98,8 @@ impl Summary {
             return self.truncated_files.first().map_or_else(|| "the log is empty".to_owned(), truncated);
         };
         let mut text = format!("{}: {}", counted(skipped.lines, "line"), reason(*why));
-        if let Some(Sample { place, text: line }) = &skipped.first {
-            text += &format!("\n{place}: {line}");
+        if let Some(Sample { location, text: line }) = &skipped.first {
+            text += &format!("\n{location}: {line}");
         }
         if matches!(why, Skip::UnknownFormat | Skip::UnknownKeys) {
             text += &format!(
@@ -146,7 +146,7 @@ impl fmt::Display for Summary {
             writeln!(f, "skipped 0 lines")?;
         }
         for (why, Skipped { lines, first }) in &self.skipped {
-            let first = first.as_ref().map(|first| format!(" (first: {})", first.place)).unwrap_or_default();
+            let first = first.as_ref().map(|first| format!(" (first: {})", first.location)).unwrap_or_default();
             writeln!(f, "skipped {}: {}{first}", counted(*lines, "line"), reason(*why))?;
         }
         self.files_without_calls.iter().try_for_each(|file| writeln!(f, "no calls in {file}"))

@@ -39,8 +39,8 @@ proptest! {
         for (at, what, id) in changes {
             change(&mut rings[at], what, id);
             if let Some((from, to)) = heard.next() {
-                let word = rings[from].word(true);
-                rings[to].hear(&word);
+                let status = rings[from].status(true);
+                rings[to].receive(&status);
             }
             for ring in &rings {
                 prop_assert!(!ring.keyring().keys.is_empty() && ring.keyring().keys.len() <= KEYS_MAX);
@@ -48,8 +48,8 @@ proptest! {
         }
         // Twice around, everybody has heard all.
         for (from, to) in [(0, 1), (1, 2), (2, 0), (0, 1), (1, 2), (2, 0)] {
-            let word = rings[from].word(true);
-            rings[to].hear(&word);
+            let status = rings[from].status(true);
+            rings[to].receive(&status);
         }
         prop_assert_eq!(&rings[0], &rings[1]);
         prop_assert_eq!(&rings[1], &rings[2]);
@@ -74,12 +74,12 @@ fn a_rotation_is_install_use_remove() {
     assert_eq!(a.remove(KeyId(1)), Err(RingError::Seals(KeyId(1))));
     assert_eq!(a.choose(KeyId(2)), Err(RingError::Unknown(KeyId(2))));
     a.install(&key(2)).unwrap();
-    assert!(b.hear(&a.word(true)));
+    assert!(b.receive(&a.status(true)));
     assert_eq!((ids(&a), ids(&b)), (vec![1, 2], vec![1, 2]));
     b.choose(KeyId(2)).unwrap();
-    assert!(a.hear(&b.word(true)) && !b.hear(&a.word(true)));
+    assert!(a.receive(&b.status(true)) && !b.receive(&a.status(true)));
     a.remove(KeyId(1)).unwrap();
-    assert!(b.hear(&a.word(true)));
+    assert!(b.receive(&a.status(true)));
     assert_eq!((ids(&a), ids(&b)), (vec![2], vec![2]));
     let other = Key { id: KeyId(1), secret: [9; 32] };
     assert_eq!(a.install(&other), Err(RingError::SameId(KeyId(1))));
@@ -88,7 +88,7 @@ fn a_rotation_is_install_use_remove() {
 #[test]
 fn keys_of_a_file_are_never_passed_on_and_a_removed_one_does_not_come_back_from_it() {
     let mut a = ring(&[1, 2]);
-    assert!(a.word(true).keys.values().all(|(number, told)| (*number, told) == (0, &SharedKey::Held)));
+    assert!(a.status(true).keys.values().all(|(number, told)| (*number, told) == (0, &SharedKey::Held)));
     a.remove(KeyId(2)).unwrap();
     let file = Keyring { keys: vec![key(2), key(1)] };
     assert_eq!(ids(&Ring::restored(&file, &a.changes().unwrap()).unwrap()), [1]);

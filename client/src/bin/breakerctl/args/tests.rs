@@ -151,9 +151,9 @@ fn a_drill_takes_parts_with_their_sign_and_fails_all_calls_unless_they_take_long
         Verb::Drill(drill) => drill.faults(),
         other => panic!("{other:?}"),
     };
-    let usual = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 100_000, for_ms: 30_000 };
-    assert_eq!(faults("drill a"), usual);
-    assert_eq!(faults("drill a --delay 2s"), Faults { fail_ppm: 0, delay_ms: 2_000, ..usual });
+    let baseline = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 100_000, for_ms: 30_000 };
+    assert_eq!(faults("drill a"), baseline);
+    assert_eq!(faults("drill a --delay 2s"), Faults { fail_ppm: 0, delay_ms: 2_000, ..baseline });
     let all = Faults { fail_ppm: 125_000, delay_ms: 2_000, hosts_ppm: 1_000_000, for_ms: 60_000 };
     assert_eq!(faults("drill a --fail 12,5% --delay 2s --hosts 100% --for 60s"), all);
     for wrong in

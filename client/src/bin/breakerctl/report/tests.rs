@@ -3,7 +3,7 @@
 use super::*;
 use crate::screen::Palette;
 
-fn page() -> PastPage {
+fn page() -> HistoryPage {
     let figures = Figures {
         calls: 900,
         failed: 9,
@@ -19,7 +19,7 @@ fn page() -> PastPage {
     let stretch = |lasting_ms, ago| Stretch { lasting_ms, ago, figures };
     let stretches = STRETCHES.iter().flat_map(|(lasting_ms, _)| [stretch(*lasting_ms, 0), stretch(*lasting_ms, 3)]);
     let stretches = stretches.collect();
-    PastPage { hosts: 3, answered: 2, stretches, incidents: Vec::new() }
+    HistoryPage { hosts: 3, answered: 2, stretches, incidents: Vec::new() }
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn without_breakers_what_was_spared_would_have_failed_and_the_rest_gone_well() {
     assert_eq!(row.cost_spared_millionths, Some(1_800_000));
     let row = Row::of(None, &page(), Span::of(Duration::from_secs(3_600)), None);
     assert_eq!((row.calls, row.spared, row.cost_spared_millionths), (2_000, 181, None));
-    assert_eq!(Row::of(None, &PastPage::default(), Span::of(WEEK), None).well_ppm, None);
+    assert_eq!(Row::of(None, &HistoryPage::default(), Span::of(WEEK), None).well_ppm, None);
 }
 
 #[test]
@@ -72,7 +72,7 @@ Drills passed: 2 of 3.
     assert_eq!(text.strip_suffix(&format!("{METHOD}\n")), Some(expected));
     let page = page::page(&document);
     assert!(page.contains("<td>&lt;b&gt;pay&lt;/b&gt;</td>") && !page.contains("<b>"), "{page}");
-    let none = Document { services: vec![Row::of(None, &PastPage::default(), Span::of(WEEK), None)], ..document };
+    let none = Document { services: vec![Row::of(None, &HistoryPage::default(), Span::of(WEEK), None)], ..document };
     let text = render(&none, Screen { palette: Palette::Plain, width: None });
     assert_eq!(text, "No calls since 2026-12-17T00:00:00Z, as far as is known.\n");
 }

@@ -137,7 +137,7 @@ fn page(services: Vec<ServiceStatus>) -> FullStatus {
         details: DetailsPage::default(),
         mesh: Mesh::default(),
         latency: Vec::new(),
-        usual: Vec::new(),
+        baseline: Vec::new(),
     }
 }
 
@@ -462,7 +462,7 @@ proptest! {
         let details = services.iter().map(|service| any_details(&service.service, &node)).collect();
         let notices = vec![Reason { code: node.clone(), text: node.repeat(9) }];
         let page = StatusPage { agent: AgentStatus { node, zone, ..ill }, services, next: None };
-        let seen = FullStatus { page, details: DetailsPage { notices, services: details, next: None }, mesh: Mesh::default(), latency: Vec::new(), usual: Vec::new() };
+        let seen = FullStatus { page, details: DetailsPage { notices, services: details, next: None }, mesh: Mesh::default(), latency: Vec::new(), baseline: Vec::new() };
         for columns in [20, 40, 80, 200] {
             let screen = Screen { width: Some(columns), ..PLAIN };
             let detail = status_detail::render(&seen, &seen.page.services[0], None, screen);

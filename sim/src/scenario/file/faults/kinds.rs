@@ -7,10 +7,10 @@ use breaker_agent::config::yaml::section::{Found, Section};
 
 use super::super::groups;
 use super::super::services::{required, service_named};
-use super::super::word::{duration, rate, share, word};
 use super::Reader;
 use super::operations::{clock_skew, join, leave, operator};
 use crate::plan::{Cuts, Down, FaultKind};
+use crate::scenario::file::scalar::{duration, rate, share, word};
 
 /// A kind of fault.
 pub(super) struct Kind {
@@ -61,7 +61,7 @@ const PAUSE_NEEDS: &str = "a host that never goes on has crashed";
 const ROLLING_INSTEAD: &str = "it ends with the last host";
 
 fn service_down<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
-    let services = service_named(value, reader.stage.places, reader.findings);
+    let services = service_named(value, reader.stage.endpoints, reader.findings);
     let mode = mode(reader, section)?;
     Some(services?.into_iter().map(|service| FaultKind::ServiceDown { service, mode }).collect())
 }
@@ -108,13 +108,13 @@ fn of_service<'a, T>(
     let section = value.section(&["service", key], reader.findings);
     let service = required(value, &section, "service", reader.findings);
     let amount = required(value, &section, key, reader.findings);
-    let services = service_named(&service?, reader.stage.places, reader.findings);
+    let services = service_named(&service?, reader.stage.endpoints, reader.findings);
     let amount = read(&amount?, reader.findings);
     Some((services?, amount?))
 }
 
 fn partition<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
-    let groups = groups::partition(reader.stage.places, value, reader.findings);
+    let groups = groups::partition(reader.stage.endpoints, value, reader.findings);
     let cuts = section.found("only").map_or(Some(Cuts::All), |found| {
         word(&found, reader.findings, "gossip or calls", |scalar| match scalar.text.as_str() {
             "gossip" => Some(Cuts::Gossip),
@@ -129,20 +129,20 @@ fn one_way<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) 
     let section = value.section(&["from", "to"], reader.findings);
     let from = required(value, &section, "from", reader.findings);
     let to = required(value, &section, "to", reader.findings);
-    let [from, to] = groups::ends(reader.stage.places, &[from?, to?], reader.findings)?;
+    let [from, to] = groups::ends(reader.stage.endpoints, &[from?, to?], reader.findings)?;
     Some(vec![FaultKind::OneWay { from, to }])
 }
 
 fn sick_host<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
-    let hosts = reader.stage.places.set_of_hosts(value, reader.findings);
+    let hosts = reader.stage.endpoints.set_of_hosts(value, reader.findings);
     let fails = section.found("fails").map_or(Some(1.0), |found| share(&found, reader.findings));
     Some(vec![FaultKind::SickHost { hosts: hosts?, fails: fails? }])
 }
 
 fn liar<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
-    let hosts = reader.stage.places.set_of_hosts(value, reader.findings);
+    let hosts = reader.stage.endpoints.set_of_hosts(value, reader.findings);
     let service = required(&reader.line, section, "service", reader.findings)?;
-    let services = service_named(&service, reader.stage.places, reader.findings)?;
+    let services = service_named(&service, reader.stage.endpoints, reader.findings)?;
     let hosts = hosts?;
     Some(services.into_iter().map(|service| FaultKind::Liar { hosts: hosts.clone(), service }).collect())
 }
@@ -164,17 +164,17 @@ fn delay<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) ->
 }
 
 fn crash<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {
-    let hosts = reader.stage.places.set_of_hosts(value, reader.findings);
+    let hosts = reader.stage.endpoints.set_of_hosts(value, reader.findings);
     let after = section.found("restart_after").map(|found| duration(&found, reader.findings));
     Some(vec![FaultKind::Crash { hosts: hosts?, restart_after: after.map_or(Some(None), |after| after.map(Some))? }])
 }
 
 fn pause<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
-    Some(vec![FaultKind::Pause { hosts: reader.stage.places.set_of_hosts(value, reader.findings)? }])
+    Some(vec![FaultKind::Pause { hosts: reader.stage.endpoints.set_of_hosts(value, reader.findings)? }])
 }
 
 fn gossip_dead<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
-    Some(vec![FaultKind::GossipDead { hosts: reader.stage.places.set_of_hosts(value, reader.findings)? }])
+    Some(vec![FaultKind::GossipDead { hosts: reader.stage.endpoints.set_of_hosts(value, reader.findings)? }])
 }
 
 fn rolling_restart<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {

@@ -4,9 +4,9 @@ use breaker_agent::config::yaml::section::{Found, Section, one_of};
 use breaker_client::wire::Action;
 
 use super::super::services::{required, service_named};
-use super::super::word::{duration, text, time};
 use super::Reader;
 use crate::plan::{Command, FaultKind};
+use crate::scenario::file::scalar::{duration, text, time};
 
 /// `{run: force-open, service: payments, host: h1}`. The command runs on each host named, or on h0.
 pub(super) fn operator<'a>(
@@ -15,8 +15,8 @@ pub(super) fn operator<'a>(
     line: &Section<'a>,
 ) -> Option<Vec<FaultKind>> {
     let section = value.section(&["run", "service", "host"], reader.findings);
-    let places = reader.stage.places;
-    let hosts = section.found("host").map_or(Some(vec![0]), |found| places.set_of_hosts(&found, reader.findings))?;
+    let endpoints = reader.stage.endpoints;
+    let hosts = section.found("host").map_or(Some(vec![0]), |found| endpoints.set_of_hosts(&found, reader.findings))?;
     let run = required(value, &section, "run", reader.findings)?;
     let names: Vec<&str> = Command::ACTIONS.iter().map(|(name, _)| *name).chain(["reload", "rotate-keys"]).collect();
     let name = text(&run, reader.findings, &one_of(&names))?;
@@ -24,8 +24,8 @@ pub(super) fn operator<'a>(
     let commands = match (action, name) {
         (Some(action), _) => {
             let service = required(value, &section, "service", reader.findings)?;
-            let services = service_named(&service, places, reader.findings)?;
-            services.into_iter().map(|service| Command::Order { action, service }).collect()
+            let services = service_named(&service, endpoints, reader.findings)?;
+            services.into_iter().map(|service| Command::ClusterOverride { action, service }).collect()
         }
         (None, "reload") => vec![Command::Reload],
         (None, "rotate-keys") => vec![Command::RotateKeys],
@@ -49,11 +49,11 @@ pub(super) fn operator<'a>(
 }
 
 pub(super) fn join<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
-    Some(vec![FaultKind::Join { hosts: reader.stage.places.set_of_hosts(value, reader.findings)? }])
+    Some(vec![FaultKind::Join { hosts: reader.stage.endpoints.set_of_hosts(value, reader.findings)? }])
 }
 
 pub(super) fn leave<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, _: &Section<'a>) -> Option<Vec<FaultKind>> {
-    Some(vec![FaultKind::Leave { hosts: reader.stage.places.set_of_hosts(value, reader.findings)? }])
+    Some(vec![FaultKind::Leave { hosts: reader.stage.endpoints.set_of_hosts(value, reader.findings)? }])
 }
 
 /// `{hosts: h3, ahead: 1h}` or `{hosts: h3, behind: 500ms}`.
@@ -70,7 +70,7 @@ pub(super) fn clock_skew<'a>(
     }
     let section = value.section(&["hosts", "ahead", "behind"], reader.findings);
     let hosts = required(value, &section, "hosts", reader.findings)?;
-    let hosts = reader.stage.places.set_of_hosts(&hosts, reader.findings)?;
+    let hosts = reader.stage.endpoints.set_of_hosts(&hosts, reader.findings)?;
     let (by, sign) = match (section.found("ahead"), section.found("behind")) {
         (Some(by), None) => (by, 1),
         (None, Some(by)) => (by, -1),

@@ -96,9 +96,13 @@ fn s1_of_what_has_children_nothing_is_promised() {
 
 #[test]
 fn s1_what_a_sick_host_sees_counts_nowhere() {
-    for (sick, expected) in [(true, false), (false, true)] {
+    for (outlier, expected) in [(true, false), (false, true)] {
         let stand = good_calls(3);
-        stand.say(0, HostNotice::Sick(true)).say(0, HostNotice::Sick(sick)).until(10_100).enters(0, "a", started(1));
+        stand.say(0, HostNotice::Outlier(true)).say(0, HostNotice::Outlier(outlier)).until(10_100).enters(
+            0,
+            "a",
+            started(1),
+        );
         assert_eq!(breaks(&stand, "S1"), expected);
     }
 }

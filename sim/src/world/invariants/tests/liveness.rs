@@ -5,7 +5,7 @@ use super::*;
 /// A service that dies at 10 s for 10 hosts, and so many calls of theirs that fail.
 fn dying(failed: usize) -> Stand {
     let stand = stand(10, vec![fault(10, 20, down()), fault(10, 20, FaultKind::Loss { share: 0.3 })]);
-    stand.until(10_000).fault(0, Turn::Begins);
+    stand.until(10_000).fault(0, FaultEdge::Begins);
     for call in 0..failed {
         stand.call(call % 10, "a", AttemptOutcome::Failed);
     }
@@ -31,7 +31,7 @@ fn l1_an_outage_costs_few_calls() {
 fn l1_an_outage_nobody_refuses_costs_too_many_in_the_end() {
     for (failed, expected) in [(60, false), (61, true)] {
         let stand = dying(failed);
-        stand.until(20_000).fault(0, Turn::Ends);
+        stand.until(20_000).fault(0, FaultEdge::Ends);
         assert_eq!(breaks(&stand, "L1"), expected);
     }
 }
@@ -40,7 +40,7 @@ fn l1_an_outage_nobody_refuses_costs_too_many_in_the_end() {
 fn l1_calls_that_fail_after_a_short_outage_were_on_their_way() {
     let stand = dying(60);
     let hanging: Vec<_> = (0..40).map(|call| stand.hangs(call % 10, "a")).collect();
-    stand.until(10_600).fault(0, Turn::Ends).until(11_000);
+    stand.until(10_600).fault(0, FaultEdge::Ends).until(11_000);
     hanging.into_iter().for_each(|fail| fail());
     assert!(!breaks(&stand, "L1"));
 }
@@ -48,13 +48,13 @@ fn l1_calls_that_fail_after_a_short_outage_were_on_their_way() {
 #[test]
 fn l1_judges_no_outage_that_something_else_clouds() {
     let clouds: [fn(&Stand) -> &Stand; 3] = [
-        |stand| stand.fault(1, Turn::Begins),
+        |stand| stand.fault(1, FaultEdge::Begins),
         |stand| stand.lives(9, HostChange::Crashed),
         |stand| stand.lives(9, HostChange::Paused),
     ];
     for cloud in clouds {
         let stand = dying(100);
-        cloud(&stand).until(20_000).fault(0, Turn::Ends);
+        cloud(&stand).until(20_000).fault(0, FaultEdge::Ends);
         assert_eq!(stand.broken(), [""; 0]);
     }
 }
@@ -64,18 +64,18 @@ fn l1_leaves_it_to_a_scenario_that_says_itself_how_many_may_fail() {
     let mut generous = run(10, &["a"], vec![fault(10, 20, down())]);
     generous.scenario.expect.insert("doomed_calls".to_owned(), 1_000.0);
     let stand = Stand::of(&generous);
-    stand.until(10_000).fault(0, Turn::Begins);
+    stand.until(10_000).fault(0, FaultEdge::Begins);
     for call in 0..100 {
         stand.call(call % 10, "a", AttemptOutcome::Failed);
     }
-    stand.until(20_000).fault(0, Turn::Ends);
+    stand.until(20_000).fault(0, FaultEdge::Ends);
     assert_eq!(stand.broken(), [""; 0]);
 }
 
 #[test]
 fn l2_what_is_well_closes() {
     let stand = opened(10, vec![fault(10, 20, down())]);
-    stand.fault(0, Turn::Begins).until(20_000).fault(0, Turn::Ends).until(30_000);
+    stand.fault(0, FaultEdge::Begins).until(20_000).fault(0, FaultEdge::Ends).until(30_000);
     assert_eq!(stand.broken(), [""; 0]);
     for host in 0..9 {
         stand.closes(host, "a");
@@ -86,7 +86,7 @@ fn l2_what_is_well_closes() {
 #[test]
 fn l2_nothing_is_asked_while_a_fault_is_in_force_or_nobody_calls() {
     let stand = opened(10, vec![fault(10, 20, down())]);
-    stand.fault(0, Turn::Begins).until(300_000);
+    stand.fault(0, FaultEdge::Begins).until(300_000);
     assert_eq!(stand.broken(), [""; 0]);
 
     let mut seldom = run(10, &["a"], vec![]);
@@ -158,11 +158,11 @@ fn l3_where_calls_arrive_probes_go() {
 #[test]
 fn l5_after_a_heal_there_is_one_number() {
     let stand = stand(10, vec![fault(10, 20, partition(0..5, 5..10))]);
-    stand.until(10_000).fault(0, Turn::Begins);
+    stand.until(10_000).fault(0, FaultEdge::Begins);
     for host in 5..10 {
         stand.call(host, "a", AttemptOutcome::Failed).enters(host, "a", started(if host < 8 { 1 } else { 2 }));
     }
-    stand.until(20_000).fault(0, Turn::Ends).until(60_000);
+    stand.until(20_000).fault(0, FaultEdge::Ends).until(60_000);
     assert!(breaks(&stand, "L5"), "{:?}", stand.broken());
 }
 
@@ -179,7 +179,12 @@ fn l5_hosts_on_their_way_to_one_number_have_the_time_they_need() {
 /// One of ten restarts while the others are in an opening; what happens then is up to the test.
 fn restarted(then: impl Fn(&Stand)) -> Vec<String> {
     let stand = opened(10, vec![fault(5, 100, down())]);
-    stand.fault(0, Turn::Begins).lives(0, HostChange::Crashed).until(11_000).lives(0, HostChange::Started).asks(0, "a");
+    stand
+        .fault(0, FaultEdge::Begins)
+        .lives(0, HostChange::Crashed)
+        .until(11_000)
+        .lives(0, HostChange::Started)
+        .asks(0, "a");
     then(&stand);
     stand.until(16_300).broken()
 }
@@ -205,7 +210,7 @@ fn l6_good_calls_and_the_others_leaving_excuse_it() {
 /// One of ten is stopped for 30 s, while the others move on to another opening; when it follows, if ever.
 fn stopped(follows_at: Option<u64>) -> Vec<String> {
     let stand = opened(10, vec![fault(5, 100, down())]);
-    stand.fault(0, Turn::Begins).lives(0, HostChange::Paused).until(40_000);
+    stand.fault(0, FaultEdge::Begins).lives(0, HostChange::Paused).until(40_000);
     for host in 1..10 {
         stand.enters(host, "a", adopted(2));
     }
@@ -223,28 +228,28 @@ fn l7_who_was_stopped_takes_the_place_of_the_others() {
 }
 
 /// One of twenty is sick from 20 s on; when it is told, if ever.
-fn sick(told_at: Option<u64>) -> Vec<String> {
+fn outlier(updated_at: Option<u64>) -> Vec<String> {
     let stand = stand(20, vec![fault(20, 60, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
-    stand.until(20_000).fault(0, Turn::Begins);
-    if let Some(at) = told_at {
-        stand.until(at).say(3, HostNotice::Sick(true));
+    stand.until(20_000).fault(0, FaultEdge::Begins);
+    if let Some(at) = updated_at {
+        stand.until(at).say(3, HostNotice::Outlier(true));
     }
     stand.until(40_000).broken()
 }
 
 #[test]
 fn l8_a_sick_host_is_told_within_ten_seconds() {
-    assert_eq!(sick(Some(30_000)), [""; 0]);
-    assert_eq!(sick(Some(30_700)), ["L8"]);
-    assert_eq!(sick(None), ["L8"]);
+    assert_eq!(outlier(Some(30_000)), [""; 0]);
+    assert_eq!(outlier(Some(30_700)), ["L8"]);
+    assert_eq!(outlier(None), ["L8"]);
 }
 
 #[test]
 fn l8_a_cured_host_closes() {
     for (closes_at, expected) in [(42_000, &[] as &[&str]), (100_000, &["L8"])] {
         let stand = stand(20, vec![fault(20, 40, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
-        stand.until(20_000).fault(0, Turn::Begins).until(21_000).say(3, HostNotice::Sick(true));
-        stand.changes(3, "a", StateKind::Open).until(40_000).fault(0, Turn::Ends);
+        stand.until(20_000).fault(0, FaultEdge::Begins).until(21_000).say(3, HostNotice::Outlier(true));
+        stand.changes(3, "a", StateKind::Open).until(40_000).fault(0, FaultEdge::Ends);
         stand.until(closes_at).changes(3, "a", StateKind::HalfOpen).changes(3, "a", StateKind::Closed);
         assert_eq!(stand.broken(), expected);
     }
@@ -255,6 +260,6 @@ fn l8_expects_nothing_of_a_host_that_calls_little() {
     let mut run = run(20, &["a", "b", "c"], vec![fault(20, 60, FaultKind::SickHost { hosts: vec![3], fails: 1.0 })]);
     run.scenario.callers[0] = Callers { rate: 4.9, ..run.scenario.callers[0].clone() };
     let stand = Stand::of(&run);
-    stand.until(20_000).fault(0, Turn::Begins).until(40_000);
+    stand.until(20_000).fault(0, FaultEdge::Begins).until(40_000);
     assert_eq!(stand.broken(), [""; 0]);
 }

@@ -16,7 +16,7 @@ fn operated(faults: Vec<Fault>) -> Stand {
 }
 
 fn order(stand: &Stand, host: usize, action: Action, seconds: Option<u64>, reply: Reply) {
-    let order = stand.world.ordered(host, "a", action, seconds.map(Duration::from_secs));
+    let order = stand.world.overridden(host, "a", action, seconds.map(Duration::from_secs));
     stand.world.replied(order, reply);
 }
 
@@ -54,7 +54,7 @@ fn an_idle_host_must_close_after_an_override() {
 #[test]
 fn an_outage_is_a_cause_for_as_long_as_it_lasts() {
     let stand = operated(vec![fault(0, 500, down())]);
-    stand.fault(0, Turn::Begins);
+    stand.fault(0, FaultEdge::Begins);
     assert!(!breaks(shows(stand.until(400_000), 2, State::Open), "S14"));
 }
 
@@ -63,7 +63,7 @@ fn an_order_must_arrive_within_the_settling_time_unless_the_network_is_cut() {
     for (ms, is_cut, is_broken) in [(14_000, false, false), (15_000, false, true), (60_000, true, false)] {
         let stand = operated(vec![fault(0, 100, partition(0..1, 1..3))]);
         if is_cut {
-            stand.fault(0, Turn::Begins);
+            stand.fault(0, FaultEdge::Begins);
         }
         order(&stand, 0, Action::Disable, None, Reply::Accepted);
         assert_eq!(breaks(shows(stand.until(ms), 1, State::Closed), "L10"), is_broken, "{ms}");

@@ -41,10 +41,10 @@ fn s1_who_stands_open_by_itself_is_failing_and_who_joined_is_not() {
 
 #[test]
 fn s2_nobody_else_trips_for_a_few_sick_hosts() {
-    let sick = |hosts: usize| vec![fault(5, 60, FaultKind::SickHost { hosts: (0..hosts).collect(), fails: 1.0 })];
+    let outlier = |hosts: usize| vec![fault(5, 60, FaultKind::SickHost { hosts: (0..hosts).collect(), fails: 1.0 })];
     for (count, expected) in [(2, true), (3, false)] {
-        let stand = stand(10, sick(count));
-        stand.until(5_000).fault(0, Turn::Begins).until(10_000).changes(0, "a", StateKind::Open);
+        let stand = stand(10, outlier(count));
+        stand.until(5_000).fault(0, FaultEdge::Begins).until(10_000).changes(0, "a", StateKind::Open);
         assert!(!breaks(&stand, "S2"), "the sick host itself may");
         stand.changes(9, "a", StateKind::Open);
         assert_eq!(breaks(&stand, "S2"), expected, "{count} of 10 hosts sick");
@@ -56,7 +56,7 @@ fn s2_liars_count_as_the_sick_do_but_only_of_their_service() {
     for (service, expected) in [("a", false), ("b", true)] {
         let what = FaultKind::Liar { hosts: vec![0, 1, 2], service: service.to_owned() };
         let stand = stand(10, vec![fault(5, 60, what)]);
-        stand.until(5_000).fault(0, Turn::Begins).until(10_000).changes(9, "a", StateKind::Open);
+        stand.until(5_000).fault(0, FaultEdge::Begins).until(10_000).changes(9, "a", StateKind::Open);
         assert_eq!(breaks(&stand, "S2"), expected);
     }
 }
@@ -68,7 +68,7 @@ fn s2_a_zone_has_a_quorum_of_its_own() {
     run.scenario.zones = vec![zone("east", 4), zone("west", 8)];
     for (host, expected) in [(3, false), (4, true)] {
         let stand = Stand::of(&run);
-        stand.until(5_000).fault(0, Turn::Begins).until(10_000).changes(host, "a", StateKind::Open);
+        stand.until(5_000).fault(0, FaultEdge::Begins).until(10_000).changes(host, "a", StateKind::Open);
         assert_eq!(breaks(&stand, "S2"), expected, "host {host}");
     }
 }
@@ -77,7 +77,7 @@ fn s2_a_zone_has_a_quorum_of_its_own() {
 fn s2_whatever_was_wrong_explains_a_trip_for_as_long_as_it_is_remembered() {
     for (at, expected) in [(89_999, false), (90_000, true)] {
         let stand = stand(10, vec![fault(10, 20, down())]);
-        stand.until(10_000).fault(0, Turn::Begins).until(20_000).fault(0, Turn::Ends);
+        stand.until(10_000).fault(0, FaultEdge::Begins).until(20_000).fault(0, FaultEdge::Ends);
         stand.until(at).changes(0, "a", StateKind::Open);
         assert_eq!(breaks(&stand, "S2"), expected, "at {at} ms");
     }
@@ -152,7 +152,7 @@ fn s6_a_success_makes_the_pace_faster() {
 #[test]
 fn s6_groups_that_cannot_hear_each_other_have_a_budget_each() {
     let stand = opened(6, vec![fault(11, 100, partition(0..3, 3..6))]);
-    stand.until(11_000).fault(0, Turn::Begins).until(12_000);
+    stand.until(11_000).fault(0, FaultEdge::Begins).until(12_000);
     for probe in 0..187 {
         stand.probes(0, "a", probe).probes(3, "a", probe);
     }

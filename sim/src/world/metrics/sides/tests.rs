@@ -3,7 +3,7 @@
 use breaker_agent::core::breaker::state::StateKind;
 
 use crate::plan::{Cuts, Endpoint, FaultKind};
-use crate::world::Turn;
+use crate::world::FaultEdge;
 use crate::world::calls::AttemptOutcome;
 use crate::world::tests::{Stand, fault, run};
 
@@ -12,11 +12,11 @@ fn lived(later: Vec<crate::plan::Fault>) -> Stand {
     let groups = vec![vec![Endpoint::Host(0)], vec![Endpoint::Host(1)]];
     let faults = [vec![fault(10, 20, FaultKind::Partition { groups, cuts: Cuts::All })], later].concat();
     let stand = Stand::of(&run(2, &["a"], faults));
-    stand.until(10_000).fault(0, Turn::Begins);
+    stand.until(10_000).fault(0, FaultEdge::Begins);
     for ms in (10_000..40_000).step_by(100) {
         match (stand.until(ms), ms) {
             (_, 11_000) => stand.changes(1, "a", StateKind::Open),
-            (_, 20_000) => stand.fault(0, Turn::Ends),
+            (_, 20_000) => stand.fault(0, FaultEdge::Ends),
             (_, 23_000) => stand.changes(1, "a", StateKind::Closed),
             _ => &stand,
         };
@@ -54,7 +54,7 @@ fn a_partition_that_hides_a_service_is_measured_like_an_outage() {
 #[test]
 fn a_later_fault_is_not_blamed_on_the_partition() {
     let stand = lived(vec![fault(40, 50, FaultKind::SickHost { hosts: vec![0], fails: 1.0 })]);
-    stand.fault(1, Turn::Begins).call(0, "a", AttemptOutcome::Made).changes(0, "a", StateKind::Open).until(45_000);
+    stand.fault(1, FaultEdge::Begins).call(0, "a", AttemptOutcome::Made).changes(0, "a", StateKind::Open).until(45_000);
     let partition = stand.finish().partitions.remove(0);
     assert_eq!((partition.until_s, partition.sides[0].failed_calls), (40.0, 0));
     assert_eq!(partition.sides[1].agreed_ms, Some(3_000.0));

@@ -8,7 +8,7 @@ use crate::core::name::ServiceName;
 use crate::core::recovery::probes::Probes;
 
 /// One more failed call in each longer span.
-fn told(stay: Option<(u64, Phase)>) -> Testimony {
+fn told(stay: Option<(u64, Phase)>) -> PeerReport {
     let mut spans = Spans::default();
     for (index, span) in (1..).zip(&mut spans) {
         *span = Span { calls: index, failed: index };
@@ -17,12 +17,12 @@ fn told(stay: Option<(u64, Phase)>) -> Testimony {
     let flags = Flags { standing: true, ..Flags::default() };
     let service = ServiceName::parse("payments").unwrap();
     let digest = FailureDigest { spans, stay, flags, ..FailureDigest::of(service, StateKind::Closed) };
-    Testimony { host: HostId::new("a"), incarnation: 1, age: Duration::ZERO, digest }
+    PeerReport { host: HostId::new("a"), incarnation: 1, age: Duration::ZERO, digest }
 }
 
-fn seen(testimony: &Testimony, age: Duration, cutoff: Cutoff) -> ([u32; SPANS], bool) {
+fn seen(peer_report: &PeerReport, age: Duration, cutoff: Cutoff) -> ([u32; SPANS], bool) {
     let status = HostStatus::default();
-    let caller = CallingPeer { host: &testimony.host, status: &status, rate: 0, told: Some((testimony, age)) };
+    let caller = CallingPeer { host: &peer_report.host, status: &status, rate: 0, latest: Some((peer_report, age)) };
     (caller.spans(cutoff).0.map(|span| span.failed), caller.is_standing(cutoff))
 }
 

@@ -31,10 +31,10 @@ fn patient_for(ms: u64) -> CallLimits {
 }
 
 /// A ramp whose baseline comes from a nearer host's probes, and peers that keep reporting that baseline.
-fn near(usual: u64) -> (Ramp, Vec<PeerRamp>) {
-    let usual = Duration::from_millis(usual);
-    let ramp = Ramp::begin(at(0), RampStart { usual, ..start(Rate::percent(30)) });
-    (ramp, vec![PeerRamp { seen: Delays::default(), usual, ..heard(0, 0) }; 3])
+fn near(baseline: u64) -> (Ramp, Vec<PeerRamp>) {
+    let baseline = Duration::from_millis(baseline);
+    let ramp = Ramp::begin(at(0), RampStart { baseline, ..start(Rate::percent(30)) });
+    (ramp, vec![PeerRamp { seen: Delays::default(), baseline, ..heard(0, 0) }; 3])
 }
 
 #[test]
@@ -46,11 +46,11 @@ fn who_is_far_from_the_service_gets_all_calls_too() {
 
 #[test]
 fn calls_that_take_most_of_their_callers_patience_on_good_days_are_not_late() {
-    for (usual, patience, spread) in [(900, 1_000, 100), (300, 500, 200)] {
-        let (mut ramp, heard) = near(usual);
-        let took = |ms: u64| usual * 4 / 5 + ms / 100 * 37 % spread;
+    for (baseline, patience, spread) in [(900, 1_000, 100), (300, 500, 200)] {
+        let (mut ramp, heard) = near(baseline);
+        let took = |ms: u64| baseline * 4 / 5 + ms / 100 * 37 % spread;
         let moves = call(&mut ramp, 60, patient_for(patience), took, &heard);
-        assert_eq!(moves.last(), Some(&RampStep::Done), "{usual} of {patience}: {moves:?}");
+        assert_eq!(moves.last(), Some(&RampStep::Done), "{baseline} of {patience}: {moves:?}");
     }
 }
 

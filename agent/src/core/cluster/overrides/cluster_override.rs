@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::core::breaker::state::{Action, Hold};
+use crate::core::breaker::state::{Action, LocalOverride};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::{Moment, MonoTime};
 
 /// An override of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Order {
+pub struct ClusterOverride {
     pub service: ServiceName,
     /// Its stamp: the cluster time at which it was issued, in milliseconds since 1970, or the previous stamp of its
     /// subject plus one if that is higher. Agents without the register count from one.
@@ -59,8 +59,8 @@ pub enum Command {
 /// An order with its times on this host's monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// Its `age` is not maintained; see [`Entry::order_at`].
-    pub(super) order: Order,
+    /// Its `age` is not maintained; see [`Entry::override_at`].
+    pub(super) cluster_override: ClusterOverride,
     pub(super) issued: Moment,
     /// When this host may mark it as expired. This ignores the order's age, which a restart with a wrong clock
     /// falsifies, so that no such host can end an override for the others.
@@ -69,24 +69,24 @@ pub(super) struct Entry {
 
 impl Command {
     /// Whether it stays in force until it expires or is revoked.
-    pub fn holds(self) -> bool {
+    pub fn is_lasting(self) -> bool {
         matches!(self, Self::ForceOpen | Self::Disable | Self::MetricsOnly | Self::Deploy)
     }
 
     /// Returns the matching breaker action.
-    pub fn action(self, hold: Hold) -> Action {
+    pub fn action(self, local_override: LocalOverride) -> Action {
         match self {
-            Self::ForceOpen => Action::ForceOpen(hold),
-            Self::Disable => Action::Disable(hold),
-            Self::MetricsOnly => Action::MetricsOnly(hold),
-            Self::ForceClose => Action::ForceClose(Some(hold.word())),
-            Self::Reset => Action::Reset(Some(hold.word())),
-            Self::Deploy => Action::Deploy(hold),
+            Self::ForceOpen => Action::ForceOpen(local_override),
+            Self::Disable => Action::Disable(local_override),
+            Self::MetricsOnly => Action::MetricsOnly(local_override),
+            Self::ForceClose => Action::ForceClose(Some(local_override.operator())),
+            Self::Reset => Action::Reset(Some(local_override.operator())),
+            Self::Deploy => Action::Deploy(local_override),
         }
     }
 }
 
-impl Order {
+impl ClusterOverride {
     pub fn subject(&self) -> Subject {
         Subject { service: self.service.clone(), is_deploy: self.command == Command::Deploy }
     }
@@ -98,19 +98,19 @@ impl Order {
 
     /// Whether all hosts agree that it has no effect any more.
     pub(super) fn has_ended(&self) -> bool {
-        self.is_expired || !self.command.holds()
+        self.is_expired || !self.command.is_lasting()
     }
 
     /// Returns the action that applies it on a host, as a cluster-wide override.
     pub fn action(&self, now: MonoTime) -> Action {
         let given = self.reason.as_deref().map(|reason| format!("{reason} ")).unwrap_or_default();
         let reason = Some(Arc::from(format!("{given}(for the whole cluster, said on {})", self.host)));
-        self.command.action(Hold { reason, ..self.hold(now) })
+        self.command.action(LocalOverride { reason, ..self.local_override(now) })
     }
 
-    pub fn hold(&self, now: MonoTime) -> Hold {
+    pub fn local_override(&self, now: MonoTime) -> LocalOverride {
         let until = self.lasting.map(|lasting| now + lasting.saturating_sub(self.age));
-        Hold { uid: self.uid, reason: self.reason.clone(), until }
+        LocalOverride { uid: self.uid, reason: self.reason.clone(), until }
     }
 
     /// Whether it holds and has time left.
@@ -120,18 +120,19 @@ impl Order {
 }
 
 impl Entry {
-    pub(super) fn new(now: MonoTime, order: Order) -> Self {
-        let expires = order.lasting.map(|lasting| now + lasting + EXPIRY_MARGIN);
-        Self { issued: Moment::before(now, order.age), expires, order }
+    pub(super) fn new(now: MonoTime, cluster_override: ClusterOverride) -> Self {
+        let expires = cluster_override.lasting.map(|lasting| now + lasting + EXPIRY_MARGIN);
+        Self { issued: Moment::before(now, cluster_override.age), expires, cluster_override }
     }
 
     /// Returns the order with its current age.
-    pub(super) fn order_at(&self, now: MonoTime) -> Order {
-        Order { age: self.issued.age(now), ..self.order.clone() }
+    pub(super) fn override_at(&self, now: MonoTime) -> ClusterOverride {
+        ClusterOverride { age: self.issued.age(now), ..self.cluster_override.clone() }
     }
 
     pub(super) fn is_in_force(&self, now: MonoTime) -> bool {
-        !self.order.has_ended() && self.order.lasting.is_none_or(|lasting| self.issued.age(now) < lasting)
+        !self.cluster_override.has_ended()
+            && self.cluster_override.lasting.is_none_or(|lasting| self.issued.age(now) < lasting)
     }
 }
 

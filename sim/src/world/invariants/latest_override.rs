@@ -14,7 +14,7 @@ use breaker_client::wire::{Action, State};
 
 use crate::fabric::host_name;
 use crate::world::facts::{Facts, Status, WorldEvent};
-use crate::world::orders::Order;
+use crate::world::overrides::ClusterOverride;
 use crate::world::roster::PathId;
 use crate::world::truth::Window;
 use crate::world::{HostChange, Reply};
@@ -23,7 +23,7 @@ use super::{Invariant, breaker_label};
 
 /// L10.
 #[derive(Default)]
-pub(super) struct LatestOrder {
+pub(super) struct LatestOverride {
     /// The hosts that must know each accepted order.
     known_by: BTreeMap<usize, BTreeSet<usize>>,
     /// For each register, the last host that knew all its orders, and what it showed.
@@ -42,33 +42,39 @@ struct Shown {
     host: usize,
     at: Duration,
     /// The number of the register's last order at that time.
-    last_order: usize,
+    last_override: usize,
     in_force: Option<Action>,
 }
 
-impl Invariant for LatestOrder {
+impl Invariant for LatestOverride {
     fn name(&self) -> &'static str {
         "L10"
     }
 
-    fn says(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         "the latest order is in force on every host that has been connected for 15 s"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
-        if !facts.roster.follows_orders || facts.orders.is_empty() {
+        if !facts.roster.follows_overrides || facts.overrides.is_empty() {
             return None;
         }
         match what {
-            WorldEvent::Replied { order: number } => {
-                let order = facts.orders.get(*number).filter(|order| order.reply == Some(Reply::Accepted))?;
-                self.known_by.entry(*number).or_default().insert(order.host);
+            WorldEvent::Replied { cluster_override: number } => {
+                let cluster_override = facts
+                    .overrides
+                    .get(*number)
+                    .filter(|cluster_override| cluster_override.reply == Some(Reply::Accepted))?;
+                self.known_by.entry(*number).or_default().insert(cluster_override.host);
                 None
             }
             WorldEvent::HostChange { host, lives: HostChange::Started } => {
                 for (number, hosts) in &mut self.known_by {
                     // A host learns of deploys from its peers again.
-                    let is_deploy = facts.orders.get(*number).is_some_and(|order| order.action == Action::Deploy);
+                    let is_deploy = facts
+                        .overrides
+                        .get(*number)
+                        .is_some_and(|cluster_override| cluster_override.action == Action::Deploy);
                     if is_deploy || !facts.roster.saved_state {
                         hosts.remove(host);
                     }
@@ -93,9 +99,9 @@ impl Invariant for LatestOrder {
     }
 }
 
-impl LatestOrder {
-    fn knows(&self, host: usize, order: usize) -> bool {
-        self.known_by.get(&order).is_some_and(|hosts| hosts.contains(&host))
+impl LatestOverride {
+    fn knows(&self, host: usize, cluster_override: usize) -> bool {
+        self.known_by.get(&cluster_override).is_some_and(|hosts| hosts.contains(&host))
     }
 
     /// Adds the orders that have had time to reach a host.
@@ -105,7 +111,8 @@ impl LatestOrder {
             return;
         }
         for (number, hosts) in &mut self.known_by {
-            let is_due = facts.orders.get(*number).is_some_and(|order| order.at + SETTLING <= at);
+            let is_due =
+                facts.overrides.get(*number).is_some_and(|cluster_override| cluster_override.at + SETTLING <= at);
             if is_due && hosts.iter().any(|source| is_settled(*source)) {
                 hosts.insert(host);
             }
@@ -121,19 +128,30 @@ impl LatestOrder {
         register: Register,
         in_force: Option<Action>,
     ) -> Option<String> {
-        let latest = orders(facts, register).filter(|(number, _)| self.knows(host, *number)).last();
-        let mut candidates = orders(facts, register)
-            .filter(|(_, order)| latest.is_none_or(|(_, latest)| !facts.orders.supersedes(latest, order)));
+        let latest = overrides(facts, register).filter(|(number, _)| self.knows(host, *number)).last();
+        let mut candidates = overrides(facts, register).filter(|(_, cluster_override)| {
+            latest.is_none_or(|(_, latest)| !facts.overrides.supersedes(latest, cluster_override))
+        });
         let is_right = match in_force {
-            Some(action) => candidates.any(|(_, order)| order.action == action && facts.orders.may_last(order, at)),
-            None => latest.is_none() || candidates.any(|(_, order)| facts.orders.may_be_over(order, at)),
+            Some(action) => candidates.any(|(_, cluster_override)| {
+                cluster_override.action == action && facts.overrides.may_last(cluster_override, at)
+            }),
+            None => {
+                latest.is_none()
+                    || candidates.any(|(_, cluster_override)| facts.overrides.may_be_over(cluster_override, at))
+            }
         };
         (!is_right).then(|| {
-            let latest = latest.map_or("no order lasts".to_owned(), |(_, order)| {
-                let lasting = order.lasting.map(|time| format!(" for {} s", time.as_secs_f64())).unwrap_or_default();
-                format!("the latest order is {:?} at {:.3} s{lasting}", order.action, order.at.as_secs_f64())
+            let latest = latest.map_or("no order lasts".to_owned(), |(_, cluster_override)| {
+                let lasting =
+                    cluster_override.lasting.map(|time| format!(" for {} s", time.as_secs_f64())).unwrap_or_default();
+                format!(
+                    "the latest order is {:?} at {:.3} s{lasting}",
+                    cluster_override.action,
+                    cluster_override.at.as_secs_f64()
+                )
             });
-            format!("{} has {} in force, but {latest}", breaker_label(facts, host, register.path), words(in_force))
+            format!("{} has {} in force, but {latest}", breaker_label(facts, host, register.path), describe(in_force))
         })
     }
 
@@ -146,20 +164,22 @@ impl LatestOrder {
         register: Register,
         in_force: Option<Action>,
     ) -> Option<String> {
-        let is_ending = |order: &Order| facts.orders.may_last(order, at) && facts.orders.may_be_over(order, at);
-        let is_clear = |(number, order): (usize, &Order)| {
-            self.knows(host, number) && order.at + SETTLING <= at && !is_ending(order)
+        let is_ending = |cluster_override: &ClusterOverride| {
+            facts.overrides.may_last(cluster_override, at) && facts.overrides.may_be_over(cluster_override, at)
+        };
+        let is_clear = |(number, cluster_override): (usize, &ClusterOverride)| {
+            self.knows(host, number) && cluster_override.at + SETTLING <= at && !is_ending(cluster_override)
         };
         let is_connected = !facts.truth.is_network_troubled(Window::before(at, SETTLING));
-        if !is_connected || !orders(facts, register).all(is_clear) {
+        if !is_connected || !overrides(facts, register).all(is_clear) {
             return None;
         }
-        let (last_order, _) = orders(facts, register).last()?;
-        let other = self.agreed.insert(register, Shown { host, at, last_order, in_force })?;
-        let is_comparable = other.last_order == last_order && at.saturating_sub(other.at) < SAME_POLL;
+        let (last_override, _) = overrides(facts, register).last()?;
+        let other = self.agreed.insert(register, Shown { host, at, last_override, in_force })?;
+        let is_comparable = other.last_override == last_override && at.saturating_sub(other.at) < SAME_POLL;
         (is_comparable && other.in_force != in_force).then(|| {
             let (label, name) = (breaker_label(facts, host, register.path), host_name(other.host));
-            format!("{label} has {} in force, but {name} has {}", words(in_force), words(other.in_force))
+            format!("{label} has {} in force, but {name} has {}", describe(in_force), describe(other.in_force))
         })
     }
 }
@@ -170,8 +190,11 @@ fn registers(facts: &Facts) -> impl Iterator<Item = Register> {
     all.filter(|register| !register.is_deploy || facts.roster.is_top(register.path))
 }
 
-fn orders(facts: &Facts, register: Register) -> impl Iterator<Item = (usize, &Order)> {
-    facts.orders.on(register.path).filter(move |(_, order)| (order.action == Action::Deploy) == register.is_deploy)
+fn overrides(facts: &Facts, register: Register) -> impl Iterator<Item = (usize, &ClusterOverride)> {
+    facts
+        .overrides
+        .on(register.path)
+        .filter(move |(_, cluster_override)| (cluster_override.action == Action::Deploy) == register.is_deploy)
 }
 
 /// The action whose effect a status shows.
@@ -188,7 +211,7 @@ fn in_force(facts: &Facts, status: &Status, register: Register) -> Option<Action
     }
 }
 
-fn words(in_force: Option<Action>) -> String {
+fn describe(in_force: Option<Action>) -> String {
     in_force.map_or("nothing".to_owned(), |action| format!("{action:?}"))
 }
 

@@ -10,14 +10,14 @@ use breaker_client::wire::Action;
 use super::roster::PathId;
 use crate::plan::{FaultKind, Scenario};
 
-pub(crate) struct Orders {
-    all: Vec<Order>,
+pub(crate) struct OverrideRegister {
+    all: Vec<ClusterOverride>,
     margin: Duration,
 }
 
 /// One attempt to give an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Order {
+pub(crate) struct ClusterOverride {
     pub(crate) at: Duration,
     /// Where it was given.
     pub(crate) host: usize,
@@ -37,25 +37,25 @@ pub enum Reply {
     Refused,
 }
 
-impl Orders {
+impl OverrideRegister {
     pub(crate) fn of(scenario: &Scenario) -> Self {
         let is_skewed = scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::ClockSkew { .. }));
         Self { all: Vec::new(), margin: if is_skewed { SKEW_TOLERATED * 2 + JITTER } else { JITTER } }
     }
 
     /// Records an order and returns its number.
-    pub(crate) fn add(&mut self, order: Order) -> usize {
-        self.all.push(order);
+    pub(crate) fn add(&mut self, cluster_override: ClusterOverride) -> usize {
+        self.all.push(cluster_override);
         self.all.len() - 1
     }
 
     pub(crate) fn reply(&mut self, number: usize, reply: Reply) {
-        if let Some(order) = self.all.get_mut(number) {
-            order.reply = Some(reply);
+        if let Some(cluster_override) = self.all.get_mut(number) {
+            cluster_override.reply = Some(reply);
         }
     }
 
-    pub(crate) fn get(&self, number: usize) -> Option<&Order> {
+    pub(crate) fn get(&self, number: usize) -> Option<&ClusterOverride> {
         self.all.get(number)
     }
 
@@ -64,23 +64,27 @@ impl Orders {
     }
 
     /// The orders on a path that were not refused, with their numbers, oldest first.
-    pub(crate) fn on(&self, path: PathId) -> impl Iterator<Item = (usize, &Order)> {
-        self.all.iter().enumerate().filter(move |(_, order)| order.path == path && order.reply != Some(Reply::Refused))
+    pub(crate) fn on(&self, path: PathId) -> impl Iterator<Item = (usize, &ClusterOverride)> {
+        self.all.iter().enumerate().filter(move |(_, cluster_override)| {
+            cluster_override.path == path && cluster_override.reply != Some(Reply::Refused)
+        })
     }
 
     /// Whether every host must rank `later` above `earlier`.
-    pub(crate) fn supersedes(&self, later: &Order, earlier: &Order) -> bool {
+    pub(crate) fn supersedes(&self, later: &ClusterOverride, earlier: &ClusterOverride) -> bool {
         later.at > earlier.at + self.margin
     }
 
     /// Whether an order may still be in force by its duration.
-    pub(crate) fn may_last(&self, order: &Order, at: Duration) -> bool {
-        order.action.holds() && order.lasting.is_none_or(|lasting| at <= order.at + lasting + self.margin)
+    pub(crate) fn may_last(&self, cluster_override: &ClusterOverride, at: Duration) -> bool {
+        cluster_override.action.holds()
+            && cluster_override.lasting.is_none_or(|lasting| at <= cluster_override.at + lasting + self.margin)
     }
 
     /// Whether an order may leave the service without an override or deploy.
-    pub(crate) fn may_be_over(&self, order: &Order, at: Duration) -> bool {
-        !order.action.holds() || order.lasting.is_some_and(|lasting| at + self.margin >= order.at + lasting)
+    pub(crate) fn may_be_over(&self, cluster_override: &ClusterOverride, at: Duration) -> bool {
+        !cluster_override.action.holds()
+            || cluster_override.lasting.is_some_and(|lasting| at + self.margin >= cluster_override.at + lasting)
     }
 }
 
