@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use breaker_client::wire::ProxyKind;
+use crate::core::proxy::ProxyKind;
 
 /// Log lines dropped because the queue was full. The log belongs to the process, not to one agent.
 pub static LOG_LINES_DROPPED: Count = Count(AtomicU64::new(0));

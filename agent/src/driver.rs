@@ -18,13 +18,11 @@ mod drills;
 mod effects;
 mod engine;
 mod events;
-mod failures;
 mod history;
 mod in_flight;
 mod keys;
-mod latency;
 mod limits;
-mod outage_ledger;
+mod outages;
 mod overrides;
 mod proxies;
 mod publish;
@@ -33,6 +31,7 @@ mod reload;
 mod replication;
 mod requests;
 mod restart;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,9 +43,12 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use crate::clock::Clock;
 use crate::config::Config;
-use crate::core::cluster::overrides::OverrideRegister;
+use crate::core::cluster::overrides::{OverrideRegister, Replicator};
+use crate::core::drill::{Drill, Drills, WeeklySchedule};
 use crate::core::guards::Guards;
-use crate::core::name::ServiceName;
+use crate::core::name::{HostId, ServiceName};
+use crate::core::outage::{Failures, Ledger};
+use crate::core::proxy::Proxies;
 use crate::core::registry::{PERMITS_MAX, Registry, Settings};
 use crate::core::services::{OpenEnds, SERVICES_MAX};
 use crate::core::time::MonoTime;
@@ -60,20 +62,16 @@ use crate::page::Page;
 use acknowledgements::Acknowledgements;
 use checks::HealthChecks;
 use convert::member_list::MemberList;
-use drills::Drills;
 use engine::Engine;
 use events::Events;
-use failures::Failures;
 use history::{Histories, PendingQuery};
 use in_flight::InFlight;
 use in_flight::waiting::WaitingCalls;
 use keys::Keys;
 use limits::Limits;
-use outage_ledger::Ledger;
-use proxies::Proxies;
+use proxies::ProxyStates;
 use publish::PUBLISH_EVERY;
 use reload::{ReplyTo, Rollout};
-use replication::Replicator;
 use restart::Saving;
 
 /// The identity of this agent for one run.
@@ -140,6 +138,7 @@ pub struct Driver {
     in_flight: InFlight,
     waiting: WaitingCalls,
     proxies: Proxies,
+    peer_proxies: BTreeMap<HostId, ProxyStates>,
     health_checks: HealthChecks,
     datagrams: Option<Arc<dyn Datagrams>>,
     failures: Failures,
@@ -156,6 +155,7 @@ pub struct Driver {
     keys: Option<Keys>,
     histories: Histories,
     drills: Drills,
+    weekly_drills: WeeklySchedule,
     /// Policies chosen by automatic tuning.
     tuned: BTreeMap<ServiceName, &'static str>,
     /// History queries that wait for peers, by question number.
@@ -240,7 +240,8 @@ impl Driver {
             connections: BTreeMap::new(),
             in_flight: InFlight::default(),
             waiting: WaitingCalls::default(),
-            proxies: Proxies::default(),
+            proxies: Proxies::new(config.proxies.agent_check.value.is_some()),
+            peer_proxies: BTreeMap::new(),
             health_checks: HealthChecks::new(&identity.node, engine::seed(&config)),
             datagrams: None,
             failures: Failures::default(),
@@ -255,6 +256,7 @@ impl Driver {
             keys: None,
             histories: Histories::default(),
             drills: Drills::default(),
+            weekly_drills: WeeklySchedule::default(),
             tuned: BTreeMap::new(),
             pending_queries: BTreeMap::new(),
             reload_requested: Vec::new(),
@@ -382,7 +384,7 @@ impl Driver {
         [
             self.engine.registry.deadline(),
             self.health_checks.checks.deadline(),
-            self.drills.deadline(),
+            self.drills.current().and_then(Drill::deadline),
             self.proxies.deadline(),
             beat,
             rollout,
@@ -396,7 +398,7 @@ impl Driver {
     fn advance(&mut self, now: MonoTime) {
         let (registry, mut context) = self.engine.context(now);
         registry.advance(&mut context);
-        self.drills.advance(&mut self.engine, now);
+        self.advance_drill(now);
     }
 
     fn carry_out(&mut self, now: MonoTime) {

@@ -52,10 +52,11 @@ use self::peers::{NodeIdentity, PeerTable};
 use self::publisher::{Publisher, Write};
 use self::tasks::{GossipTasks, StatePlane, TaskSetup};
 use self::wire::heartbeat::{HeartbeatPace, HeartbeatSample};
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::datagram::Datagrams;
-use crate::mail::{Mail, MemberView, Published};
+use crate::mail::{Mail, Published};
 use crate::seal::{Received, SealedTransport};
 
 /// Gossips until told to shut down, then says goodbye within half a second.

@@ -8,10 +8,9 @@ mod proxies;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use breaker_client::wire::{
-    GossipHealth, HistoryPage, IncidentsPage, ProxyState, Request, RequestFrame, Response, ResponseFrame,
+    GossipHealth, HistoryPage, IncidentsPage, ProxyKind, ProxyState, Request, RequestFrame, Response, ResponseFrame,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -19,19 +18,18 @@ use crate::config::{HealthCheck, Update};
 use crate::core::checks::{Mark, Pings};
 use crate::core::cluster::overrides::{ClusterOverride, Replication, Subject};
 use crate::core::cluster::peers::Channel;
-use crate::core::digest::{Alert, FailureDigest, HostStatus, HostView, Liveness, PeerReport};
+use crate::core::digest::{Alert, FailureDigest, HostStatus, PeerReport};
 use crate::core::drill::DrillStatus;
+use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::{HostId, ServiceName};
+use crate::core::proxy::ProxyId;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
 use crate::history::metrics::MeasuresPage;
 use crate::seal::keyring::{KeyId, KeyringStatus, Ring};
 use crate::storage::saved::Saved;
 
-pub use self::proxies::{
-    Gates, Guidance, PermittedCall, ProxiedCalls, ProxyId, ProxyKind, ProxyMail, ProxyRefusal, ProxyVerdict, Target,
-    WatchedCall,
-};
+pub use self::proxies::{PermittedCall, ProxiedCalls, ProxyMail};
 
 /// One connection of a client, numbered by the server in order of arrival, never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -242,70 +240,6 @@ pub enum GossipNews {
     },
     /// A peer's failure digest is withdrawn: the service is clearly healthy there, or the peer is gone.
     Withdrawn { host: HostId, service: ServiceName },
-}
-
-/// One peer as gossip knows it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberView {
-    pub node: HostId,
-    pub zone: Option<Arc<str>>,
-    /// Its gossip address.
-    pub address: SocketAddr,
-    /// The incarnation last heard.
-    pub incarnation: u64,
-    pub liveness: Liveness,
-    /// The time since its last message was processed, or since it became known if there was none. Measured when this
-    /// view was made.
-    pub last_contact: Duration,
-    /// How many failure digests it publishes.
-    pub digests: usize,
-    pub agent: PeerAgent,
-}
-
-/// What is known about a peer's agent.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum PeerAgent {
-    /// None of its values has arrived, or membership is static.
-    #[default]
-    Unknown,
-    /// It is of a release without the override register.
-    Legacy,
-    Current(AgentInfo),
-}
-
-/// What an agent publishes about itself, as opposed to its services.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AgentInfo {
-    /// Its node id, if that is too long to be its id in gossip.
-    pub full_name: Option<Arc<str>>,
-    /// The checksum of its override register.
-    pub overrides: u64,
-    pub allows_drills: bool,
-    /// Whether its last save failed.
-    pub is_unsaved: bool,
-    /// By how many seconds its wall clock is ahead of the cluster time. Zero within the tolerance.
-    pub clock_skew_s: i64,
-}
-
-impl PeerAgent {
-    pub fn info(&self) -> Option<&AgentInfo> {
-        match self {
-            Self::Current(info) => Some(info),
-            Self::Unknown | Self::Legacy => None,
-        }
-    }
-}
-
-impl MemberView {
-    /// The part that the core needs.
-    pub fn host(&self) -> HostView {
-        HostView {
-            host: self.node.clone(),
-            incarnation: self.incarnation,
-            last_contact: self.last_contact,
-            liveness: self.liveness,
-        }
-    }
 }
 
 /// What this host publishes. Each value replaces the previous one.

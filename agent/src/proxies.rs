@@ -24,8 +24,9 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::ProxyDoor;
+use crate::core::proxy::{ProxyId, ProxyKind};
 use crate::counters::Counters;
-use crate::mail::{Mail, ProxyId, ProxyKind};
+use crate::mail::Mail;
 
 pub(crate) use driver_handle::DriverHandle;
 pub use nginx::NginxEndpoints;

@@ -11,7 +11,9 @@
 //! A host that cannot start a check withdraws its mark, so to its peers it is a host without that check, and the next in
 //! the ranking takes over. It retries once an interval, and publishes the mark again when a ping starts.
 //!
-//! The effect on calls is decided in `registry/health_checks`.
+//! `apply` passes the verdict to the registry, and `registry/health_checks` decides the effect on calls.
+
+mod apply;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,6 +35,8 @@ pub struct Checks {
     due: BTreeSet<(MonoTime, ServiceName)>,
     marks: BTreeMap<HostId, BTreeSet<Mark>>,
     reported: BTreeMap<(ServiceName, HostId), Pings>,
+    /// Each service's count of successful calls when its pings started to fail.
+    successes_before: BTreeMap<ServiceName, u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -163,6 +163,16 @@ impl Stay {
 }
 
 impl FailureDigest {
+    /// Whether it differs from `before` only in higher ages and in its sequence number.
+    pub fn is_only_older_than(&self, before: &Self) -> bool {
+        let stays = match (before.stay, self.stay) {
+            (Some(before), Some(after)) => before.age <= after.age && before == Stay { age: before.age, ..after },
+            (before, after) => before == after,
+        };
+        let aged = FailureDigest { age: before.age, sequence: before.sequence, stay: before.stay, ..self.clone() };
+        stays && before.age <= self.age && *before == aged
+    }
+
     /// Returns an empty digest with this state.
     pub fn of(service: ServiceName, state: StateKind) -> Self {
         Self {

@@ -4,6 +4,14 @@
 //! A drill has its own shadow [`Registry`], which also receives the real calls and the reports of the peers' shadow
 //! registries. So its verdict is realistic, yet no injected outcome reaches a real window, peer or metric. On drilled
 //! hosts the shadow registry refuses calls. On the others it only shows what they would do.
+//!
+//! `plan` validates a drill and chooses its hosts, `run` joins and aborts it together with the peers, and `schedule`
+//! starts the weekly ones.
+
+mod plan;
+mod run;
+mod schedule;
+mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,30 +21,24 @@ use rand_core::Rng;
 use super::breaker::notice::Notice;
 use super::breaker::state::StateKind;
 use super::cluster::ClusterSettings;
-use super::digest::{Alert, FailureDigest};
-use super::fnv::Fnv;
-use super::name::{HostId, NAME_MAX, ServiceName};
+use super::cluster::peers::Channel;
+use super::digest::{Alert, FailureDigest, PeerReport};
+use super::name::{HostId, ServiceName};
 use super::outcome::{Call, Outcome};
 use super::policy::Rate;
 use super::registry::{Answer, Ask, Effects, PERMITS_MAX, Registry, Settings};
 use super::services::permits::PermitId;
 use super::services::users::Caller;
-use super::services::{Context, OpenEnds, Rejected, Service};
+use super::services::{Context, OpenEnds, Rejected};
 use super::time::MonoTime;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DrillPlan {
-    /// A random id.
-    pub number: u32,
-    pub service: ServiceName,
-    /// The share of calls that fail.
-    pub fail: Rate,
-    /// The latency added to each call.
-    pub delay: Duration,
-    pub lasting: Duration,
-    /// The marks of the drilled hosts.
-    pub hosts: BTreeSet<u32>,
-}
+pub use plan::{
+    DELAY_MAX, DRILLED_MAX, DRILLED_NAME_MAX, DrillPlan, DrillRequest, LASTING_MAX, LocalHost, PlanError, is_alias,
+    mark,
+};
+pub use run::{DrillEffect, Drills};
+pub use schedule::{RecentCalls, WeeklySchedule};
+pub use summary::{DrillSummary, HostSummary};
 
 #[derive(Clone, Debug)]
 pub struct Drill {
@@ -107,31 +109,6 @@ pub enum DrillStage {
     Over,
     /// It was aborted for this reason, and must end on all hosts.
     Broken(String),
-}
-
-impl DrillPlan {
-    /// Whether `service` is the drilled service or one below it.
-    pub fn covers(&self, service: &str) -> bool {
-        let rest = service.strip_prefix(self.service.as_str());
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    }
-
-    /// Whether this host is one of those whose calls fail.
-    pub fn chose(&self, host: &HostId) -> bool {
-        self.hosts.contains(&mark(host))
-    }
-
-    /// Returns the name under which a drilled service is gossiped. An agent without drill support sees an unused
-    /// service. It cannot collide with a real name, because it contains an invisible character.
-    fn alias(&self, service: &ServiceName) -> Option<ServiceName> {
-        ServiceName::from_peer(&format!("{ALIAS}{:08x}:{service}", self.number)).ok()
-    }
-
-    /// Returns the service behind an alias of this drill.
-    pub fn meant_by(&self, alias: &ServiceName) -> Option<ServiceName> {
-        let prefix = format!("{ALIAS}{:08x}:", self.number);
-        ServiceName::from_peer(alias.as_str().strip_prefix(&prefix)?).ok()
-    }
 }
 
 impl Drill {
@@ -234,6 +211,22 @@ impl Drill {
         self.registry.report_unasked(context, service, call, calls).ok();
     }
 
+    /// Passes a peer's report to the shadow registry, if it belongs to this drill.
+    pub fn receive(&mut self, context: &mut Context<'_>, report: &PeerReport, channel: Channel) {
+        if let Some(service) = self.plan.meant_by(&report.digest.service) {
+            let mut report = report.clone();
+            report.digest.service = service;
+            self.registry.receive(context, &report, channel);
+        }
+    }
+
+    /// Withdraws a peer's report, if it belongs to this drill.
+    pub fn withdrawn(&mut self, context: &mut Context<'_>, host: &HostId, alias: &ServiceName) {
+        if let Some(service) = self.plan.meant_by(alias) {
+            self.registry.withdrawn(context, host, &service);
+        }
+    }
+
     pub fn advance(&mut self, context: &mut Context<'_>) {
         if !self.is_on() {
             return;
@@ -257,7 +250,7 @@ impl Drill {
     }
 
     /// Aborts the drill, here and on all other hosts.
-    pub fn break_off(&mut self, now: MonoTime, why: String) {
+    pub fn abort(&mut self, now: MonoTime, why: String) {
         (self.stage, self.since) = (DrillStage::Broken(why), now);
     }
 
@@ -334,87 +327,8 @@ fn aliased(plan: &DrillPlan, digest: FailureDigest) -> Option<FailureDigest> {
     Some(FailureDigest { service: plan.alias(&digest.service)?, ..digest })
 }
 
-/// Whether a name is the alias of a drilled service.
-pub fn is_alias(service: &ServiceName) -> bool {
-    service.as_str().starts_with(ALIAS)
-}
-
-/// Returns the hash that identifies a host in a plan.
-pub fn mark(host: &HostId) -> u32 {
-    (Fnv::of(host.as_str().as_bytes()).mixed() >> 32) as u32
-}
-
-/// Returns a reason to stop drilling a service if real calls are refused, or fail more than usual.
-pub fn real_failure(now: MonoTime, view: &Service) -> Option<String> {
-    let (service, state) = (&view.name, view.state());
-    if state != StateKind::Closed {
-        return Some(format!("{service} is {}", state.as_str()));
-    }
-    let tally = view.breaker.tally(now);
-    let (counts, ever) = (tally.counts(), view.totals.ended);
-    let failed_before = (ever.failed + ever.timed_out).saturating_sub(counts.failed);
-    let baseline = Rate::of(failed_before, ever.all().saturating_sub(counts.total)).map_or(0, Rate::ppm);
-    let now_ppm = Rate::of(counts.failed, counts.total).map_or(0, Rate::ppm);
-    let is_failing = counts.failed >= FAILED_MIN && now_ppm >= FAILING.ppm().max(baseline.saturating_mul(2));
-    is_failing.then(|| format!("{} of {} calls to {service} really failed", counts.failed, counts.total))
-}
-
-/// The longest name whose alias is still a valid name.
-pub const DRILLED_NAME_MAX: usize = NAME_MAX - ALIAS.len() - 9;
-
-/// The longest injected delay: no real caller waits longer.
-pub const DELAY_MAX: Duration = Duration::from_secs(30);
-
-/// Long enough for every policy to show what it does.
-pub const LASTING_MAX: Duration = Duration::from_secs(600);
-
-/// The alias prefix. It has an invisible character, which real names may not contain.
-const ALIAS: &str = "drill\u{2060}";
-
 /// A service and its instances; calls to more are not drilled.
 const SERVICES_MAX: usize = 256;
 
 /// A breaker that has not recovered by then will not recover by itself.
-pub const RECOVERING_MAX: Duration = Duration::from_secs(180);
-
-/// Fewer failed calls are chance.
-const FAILED_MIN: u64 = 3;
-
-/// The failure rate that indicates a real outage, if it is also twice the usual rate.
-const FAILING: Rate = Rate::percent(5);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn plan(service: &str) -> DrillPlan {
-        DrillPlan {
-            number: 0xab,
-            service: ServiceName::parse(service).unwrap(),
-            fail: Rate::ALL,
-            delay: Duration::ZERO,
-            lasting: Duration::from_secs(60),
-            hosts: BTreeSet::new(),
-        }
-    }
-
-    #[test]
-    fn peers_are_told_by_a_name_that_no_service_can_have() {
-        let plan = plan("payments");
-        for name in ["payments", "payments/10.0.0.5:8080", &"x".repeat(DRILLED_NAME_MAX)] {
-            let service = ServiceName::parse(name).unwrap();
-            let alias = plan.alias(&service).unwrap();
-            assert!(is_alias(&alias) && !is_alias(&service), "{alias}");
-            assert!(ServiceName::parse(alias.as_str()).is_err(), "somebody could type {alias}");
-            assert_eq!(plan.meant_by(&alias), Some(service));
-            assert_eq!(DrillPlan { number: 0xac, ..plan.clone() }.meant_by(&alias), None, "it is of another drill");
-        }
-    }
-
-    #[test]
-    fn a_drill_covers_its_service_and_all_below() {
-        let plan = plan("payments");
-        let covered = ["payments", "payments/a", "payments/a/b", "payments2", "pay", "cart/payments"];
-        assert_eq!(covered.map(|name| plan.covers(name)), [true, true, true, false, false, false]);
-    }
-}
+const RECOVERING_MAX: Duration = Duration::from_secs(180);

@@ -106,6 +106,11 @@ pub fn top_of(path: &str) -> &str {
     path.split_once('/').map_or(path, |(top, _)| top)
 }
 
+/// A path and its ancestors, deepest first.
+pub fn levels(path: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(path), |path| path.rsplit_once('/').map(|(above, _)| above))
+}
+
 impl Borrow<str> for ServiceName {
     fn borrow(&self) -> &str {
         &self.0

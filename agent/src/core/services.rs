@@ -149,6 +149,14 @@ impl Services {
         self.limit.saturating_sub(self.tracked())
     }
 
+    /// Bounds a map that has an entry for each service, by dropping the evicted ones. Call it before each insertion.
+    pub fn prune<T>(&self, by_service: &mut BTreeMap<ServiceName, T>) {
+        // Twice the limit, so that a full pass is rare.
+        if by_service.len() >= 2 * SERVICES_MAX {
+            by_service.retain(|name, _| self.find(name.as_str()).is_some());
+        }
+    }
+
     /// Evicts a service at once, if it is idle.
     pub fn evict(&mut self, slot: SlotId) {
         if self.is_idle(slot) {

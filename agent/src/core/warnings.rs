@@ -10,6 +10,7 @@
 mod baseline;
 mod blame;
 mod link;
+mod observe;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

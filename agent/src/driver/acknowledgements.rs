@@ -3,8 +3,6 @@
 //!
 //! The wait is bounded. A save that fails or is late raises a notice first, which clients show with the answer.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use breaker_client::wire::{FRAME_MAX, Member, Presence, Request, Response};
@@ -12,11 +10,9 @@ use breaker_client::wire::{FRAME_MAX, Member, Presence, Request, Response};
 use super::convert::encoding::{PAGE_RESERVE, page};
 use super::reload::ReplyTo;
 use super::{Asker, Driver};
-use crate::core::cluster::overrides::{ClusterOverride, Replication, Subject};
-use crate::core::digest::Liveness;
+use crate::core::cluster::overrides::{Push, Replication, Subject};
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::mail::PeerAgent;
 
 /// The commands that are not complete, oldest first.
 #[derive(Debug, Default)]
@@ -35,21 +31,10 @@ struct Waiting {
     push: Option<Push>,
 }
 
-/// An order on its way to the peers.
-#[derive(Debug)]
-struct Push {
-    cluster_override: ClusterOverride,
-    issued: MonoTime,
-    unanswered: BTreeMap<HostId, SocketAddr>,
-    applied: BTreeSet<HostId>,
-    next_attempt: MonoTime,
-}
-
 impl Acknowledgements {
     pub(super) fn deadline(&self) -> Option<MonoTime> {
         let next = |waiting: &Waiting| {
-            let push = waiting.push.as_ref().filter(|push| !push.unanswered.is_empty());
-            push.map_or(waiting.deadline, |push| push.next_attempt.min(waiting.deadline))
+            waiting.push.as_ref().and_then(Push::deadline).map_or(waiting.deadline, |at| at.min(waiting.deadline))
         };
         self.waiting.iter().map(next).min()
     }
@@ -57,13 +42,7 @@ impl Acknowledgements {
     /// Records a peer's answer to a push.
     pub(super) fn confirm(&mut self, host: &HostId, subject: &Subject, number: u64, is_applied: bool) {
         let pushes = self.waiting.iter_mut().filter_map(|waiting| waiting.push.as_mut());
-        for push in
-            pushes.filter(|push| push.cluster_override.number == number && push.cluster_override.subject() == *subject)
-        {
-            if push.unanswered.remove(host).is_some() && is_applied {
-                push.applied.insert(host.clone());
-            }
-        }
+        pushes.for_each(|push| push.confirm(host, subject, number, is_applied));
     }
 }
 
@@ -84,7 +63,8 @@ impl Driver {
             Ok(done) => done,
             Err(failure) => return Some((reply_to, Response::Failed(failure))),
         };
-        let push = cluster_override.map(|cluster_override| self.push_of(now, cluster_override));
+        let push =
+            cluster_override.map(|cluster_override| Push::new(now, cluster_override, self.engine.members.peers()));
         let mut waiting =
             Waiting { reply_to: None, response, revision: self.saving.revision(), deadline: now + ANSWER_MAX, push };
         // Past the limit, the periodic exchange replicates the order, and the answer lists every peer as unconfirmed.
@@ -126,19 +106,9 @@ impl Driver {
         self.version(asker).is_none_or(|version| version >= DEFERRED_SINCE)
     }
 
-    fn push_of(&self, now: MonoTime, cluster_override: ClusterOverride) -> Push {
-        let peers = self.engine.members.peers().iter();
-        let peers = peers.filter(|peer| peer.liveness == Liveness::Live && peer.agent != PeerAgent::Legacy);
-        let unanswered = peers.map(|peer| (peer.node.clone(), peer.address)).collect();
-        Push { cluster_override, issued: now, unanswered, applied: BTreeSet::new(), next_attempt: now }
-    }
-
     fn push_if_due(&self, now: MonoTime, push: &mut Push) {
-        if now >= push.next_attempt && !push.unanswered.is_empty() {
-            push.next_attempt = now + PUSH_INTERVAL;
-            let cluster_override = ClusterOverride { age: now.since(push.issued), ..push.cluster_override.clone() };
-            let message = Replication::Push { cluster_override, cluster_ms: self.cluster_ms(now) };
-            self.replicate(push.unanswered.values().copied().collect(), message);
+        if let Some((to, cluster_override)) = push.attempt(now) {
+            self.replicate(to, Replication::Push { cluster_override, cluster_ms: self.cluster_ms(now) });
         }
     }
 
@@ -149,7 +119,7 @@ impl Driver {
         }
         let Some(push) = waiting.push else { return waiting.response };
         let is_unconfirmed =
-            |member: &Member| member.presence != Presence::Left && !push.applied.contains(&HostId::new(&member.node));
+            |member: &Member| member.presence != Presence::Left && !push.is_applied_by(&HostId::new(&member.node));
         let unconfirmed = self.engine.members.members(now).filter(is_unconfirmed);
         match page(unconfirmed, FRAME_MAX - PAGE_RESERVE, usize::MAX).0 {
             unconfirmed if unconfirmed.is_empty() => waiting.response,
@@ -160,15 +130,12 @@ impl Driver {
 
 impl Waiting {
     fn is_complete(&self, attempted: u64) -> bool {
-        attempted >= self.revision && self.push.as_ref().is_none_or(|push| push.unanswered.is_empty())
+        attempted >= self.revision && self.push.as_ref().and_then(Push::deadline).is_none()
     }
 }
 
 /// The longest wait for the disk and the peers. Clients close a connection that is silent for a second.
 const ANSWER_MAX: Duration = Duration::from_millis(800);
-
-/// The time between pushes to a peer that has not answered.
-const PUSH_INTERVAL: Duration = Duration::from_millis(150);
 
 /// Most commands that wait at once: all that one connection can have in flight.
 const WAITING_MAX: usize = 1_024;

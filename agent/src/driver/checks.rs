@@ -1,15 +1,10 @@
-//! Health checks: schedules pings and applies the results from this host and from peers.
-//!
-//! `core/checks` decides which host pings and what the results mean; the registry decides the effect on calls.
-//! Successful real calls outweigh failed pings, so their count is recorded when pings start to fail.
+//! Connects `core/checks` to the configuration, the task that sends pings, and gossip.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::engine::Engine;
-use super::proxies::reported_calls;
 use crate::config::HealthCheck;
-use crate::core::breaker::state::StateKind;
 use crate::core::checks::{Checks, Pings};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
@@ -23,14 +18,12 @@ pub(super) struct HealthChecks {
     written: Arc<BTreeMap<ServiceName, HealthCheck>>,
     /// The error of this host's last ping, for each service where it failed or could not start.
     wrong: BTreeMap<ServiceName, String>,
-    /// Each service's count of successful calls when its pings started to fail.
-    successes_before: BTreeMap<ServiceName, u64>,
 }
 
 impl HealthChecks {
     pub(super) fn new(me: &str, cluster: u64) -> Self {
         let checks = Checks::new(HostId::new(me), cluster);
-        Self { checks, written: Arc::default(), wrong: BTreeMap::new(), successes_before: BTreeMap::new() }
+        Self { checks, written: Arc::default(), wrong: BTreeMap::new() }
     }
 
     /// Applies the configured health checks. A check whose settings changed starts over.
@@ -79,15 +72,10 @@ impl HealthChecks {
             self.checks.withdraw(service);
             return engine.publish_soon();
         }
-        let is_unhealthy = is_unhealthy(engine, service);
         engine.counters.health_checks.one();
         engine.counters.health_checks_failed.add(u64::from(ended.is_err()));
-        self.checks.ended(service, ended.is_ok(), is_unhealthy);
-        if ended.is_ok() && is_unhealthy {
-            let (registry, mut context) = engine.context(now);
-            registry.ping_succeeded(&mut context, service);
-        }
-        self.judge(engine, now);
+        let (registry, mut context) = engine.context(now);
+        self.checks.apply_own(&mut context, registry, service, ended.is_ok());
         engine.publish_soon();
     }
 
@@ -139,36 +127,14 @@ impl HealthChecks {
         service: &ServiceName,
         pings: Option<Pings>,
     ) {
-        if self.checks.receive(host, service.clone(), pings) {
-            let (registry, mut context) = engine.context(now);
-            registry.ping_succeeded(&mut context, service);
-        }
-        self.judge(engine, now);
+        let (registry, mut context) = engine.context(now);
+        self.checks.apply_peer(&mut context, registry, host, service, pings);
     }
 
-    /// Reports services with failing pings to the registry, unless a real call has succeeded since.
     pub(super) fn judge(&mut self, engine: &mut Engine, now: MonoTime) {
-        let complained_of = self.checks.complained_of(engine.registry.peers());
-        self.successes_before.retain(|service, _| complained_of.contains(service));
-        for service in complained_of {
-            let well = reported_calls(engine, &service).good;
-            let before = *self.successes_before.entry(service.clone()).or_insert(well);
-            if let Some(reason) = self.checks.illness(now, engine.registry.peers(), &service)
-                && well == before
-            {
-                let (registry, mut context) = engine.context(now);
-                registry.pings_fail(&mut context, &service, reason);
-            }
-        }
+        let (registry, mut context) = engine.context(now);
+        self.checks.judge(&mut context, registry);
     }
-}
-
-/// Whether the service is recovering here or reported by peers, so that a successful ping matters.
-fn is_unhealthy(engine: &Engine, service: &ServiceName) -> bool {
-    let is_away = |view: &crate::core::services::Service| {
-        view.state() != StateKind::Closed && view.breaker.state().local_override().is_none()
-    };
-    engine.services().view(service.as_str()).is_some_and(is_away) || engine.registry.peers().report_on(service)
 }
 
 /// Most characters kept of a ping's error.

@@ -4,8 +4,9 @@
 
 use super::Driver;
 use crate::core::cluster::peers::Channel;
+use crate::core::members::MemberView;
 use crate::core::time::MonoTime;
-use crate::mail::{GossipNews, MemberView};
+use crate::mail::GossipNews;
 use crate::observe::Observed;
 
 impl Driver {
@@ -18,23 +19,23 @@ impl Driver {
             }
             self.engine.observe(now, Observed::Report(peer_report));
         }
-        let Some(news) = self.drills.receive(&mut self.engine, now, news) else { return };
+        let Some(news) = self.receive_for_drill(now, news) else { return };
         let (registry, mut context) = self.engine.context(now);
         match news {
-            // Already consumed by `drills.hear`.
+            // Already consumed by `receive_for_drill`.
             GossipNews::Drill { .. } => {}
             GossipNews::Override { relay, cluster_override } => {
                 self.receive_legacy_override(now, &relay, *cluster_override)
             }
             GossipNews::Replication { from, message } => self.receive_replication(now, from, *message),
-            GossipNews::Keys { host, status } => self.receive_keys(host, status),
+            GossipNews::Keys { host, status } => self.receive_keys(host, &status),
             GossipNews::Report { peer_report, way } => registry.receive(&mut context, &peer_report, way),
             GossipNews::Withdrawn { host, service } => registry.withdrawn(&mut context, &host, &service),
             GossipNews::Status { host, incarnation, status } => {
                 registry.receive_status(&mut context, &host, incarnation, status)
             }
             GossipNews::Waits { host, waits } => self.warnings.receive(host, waits),
-            GossipNews::Proxies { host, proxies } => self.proxies.receive(host, proxies),
+            GossipNews::Proxies { host, proxies } => drop(self.peer_proxies.insert(host, proxies)),
             GossipNews::Checks { host, marks } => self.health_checks.checks.has(host, marks),
             GossipNews::Pings { host, service, pings } => {
                 self.health_checks.receive(&mut self.engine, now, host, &service, pings);
@@ -43,14 +44,14 @@ impl Driver {
                 registry.update_members(&mut context, members.iter().map(MemberView::host).collect());
                 let peers = self.engine.registry.peers();
                 if let Some(keys) = &mut self.keys {
-                    keys.update_members(now, self.engine.members.peers(), &members);
+                    keys.rotation.update_members(now, self.engine.members.peers(), &members);
                 }
                 self.engine.members.update(now, members);
                 self.health_checks.checks.retain_members(peers);
-                self.proxies.retain_members(peers);
+                self.peer_proxies.retain(|host, _| peers.is_member(host));
                 self.warnings.retain_members(peers);
                 self.reconcile(now);
-                self.drills.begin_announced(&mut self.engine, now);
+                self.join_announced_drill(now);
             }
             GossipNews::Health { health, incarnation } => self.engine.members.update_health(health, incarnation),
         }

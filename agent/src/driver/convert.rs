@@ -1,6 +1,8 @@
 //! Converts between the core's types and the protocol's. Nothing here decides anything.
 
 pub mod answers;
+pub(super) mod drills;
 pub mod encoding;
 pub(super) mod evidence;
 pub(super) mod member_list;
+pub(super) mod outages;

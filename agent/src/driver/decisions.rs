@@ -11,9 +11,8 @@ use breaker_client::wire::{
 use super::Driver;
 use super::convert::{answers, encoding, evidence};
 use crate::core::name::top_of;
-use crate::core::services::SlotId;
 use crate::core::services::users::Caller;
-use crate::core::services::{Outlook, PermitPurpose};
+use crate::core::services::{Outlook, PermitPurpose, SlotId};
 use crate::core::time::MonoTime;
 use crate::mail::ConnectionId;
 
@@ -72,7 +71,7 @@ impl Driver {
                 used.map_err(answers::failed)?;
             }
             if *rejected > 0 {
-                self.ledger.record_refused(&self.engine, &self.failures, now, service, *rejected);
+                self.record_refused(now, service, *rejected);
             }
             if let Some(view) = self.engine.services().view(service) {
                 self.in_flight.update(connection, &view.name, *in_flight);
@@ -117,7 +116,7 @@ impl Driver {
         let outlook = self.engine.services().outlook(now, slot);
         let mut decision = outlook.as_ref().map(|outlook| self.decision(now, outlook));
         if let Some(decision) = &mut decision
-            && self.drills.is_drilled(self.engine.services().name_at(slot).as_str())
+            && self.drills.current().is_some_and(|drill| drill.asks(self.engine.services().name_at(slot).as_str()))
         {
             decision.permits = Permits::Needed;
         }

@@ -21,7 +21,7 @@ impl Driver {
         // Update the page first, because clients keep making calls meanwhile.
         self.write_decisions(now);
         self.engine.push_alerts(now);
-        self.drills.push_alerts(&self.engine, now);
+        self.push_drill_alerts(now);
         for notice in std::mem::take(&mut self.engine.registry.effects().host) {
             self.engine.observe(now, Observed::Host(&notice));
             self.engine.log_host_notice(notice);
@@ -32,7 +32,7 @@ impl Driver {
         let notices = std::mem::take(&mut self.engine.registry.effects().notices);
         for (service, notice) in &notices {
             self.engine.observe(now, Observed::Service(service, notice));
-            self.ledger.record(&self.engine, &self.failures, &self.warnings, now, service, notice);
+            self.record_notice(now, service, notice);
             self.engine.log_service_notice(service, notice);
         }
         let events: Vec<Event> = notices.iter().map(|(service, notice)| event(service, notice)).collect();

@@ -1,7 +1,6 @@
 //! The registry with what every part of the driver needs beside it. Drills, health checks, keys and the ledger keep
 //! their own state, and borrow this for an operation.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,10 +16,10 @@ use crate::core::cluster::ClusterSettings;
 use crate::core::cluster::peers::PeerTimeouts;
 use crate::core::fnv::Fnv;
 use crate::core::guards::Guards;
-use crate::core::name::{HostId, ServiceName};
+use crate::core::name::HostId;
 use crate::core::registry::Registry;
 use crate::core::services::users::Caller;
-use crate::core::services::{Context, SERVICES_MAX, Services};
+use crate::core::services::{Context, Services};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
 use crate::notices::Notices;
@@ -51,14 +50,6 @@ impl Engine {
 
     pub(super) fn cluster_settings(&self) -> ClusterSettings {
         settings(&self.config, &self.identity, self.members.health(), Guards::ON)
-    }
-
-    /// Bounds a map that has an entry for each service, by dropping the evicted ones. Call it before each insertion.
-    pub(super) fn prune<T>(&self, by_service: &mut BTreeMap<ServiceName, T>) {
-        // Twice the limit, so that a full pass is rare.
-        if by_service.len() >= 2 * SERVICES_MAX {
-            by_service.retain(|name, _| self.services().find(name.as_str()).is_some());
-        }
     }
 
     /// Returns the registry and the context for an operation that the agent starts itself.

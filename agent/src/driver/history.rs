@@ -10,13 +10,13 @@ use breaker_client::wire::{
 
 use super::Driver;
 use super::convert::{answers, encoding};
-use super::engine::Engine;
 use super::reload::ReplyTo;
+use crate::core::drill::RecentCalls;
 use crate::core::name::ServiceName;
+use crate::core::outage::OutageStats;
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::history::incidents;
-use crate::history::metrics::OutageStats;
 use crate::history::series::{self, Series};
 use crate::mail::{HistoryAnswer, HistoryKind, PeerQuestion, ToPeers};
 
@@ -51,7 +51,7 @@ impl Driver {
         }
         let clock = self.engine.unix_ms(now);
         let Self { engine, ledger, histories, failures, .. } = self;
-        engine.prune(&mut histories.of);
+        engine.services().prune(&mut histories.of);
         let after = histories.last_sampled.take();
         for (index, view) in engine.services().views_after(after.as_ref()).enumerate() {
             if index == SAMPLED_MAX {
@@ -71,7 +71,7 @@ impl Driver {
         what: HistoryKind,
         service: Option<&ServiceName>,
     ) -> HistoryAnswer {
-        let reports = self.ledger.incidents(now, service, &self.failures);
+        let reports = self.incidents(now, service);
         if what == HistoryKind::Incidents {
             return HistoryAnswer::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents: reports });
         }
@@ -139,7 +139,13 @@ impl Driver {
             let service = answers::name(service)?;
             // An untracked service has no history.
             if self.engine.services().view(service.as_str()).is_some() {
-                self.ledger.fell_back(&self.engine, &service, *kind, *tried, (*answered).min(*tried));
+                self.ledger.fell_back(
+                    self.engine.services(),
+                    &service,
+                    *kind as usize,
+                    *tried,
+                    (*answered).min(*tried),
+                );
             }
         }
         Ok(Response::Done)
@@ -164,18 +170,15 @@ impl Histories {
         }
     }
 
-    /// Whether the last full hour was the service's quietest of the day. Requires history from the previous day.
-    pub(super) fn was_quiet(&self, engine: &Engine, now: MonoTime, service: &ServiceName) -> bool {
-        let Some(history) = self.of.get(service) else { return false };
-        let stretches: Vec<Stretch> = history.stretches(engine.unix_ms(now)).collect();
+    /// This host's calls to a service, for the weekly drill.
+    pub(super) fn recent_calls(&self, unix_ms: u64, service: &ServiceName) -> RecentCalls {
+        let stretches: Vec<Stretch> = self.of.get(service).into_iter().flat_map(|of| of.stretches(unix_ms)).collect();
         let calls = |lasting: u64, ago: u64| {
             let of = |stretch: &&Stretch| (stretch.lasting_ms, stretch.ago) == (lasting, ago);
             stretches.iter().find(of).map_or(0, |stretch| stretch.figures.calls)
         };
         let [_, (hour, hours), (day, _), _] = STRETCHES;
-        let last = calls(hour, 1);
-        // Skip hours without calls, in which a drill would test nothing.
-        last > 0 && calls(day, 1) > 0 && (2..hours).map(|ago| calls(hour, ago)).all(|calls| calls == 0 || calls >= last)
+        RecentCalls { hours: (1..hours).map(|ago| calls(hour, ago)).collect(), previous_day: calls(day, 1) }
     }
 }
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use super::Driver;
 use super::publish::DIGESTS_MAX;
+use crate::core::proxy::ProxyKind;
 use crate::core::registry::PERMITS_MAX;
 use crate::core::services::SERVICES_MAX;
 use crate::core::time::MonoTime;
 use crate::counters::{Count, LOG_LINES_DROPPED};
-use crate::mail::ProxyKind;
 use crate::notices::{Source, notice};
 
 /// The last samples, in the order of [`LIMITS`] and of [`PROXIES`].

@@ -13,10 +13,9 @@ use crate::core::breaker::state::{Action, LocalOverride};
 use crate::core::cluster::Authority;
 use crate::core::cluster::overrides::{ClusterOverride, Command, Effect, OVERRIDES_MAX, Subject, TooMany};
 use crate::core::digest::Liveness;
+use crate::core::members::PeerAgent;
 use crate::core::name::HostId;
-use crate::core::reason::Operator;
 use crate::core::time::MonoTime;
-use crate::mail::PeerAgent;
 use crate::notices::{Source, notice};
 use crate::override_wire;
 
@@ -108,7 +107,7 @@ impl Driver {
         let mut unapplied = None;
         for (subject, effect) in self.overrides.pending(now) {
             let service = &subject.service;
-            if let Some(action) = self.action_of(now, &subject, &effect) {
+            if let Some(action) = effect.action(now, self.engine.services(), &subject) {
                 if let Err(failure) = self.act(now, service.as_str(), action) {
                     if failure.code == FailureCode::Busy {
                         unapplied =
@@ -124,32 +123,6 @@ impl Driver {
             self.overrides.settle(&subject, &effect);
         }
         unapplied
-    }
-
-    /// What an effect changes on this host's breaker, if anything.
-    fn action_of(&self, now: MonoTime, subject: &Subject, effect: &Effect) -> Option<Action> {
-        let ended = match effect {
-            Effect::Apply(cluster_override) => return Some(cluster_override.action(now)),
-            Effect::Keep => return None,
-            Effect::Lift(ended) => ended.as_ref(),
-        };
-        let breaker = &self.engine.services().view(subject.service.as_str())?.breaker;
-        if subject.is_deploy {
-            return breaker
-                .deployed(now)
-                .map(|local_override| Action::Deploy(LocalOverride { until: Some(now), ..local_override.clone() }));
-        }
-        let local_override = breaker.state().local_override()?;
-        Some(match ended {
-            Some(release) if !release.command.is_lasting() => release.action(now),
-            _ => {
-                let comment = Some("the cluster-wide override has ended".into());
-                Action::ForceClose(Some(Operator {
-                    uid: ended.map_or(local_override.uid, |cluster_override| cluster_override.uid),
-                    comment,
-                }))
-            }
-        })
     }
 
     fn act(&mut self, now: MonoTime, service: &str, action: Action) -> Result<Response, Failure> {

@@ -1,122 +1,123 @@
-//! The proxies of this host: the guidance they get, and the calls they report.
-//!
-//! A proxy obeys the same decisions as a client. Envoy asks before each call (`admission`), HAProxy polls for a share
-//! (`guidance`), and nginx reads shares from files (`gates`) and reports when a call starts (`watched`). All report
-//! calls that they have already made (`reports`).
-//!
-//! A proxy acts as the user that runs it, so one user's logs cannot get another user's calls refused.
-
-mod admission;
-mod balance;
-mod compliance;
-mod gates;
-mod guidance;
-mod reports;
-mod streams;
-mod watched;
+//! Connects `core/proxy` to the proxies' mail and to the requests of a client.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use breaker_client::wire::ProxyState;
+use breaker_client::wire::{self, Hold, Pick, Receipt, Response};
 
+use super::convert::answers;
 use super::{Asker, Driver};
-use crate::core::cluster::peers::Peers;
-use crate::core::name::{HostId, ServiceName};
-use crate::core::services::Service;
-use crate::core::services::users::Caller;
+use crate::core::name::ServiceName;
+use crate::core::outcome::Call;
+use crate::core::policy::PolicyResolver;
+use crate::core::proxy::{
+    Breakers, ObservedCalls, ProxyHandler, ProxyId, ProxyKind, ProxyState, ProxyVerdict, ShareApplied,
+};
+use crate::core::registry::Registry;
 use crate::core::time::MonoTime;
-use crate::mail::{ProxyId, ProxyKind, ProxyMail, ProxyVerdict};
-use balance::ServiceBalance;
-use compliance::Compliance;
-use gates::GateState;
-use streams::Streams;
-use watched::WatchedCalls;
+use crate::mail::{PermittedCall, ProxiedCalls, ProxyMail};
 
-pub(super) use balance::reported_calls;
-
-/// What is known of the proxies and their calls.
-#[derive(Debug, Default)]
-pub(super) struct Proxies {
-    /// By top-level service.
-    balances: BTreeMap<ServiceName, ServiceBalance>,
-    streams: Streams,
-    /// When HAProxy last asked for each top-level service or one of its instances.
-    checked: BTreeMap<ServiceName, MonoTime>,
-    gates: GateState,
-    watched: WatchedCalls,
-    compliance: BTreeMap<ProxyKind, Compliance>,
-    /// The states of the peers' proxies.
-    theirs: BTreeMap<HostId, BTreeMap<ProxyKind, ProxyState>>,
-}
+/// The states of one host's proxies, as they are published and shown.
+pub(super) type ProxyStates = BTreeMap<wire::ProxyKind, wire::ProxyState>;
 
 impl Driver {
     pub(super) fn serve_proxy(&mut self, now: MonoTime, proxy: ProxyId, mail: ProxyMail) {
-        match mail {
-            ProxyMail::Guide { service, answer } => drop(answer.send(self.guide(now, proxy, &service))),
+        let events = self.events.total;
+        let all = |calls: Vec<ProxiedCalls>| calls.into_iter().filter_map(observed).collect();
+        self.with_proxies(|handler| match mail {
+            ProxyMail::Guide { service, answer } => drop(answer.send(handler.guide(now, proxy, &service))),
             ProxyMail::Admit { service, is_logged, answer } => {
-                let verdict = self.admit(now, proxy, &service, is_logged);
+                let verdict = handler.admit(now, proxy, &service, is_logged);
                 if let Err(ProxyVerdict::Allowed { permit: Some(permit) }) = answer.send(verdict) {
-                    self.release(now, proxy, permit);
+                    handler.release(now, proxy, permit);
                 }
             }
-            ProxyMail::Gates { answer } => drop(answer.send(self.gates(now, proxy))),
-            ProxyMail::Calls(calls) => self.take_proxied(now, proxy, calls),
-            ProxyMail::Gated(refused) => self.take_gated(now, proxy, &refused),
-            ProxyMail::Refused(errors) => self.take_backend_errors(now, proxy, &errors),
-            ProxyMail::Permitted(call) => self.take_permitted(now, proxy, call),
-            ProxyMail::Started(call) => self.start_watched(now, proxy, call),
-            ProxyMail::Ended(call, attempts) => self.end_watched(now, proxy, call, attempts),
-            ProxyMail::Applied => self.proxies.compliance(proxy).obeyed(),
+            ProxyMail::Gates { answer } => drop(answer.send(handler.gates(now, proxy, events))),
+            ProxyMail::Calls(calls) => handler.take_proxied(now, proxy, all(calls)),
+            ProxyMail::Gated(refused) => handler.take_gated(now, proxy, &refused),
+            ProxyMail::Refused(errors) => handler.take_backend_errors(now, proxy, &errors),
+            ProxyMail::Permitted(PermittedCall { permit, call, is_repeat }) => match observed(call) {
+                Some(call) if is_repeat => _ = handler.take_permitted(now, proxy, permit, &call),
+                Some(call) => handler.take_once(now, proxy, permit, call),
+                None => {}
+            },
+            ProxyMail::Started(call) => handler.start_watched(now, proxy, call),
+            ProxyMail::Ended(call, attempts) => handler.end_watched(now, proxy, call, all(attempts)),
+            ProxyMail::Applied => handler.proxies.obeyed(proxy),
+        });
+    }
+
+    pub(super) fn settle_proxied(&mut self, now: MonoTime) {
+        if self.proxies.deadline().is_some() {
+            self.with_proxies(|handler| handler.settle(now));
         }
     }
 
-    /// Counts the watched and deferred calls whose deadline has passed.
-    pub(super) fn settle_proxied(&mut self, now: MonoTime) {
-        self.settle_watched(now);
-        while let Some((proxy, calls)) = self.proxies.streams.take_due(now) {
-            self.take_batch(now, proxy, &top(calls.target.service.clone()), vec![calls]);
-        }
+    pub(super) fn proxy_states(&self, now: MonoTime) -> ProxyStates {
+        let kind = |kind| match kind {
+            ProxyKind::HaProxy => wire::ProxyKind::HaProxy,
+            ProxyKind::Envoy => wire::ProxyKind::Envoy,
+            ProxyKind::Nginx => wire::ProxyKind::Nginx,
+        };
+        let state = |state| match state {
+            ProxyState::Obeys => wire::ProxyState::Obeys,
+            ProxyState::OutOfTouch => wire::ProxyState::OutOfTouch,
+            ProxyState::Disobeys => wire::ProxyState::Disobeys,
+        };
+        self.proxies.states(now).map(|(proxy, is)| (kind(proxy), state(is))).collect()
+    }
+
+    /// Lends the rest of the driver to the handler. No operation of [`Breakers`] reads `self.proxies`.
+    fn with_proxies(&mut self, act: impl FnOnce(&mut ProxyHandler<'_>)) {
+        let mut proxies = std::mem::take(&mut self.proxies);
+        act(&mut ProxyHandler { proxies: &mut proxies, breakers: self });
+        self.proxies = proxies;
     }
 }
 
-impl Proxies {
-    /// The states of this host's proxies.
-    pub(super) fn states(&self, now: MonoTime) -> BTreeMap<ProxyKind, ProxyState> {
-        self.compliance
-            .iter()
-            .filter_map(|(proxy, compliance)| Some((*proxy, compliance.state(now, *proxy)?)))
-            .collect()
+impl Breakers for Driver {
+    fn registry(&self) -> &Registry {
+        &self.engine.registry
     }
 
-    /// Records that a question of a proxy got no decision.
-    pub(super) fn turned_away(&mut self, now: MonoTime, proxy: ProxyKind) {
-        if let Some(compliance) = self.compliance.get_mut(&proxy) {
-            compliance.turned_away(now);
+    fn policies(&self) -> &dyn PolicyResolver {
+        &*self.engine.config
+    }
+
+    fn is_configured(&self, service: &ServiceName) -> bool {
+        self.engine.config.lists(service)
+    }
+
+    fn acquire(&mut self, now: MonoTime, proxy: ProxyId, service: &str, share: ShareApplied) -> ProxyVerdict {
+        let pick = match share {
+            ShareApplied::ByAgent => Pick::Agent,
+            ShareApplied::ByProxy => Pick::Client,
+        };
+        match Driver::acquire(self, now, as_user(proxy), service, None, Hold::Detached, pick) {
+            Ok(Response::Granted(permit)) => ProxyVerdict::Allowed { permit: permit.id },
+            Ok(Response::Rejected(rejection)) => {
+                ProxyVerdict::Refused { retry_after: rejection.retry_after_ms.map(Duration::from_millis) }
+            }
+            Ok(_) | Err(_) => ProxyVerdict::Allowed { permit: None },
         }
     }
 
-    /// Records the states of a peer's proxies.
-    pub(super) fn receive(&mut self, host: HostId, proxies: BTreeMap<ProxyKind, ProxyState>) {
-        self.theirs.insert(host, proxies);
+    fn report(&mut self, now: MonoTime, proxy: ProxyId, permit: u64, call: &Call) -> bool {
+        Driver::report(self, now, as_user(proxy), permit, call).is_ok()
     }
 
-    /// Forgets hosts that are no longer members.
-    pub(super) fn retain_members(&mut self, peers: &Peers) {
-        self.theirs.retain(|host, _| peers.is_member(host));
+    fn report_unasked(&mut self, now: MonoTime, proxy: ProxyId, service: &str, call: &Call, calls: u32) {
+        self.report_entry(now, as_user(proxy), service, call, calls, &mut Receipt::default()).ok();
     }
 
-    /// The states of all peers' proxies, in order of host.
-    pub(super) fn of_peers(&self) -> impl Iterator<Item = (&HostId, ProxyKind, ProxyState)> {
-        self.theirs.iter().flat_map(|(host, proxies)| proxies.iter().map(move |(proxy, state)| (host, *proxy, *state)))
-    }
-
-    /// When the next watched or deferred call must be settled.
-    pub(super) fn deadline(&self) -> Option<MonoTime> {
-        self.watched.deadline().into_iter().chain(self.streams.deadline()).min()
-    }
-
-    fn compliance(&mut self, proxy: ProxyId) -> &mut Compliance {
-        self.compliance.entry(proxy.kind).or_default()
+    fn record_demand(&mut self, now: MonoTime, proxy: ProxyId, service: &str, refused: u32) -> bool {
+        let (registry, mut context) = self.engine.context_for(now, proxy.caller());
+        let is_admitted = registry.used(&mut context, service, 0, refused).is_ok();
+        if is_admitted && refused > 0 {
+            self.record_refused(now, service, refused);
+            self.engine.counters.calls_rejected.add(refused.into());
+        }
+        is_admitted
     }
 }
 
@@ -124,13 +125,7 @@ fn as_user(proxy: ProxyId) -> Asker<'static> {
     Asker { connection: None, uid: proxy.uid, service: None }
 }
 
-/// Whether other users' failures have opened the service while this user's calls succeed. A proxy that reports no
-/// outcomes never is, because it relies on other users to find an outage.
-fn is_unaffected(now: MonoTime, caller: Caller, view: &Service) -> bool {
-    view.exempts(caller) && view.users.good_calls(now, caller) > 0
-}
-
-/// The top-level service of a path.
-fn top(name: ServiceName) -> ServiceName {
-    std::iter::successors(Some(name.clone()), ServiceName::parent).last().unwrap_or(name)
+/// Returns `None` for a report that a client could not send either.
+fn observed(ProxiedCalls { target, call, calls, sequence, is_stream }: ProxiedCalls) -> Option<ObservedCalls> {
+    Some(ObservedCalls { target, call: Call { sequence, ..answers::call(&call).ok()? }, calls, is_stream })
 }

@@ -10,10 +10,10 @@ use super::Driver;
 use crate::config::Drills;
 use crate::core::calls::spans::span;
 use crate::core::cluster::overrides::{ClusterOverride, Subject};
-use crate::core::digest::{FailureDigest, Stay};
+use crate::core::members::AgentInfo;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::mail::{AgentInfo, Published};
+use crate::mail::Published;
 
 impl Driver {
     /// Does the periodic housekeeping and rebuilds the published state. Wakes gossip if it has changed.
@@ -23,12 +23,11 @@ impl Driver {
         self.end_warnings(now);
         self.maintain_overrides(now);
         self.flush_effects(now);
-        self.drills.archive_if_due(&self.engine, now);
-        self.drills.start_weekly(&mut self.engine, now, &self.histories);
+        self.maintain_drills(now);
         let digests = self.engine.registry.digests(now, DIGESTS_MAX);
         let digests = digests
             .into_iter()
-            .chain(self.drills.digests(now))
+            .chain(self.drills.current_mut().map(|drill| drill.digests(now, DRILL_DIGESTS_MAX)).unwrap_or_default())
             .map(|digest| (digest.service.clone(), digest))
             .collect();
         let live: Vec<HostId> = self.engine.registry.peers().live().cloned().collect();
@@ -40,8 +39,8 @@ impl Driver {
         self.health_checks.judge(&mut self.engine, now);
         self.health_checks.update_notice(&self.engine, now);
         let (pings, checks) = (self.health_checks.checks.published(), self.health_checks.checks.marks());
-        let (proxies, waits) = (self.proxies.states(now), self.warnings.waits(now));
-        let (settings, drill) = (self.settings(), self.drills.status(&self.engine));
+        let (proxies, waits) = (self.proxy_states(now), self.warnings.waits(now));
+        let (settings, drill) = (self.settings(), self.drills.status());
         let published =
             Published { digests, host, agent, overrides, settings, pings, checks, waits, proxies, drill, keys };
         self.engine.outlets.published.send_if_modified(|before| {
@@ -93,16 +92,7 @@ pub(super) fn is_equivalent(before: &Published, after: &Published) -> bool {
         && before.waits == after.waits
         && before.drill == after.drill
         && earlier.len() == later.len()
-        && earlier.values().zip(later.values()).all(|(before, after)| only_older(before, after))
-}
-
-fn only_older(before: &FailureDigest, after: &FailureDigest) -> bool {
-    let stays = match (before.stay, after.stay) {
-        (Some(before), Some(after)) => before.age <= after.age && before == Stay { age: before.age, ..after },
-        (before, after) => before == after,
-    };
-    let aged = FailureDigest { age: before.age, sequence: before.sequence, stay: before.stay, ..after.clone() };
-    stays && before.age <= after.age && *before == aged
+        && earlier.values().zip(later.values()).all(|(before, after)| after.is_only_older_than(before))
 }
 
 /// Permit slots scanned at each publish. That takes a tenth of a millisecond and covers all within ten seconds.
@@ -113,3 +103,6 @@ pub(super) const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
 /// Most failure digests published. Services that refuse calls come first.
 pub(super) const DIGESTS_MAX: usize = 512;
+
+/// Most failure digests published for a drill.
+const DRILL_DIGESTS_MAX: usize = 32;

@@ -8,10 +8,8 @@ pub(super) mod status;
 use super::Driver;
 use super::checks::HealthChecks;
 use super::engine::Engine;
-use super::failures::Failures;
 use super::in_flight::InFlight;
-use super::outage_ledger::Ledger;
-use super::proxies::Proxies;
+use crate::core::outage::{Failures, Ledger};
 use crate::core::warnings::Warnings;
 use crate::datagram::Datagrams;
 
@@ -24,16 +22,15 @@ pub(super) struct Queries<'a> {
     warnings: &'a Warnings,
     ledger: &'a Ledger,
     health_checks: &'a HealthChecks,
-    proxies: &'a Proxies,
     datagrams: Option<&'a dyn Datagrams>,
     connections: usize,
 }
 
 impl Driver {
     pub(super) fn queries(&self) -> Queries<'_> {
-        let Self { engine, in_flight, failures, warnings, ledger, health_checks, proxies, .. } = self;
+        let Self { engine, in_flight, failures, warnings, ledger, health_checks, .. } = self;
         let datagrams = self.datagrams.as_deref();
         let connections = self.connections.values().filter(|connection| connection.outbox.is_some()).count();
-        Queries { engine, in_flight, failures, warnings, ledger, health_checks, proxies, datagrams, connections }
+        Queries { engine, in_flight, failures, warnings, ledger, health_checks, datagrams, connections }
     }
 }

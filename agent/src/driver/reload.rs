@@ -128,7 +128,7 @@ impl Driver {
         self.engine.outlets.config.send_replace(Arc::clone(&self.engine.config));
         self.engine.registry.set_cluster_settings(self.engine.cluster_settings());
         self.health_checks.plan(&mut self.engine, now);
-        self.drills.advance(&mut self.engine, now);
+        self.advance_drill(now);
         answers.extend(self.rollout.take().into_iter().flat_map(|earlier| earlier.answers));
         self.write_caps();
         self.rollout = Some(Rollout { next: 0, due: now, windows_reset: 0, answers });

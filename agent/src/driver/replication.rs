@@ -1,35 +1,21 @@
-//! Keeps the override register equal on all hosts, and samples the peers' clocks.
-//!
-//! A new order is pushed to all live peers (`acknowledgements`). Whatever that misses is repaired here: each host
-//! publishes a checksum of its register, and fetches the differing shards from a peer whose checksum is another.
+//! Connects the override register's replicator to gossip, and reports clock skew.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use breaker_client::wire::Reason;
-use rand::Rng;
 
 use super::Driver;
-use crate::core::cluster::overrides::clocks::{Clocks, SAMPLES_MAX, SKEW_MAX, agree};
-use crate::core::cluster::overrides::{ClusterOverride, Replication};
-use crate::core::digest::Liveness;
-use crate::core::fnv::Fnv;
+use crate::core::cluster::overrides::clocks::SKEW_MAX;
+use crate::core::cluster::overrides::{ClusterOverride, Pushed, Replication};
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::mail::{MemberView, ToPeers};
+use crate::mail::ToPeers;
 use crate::notices::notice;
 
-#[derive(Debug, Default)]
-pub(super) struct Replicator {
-    clocks: Clocks,
-    /// The earliest time for the next comparison.
-    next_comparison: MonoTime,
-    /// The earliest time for the next clock samples.
-    next_sample: MonoTime,
-}
-
 impl Driver {
-    /// The time that stamps orders, in milliseconds since 1970.
+    /// The time that stamps overrides, in milliseconds since 1970.
     pub(super) fn cluster_ms(&self, now: MonoTime) -> u64 {
         self.replicator.clocks.cluster_ms(now, self.engine.unix_ms(now))
     }
@@ -46,43 +32,39 @@ impl Driver {
 
     /// Compares registers with one peer whose checksum differs, and refreshes the clock samples.
     pub(super) fn reconcile(&mut self, now: MonoTime) {
-        if now >= self.replicator.next_comparison {
-            let checksum = self.overrides.checksum();
-            let differs = |peer: &&MemberView| peer.agent.info().is_some_and(|info| info.overrides != checksum);
-            let peers: Vec<SocketAddr> = self.replicas().filter(differs).map(|peer| peer.address).collect();
-            if !peers.is_empty() {
-                let peer = peers[self.engine.rng.next_u32() as usize % peers.len()];
-                self.compare_with(now, peer);
-            }
+        let members = self.engine.members.peers();
+        let differing = self.replicator.peer_to_compare(now, &mut self.engine.rng, &self.overrides, members);
+        let unsampled = self.replicator.peers_to_sample(now, &self.engine.identity.node, members);
+        if let Some(peer) = differing {
+            self.compare_with(now, peer);
         }
-        if now >= self.replicator.next_sample {
-            self.sample_clocks(now);
+        if !unsampled.is_empty() {
+            self.replicate(unsampled, Replication::Compare { sent: now, checksums: Vec::new() });
         }
     }
 
     pub(super) fn receive_replication(&mut self, now: MonoTime, from: SocketAddr, message: Replication) {
         match message {
-            Replication::Push { cluster_override, cluster_ms } => {
-                self.receive_push(now, from, &cluster_override, cluster_ms)
+            Replication::Push { cluster_override: pushed, cluster_ms } => {
+                match self.overrides.receive_push(now, &pushed, cluster_ms, self.cluster_ms(now)) {
+                    Pushed::Doubtful => return self.compare_with(now, from),
+                    Pushed::Merged => self.register_changed(now),
+                    Pushed::Known => {}
+                }
+                let (host, is_applied) = (self.engine.me(), self.overrides.is_applied(&pushed).unwrap_or(false));
+                let (subject, number) = (pushed.subject(), pushed.number);
+                self.replicate(vec![from], Replication::Confirm { host, subject, number, is_applied });
             }
             Replication::Confirm { host, subject, number, is_applied } => {
                 self.acknowledgements.confirm(&host, &subject, number, is_applied);
             }
             Replication::Compare { sent, checksums } => {
-                // Begin at a varying shard, so that those in which the peer is ahead do not always fill the message.
-                let shards = self.overrides.differences(
-                    now,
-                    &checksums,
-                    Fnv::of(&sent.as_nanos().to_le_bytes()).mixed() as usize,
-                );
+                let shards = self.overrides.answer(now, sent, &checksums);
                 let (host, clock_ms) = (self.engine.me(), self.engine.unix_ms(now));
                 self.replicate(vec![from], Replication::Differences { host, sent, clock_ms, shards });
             }
-            // The ages in a late answer are too low.
-            Replication::Differences { sent, .. } if sent > now || now.since(sent) > ROUND_TRIP_MAX => {}
             Replication::Differences { host, sent, clock_ms, shards } => {
-                self.replicator.clocks.record(now, host, sent, clock_ms);
-                if shards.into_iter().filter_map(|shard| self.overrides.merge(now, shard).then_some(())).count() > 0 {
+                if self.replicator.receive_differences(now, &mut self.overrides, host, sent, clock_ms, shards) {
                     self.register_changed(now);
                     self.compare_with(now, from);
                 }
@@ -90,7 +72,7 @@ impl Driver {
         }
     }
 
-    /// Merges an order from the state plane, unless its publisher has the register and so the exact one.
+    /// Merges an override from the state plane, unless its publisher has the register and so the exact one.
     pub(super) fn receive_legacy_override(&mut self, now: MonoTime, relay: &HostId, cluster_override: ClusterOverride) {
         let is_legacy = self.engine.members.peer(relay).is_none_or(|peer| peer.agent.info().is_none());
         if is_legacy && self.overrides.merge_legacy(now, self.cluster_ms(now), relay, cluster_override) {
@@ -120,63 +102,13 @@ impl Driver {
         Some(notice("clock_skew", text))
     }
 
-    fn receive_push(&mut self, now: MonoTime, from: SocketAddr, cluster_override: &ClusterOverride, sender_ms: u64) {
-        if self.overrides.is_applied(cluster_override).is_none() {
-            // The push may have been delayed, which falsifies its age. The answer to a comparison is timed.
-            if !agree(sender_ms, self.cluster_ms(now)) {
-                return self.compare_with(now, from);
-            }
-            if self.overrides.merge_override(now, cluster_override.clone()) {
-                self.register_changed(now);
-            }
-        }
-        let (host, is_applied) = (self.engine.me(), self.overrides.is_applied(cluster_override).unwrap_or(false));
-        self.replicate(
-            vec![from],
-            Replication::Confirm {
-                host,
-                subject: cluster_override.subject(),
-                number: cluster_override.number,
-                is_applied,
-            },
-        );
-    }
-
     fn compare_with(&mut self, now: MonoTime, peer: SocketAddr) {
-        self.replicator.next_comparison = now + COMPARISON_PAUSE;
-        self.replicate(vec![peer], Replication::Compare { sent: now, checksums: self.overrides.checksums() });
-    }
-
-    /// Asks the same few peers for their clocks each time, so that few pairs of hosts need a handshake.
-    fn sample_clocks(&mut self, now: MonoTime) {
-        let me = Fnv::of(self.engine.identity.node.as_bytes());
-        let mut peers: Vec<&MemberView> = self.replicas().collect();
-        peers.sort_by_cached_key(|peer| me.with(peer.node.as_str().as_bytes()).mixed());
-        let is_due = |peer: &&MemberView| {
-            self.replicator.clocks.sampled_at(&peer.node).is_none_or(|at| now.since(at) >= SAMPLE_INTERVAL)
-        };
-        let due: Vec<SocketAddr> =
-            peers.into_iter().take(SAMPLES_MAX).filter(is_due).map(|peer| peer.address).collect();
-        self.replicator.next_sample = now + SAMPLE_PAUSE;
-        if !due.is_empty() {
-            self.replicate(due, Replication::Compare { sent: now, checksums: Vec::new() });
-        }
+        let request = self.replicator.compare(now, &self.overrides);
+        self.replicate(vec![peer], request);
     }
 
     /// The live peers that have the register.
     pub(super) fn replicas(&self) -> impl Iterator<Item = &MemberView> {
-        self.engine.members.peers().iter().filter(|peer| peer.liveness == Liveness::Live && peer.agent.info().is_some())
+        self.engine.members.peers().iter().filter(|peer| peer.is_replica())
     }
 }
-
-/// The shortest time between comparisons, unless the last one brought something new.
-const COMPARISON_PAUSE: Duration = Duration::from_millis(200);
-
-/// The longest round trip of a comparison that is used. It bounds the error of an age and of a clock sample.
-const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
-
-/// How often a peer's clock is sampled, and so how soon a stepped clock is reported.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
-
-/// The shortest time between requests to a peer that has not answered.
-const SAMPLE_PAUSE: Duration = Duration::from_millis(500);

@@ -9,11 +9,11 @@ use breaker_client::wire::{
 
 use super::convert::answers;
 use super::events::EventFilter;
-use super::failures::failing;
 use super::queries::Selection;
 use super::reload::ReplyTo;
 use super::{Asker, Driver, Watcher};
 use crate::core::calls::answer_times::BURST;
+use crate::core::outage::HealthBefore;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::{Answer, Ask, ReportFate};
 use crate::core::services::permits::{Holder, PermitId};
@@ -29,8 +29,7 @@ impl Driver {
         let response = match request {
             Request::Acquire { service, timeout_us, hold, pick } => {
                 let answer = self.acquire(now, asker, &service, timeout_us, hold, pick);
-                let version = self.version(asker);
-                answer.map(|answer| self.drills.intercept(&mut self.engine, now, asker, version, &service, answer))
+                answer.map(|answer| self.intercept(now, asker, &service, answer))
             }
             Request::Report { permit, call } => match answers::call(&call) {
                 Ok(call) => self.report(now, asker, permit, &call),
@@ -89,14 +88,16 @@ impl Driver {
                 }
                 return None;
             }
-            Request::Drill { service, faults } => self.drills.start(&mut self.engine, now, asker, &service, faults),
-            Request::EndDrill => self.drills.end(&mut self.engine, now, asker),
-            Request::Drills => Ok(self.drills.list(&self.engine, now)),
+            Request::Drill { service, faults } => self.start_drill(now, asker, &service, faults),
+            Request::EndDrill => self.end_drill(now, asker),
+            Request::Drills => Ok(self.list_drills(now)),
             Request::TellFallbacks { uses } => self.take_fallbacks(&uses),
             Request::Keys => self.keys(asker),
             Request::Log { filter } => self.log(asker, &filter),
             Request::Hosts { service } => self.queries().hosts(now, &service),
-            Request::Mesh { service } => self.queries().mesh(now, service.as_deref()),
+            Request::Mesh { service } => {
+                self.queries().mesh(now, service.as_deref(), &self.proxy_states(now), &self.peer_proxies)
+            }
             Request::Introduce { service } => self.introduce(asker, &service),
             Request::Latency { service, after, limit } => {
                 self.queries().latency(now, Selection { service: service.as_deref(), after: after.as_deref(), limit })
@@ -135,7 +136,7 @@ impl Driver {
             }
             Ok(Answer::Rejected(rejected)) => {
                 self.engine.counters.calls_rejected.one();
-                self.ledger.record_refused(&self.engine, &self.failures, now, service, 1);
+                self.record_refused(now, service, 1);
                 Response::Rejected(self.rejection(now, &rejected))
             }
             Ok(Answer::Untracked) => {
@@ -175,16 +176,16 @@ impl Driver {
         let (_, mut context) = self.engine.context_for(now, asker.caller());
         let ended = self
             .drills
-            .ongoing()
+            .current_mut()
             .map(|drill| drill.ended(&mut context, permit, service.as_str(), call, now.since(since)));
         let (call, out) = ended.as_ref().map_or((call, now.since(since)), |(call, out)| (call, *out));
         let call = self.engine.services().interpret(now, service.as_str(), call, out);
-        let failing = failing(&self.engine, now, service.as_str(), &call);
+        let before = HealthBefore::of(self.engine.services(), now, service.as_str(), &call);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let fate = registry.report(&mut context, permit, &call).ok()?;
         self.watch_latency(now, asker, service.as_str(), &call, 1);
-        if let Some(failing) = failing {
-            self.failures.note(&self.engine, now, &failing, &call, 1);
+        if let Some(before) = before {
+            self.failures.note(self.engine.services(), now, &before, &call, 1);
         }
         Some(fate)
     }
@@ -234,7 +235,7 @@ impl Driver {
         calls: u32,
         receipt: &mut Receipt,
     ) -> Result<(), Unserved> {
-        if let Some(drill) = self.drills.ongoing() {
+        if let Some(drill) = self.drills.current_mut() {
             drill.unasked(&mut self.engine.context_for(now, asker.caller()).1, service, call, calls);
         }
         match self.report_unasked(now, asker, service, call, calls)? {
@@ -274,12 +275,12 @@ impl Driver {
         calls: u32,
     ) -> Result<Option<u32>, Unserved> {
         let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
-        let failing = failing(&self.engine, now, service, &call);
+        let before = HealthBefore::of(self.engine.services(), now, service, &call);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let counted = registry.report_unasked(&mut context, service, &call, calls)?;
         self.watch_latency(now, asker, service, &call, calls);
-        if let Some(failing) = failing {
-            self.failures.note(&self.engine, now, &failing, &call, calls);
+        if let Some(before) = before {
+            self.failures.note(self.engine.services(), now, &before, &call, calls);
         }
         Ok(counted)
     }

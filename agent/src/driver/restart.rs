@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Driver;
 use super::convert::encoding::millis_up;
+use super::convert::{drills, outages};
 use super::keys::Keys;
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
@@ -75,7 +76,7 @@ impl Driver {
         saved.shards = self.overrides.snapshots(now, *part == SavePart::Commands).iter().map(SavedShard::of).collect();
         if *part == SavePart::Agent {
             saved.node.clone_from(&self.engine.identity.node);
-            saved.drills = self.drills.saved(&self.engine, now);
+            saved.drills = self.saved_drills(now);
             (saved.life, saved.told, saved.events) = self.events.saved(now);
         } else {
             for name in changed {
@@ -124,16 +125,17 @@ impl Driver {
         // After a crash, events since the last save are lost, and their ids must not be reused.
         let life = if saved.ended { saved.life } else { self.engine.identity.incarnation };
         self.events.restore(life, saved.told, saved.events, away);
-        self.drills.restore(saved.drills, away);
+        self.drills.restore(saved.drills.into_iter().map(|report| drills::restored(report, away)).collect());
         for mut service in saved.services {
             let (history, incidents) = (service.past.take(), service.take_incidents());
             let Some((kept, outage_stats)) = service.kept() else { continue };
             if let Some(history) = history {
                 self.histories.restore(kept.service.clone(), *history);
             }
-            self.ledger.restore_incidents(&self.engine, &kept.service, kept.totals.ended.all(), incidents, away);
+            let incidents = incidents.into_iter().rev().map(|report| outages::restored(report, away));
+            self.ledger.restore_incidents(self.engine.services(), &kept.service, kept.totals.ended.all(), incidents);
             if let Some(outage_stats) = outage_stats {
-                self.ledger.restore(&self.engine, &kept.service, outage_stats);
+                self.ledger.restore(self.engine.services(), &kept.service, outage_stats);
             }
             self.adopt_override(&kept, away);
             let (registry, mut context) = self.engine.context(now);
@@ -186,7 +188,7 @@ impl Driver {
         let name = &snapshot.service;
         let mut service = SavedService::of(snapshot, self.ledger.outage_stats_of(name));
         service.past = self.histories.saved(name).map(Box::new);
-        service.with_incidents(self.ledger.incidents(now, Some(name), &self.failures))
+        service.with_incidents(self.incidents(now, Some(name)))
     }
 
     fn update_storage_notices(&self, now: MonoTime) {

@@ -12,8 +12,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::peers::PeerTable;
+use crate::core::members::MemberView;
 use crate::core::time::MonoTime;
-use crate::mail::{GossipNews, Mail, MemberView};
+use crate::mail::{GossipNews, Mail};
 
 /// Tracks what the driver has yet to receive.
 #[derive(Debug)]

@@ -23,10 +23,11 @@ use self::peer::{Peer, PeerChange, ReadContext};
 use super::publisher::is_entry;
 use super::wire::digest::is_valid_name;
 use crate::core::digest::Liveness;
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
-use crate::mail::{GossipNews, MemberView};
+use crate::mail::GossipNews;
 use crate::storage::incarnation::INCARNATION_MAX;
 
 /// The cluster without ourselves.

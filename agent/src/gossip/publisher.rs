@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use breaker_client::wire::ProxyState;
+use breaker_client::wire::{ProxyKind, ProxyState};
 
 use self::each::TrackedMap;
 use self::host::{HostWriting, Need};
@@ -28,11 +28,12 @@ use crate::core::checks::Pings;
 use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
 use crate::core::drill::DrillStatus;
+use crate::core::members::AgentInfo;
 use crate::core::name::ServiceName;
 use crate::core::recovery::probes::Probes;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
-use crate::mail::{AgentInfo, ProxyKind, Published};
+use crate::mail::Published;
 use crate::seal::keyring::KeyringStatus;
 
 /// The values to publish, and those already written.

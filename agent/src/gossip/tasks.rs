@@ -17,9 +17,10 @@ use super::socket::{ALERT_INBOX_MAX, Demultiplexer, INBOX_MAX, QUESTION_INBOX_MA
 use super::{AlertSource, QuestionSource};
 use crate::clock::Clock;
 use crate::core::digest::Liveness;
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
 use crate::counters::Counters;
-use crate::mail::{Mail, MemberView, Published};
+use crate::mail::{Mail, Published};
 use crate::seal::{Received, SealedTransport};
 
 pub(super) struct TaskSetup {

@@ -5,12 +5,12 @@
 use std::time::Duration;
 
 use breaker_client::wire::{Quantiles, WarningStatus};
-use serde::{Deserialize, Serialize};
 
 use crate::config::Monitoring;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::totals::Totals;
 use crate::core::name::ServiceName;
+use crate::core::outage::OutageStats;
 
 /// The metrics of one service.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,27 +49,6 @@ impl Measures {
     }
 }
 
-/// The cumulative outage statistics of a service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct OutageStats {
-    /// How often it entered each state, in the order of [`STATES`].
-    pub entered: [u64; STATES.len()],
-    /// Refused calls by whose evidence they were refused on, in the order of [`CAUSES`].
-    pub refused: [u64; CAUSES.len()],
-    /// How often it came back from Open to Closed by itself.
-    pub recovered: u64,
-    /// The total duration of those recoveries.
-    pub recovering: Duration,
-    /// Refused calls that would have failed, in millionths of a call.
-    pub prevented_ppm: u64,
-    /// How often its calls began to be refused.
-    #[serde(default)]
-    pub trips: u64,
-    /// How often each kind of fallback was tried, and had an answer.
-    #[serde(default)]
-    pub fallbacks: [[u64; 2]; FALLBACKS.len()],
-}
-
 /// A page of metrics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MeasuresPage {
@@ -78,20 +57,3 @@ pub struct MeasuresPage {
     /// Where the next page begins; `None` on the last.
     pub next: Option<ServiceName>,
 }
-
-/// All states, in the order in which they are counted.
-pub const STATES: [StateKind; 7] = [
-    StateKind::Closed,
-    StateKind::Open,
-    StateKind::HalfOpen,
-    StateKind::Ramping,
-    StateKind::ForcedOpen,
-    StateKind::Disabled,
-    StateKind::MetricsOnly,
-];
-
-/// The kinds of fallback, in the order in which they are counted.
-pub const FALLBACKS: [&str; 5] = ["cached", "default", "degraded", "alternative", "off"];
-
-/// On whose evidence calls are refused, in the order in which they are counted.
-pub const CAUSES: [&str; 4] = ["own", "cluster", "hearsay", "operator"];

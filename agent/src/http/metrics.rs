@@ -26,7 +26,8 @@ use super::context::ApiContext;
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
-use crate::history::metrics::{CAUSES, FALLBACKS, Measures, STATES};
+use crate::core::outage::{CAUSES, FALLBACKS, STATES};
+use crate::history::metrics::Measures;
 
 pub(super) async fn metrics(
     State(context): State<ApiContext>,

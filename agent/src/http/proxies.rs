@@ -24,7 +24,8 @@ use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
-use crate::mail::{ProxyId, ProxyKind, ProxyMail, ProxyVerdict, Target};
+use crate::core::proxy::{ProxyId, ProxyKind, ProxyVerdict, Target};
+use crate::mail::ProxyMail;
 
 pub(super) use envoy_runtime::runtime;
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::core::name::ServiceName;
+use crate::core::proxy::{Gates, Guidance, ProxyId};
 use crate::counters::Counters;
-use crate::mail::{Gates, Guidance, Mail, ProxyId, ProxyMail};
+use crate::mail::{Mail, ProxyMail};
 
 /// The driver's mailbox and the counters, as proxies need them.
 #[derive(Clone, Debug)]

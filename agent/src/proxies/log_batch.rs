@@ -18,8 +18,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::attempt::Attempt;
 use crate::core::name::ServiceName;
+use crate::core::proxy::{ProxyId, ProxyKind, WatchedCall};
 use crate::counters::Counters;
-use crate::mail::{Mail, PermittedCall, ProxiedCalls, ProxyId, ProxyKind, ProxyMail, WatchedCall};
+use crate::mail::{Mail, PermittedCall, ProxiedCalls, ProxyMail};
 
 /// What is read from the logs of one kind of proxy.
 #[derive(Debug)]
@@ -199,7 +200,7 @@ const DIFFERENT_MAX: usize = 4_096;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mail::Target;
+    use crate::core::proxy::Target;
 
     fn call_to(service: &str, call: CallReport) -> ProxiedCalls {
         ProxiedCalls::one(Target::new(&ServiceName::parse(service).unwrap(), None), call)

@@ -20,7 +20,7 @@ use tokio::time::sleep;
 
 use super::driver_handle::DriverHandle;
 use super::log_batch::{LogEntry, ProxyLog};
-use crate::mail::ProxyKind;
+use crate::core::proxy::ProxyKind;
 use crate::socket::listener::UidMap;
 use gates::GatePublisher;
 

@@ -9,6 +9,7 @@
 
 mod ring;
 
+pub use crate::core::keys::KeyId;
 pub use ring::{Choice, KeyringStatus, Ring, RingError, SharedKey};
 
 use std::fmt;
@@ -33,10 +34,6 @@ pub struct Key {
     id: KeyId,
     secret: [u8; SECRET_LEN],
 }
-
-/// The id of a key: tells the receiver which key to try, and nothing else.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyId(pub u32);
 
 /// A keyring read from a file, and who else can read that file.
 #[derive(Debug)]
@@ -216,21 +213,6 @@ impl Key {
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Key").field("id", &self.id).finish_non_exhaustive()
-    }
-}
-
-impl KeyId {
-    /// Reads one to eight hex digits.
-    pub fn parse(word: &str) -> Option<Self> {
-        // `from_str_radix` alone would take a sign, too.
-        let digits = word.bytes().all(|byte| byte.is_ascii_hexdigit());
-        if digits { u32::from_str_radix(word, 16).ok().map(Self) } else { None }
-    }
-}
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08x}", self.0)
     }
 }
 

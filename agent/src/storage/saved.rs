@@ -3,12 +3,15 @@
 //! The types here define what both formats of the state file contain (`first_format`, `records`). The core's types may
 //! change freely, but these may only gain optional fields. All ages and remaining times refer to [`Saved::at_ms`].
 
+mod outage_stats;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use breaker_client::wire::{Action, Cost, DrillReport, Incident, IncidentReport, RecordedEvent};
 use serde::{Deserialize, Serialize};
 
+use self::outage_stats::SavedOutageStats;
 use crate::core::breaker::adaptive::{BaselineSnapshot, Hour};
 use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
@@ -16,7 +19,7 @@ use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::{OutcomeCounts, Totals};
 use crate::core::cluster::overrides::{ClusterOverride, ShardSnapshot, ShardState, Subject};
 use crate::core::name::{HostId, ServiceName};
-use crate::history::metrics::OutageStats;
+use crate::core::outage::OutageStats;
 use crate::history::series::Series;
 use crate::override_wire;
 
@@ -70,7 +73,7 @@ pub struct SavedService {
     #[serde(skip_serializing)]
     costs: Vec<(Option<String>, Cost)>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    troubles: Option<OutageStats>,
+    troubles: Option<SavedOutageStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
     usual: Option<SavedBaseline>,
 }
@@ -174,7 +177,7 @@ impl SavedService {
             past: None,
             incidents: Vec::new(),
             costs: Vec::new(),
-            troubles: outage_stats,
+            troubles: outage_stats.map(SavedOutageStats::of),
             usual: baseline.as_ref().map(SavedBaseline::of),
         }
     }
@@ -233,7 +236,7 @@ impl SavedService {
             totals: Totals { granted, rejected, would_refuse, dropped, unasked, ended, timed: known, took_us },
             baseline: self.usual.map(SavedBaseline::kept),
         };
-        Some((kept, self.troubles))
+        Some((kept, self.troubles.map(SavedOutageStats::restored)))
     }
 }
 

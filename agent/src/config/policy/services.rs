@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::core::name::{SEGMENTS_MAX, ServiceName};
+use crate::core::name::{SEGMENTS_MAX, ServiceName, levels};
 use crate::core::policy::Policy;
 
 use super::contradiction::Check;
@@ -137,7 +137,7 @@ impl Services {
             return &tuned.effective;
         }
         let own = find(&self.exact, service.as_str());
-        own.or_else(|| above(service.as_str()).find_map(|path| find(&self.below, path))).unwrap_or(&self.top)
+        own.or_else(|| levels(service.as_str()).skip(1).find_map(|path| find(&self.below, path))).unwrap_or(&self.top)
     }
 
     /// Whether any policy may be changed by what the agent has learned.
@@ -167,7 +167,7 @@ impl Services {
         let name = service.as_str();
         self.patterns.contains_key("")
             || find(&self.exact, name).is_some()
-            || above(name).any(|path| find(&self.below, path).is_some())
+            || levels(name).skip(1).any(|path| find(&self.below, path).is_some())
     }
 
     /// The merged layer of a service, including automatic tuning.
@@ -177,7 +177,7 @@ impl Services {
 
     /// The merged layer of a service, as the file has it.
     pub(crate) fn merged(&self, service: &ServiceName) -> Layer {
-        self.merge(self.layers_of(Some(service.as_str()), above(service.as_str())))
+        self.merge(self.layers_of(Some(service.as_str()), levels(service.as_str()).skip(1)))
     }
 
     /// How a service that the file names is pinged, if it is.
@@ -219,10 +219,10 @@ impl Services {
         let mut exact = BTreeMap::new();
         let mut below = BTreeMap::new();
         for name in self.names.keys() {
-            exact.insert(name.clone(), share(self, self.layers_of(Some(name), above(name))));
+            exact.insert(name.clone(), share(self, self.layers_of(Some(name), levels(name).skip(1))));
         }
         for base in self.names.keys().chain(self.patterns.keys()).filter(|base| !base.is_empty()) {
-            let from_base = std::iter::once(&**base).chain(above(base));
+            let from_base = std::iter::once(&**base).chain(levels(base).skip(1));
             below.insert(base.clone(), share(self, self.layers_of(None, from_base)));
         }
         (self.top, self.exact, self.below) = (top, Arc::new(exact), Arc::new(below));
@@ -281,13 +281,6 @@ impl Target {
             true => Err(format!("can never match: a service's name has at most {SEGMENTS_MAX} segments")),
         }
     }
-}
-
-/// The ancestors of a path, the nearest first.
-fn above(path: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(path.rsplit_once('/').map(|(above, _)| above), |path| {
-        path.rsplit_once('/').map(|(above, _)| above)
-    })
 }
 
 /// Interns equal values by their printed form, because policies have no ordering.

@@ -1,4 +1,4 @@
-//! Cluster-wide overrides, called orders: one replicated last-writer-wins register for each service.
+//! Cluster-wide overrides: one replicated last-writer-wins register for each service.
 //!
 //! Every host has the whole register. An order's stamp comes from a hybrid logical clock (`clocks`), so the latest
 //! command wins even if two were given on both sides of a partition. Merging is commutative and idempotent, and hosts
@@ -13,6 +13,9 @@
 
 pub mod clocks;
 mod cluster_override;
+mod effect;
+mod push;
+mod replicator;
 mod shard;
 
 use std::collections::BTreeMap;
@@ -20,6 +23,9 @@ use std::time::Duration;
 
 use self::cluster_override::Entry;
 pub use self::cluster_override::{ClusterOverride, Command, Subject};
+pub use self::effect::Effect;
+pub use self::push::Push;
+pub use self::replicator::{Pushed, Replicator};
 use self::shard::Shard;
 pub use self::shard::{SHARD_MAX, ShardSnapshot, ShardState};
 use super::carriers::is_carrier;
@@ -36,16 +42,6 @@ pub struct OverrideRegister {
 /// The limit of [`OVERRIDES_MAX`] is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooMany;
-
-/// What a changed register asks of this host's breaker.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
-    Apply(ClusterOverride),
-    /// End the override or deploy, if there is one. An old force-close must not close a service that is failing now.
-    Lift(Option<ClusterOverride>),
-    /// A later command for this host stands.
-    Keep,
-}
 
 /// A message between the registers of two hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]

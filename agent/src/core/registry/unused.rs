@@ -4,10 +4,9 @@
 //! timer, so a bounded scan also runs with each update of the members, once a second.
 
 use super::Registry;
-use crate::core::name::ServiceName;
+use crate::core::name::{ServiceName, levels};
 use crate::core::reason::Reason;
-use crate::core::services::SlotId;
-use crate::core::services::{Context, Elsewhere};
+use crate::core::services::{Context, Elsewhere, SlotId};
 
 impl Registry {
     /// Closes a service if it is unused and nothing keeps it open. `otherwise` counts if peers know nothing of it.
@@ -45,8 +44,7 @@ impl Registry {
 
     /// Makes room for a name and its ancestors, as far as a bounded scan can.
     fn evict_abandoned(&mut self, context: &mut Context<'_>, name: &ServiceName, only_after_wait: bool) {
-        let levels = std::iter::successors(Some(name.clone()), ServiceName::parent);
-        let missing = levels.filter(|level| self.services.find(level.as_str()).is_none()).count();
+        let missing = levels(name.as_str()).filter(|level| self.services.find(level).is_none()).count();
         let needed = missing.saturating_sub(self.services.room());
         if needed == 0 {
             return;

@@ -3,13 +3,12 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use super::SlotId;
 use super::service::Service;
-use super::{OpeningView, Services, Unserved};
+use super::{OpeningView, Services, SlotId, Unserved};
 use crate::core::calls::answer_times::AnswerTimes;
 use crate::core::calls::durations::Durations;
 use crate::core::latency::Exceeded;
-use crate::core::name::ServiceName;
+use crate::core::name::{ServiceName, levels};
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::PolicyResolver;
 use crate::core::time::MonoTime;
@@ -75,7 +74,6 @@ impl Services {
         }
         let name = ServiceName::parse(name).map_err(Unserved::Name)?;
         Unserved::unless(policies.resolve_policy(&name).is_admitted)?;
-        let above = std::iter::successors(name.parent(), ServiceName::parent);
-        Ok(above.into_iter().find_map(|name| self.find(name.as_str())))
+        Ok(levels(name.as_str()).skip(1).find_map(|name| self.find(name)))
     }
 }

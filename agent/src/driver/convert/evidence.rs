@@ -16,6 +16,7 @@ use crate::core::calls::spans::Span;
 use crate::core::cluster::{Authority, ClusterView};
 use crate::core::digest::{Flags, PeerReport, Phase, Stay};
 use crate::core::judgement::{Judgement, Scope};
+use crate::core::outage::RefusalCause;
 use crate::core::services::OpeningView;
 
 /// How the cluster sees a service.
@@ -33,10 +34,11 @@ pub(crate) fn cluster(view: &ClusterView) -> ClusterStatus {
 
 /// Whose evidence a refusal rests on, given the service's state and its opening, if any.
 pub(crate) fn whose(state: StateKind, opening: Option<&OpeningView>) -> Evidence {
-    match opening {
-        _ if state == StateKind::ForcedOpen => Evidence::Operator,
-        Some(opening) => by_others(opening.on_hearsay),
-        None => Evidence::Own,
+    match RefusalCause::of(state, opening) {
+        RefusalCause::Own => Evidence::Own,
+        RefusalCause::Cluster => Evidence::Cluster,
+        RefusalCause::Hearsay => Evidence::Hearsay,
+        RefusalCause::Operator => Evidence::Operator,
     }
 }
 

@@ -6,10 +6,10 @@
 use breaker_client::wire::{GossipHealth, Member, Presence};
 
 use super::encoding::millis;
-use crate::core::digest::{HostView, Liveness};
+use crate::core::digest::Liveness;
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::mail::MemberView;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct MemberList {
@@ -70,12 +70,7 @@ impl MemberList {
     }
 
     pub(crate) fn peer(&self, node: &HostId) -> Option<&MemberView> {
-        self.members.get(self.members.binary_search_by(|member| member.node.cmp(node)).ok()?)
-    }
-
-    /// All peers, in the form that the core uses.
-    pub(crate) fn views(&self) -> Vec<HostView> {
-        self.members.iter().map(MemberView::host).collect()
+        MemberView::find(&self.members, node)
     }
 
     /// The zone of a peer, where known.

@@ -1,5 +1,5 @@
 //! The `Details` query: how the agent knows a service, suggestions for an unknown name, shadow mode, the agent's own
-//! problems, and the kinds of failure (`failures`).
+//! problems, and the kinds of failure.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +8,8 @@ use breaker_client::wire::{DetailsPage, FRAME_MAX, Failure, Known, Reason, Respo
 use super::Queries;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
-use crate::driver::convert::answers;
 use crate::driver::convert::encoding::{PAGE_RESERVE, encoded_len, page};
+use crate::driver::convert::{answers, outages};
 
 impl Queries<'_> {
     pub(crate) fn details(
@@ -40,14 +40,16 @@ impl Queries<'_> {
     }
 
     fn details_of(&self, now: MonoTime, name: &ServiceName) -> ServiceDetails {
+        let policy = self.engine.config.policy_of(name);
+        let first = self.failures.first(&self.engine.registry, now, &self.engine.identity.node, name);
         ServiceDetails {
             service: name.to_string(),
             known: self.known(name),
             similar: Vec::new(),
-            enforced_ppm: self.engine.config.policy_of(name).enforce.ppm(),
-            failures: self.failures.by_kind(now, name),
-            first_failure: self.failures.first(self.engine, now, name),
-            unseen: self.failures.unseen(self.engine, name),
+            enforced_ppm: policy.enforce.ppm(),
+            failures: self.failures.by_kind(name).into_iter().map(|kind| outages::kind_count(now, kind)).collect(),
+            first_failure: first.map(outages::first_failure),
+            unseen: self.failures.unseen(&policy, name),
         }
     }
 

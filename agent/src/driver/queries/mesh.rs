@@ -1,23 +1,30 @@
 //! Queries about the members, proxies and health checks of the whole cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use breaker_client::wire::{CheckedService, FRAME_MAX, Failure, HostProxy, Member, Mesh, Presence, Response};
 
 use super::Queries;
-use crate::core::name::ServiceName;
+use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::driver::convert::answers;
 use crate::driver::convert::encoding::encoded_len;
+use crate::driver::proxies::ProxyStates;
 
 impl Queries<'_> {
     /// The proxies of all hosts, and the health checks of one service or of all whose pings fail or cannot start.
-    pub(crate) fn mesh(&self, now: MonoTime, service: Option<&str>) -> Result<Response, Failure> {
-        let node = &self.engine.identity.node;
-        let own = self.proxies.states(now).into_iter().map(|(proxy, state)| (node.as_str(), proxy, state));
-        let theirs = self.proxies.of_peers().map(|(host, proxy, state)| (host.as_str(), proxy, state));
+    pub(crate) fn mesh(
+        &self,
+        now: MonoTime,
+        service: Option<&str>,
+        own: &ProxyStates,
+        of_peers: &BTreeMap<HostId, ProxyStates>,
+    ) -> Result<Response, Failure> {
+        let hosts = of_peers.iter().map(|(host, states)| (host.as_str(), states));
+        let hosts = std::iter::once((self.engine.identity.node.as_str(), own)).chain(hosts);
+        let states = hosts.flat_map(|(node, states)| states.iter().map(move |(proxy, state)| (node, *proxy, *state)));
         let mut proxies: Vec<HostProxy> =
-            own.chain(theirs).map(|(node, proxy, state)| HostProxy { node: node.to_owned(), proxy, state }).collect();
+            states.map(|(node, proxy, state)| HostProxy { node: node.to_owned(), proxy, state }).collect();
         proxies.sort_by(|a, b| (&a.node, a.proxy).cmp(&(&b.node, b.proxy)));
         proxies.truncate(SHOWN_MAX);
         let checked: Vec<ServiceName> = match service {

@@ -12,7 +12,7 @@ use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::driver::convert::answers;
 use crate::driver::convert::encoding::{PAGE_RESERVE, micros, millis, page};
-use crate::driver::{latency, overrides};
+use crate::driver::{overrides, warnings};
 use crate::history::metrics::{Measures, MeasuresPage};
 
 /// Selects one `service`, or up to `limit` services whose names sort after `after`.
@@ -89,8 +89,11 @@ impl Queries<'_> {
     fn baseline_of(&self, now: MonoTime, name: &ServiceName) -> Option<ServiceBaseline> {
         let breaker = &self.engine.services().view(name.as_str())?.breaker;
         let failing_ppm = breaker.baseline.as_ref().and_then(|baseline| baseline.failing(now)).map(|rate| rate.ppm());
-        let exceeded =
-            self.warnings.warning(now, name.as_str()).and_then(|warning| warning.exceeded).map(latency::limit_exceeded);
+        let exceeded = self
+            .warnings
+            .warning(now, name.as_str())
+            .and_then(|warning| warning.exceeded)
+            .map(warnings::limit_exceeded);
         let deploy = breaker.deployed(now).and_then(|hold| overrides::deploy_status(now, hold));
         let is_known = failing_ppm.is_some() || exceeded.is_some() || deploy.is_some();
         is_known.then(|| ServiceBaseline { service: name.to_string(), failing_ppm, exceeded, deploy })

@@ -5,8 +5,9 @@ use breaker_client::wire::Outcome;
 use super::*;
 use crate::core::checks::{Mark, Pings};
 use crate::core::digest::Liveness;
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
-use crate::mail::{GossipNews, MemberView, PingError};
+use crate::mail::{GossipNews, PingError};
 
 const CHECKED: &str = "services: {payments: {circuit_breaker: {
     health_check: {tcp: \"10.0.0.5:1\", interval: 10s}, recovery_timeout: 30s, ramp: off, backoff: {jitter: none}}}}";

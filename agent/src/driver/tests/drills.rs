@@ -5,9 +5,10 @@ use breaker_client::wire::{DRILL, DrillReport, DrillState, Faults};
 use super::*;
 use crate::core::digest::{HostStatus, Liveness};
 use crate::core::drill::{DrillCounts, DrillPlan, DrillStage, DrillStatus, mark};
+use crate::core::members::{AgentInfo, MemberView, PeerAgent};
 use crate::core::name::HostId;
 use crate::core::policy::Rate;
-use crate::mail::{AgentInfo, GossipNews, MemberView, PeerAgent};
+use crate::mail::GossipNews;
 
 const ALL: Faults = Faults { fail_ppm: 1_000_000, delay_ms: 0, hosts_ppm: 1_000_000, for_ms: 10_000 };
 
@@ -253,7 +254,7 @@ fn only_hosts_that_allow_drills_are_drawn() {
 fn the_drill_of_a_host_that_is_not_live_begins_only_if_it_soon_is() {
     let (mut starter, _app, mut operator) = stand(POLICY);
     starter.ask(&mut operator, drill(ALL));
-    let status = starter.driver.drills.status(&starter.driver.engine).map(Box::new);
+    let status = starter.driver.drills.status().map(Box::new);
     for (silence, expected) in [(SECOND, Some(DRILL)), (SECOND * 5, None)] {
         let (mut stand, mut app, _operator) = stand(POLICY);
         stand.receive(GossipNews::Members(vec![peer("a", Liveness::Silent)]));

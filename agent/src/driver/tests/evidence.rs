@@ -12,13 +12,13 @@ use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::cluster::ClusterView;
 use crate::core::digest::{FailureDigest, Flags, Liveness, PeerReport, Phase, Stay};
 use crate::core::judgement::{Judgement, Scope};
+use crate::core::members::MemberView;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::reason::Reason;
 use crate::core::recovery::probes::Probes;
 use crate::core::services::{OpeningView, Rejected};
 use crate::driver::convert::encoding::encoded_len;
 use crate::driver::convert::evidence::{PEERS_BYTES_MAX, cluster, peers};
-use crate::mail::MemberView;
 
 const JUDGED: Judgement = Judgement {
     trips: true,

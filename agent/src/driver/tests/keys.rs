@@ -4,8 +4,9 @@ use breaker_client::wire::{KeyChange, KeyText};
 
 use super::*;
 use crate::core::digest::Liveness;
+use crate::core::members::{AgentInfo, MemberView, PeerAgent};
 use crate::core::name::HostId;
-use crate::mail::{AgentInfo, GossipNews, MemberView, PeerAgent};
+use crate::mail::GossipNews;
 use crate::seal::keyring::{Keyring, Ring};
 
 /// A host and its peer `b`. Both seal with the first key, and an operator has installed the second.

@@ -4,7 +4,8 @@ use breaker_client::wire::{FallbackKind, FallbackUse, Used};
 
 use super::*;
 use crate::core::breaker::state::StateKind;
-use crate::history::metrics::{CAUSES, MeasuresPage, OutageStats, STATES};
+use crate::core::outage::{CAUSES, OutageStats, STATES};
+use crate::history::metrics::MeasuresPage;
 
 fn outage_stats(stand: &Stand, service: &str) -> OutageStats {
     let page = stand.driver.queries().measures(stand.now, None);

@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 
 use super::*;
 use crate::core::digest::Liveness;
+use crate::core::members::{MemberView, PeerAgent};
 use crate::core::name::HostId;
-use crate::mail::{GossipNews, MemberView, PeerAgent};
+use crate::mail::GossipNews;
 
 const EPOCH_MS: u64 = 1_800_000_000_000;
 

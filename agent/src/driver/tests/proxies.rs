@@ -7,7 +7,8 @@ use super::*;
 use crate::core::breaker::state::StateKind;
 use crate::core::outcome::Sequence;
 use crate::core::policy::Rate;
-use crate::mail::{Guidance, PermittedCall, ProxiedCalls, ProxyId, ProxyKind, ProxyMail, Target, WatchedCall};
+use crate::core::proxy::{Guidance, ProxyId, ProxyKind, Target, WatchedCall};
+use crate::mail::{PermittedCall, ProxiedCalls, ProxyMail};
 
 const HAPROXY: ProxyId = ProxyId { kind: ProxyKind::HaProxy, uid: Some(AGENT) };
 
@@ -280,7 +281,7 @@ fn a_proxy_that_is_turned_away_does_not_count_as_obeying() {
     let state_after = |stand: &mut Stand, seconds| {
         stand.pass(Duration::from_secs(seconds));
         stand.guide(S);
-        stand.driver.proxies.states(stand.now)[&ProxyKind::HaProxy]
+        stand.driver.proxy_states(stand.now)[&breaker_client::wire::ProxyKind::HaProxy]
     };
     stand.mail_from(HAPROXY, ProxyMail::Applied);
     assert_eq!(state_after(&mut stand, 1), ProxyState::Obeys);

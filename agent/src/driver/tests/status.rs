@@ -8,9 +8,10 @@ use tokio_util::codec::Encoder;
 
 use super::*;
 use crate::core::digest::Liveness;
+use crate::core::members::MemberView;
 use crate::core::name::{HostId, ServiceName};
 use crate::driver::queries::status::merged;
-use crate::mail::{GossipNews, MemberView};
+use crate::mail::GossipNews;
 
 /// The largest answers there are: the bytes of a frame with the highest number.
 fn frame_len(response: Response) -> usize {

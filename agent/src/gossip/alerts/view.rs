@@ -19,8 +19,8 @@ use rand::Rng;
 use rand::seq::index;
 
 use crate::core::fnv::Fnv;
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
-use crate::mail::MemberView;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Neighbour {

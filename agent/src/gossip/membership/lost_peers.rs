@@ -13,9 +13,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::core::digest::Liveness;
+use crate::core::members::MemberView;
 use crate::core::name::HostId;
 use crate::core::time::MonoTime;
-use crate::mail::MemberView;
 
 /// The last known address of each peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -11,12 +11,12 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::digest::{ANY_LIFE, Liveness};
+use crate::core::members::{MemberView, PeerAgent};
 use crate::core::name::HostId;
 use crate::gossip::own_pause::InputAge;
 use crate::gossip::peers::PEERS_MAX;
 use crate::gossip::tasks::{GossipTasks, StatePlane};
 use crate::gossip::{GivenPeer, Gossip, StopReason, TURN_MAX};
-use crate::mail::{MemberView, PeerAgent};
 
 impl Gossip {
     /// Runs one incarnation without chitchat.

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use breaker_client::wire::ProxyState;
+use breaker_client::wire::{ProxyKind, ProxyState};
 
 use super::{NodeRef, NodeValue, NodeVersions};
 use crate::core::calls::spans::aged;
@@ -15,6 +15,7 @@ use crate::core::cluster::overrides::{ClusterOverride, LEGACY_OVERRIDES_MAX, Sub
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, HostStatus, Liveness, PeerReport};
 use crate::core::drill::DrillStatus;
+use crate::core::members::{MemberView, PeerAgent};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
@@ -22,7 +23,7 @@ use crate::counters::Counters;
 use crate::gossip::publisher::PUBLISHED_MAX;
 use crate::gossip::wire::digest::Malformed;
 use crate::gossip::wire::entry::{KeyValue, pinged_of, service_of};
-use crate::mail::{GossipNews, MemberView, PeerAgent, ProxyKind};
+use crate::mail::GossipNews;
 use crate::seal::keyring::KeyringStatus;
 
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-use breaker_client::wire::ProxyState;
+use breaker_client::wire::{ProxyKind, ProxyState};
 
 use super::peer::{DIGESTS_MAX, MUTE_AFTER};
 use super::*;
@@ -19,7 +19,6 @@ use crate::gossip::wire::entry::{
 };
 use crate::gossip::wire::heartbeat::Stamp;
 use crate::gossip::wire::host_status::RoundedStatus;
-use crate::mail::ProxyKind;
 
 struct Cluster {
     peers: PeerTable,

@@ -16,11 +16,12 @@ use super::fabric::Fabric;
 use crate::clock::Clock;
 use crate::core::breaker::state::StateKind;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, Liveness, PeerReport, Urgency};
+use crate::core::members::MemberView;
 use crate::core::name::ServiceName;
 use crate::counters::Counters;
 use crate::datagram::{Datagrams, Udp};
 use crate::gossip::{GivenPeer, GossipSetup, Membership, run};
-use crate::mail::{ALERTS_MAX, GossipNews, Mail, MemberView, Published, RaisedAlert};
+use crate::mail::{ALERTS_MAX, GossipNews, Mail, Published, RaisedAlert};
 use crate::notices::Notices;
 use crate::seal::keyring::Keyring;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::digest::Malformed;
-use crate::mail::AgentInfo;
+use crate::core::members::AgentInfo;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WireAgent {

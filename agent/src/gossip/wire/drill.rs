@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use breaker_client::wire::DRILLED_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::digest::{Malformed, millis};
-use crate::core::drill::{DELAY_MAX, DrillCounts, DrillPlan, DrillStage, DrillStatus, LASTING_MAX};
+use crate::core::drill::{DELAY_MAX, DRILLED_MAX, DrillCounts, DrillPlan, DrillStage, DrillStatus, LASTING_MAX};
 use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
 

@@ -39,9 +39,9 @@ use crate::core::checks::{Mark, Pings};
 use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, HostStatus};
 use crate::core::drill::DrillStatus;
+use crate::core::members::AgentInfo;
 use crate::core::name::ServiceName;
 use crate::core::warnings::Waits;
-use crate::mail::AgentInfo;
 use crate::seal::keyring::KeyringStatus;
 
 /// A decoded key and value.

@@ -16,10 +16,10 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Proxy;
+use crate::core::proxy::ProxyId;
 use crate::http::context::ApiContext;
 use crate::http::problem::Problem;
 use crate::http::rights::Asker;
-use crate::mail::ProxyId;
 
 #[derive(Deserialize)]
 struct DiscoveryRequest {

@@ -18,8 +18,9 @@ use tokio::task::yield_now;
 
 use super::otlp;
 use crate::core::name::ServiceName;
+use crate::core::proxy::{ProxyKind, Target};
 use crate::counters::Counters;
-use crate::mail::{Mail, PermittedCall, ProxiedCalls, ProxyKind, Target};
+use crate::mail::{Mail, PermittedCall, ProxiedCalls};
 use crate::proxies::attempt::Attempt;
 use crate::proxies::log_batch::{LogEntry, ProxyLog, report};
 

@@ -18,7 +18,7 @@ use super::line::line;
 use super::weights::Weights;
 use crate::core::breaker::state::StateKind;
 use crate::core::name::{NAME_MAX, NameError, ServiceName};
-use crate::mail::ProxyId;
+use crate::core::proxy::ProxyId;
 use crate::proxies::driver_handle::{DriverHandle, Stopped};
 
 /// Answers agent checks until it is dropped.

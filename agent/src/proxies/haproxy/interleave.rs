@@ -8,7 +8,8 @@ use breaker_client::wire::{CallReport, Outcome};
 
 use super::counters::Passed;
 use crate::core::outcome::Sequence;
-use crate::mail::{ProxiedCalls, Target};
+use crate::core::proxy::Target;
+use crate::mail::ProxiedCalls;
 
 pub(super) fn reports(servers: &[(Target, Passed)]) -> Vec<ProxiedCalls> {
     let mut reports = Vec::new();

@@ -4,7 +4,7 @@
 //! previous line said.
 
 use crate::core::breaker::state::StateKind;
-use crate::mail::Guidance;
+use crate::core::proxy::Guidance;
 
 /// Formats the reply for a weight in percent. An unknown service is up: no reply would leave a server down that was
 /// refused before the agent forgot it.
@@ -35,7 +35,7 @@ mod tests {
 
     use super::*;
     use crate::core::policy::Rate;
-    use crate::mail::ProxyRefusal;
+    use crate::core::proxy::ProxyRefusal;
 
     fn refused(state: StateKind, reason: &str, retry_after: Option<Duration>) -> String {
         let refusal = Some(ProxyRefusal { reason: reason.to_owned(), retry_after });

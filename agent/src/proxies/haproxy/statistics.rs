@@ -20,8 +20,9 @@ use super::counters::{OpenSessions, Passed, ResponseCounts, ServerCounters};
 use super::interleave;
 use crate::config::ProxyDoor;
 use crate::core::name::ServiceName;
+use crate::core::proxy::{ProxyId, Target};
 use crate::core::services::SERVICES_MAX;
-use crate::mail::{ProxiedCalls, ProxyId, ProxyMail, Target};
+use crate::mail::{ProxiedCalls, ProxyMail};
 use crate::proxies::driver_handle::DriverHandle;
 
 /// Polls HAProxy's statistics and reports the outcomes until it is dropped.

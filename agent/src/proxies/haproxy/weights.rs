@@ -18,8 +18,8 @@ use tokio::time::Instant;
 
 use crate::core::breaker::state::StateKind;
 use crate::core::policy::Rate;
+use crate::core::proxy::Guidance;
 use crate::core::services::SERVICES_MAX;
-use crate::mail::Guidance;
 
 /// The last answer for each name that HAProxy checks.
 #[derive(Debug, Default)]

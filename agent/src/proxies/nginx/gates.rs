@@ -24,8 +24,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::core::name::ServiceName;
 use crate::core::policy::Rate;
+use crate::core::proxy::{Gates, ProxyId, ProxyKind};
 use crate::core::services::SERVICES_MAX;
-use crate::mail::{Gates, ProxyId, ProxyKind};
 use crate::proxies::driver_handle::DriverHandle;
 
 /// Keeps the directory in step with the driver's decisions.

@@ -10,7 +10,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::core::name::ServiceName;
-use crate::mail::{PermittedCall, ProxiedCalls, Target, WatchedCall};
+use crate::core::proxy::{Target, WatchedCall};
+use crate::mail::{PermittedCall, ProxiedCalls};
 use crate::proxies::attempt::Attempt;
 use crate::proxies::log_batch::{LogEntry, REFUSAL_UPSTREAM, report, unescaped};
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{KEYS_MAX, Key, KeyId, Keyring, parse_secret};
+use crate::core::keys::HeldKeys;
 
 /// An agent's current and removed keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -247,6 +248,13 @@ impl KnownKey {
 }
 
 impl KeyringStatus {
+    /// The ids of its keys. Only a key from the keyring file has no change number.
+    pub fn held(&self) -> HeldKeys {
+        let held = self.keys.keys().copied().filter(|id| self.has(*id)).collect();
+        let from_file = self.keys.iter().filter(|(_, (number, _))| *number == 0).map(|(id, _)| *id).collect();
+        HeldKeys { seals: self.seals, held, from_file }
+    }
+
     /// Whether the publishing agent can open datagrams sealed with this key.
     pub fn has(&self, id: KeyId) -> bool {
         self.keys.get(&id).is_some_and(|(_, reported)| !matches!(reported, SharedKey::Removed(_)))

@@ -10,7 +10,7 @@ use crate::core::calls::counts::Counts;
 use crate::core::calls::totals::{OutcomeCounts, Totals};
 use crate::core::fnv::Fnv;
 use crate::core::name::ServiceName;
-use crate::history::metrics::OutageStats;
+use crate::core::outage::OutageStats;
 use crate::storage::saved::SavedService;
 
 /// A directory that is removed with the value.

@@ -4,7 +4,8 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::core::policy::Rate;
-use crate::mail::{Guidance, Mail, ProxyKind, ProxyMail, ProxyRefusal};
+use crate::core::proxy::{Guidance, ProxyKind, ProxyRefusal};
+use crate::mail::{Mail, ProxyMail};
 
 /// A port for agent checks, before a driver that knows `payments`, which is open, and `checkout`, which is closed.
 async fn port() -> std::net::SocketAddr {

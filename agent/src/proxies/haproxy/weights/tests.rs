@@ -1,7 +1,7 @@
 //! A refused service gets no weight, and a recovering one never more than its share.
 
 use super::*;
-use crate::mail::ProxyRefusal;
+use crate::core::proxy::ProxyRefusal;
 
 /// HAProxy, asking every two seconds.
 struct Asking {

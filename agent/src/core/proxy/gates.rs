@@ -3,11 +3,12 @@
 //! nginx applies these shares without asking, and Envoy asks only while the list is not empty. While a probe is due,
 //! the share is just large enough for one to arrive soon. It drops to zero when nginx reports that the probe started.
 
+use ::core::net::SocketAddr;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{as_user, is_unaffected};
+use super::values::{Gates, ProxyId, ProxyKind};
+use super::{Breakers, ProxyHandler, is_unaffected};
 use crate::core::breaker::Admission;
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
@@ -16,11 +17,8 @@ use crate::core::reason::Reason;
 use crate::core::services::Service;
 use crate::core::services::users::Caller;
 use crate::core::time::MonoTime;
-use crate::driver::Driver;
-use crate::driver::engine::Engine;
-use crate::mail::{Gates, ProxyId, ProxyKind};
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct GateState {
     /// The services that were restricted at the last scan.
     restricted: BTreeSet<ServiceName>,
@@ -30,31 +28,32 @@ pub(super) struct GateState {
     users: BTreeMap<ProxyId, MonoTime>,
 }
 
-impl Driver {
-    pub(super) fn gates(&mut self, now: MonoTime, proxy: ProxyId) -> Gates {
+impl ProxyHandler<'_> {
+    /// Returns the gates. `events` counts the events of all services, so that a change is noticed at once.
+    pub fn gates(&mut self, now: MonoTime, proxy: ProxyId, events: u64) -> Gates {
         if proxy.kind == ProxyKind::Envoy {
             self.proxies.compliance(proxy).asked(now);
         }
-        let (engine, state) = (&self.engine, &mut self.proxies.gates);
-        if state.scanned.is_none_or(|(events, at)| events != self.events.total || now.since(at) >= SCAN_EVERY) {
-            (state.restricted, state.scanned) = (restricted(engine), Some((self.events.total, now)));
+        let (breakers, state) = (&*self.breakers, &mut self.proxies.gates);
+        if state.scanned.is_none_or(|(seen, at)| seen != events || now.since(at) >= SCAN_EVERY) {
+            (state.restricted, state.scanned) = (restricted(breakers), Some((events, now)));
         }
         state.users.retain(|_, seen| now.since(*seen) < USER_REMEMBERED_FOR);
         // All instances of nginx on a host read the same files, so the user with the largest share decides.
         let share = |service: &ServiceName| {
-            let shares = state.users.keys().map(|user| allowed_share(engine, now, as_user(*user).caller(), service));
-            shares.max().unwrap_or_else(|| allowed_share(engine, now, Caller::Unnumbered, service))
+            let shares = state.users.keys().map(|user| allowed_share(breakers, now, user.caller(), service));
+            shares.max().unwrap_or_else(|| allowed_share(breakers, now, Caller::Unnumbered, service))
         };
         let mut gates: Gates = state.restricted.iter().map(|service| (service.clone(), share(service))).collect();
         if proxy.kind == ProxyKind::Envoy {
             // Its health checks make this host track the services that matter to it.
-            gates.retain(|service, _| engine.services().view(service.as_str()).is_some());
+            gates.retain(|service, _| breakers.services().view(service.as_str()).is_some());
         }
         gates
     }
 
-    /// Records the calls that nginx has refused.
-    pub(super) fn take_gated(&mut self, now: MonoTime, proxy: ProxyId, refused: &BTreeMap<ServiceName, u32>) {
+    /// Records the calls that nginx has refused. They are the demand that earns probes and sizes the ramp.
+    pub fn take_gated(&mut self, now: MonoTime, proxy: ProxyId, refused: &BTreeMap<ServiceName, u32>) {
         let users = &mut self.proxies.gates.users;
         if users.len() < USERS_MAX || users.contains_key(&proxy) {
             users.insert(proxy, now);
@@ -62,33 +61,24 @@ impl Driver {
         self.proxies.compliance(proxy).asked(now);
         for (service, calls) in refused {
             self.proxies.compliance(proxy).obeyed();
-            self.take_refused(now, proxy, service, *calls);
+            self.breakers.record_demand(now, proxy, service.as_str(), *calls);
         }
     }
 
     /// Records the errors that HAProxy has answered by itself as refusals, for the services that are restricted.
-    pub(super) fn take_backend_errors(&mut self, now: MonoTime, proxy: ProxyId, errors: &BTreeMap<ServiceName, u32>) {
+    pub fn take_backend_errors(&mut self, now: MonoTime, proxy: ProxyId, errors: &BTreeMap<ServiceName, u32>) {
         for (service, calls) in errors {
-            if self.engine.services().view(service.as_str()).is_some_and(is_tripped) {
-                self.take_refused(now, proxy, service, *calls);
+            if self.breakers.services().view(service.as_str()).is_some_and(is_tripped) {
+                self.breakers.record_demand(now, proxy, service.as_str(), *calls);
             }
-        }
-    }
-
-    /// Refused calls are the demand that earns probes and sizes the ramp.
-    fn take_refused(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, calls: u32) {
-        let (registry, mut context) = self.engine.context_for(now, as_user(proxy).caller());
-        if registry.used(&mut context, service.as_str(), 0, calls).is_ok() {
-            self.ledger.record_refused(&self.engine, &self.failures, now, service.as_str(), calls);
-            self.engine.counters.calls_rejected.add(calls.into());
         }
     }
 }
 
 /// Returns the services that may refuse calls, without instances. One that only peers report on is included, so that
 /// its first call makes this host track it.
-fn restricted(engine: &Engine) -> BTreeSet<ServiceName> {
-    let (services, peers) = (engine.services(), engine.registry.peers());
+fn restricted(breakers: &dyn Breakers) -> BTreeSet<ServiceName> {
+    let (services, peers) = (breakers.services(), breakers.registry().peers());
     let tripped = services.views_after(None).filter(|view| is_tripped(view));
     let tracked = tripped.flat_map(|view| services.views_from(view.name.as_str())).map(|view| &view.name);
     let untracked = peers.services_after(None).filter(|name| services.view(name.as_str()).is_none());
@@ -101,11 +91,11 @@ fn is_tripped(view: &Service) -> bool {
     !matches!(view.state(), StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly)
 }
 
-fn allowed_share(engine: &Engine, now: MonoTime, caller: Caller, service: &ServiceName) -> Rate {
-    let Some(outlook) = engine.services().outlook_of(now, service.as_str()) else { return Rate::ALL };
-    let deciding = engine.services().view(outlook.by.as_str());
+fn allowed_share(breakers: &dyn Breakers, now: MonoTime, caller: Caller, service: &ServiceName) -> Rate {
+    let Some(outlook) = breakers.services().outlook_of(now, service.as_str()) else { return Rate::ALL };
+    let deciding = breakers.services().view(outlook.by.as_str());
     let Some(deciding) = deciding.filter(|view| is_tripped(view)) else { return Rate::ALL };
-    let Ok(verdict) = engine.registry.query(now, caller, service.as_str(), &*engine.config) else { return Rate::ALL };
+    let Some(verdict) = breakers.query(now, caller, service.as_str()) else { return Rate::ALL };
     let share = match (deciding.breaker.ramp(), verdict) {
         (_, Ok(_)) if is_unaffected(now, caller, deciding) => Rate::ALL,
         (Some(_), Err(rejected)) if matches!(rejected.refusal.reason, Reason::RampBusy { .. }) => Rate::percent(0),

@@ -1,32 +1,26 @@
-//! Outage statistics per service: how often it entered each state, on whose evidence calls were refused, how long
-//! recovery took, and how many failures the refusals spared.
+//! The incidents of each service and their cost: how long calls were refused, how many, and how many failures that spared.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use breaker_client::wire::{Cost, Evidence, FallbackKind, FirstFailure, Incident, IncidentReport};
-
-use super::convert::encoding::millis;
-use super::convert::evidence;
-use super::engine::Engine;
-use super::failures::{Failures, levels};
+use super::first_failure::{Failures, FirstFailure};
+use super::stats::{OutageStats, RefusalCause, STATES};
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::core::breaker::state::{State, StateKind};
-use crate::core::name::ServiceName;
+use crate::core::name::{ServiceName, levels};
 use crate::core::reason::Reason;
-use crate::core::services::Service;
+use crate::core::registry::Registry;
+use crate::core::services::{Service, Services};
 use crate::core::time::{Moment, MonoTime};
 use crate::core::warnings::Warnings;
-use crate::history::incidents::INCIDENTS_MAX;
-use crate::history::metrics::{OutageStats, STATES};
 
 /// The accounts of all services that have one.
-#[derive(Debug, Default)]
-pub(super) struct Ledger {
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
     accounts: BTreeMap<ServiceName, Account>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Account {
     outage_stats: OutageStats,
     /// The start of the current incident, if there is one.
@@ -36,7 +30,7 @@ struct Account {
     /// This host's counts of failed and ended calls when the outage began, or at the restart if that was later.
     before: Option<(u64, u64)>,
     /// Recent incidents, oldest first.
-    incidents: VecDeque<IncidentRecord>,
+    incidents: VecDeque<Incident>,
     /// The calls that its breaker has refused, including those to descendants.
     refused: Cost,
     unconfirmed: UnconfirmedSpared,
@@ -55,148 +49,148 @@ struct UnconfirmedSpared {
 }
 
 /// A period in which calls were refused, or would have been outside shadow mode.
-#[derive(Debug)]
-struct IncidentRecord {
-    at: Moment,
+#[derive(Clone, Debug)]
+pub struct Incident {
+    pub at: Moment,
     /// The host of the first failure, and how long before the trip it happened.
-    noticed: Option<(String, Duration)>,
-    lasted: Option<Duration>,
+    pub noticed: Option<(String, Duration)>,
+    pub lasted: Option<Duration>,
     /// Whether it ended without an operator's help.
-    recovered: bool,
+    pub recovered: bool,
     /// A slow dependency that the service was waiting for at the time.
-    first_cause: Option<String>,
-    /// The final cost. While the incident lasts, this holds the account's totals at its start.
-    cost: Cost,
+    pub first_cause: Option<String>,
+    /// In an account, an incident in progress holds the account's totals at its start instead.
+    pub cost: Cost,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cost {
+    /// Calls that failed, from the first failure to the end.
+    pub failed: u64,
+    pub refused: u64,
+    /// Refused calls that would have failed, estimated, in millionths of a call.
+    pub spared_ppm: u64,
+}
+
+/// The state from which the origin of an incident is determined.
+#[derive(Clone, Copy, Debug)]
+pub struct HostState<'a> {
+    pub registry: &'a Registry,
+    pub failures: &'a Failures,
+    pub warnings: &'a Warnings,
+    /// This host.
+    pub node: &'a str,
 }
 
 impl Ledger {
-    pub(super) fn outage_stats_of(&self, service: &ServiceName) -> Option<OutageStats> {
+    pub fn outage_stats_of(&self, service: &ServiceName) -> Option<OutageStats> {
         self.accounts.get(service).map(|account| account.outage_stats)
     }
 
-    pub(super) fn restore(&mut self, engine: &Engine, service: &ServiceName, outage_stats: OutageStats) {
-        self.account(engine, service).outage_stats = outage_stats;
+    pub fn restore(&mut self, services: &Services, service: &ServiceName, outage_stats: OutageStats) {
+        self.account(services, service).outage_stats = outage_stats;
     }
 
-    /// The recent incidents of one service or of all, newest first.
-    pub(super) fn incidents(
+    /// At most `limit` recent incidents of one service or of all, newest first.
+    pub fn incidents(
         &self,
-        now: MonoTime,
         service: Option<&ServiceName>,
         failures: &Failures,
-    ) -> Vec<IncidentReport> {
+        limit: usize,
+    ) -> Vec<(&ServiceName, Incident)> {
         let accounts: Vec<(&ServiceName, &Account)> = match service {
-            Some(service) => self.accounts.get(service).map(|account| (service, account)).into_iter().collect(),
+            Some(service) => self.accounts.get_key_value(service).into_iter().collect(),
             None => self.accounts.iter().collect(),
         };
-        let mut opened = Vec::new();
+        let mut found = Vec::new();
         for (name, account) in accounts {
-            opened.extend(account.incidents.iter().map(|opened| (name, account, opened)));
+            found.extend(account.incidents.iter().map(|incident| (name, account, incident)));
         }
-        let newest = |(_, _, opened): &(&ServiceName, &Account, &IncidentRecord)| std::cmp::Reverse(opened.at);
-        if opened.len() > INCIDENTS_MAX {
-            opened.select_nth_unstable_by_key(INCIDENTS_MAX, newest);
-            opened.truncate(INCIDENTS_MAX);
+        let newest = |(_, _, incident): &(&ServiceName, &Account, &Incident)| std::cmp::Reverse(incident.at);
+        if found.len() > limit {
+            found.select_nth_unstable_by_key(limit, newest);
+            found.truncate(limit);
         }
-        opened.sort_by_key(newest);
-        let report = |(service, account, opened): (&ServiceName, &Account, &IncidentRecord)| IncidentReport {
-            incident: Incident {
-                service: service.to_string(),
-                ago_ms: millis(opened.at.age(now)),
-                noticed_by: opened.noticed.as_ref().map(|(node, _)| node.clone()),
-                noticed_ms: opened.noticed.as_ref().map(|(_, before)| millis(*before)),
-                lasted_ms: opened.lasted.map(millis),
-                recovered: opened.recovered,
-                hosts: 1,
-            },
-            first_cause: opened.first_cause.clone(),
-            cost: match opened.lasted {
-                Some(_) => opened.cost,
-                None => account.cost_since(opened.cost, failures.in_outage(service)),
-            },
-        };
-        opened.into_iter().map(report).collect()
+        found.sort_by_key(newest);
+        let found = found.into_iter().map(|(service, account, incident)| {
+            let cost = match incident.lasted {
+                Some(_) => incident.cost,
+                None => account.cost_since(incident.cost, failures.in_outage(service)),
+            };
+            (service, Incident { cost, ..incident.clone() })
+        });
+        found.collect()
     }
 
-    /// Restores a service's incidents, saved `away` ago. `ended` is its count of ended calls at that time.
-    pub(super) fn restore_incidents(
+    /// Restores a service's incidents, oldest first. `ended` is its count of ended calls when they were saved.
+    pub fn restore_incidents(
         &mut self,
-        engine: &Engine,
+        services: &Services,
         service: &ServiceName,
         ended: u64,
-        incidents: Vec<IncidentReport>,
-        away: Duration,
+        incidents: impl Iterator<Item = Incident>,
     ) {
-        for IncidentReport { incident, first_cause, cost } in incidents.into_iter().rev() {
-            let at = Moment::before(MonoTime::START, away + Duration::from_millis(incident.ago_ms));
-            let noticed = incident.noticed_by.zip(incident.noticed_ms.map(Duration::from_millis));
-            let lasted = incident.lasted_ms.map(Duration::from_millis);
-            let account = self.account(engine, service);
-            account.since = lasted.is_none().then_some(at);
-            if lasted.is_none() {
+        for mut incident in incidents {
+            let account = self.account(services, service);
+            account.since = incident.lasted.is_none().then_some(incident.at);
+            if incident.lasted.is_none() {
                 // An estimate until the next probe. If no call was refused yet, assume that all would fail.
-                account.failed_ppm = cost.spared_ppm.checked_div(cost.refused).unwrap_or(1_000_000).min(1_000_000);
+                let Cost { refused, spared_ppm, .. } = incident.cost;
+                account.failed_ppm = spared_ppm.checked_div(refused).unwrap_or(1_000_000).min(1_000_000);
                 account.before = Some((0, ended));
+                // An ongoing incident continues from its cost so far.
+                std::mem::swap(&mut account.refused, &mut incident.cost);
             }
-            // An ongoing incident continues from its cost so far.
-            let cost = if lasted.is_none() { std::mem::replace(&mut account.refused, cost) } else { cost };
-            account.open(IncidentRecord { at, noticed, lasted, recovered: incident.recovered, first_cause, cost });
+            account.open(incident);
         }
     }
 
-    /// Records how often a client tried a fallback and how often that gave an answer.
-    pub(super) fn fell_back(
-        &mut self,
-        engine: &Engine,
-        service: &ServiceName,
-        kind: FallbackKind,
-        tried: u64,
-        answered: u64,
-    ) {
-        let counts = &mut self.account(engine, service).outage_stats.fallbacks[kind as usize];
+    /// Records how often a client tried a fallback and how often that gave an answer. `kind` is an index into
+    /// [`FALLBACKS`](super::FALLBACKS).
+    pub fn fell_back(&mut self, services: &Services, service: &ServiceName, kind: usize, tried: u64, answered: u64) {
+        let counts = &mut self.account(services, service).outage_stats.fallbacks[kind];
         *counts = [counts[0].saturating_add(tried), counts[1].saturating_add(answered)];
     }
 
-    fn account(&mut self, engine: &Engine, service: &ServiceName) -> &mut Account {
-        engine.prune(&mut self.accounts);
+    fn account(&mut self, services: &Services, service: &ServiceName) -> &mut Account {
+        services.prune(&mut self.accounts);
         self.accounts.entry(service.clone()).or_default()
     }
 
     /// Updates a service's account from a notice.
-    pub(super) fn record(
+    pub fn record(
         &mut self,
-        engine: &Engine,
-        failures: &Failures,
-        warnings: &Warnings,
+        HostState { registry, failures, warnings, node }: HostState<'_>,
         now: MonoTime,
         service: &ServiceName,
         notice: &Notice,
     ) {
+        let services = registry.services();
         let origin =
-            |at| (failures.first(engine, at, service), warnings.cause(at, service.as_str()).map(str::to_owned));
+            |at| (failures.first(registry, at, node, service), warnings.cause(at, service.as_str()).map(str::to_owned));
         match notice {
             Notice::Changed(change) => {
                 let (first, first_cause) = if change.to == StateKind::Open { origin(change.at) } else { (None, None) };
-                let account = self.account(engine, service);
+                let account = self.account(services, service);
                 if change.to == StateKind::Open && account.since.is_none() {
-                    let ended = engine.services().view(service.as_str()).map_or(0, |view| view.totals.ended.all());
+                    let ended = services.view(service.as_str()).map_or(0, |view| view.totals.ended.all());
                     account.before = Some(failures.before_opening(change.at, service, ended));
                 }
                 account.changed(change, first, first_cause, failures.in_outage(service));
             }
             Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
-                self.account(engine, service).failed_ppm = share(judged.failed, judged.calls);
+                self.account(services, service).failed_ppm = share(judged.failed, judged.calls);
             }
             Notice::Exceeded(_) => {
                 let (first, first_cause) = origin(now);
-                self.account(engine, service).begin(now, first, first_cause);
+                self.account(services, service).begin(now, first, first_cause);
             }
             Notice::Cluster(_) | Notice::Share { .. } => {}
         }
     }
 
     /// Ends the incident of a metrics-only service once no condition holds. No transition announces that.
-    pub(super) fn review(&mut self, now: MonoTime, view: &Service, failures: &Failures) {
+    pub fn review(&mut self, now: MonoTime, view: &Service, failures: &Failures) {
         if matches!(view.breaker.state(), State::MetricsOnly { is_notified: false, .. })
             && let Some(account) = self.accounts.get_mut(&view.name)
         {
@@ -204,26 +198,21 @@ impl Ledger {
         }
     }
 
-    /// Records refused calls and estimates how many failures that spared.
-    pub(super) fn record_refused(
+    /// Records refused calls and estimates how many failures that spared, in millionths of a call.
+    pub fn record_refused(
         &mut self,
-        engine: &Engine,
+        services: &Services,
         failures: &Failures,
         now: MonoTime,
         service: &str,
         calls: u32,
-    ) {
+    ) -> u64 {
         let refuses = |view: &&Service| !matches!(view.state(), StateKind::Closed | StateKind::Disabled);
-        let by = levels(service).filter_map(|path| engine.services().view(path)).find(refuses);
-        let (Some(asked), Some(by)) = (engine.services().view(service), by) else { return };
-        let opening = engine.services().opening_view(now, by.name.as_str());
+        let by = levels(service).filter_map(|path| services.view(path)).find(refuses);
+        let (Some(asked), Some(by)) = (services.view(service), by) else { return 0 };
+        let opening = services.opening_view(now, by.name.as_str());
         let state = by.state();
-        let cause = match evidence::whose(state, opening.as_ref()) {
-            Evidence::Own => 0,
-            Evidence::Cluster => 1,
-            Evidence::Hearsay => 2,
-            Evidence::Operator => 3,
-        };
+        let cause = RefusalCause::of(state, opening.as_ref()) as usize;
         let failed = failures.ever(&by.name);
         let failed_ppm = match state {
             StateKind::Open | StateKind::HalfOpen => {
@@ -235,13 +224,14 @@ impl Ledger {
         let calls = u64::from(calls);
         let probes_failed = opening.map_or(0, |opening| u64::from(opening.stay.probes.failures));
         let since = self.accounts.get(&by.name).and_then(|by| by.since);
-        let account = self.account(engine, &asked.name);
+        let account = self.account(services, &asked.name);
         let spared_ppm = account.unconfirmed.spared(failed_ppm * calls, failed + probes_failed, since);
         account.outage_stats.refused[cause] += calls;
         account.outage_stats.prevented_ppm += spared_ppm;
-        engine.counters.failures_spared_ppm.add(spared_ppm);
-        let account = self.account(engine, &by.name);
-        account.refused = account.refused.and(Cost { failed: 0, refused: calls, spared_ppm });
+        let account = self.account(services, &by.name);
+        account.refused.refused = account.refused.refused.saturating_add(calls);
+        account.refused.spared_ppm = account.refused.spared_ppm.saturating_add(spared_ppm);
+        spared_ppm
     }
 }
 
@@ -298,12 +288,12 @@ impl Account {
         }
         let at = Moment::before(now, Duration::ZERO);
         self.since = Some(at);
-        let noticed = first.map(|first| (first.node, Duration::from_millis(first.ago_ms)));
+        let noticed = first.map(|first| (first.node, first.ago));
         self.refused.failed = 0;
-        self.open(IncidentRecord { at, noticed, lasted: None, recovered: false, first_cause, cost: self.refused });
+        self.open(Incident { at, noticed, lasted: None, recovered: false, first_cause, cost: self.refused });
     }
 
-    fn open(&mut self, opened: IncidentRecord) {
+    fn open(&mut self, opened: Incident) {
         if self.incidents.len() == INCIDENTS_KEPT {
             self.incidents.pop_front();
         }
@@ -311,8 +301,8 @@ impl Account {
     }
 
     fn changed(&mut self, change: &Transition, first: Option<FirstFailure>, first_cause: Option<String>, failed: u64) {
-        if let Some(opening) = STATES.iter().position(|state| *state == change.to) {
-            self.outage_stats.entered[opening] += 1;
+        if let Some(index) = STATES.iter().position(|state| *state == change.to) {
+            self.outage_stats.entered[index] += 1;
         }
         match change.to {
             StateKind::Open => {

@@ -7,23 +7,21 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use breaker_client::wire::Outcome;
-
+use super::values::{ObservedCalls, ProxyId, ProxyKind};
 use crate::core::name::ServiceName;
-use crate::core::outcome::Sequence;
+use crate::core::outcome::{Outcome, Sequence};
+use crate::core::services::Services;
 use crate::core::time::MonoTime;
-use crate::driver::engine::Engine;
-use crate::mail::{ProxiedCalls, ProxyId, ProxyKind};
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Streams {
     /// Only services that have had a stream.
     services: BTreeMap<ServiceName, Traffic>,
     /// Failures in order, each with the time when it was reported.
-    deferred: VecDeque<(MonoTime, ProxyId, ProxiedCalls)>,
+    deferred: VecDeque<(MonoTime, ProxyId, ObservedCalls)>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Traffic {
     /// The recent share of streams among the successful calls, from 0 to 1.
     streams: f32,
@@ -37,10 +35,10 @@ impl Streams {
         self.services.get(service).is_some_and(|traffic| traffic.streams >= FREQUENT)
     }
 
-    pub(super) fn note(&mut self, engine: &Engine, now: MonoTime, calls: &ProxiedCalls) {
+    pub(super) fn note(&mut self, services: &Services, now: MonoTime, calls: &ObservedCalls) {
         let service = &calls.target.service;
         if calls.is_stream && !self.services.contains_key(service) {
-            engine.prune(&mut self.services);
+            services.prune(&mut self.services);
             self.services.insert(service.clone(), Traffic::default());
         }
         if let Some(traffic) = self.services.get_mut(service).filter(|_| calls.call.outcome == Outcome::Success) {
@@ -54,8 +52,8 @@ impl Streams {
         &mut self,
         now: MonoTime,
         proxy: ProxyId,
-        calls: ProxiedCalls,
-    ) -> Option<ProxiedCalls> {
+        calls: ObservedCalls,
+    ) -> Option<ObservedCalls> {
         let is_failure = !matches!(calls.call.outcome, Outcome::Success | Outcome::Ignored | Outcome::Cancelled);
         let is_streaming = calls.is_stream || self.are_frequent(&calls.target.service);
         if proxy.kind != ProxyKind::Envoy || !is_failure || !is_streaming || self.deferred.len() >= DEFERRED_MAX {
@@ -70,11 +68,14 @@ impl Streams {
     }
 
     /// Removes the next failure that is due.
-    pub(super) fn take_due(&mut self, now: MonoTime) -> Option<(ProxyId, ProxiedCalls)> {
-        let (reported, proxy, calls) = self.deferred.pop_front_if(|(reported, ..)| *reported + DEFERRED_FOR <= now)?;
+    pub(super) fn take_due(&mut self, now: MonoTime) -> Option<(ProxyId, ObservedCalls)> {
+        let (reported, proxy, mut calls) =
+            self.deferred.pop_front_if(|(reported, ..)| *reported + DEFERRED_FOR <= now)?;
         let succeeded = self.services.get(&calls.target.service).and_then(|traffic| traffic.succeeded);
-        let sequence = if succeeded >= Some(reported) { Sequence::Unknown } else { calls.sequence };
-        Some((proxy, ProxiedCalls { sequence, ..calls }))
+        if succeeded >= Some(reported) {
+            calls.call.sequence = Sequence::Unknown;
+        }
+        Some((proxy, calls))
     }
 }
 

@@ -4,27 +4,16 @@
 //! would send all its traffic. A proxy that logs no outcomes is refused during probing, because an unreported probe
 //! counts as failed.
 
-use std::time::Duration;
-
-use breaker_client::wire::{Hold, Permit, Pick, Response};
-
-use super::as_user;
+use super::values::{Guidance, ProxyId, ProxyVerdict};
+use super::{ProxyHandler, ShareApplied};
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::Rate;
 use crate::core::time::MonoTime;
-use crate::driver::Driver;
-use crate::mail::{Guidance, ProxyId, ProxyVerdict};
 
-impl Driver {
-    pub(super) fn admit(
-        &mut self,
-        now: MonoTime,
-        proxy: ProxyId,
-        service: &ServiceName,
-        is_logged: bool,
-    ) -> ProxyVerdict {
+impl ProxyHandler<'_> {
+    pub fn admit(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, is_logged: bool) -> ProxyVerdict {
         let allowed = ProxyVerdict::Allowed { permit: None };
         let Some(Guidance { state, refusal, enforced, .. }) = self.guide(now, proxy, service) else { return allowed };
         match state {
@@ -35,8 +24,8 @@ impl Driver {
             }
             _ => {}
         }
-        match self.acquire(now, as_user(proxy), service.as_str(), None, Hold::Detached, Pick::Agent) {
-            Ok(Response::Granted(Permit { id: Some(permit), .. })) => {
+        match self.breakers.acquire(now, proxy, service.as_str(), ShareApplied::ByAgent) {
+            ProxyVerdict::Allowed { permit: Some(permit) } => {
                 if is_logged && !(state == StateKind::Ramping && self.proxies.streams.are_frequent(service)) {
                     return ProxyVerdict::Allowed { permit: Some(permit) };
                 }
@@ -44,18 +33,18 @@ impl Driver {
                 self.release(now, proxy, permit);
                 allowed
             }
-            Ok(Response::Rejected(rejection)) => {
+            refused @ ProxyVerdict::Refused { .. } => {
                 if enforced == Rate::ALL && matches!(state, StateKind::Open | StateKind::ForcedOpen) {
                     self.proxies.compliance(proxy).refused(now, service);
                 }
-                ProxyVerdict::Refused { retry_after: rejection.retry_after_ms.map(Duration::from_millis) }
+                refused
             }
-            Ok(_) | Err(_) => allowed,
+            ProxyVerdict::Allowed { permit: None } => allowed,
         }
     }
 
     /// Returns a permit without an outcome.
-    pub(super) fn release(&mut self, now: MonoTime, proxy: ProxyId, permit: u64) {
-        self.report(now, as_user(proxy), permit, &Call::of(Outcome::Cancelled)).ok();
+    pub fn release(&mut self, now: MonoTime, proxy: ProxyId, permit: u64) {
+        self.breakers.report(now, proxy, permit, &Call::of(Outcome::Cancelled));
     }
 }

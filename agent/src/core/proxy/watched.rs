@@ -9,17 +9,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use breaker_client::wire::{CallReport, Hold, Outcome, Permit, Pick, Response};
-
-use super::{as_user, top};
+use super::values::{ObservedCalls, ProxyId, ProxyVerdict, Target, WatchedCall};
+use super::{ProxyHandler, ShareApplied, top};
 use crate::core::breaker::state::StateKind;
 use crate::core::name::ServiceName;
+use crate::core::outcome::{Call, Outcome};
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
-use crate::driver::Driver;
-use crate::mail::{PermittedCall, ProxiedCalls, ProxyId, Target, WatchedCall};
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct WatchedCalls {
     calls: BTreeMap<CallKey, Watched>,
     /// The calls by deadline and, among equal ones, in the order in which they started.
@@ -31,14 +29,14 @@ pub(super) struct WatchedCalls {
 
 type CallKey = (ProxyId, Box<str>, ServiceName);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Watched {
     due: (MonoTime, u64),
     permit: Option<u64>,
     /// Whether it counts as established at its deadline. Otherwise its permit is released then.
     is_stream: bool,
     /// The attempts of a stream that has ended before its deadline.
-    attempts: Option<Vec<ProxiedCalls>>,
+    attempts: Option<Vec<ObservedCalls>>,
 }
 
 impl WatchedCalls {
@@ -65,8 +63,8 @@ impl WatchedCalls {
     }
 }
 
-impl Driver {
-    pub(super) fn start_watched(&mut self, now: MonoTime, proxy: ProxyId, call: WatchedCall) {
+impl ProxyHandler<'_> {
+    pub fn start_watched(&mut self, now: MonoTime, proxy: ProxyId, call: WatchedCall) {
         let WatchedCall { request, service, is_stream } = call;
         let key = (proxy, request, service.clone());
         if self.proxies.watched.calls.contains_key(&key) {
@@ -80,7 +78,7 @@ impl Driver {
             StateKind::Closed | StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => false,
         };
         let permit = needs_permit.then(|| self.permit_for_started(now, proxy, &service)).flatten();
-        let view = self.engine.services().view(service.as_str());
+        let view = self.breakers.services().view(service.as_str());
         let lease = view.map_or(Duration::MAX, |view| view.breaker.policy().half_open.permit_lease);
         let patience = view.map_or(Duration::ZERO, |view| view.answer_times.patience());
         let slow = self.proxies.watched.slow_failures.get(&service);
@@ -97,20 +95,14 @@ impl Driver {
         self.proxies.watched.insert(key, now + wait, permit, is_stream);
     }
 
-    pub(super) fn end_watched(
-        &mut self,
-        now: MonoTime,
-        proxy: ProxyId,
-        call: WatchedCall,
-        attempts: Vec<ProxiedCalls>,
-    ) {
+    pub fn end_watched(&mut self, now: MonoTime, proxy: ProxyId, call: WatchedCall, attempts: Vec<ObservedCalls>) {
         let WatchedCall { request, service, is_stream } = call;
         let key = (proxy, request, service.clone());
         let watched = &mut self.proxies.watched;
         let has_failed = attempts.last().is_some_and(|last| last.call.outcome != Outcome::Success);
-        let took = Duration::from_micros(attempts.iter().filter_map(|one| one.call.duration_us).sum());
+        let took: Duration = attempts.iter().filter_map(|one| one.call.duration).sum();
         if has_failed && took >= HANDSHAKE && (is_stream || self.proxies.streams.are_frequent(&service)) {
-            self.engine.prune(&mut watched.slow_failures);
+            self.breakers.services().prune(&mut watched.slow_failures);
             watched.slow_failures.insert(service.clone(), (took, now));
         }
         match watched.calls.get_mut(&key) {
@@ -119,7 +111,7 @@ impl Driver {
                 watched.remove(&key);
                 // Only the last attempt counts, because that is what the caller got.
                 match attempts.into_iter().next_back() {
-                    Some(call) => self.take_permitted(now, proxy, PermittedCall { permit, call, is_repeat: false }),
+                    Some(call) => self.take_once(now, proxy, permit, call),
                     None => self.release(now, proxy, permit),
                 }
             }
@@ -132,11 +124,11 @@ impl Driver {
     /// Settles the watched calls whose deadline has passed.
     pub(super) fn settle_watched(&mut self, now: MonoTime) {
         while let Some(((proxy, _, service), watched)) = self.proxies.watched.take_due(now) {
-            let established = ProxiedCalls::one(Target::new(&service, None), CallReport::success());
-            let call = ProxiedCalls { is_stream: true, ..established };
+            let (target, call) = (Target::new(&service, None), Call::of(Outcome::Success));
+            let call = ObservedCalls { target, call, calls: 1, is_stream: true };
             match watched.permit {
                 Some(permit) if watched.is_stream => {
-                    self.take_permitted(now, proxy, PermittedCall { permit, call, is_repeat: false });
+                    self.take_once(now, proxy, permit, call);
                 }
                 Some(permit) => self.release(now, proxy, permit),
                 None => {
@@ -149,7 +141,7 @@ impl Driver {
 
     /// Counts a call that passed a gate but holds no permit. During probing it counts as a probe if one is due. If not,
     /// the service still learns its latency, so that the next probes keep their permits long enough.
-    fn take_late(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, mut attempts: Vec<ProxiedCalls>) {
+    fn take_late(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, mut attempts: Vec<ObservedCalls>) {
         if self.is_half_open(now, service) {
             attempts = attempts.pop().map(without_instance).into_iter().collect();
             attempts.retain(|last| !self.take_as_probe(now, proxy, last));
@@ -157,29 +149,28 @@ impl Driver {
         self.take_attempts(now, proxy, service, attempts);
     }
 
-    fn take_attempts(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, attempts: Vec<ProxiedCalls>) {
+    fn take_attempts(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName, attempts: Vec<ObservedCalls>) {
         attempts.iter().for_each(|attempt| self.observe_calls(now, proxy, attempt));
         self.take_batch(now, proxy, &top(service.clone()), attempts);
     }
 
     /// Returns no permit if the call passed the gate just before it closed. It must not be counted as rejected.
     fn permit_for_started(&mut self, now: MonoTime, proxy: ProxyId, service: &ServiceName) -> Option<u64> {
-        let asker = as_user(proxy);
-        let verdict = self.engine.registry.query(now, asker.caller(), service.as_str(), &*self.engine.config).ok()?;
+        let verdict = self.breakers.query(now, proxy.caller(), service.as_str())?;
         if verdict.is_err_and(|rejected| !matches!(rejected.refusal.reason, Reason::Ramping { .. })) {
             return None;
         }
-        match self.acquire(now, asker, service.as_str(), None, Hold::Detached, Pick::Client) {
-            Ok(Response::Granted(Permit { id, .. })) => id,
-            _ => None,
+        match self.breakers.acquire(now, proxy, service.as_str(), ShareApplied::ByProxy) {
+            ProxyVerdict::Allowed { permit } => permit,
+            ProxyVerdict::Refused { .. } => None,
         }
     }
 }
 
 /// Counts calls against their service alone. The instance of an established stream is unknown, so failed handshakes
 /// must not count against theirs either.
-fn without_instance(calls: ProxiedCalls) -> ProxiedCalls {
-    ProxiedCalls { target: Target::new(&calls.target.service, None), ..calls }
+fn without_instance(calls: ObservedCalls) -> ObservedCalls {
+    ObservedCalls { target: Target::new(&calls.target.service, None), ..calls }
 }
 
 /// How long a handshake may take before its stream counts as established.

@@ -9,11 +9,16 @@
 
 use std::time::Duration;
 
-use breaker_client::wire::ProxyState;
-
+use super::values::ProxyKind;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
-use crate::mail::ProxyKind;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProxyState {
+    Obeys,
+    OutOfTouch,
+    Disobeys,
+}
 
 /// What one proxy was last seen to do.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

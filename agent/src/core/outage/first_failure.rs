@@ -11,26 +11,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use breaker_client::wire::{FirstFailure, KindCount};
-
-use super::convert::encoding;
-use super::engine::Engine;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, span};
 use crate::core::digest::PeerReport;
-use crate::core::name::{SEGMENTS_MAX, ServiceName};
+use crate::core::name::{SEGMENTS_MAX, ServiceName, levels};
 use crate::core::outcome::{Call, Cause, Kind, Outcome};
 use crate::core::policy::Policy;
-use crate::core::services::Service;
+use crate::core::registry::Registry;
+use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
 
 /// Failed calls of this host, by service.
-#[derive(Debug, Default)]
-pub(super) struct Failures {
+#[derive(Clone, Debug, Default)]
+pub struct Failures {
     services: BTreeMap<ServiceName, ServiceFailures>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct ServiceFailures {
     kinds: Vec<KindFailures>,
     /// Failed calls of all kinds.
@@ -41,16 +38,26 @@ struct ServiceFailures {
     first: Option<OutageStart>,
 }
 
-#[derive(Debug)]
-struct KindFailures {
+/// The failed calls of one kind.
+#[derive(Clone, Debug)]
+pub struct KindFailures {
     /// As the application reported it first.
-    kind: String,
+    pub kind: String,
     /// The normalised cause, independent of spelling.
     met: Option<Cause>,
-    calls: u64,
-    last: MonoTime,
+    pub calls: u64,
+    pub last: MonoTime,
     /// Whether the policy counts them as failures.
-    counts: bool,
+    pub counts: bool,
+}
+
+/// Where and when an outage began.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FirstFailure {
+    pub node: String,
+    /// Known only for this host's failures.
+    pub kind: Option<String>,
+    pub ago: Duration,
 }
 
 #[derive(Clone, Debug)]
@@ -64,23 +71,25 @@ struct OutageStart {
 }
 
 /// The health of a service just before a failed call is applied to it.
-#[derive(Debug)]
-pub(super) struct Failing {
+#[derive(Clone, Debug)]
+pub struct HealthBefore {
     service: ServiceName,
     /// Whether each level of the path is healthy, deepest first.
-    well: [bool; SEGMENTS_MAX],
+    healthy: [bool; SEGMENTS_MAX],
 }
 
-/// Captures the service's health before the registry sees the call. Returns `None` if the call did not fail.
-pub(super) fn failing(engine: &Engine, now: MonoTime, service: &str, call: &Call) -> Option<Failing> {
-    kind_of(call)?;
-    let name = engine.services().view(service).map(|view| view.name.clone());
-    let service = name.or_else(|| ServiceName::parse(service).ok())?;
-    let mut well = [true; SEGMENTS_MAX];
-    for (well, path) in well.iter_mut().zip(levels(service.as_str())) {
-        *well = engine.services().view(path).is_none_or(|view| is_well(now, view));
+impl HealthBefore {
+    /// Captures the service's health before the registry sees the call. Returns `None` if the call did not fail.
+    pub fn of(services: &Services, now: MonoTime, service: &str, call: &Call) -> Option<Self> {
+        kind_of(call)?;
+        let name = services.view(service).map(|view| view.name.clone());
+        let service = name.or_else(|| ServiceName::parse(service).ok())?;
+        let mut healthy = [true; SEGMENTS_MAX];
+        for (healthy, path) in healthy.iter_mut().zip(levels(service.as_str())) {
+            *healthy = services.view(path).is_none_or(|view| is_healthy(now, view));
+        }
+        Some(Self { service, healthy })
     }
-    Some(Failing { service, well })
 }
 
 impl Failures {
@@ -104,57 +113,52 @@ impl Failures {
     }
 
     /// Records identical failed calls at every level of their path.
-    pub(super) fn note(&mut self, engine: &Engine, now: MonoTime, failing: &Failing, call: &Call, calls: u32) {
-        engine.prune(&mut self.services);
-        for (path, was_well) in levels(failing.service.as_str()).zip(failing.well) {
+    pub fn note(&mut self, services: &Services, now: MonoTime, before: &HealthBefore, call: &Call, calls: u32) {
+        services.prune(&mut self.services);
+        for (path, was_healthy) in levels(before.service.as_str()).zip(before.healthy) {
             // An untracked service has no status to show them in.
-            let Some(view) = engine.services().view(path) else { continue };
+            let Some(view) = services.view(path) else { continue };
             let of_service = self.services.entry(view.name.clone()).or_default();
             let ended_before = view.totals.ended.all().saturating_sub(calls.into());
-            of_service.note(now, view.breaker.policy(), was_well, ended_before, call, calls);
+            of_service.note(now, view.breaker.policy(), was_healthy, ended_before, call, calls);
         }
     }
 
     /// The failures of this host's calls to a service, most frequent first.
-    pub(super) fn by_kind(&self, now: MonoTime, name: &ServiceName) -> Vec<KindCount> {
+    pub fn by_kind(&self, name: &ServiceName) -> Vec<&KindFailures> {
         let mut kinds: Vec<&KindFailures> = self.services.get(name).into_iter().flat_map(|of| &of.kinds).collect();
         kinds.sort_by_key(|kind| std::cmp::Reverse(kind.calls));
-        let reported = |kind: &KindFailures| KindCount {
-            kind: kind.kind.clone(),
-            calls: kind.calls,
-            last_ms: encoding::millis(now.since(kind.last)),
-            counts: kind.counts,
-        };
-        kinds.into_iter().map(reported).collect()
+        kinds
     }
 
-    /// Where the service's current outage began: here, or on the peer that has been failing longest.
-    pub(super) fn first(&self, engine: &Engine, now: MonoTime, name: &ServiceName) -> Option<FirstFailure> {
-        let is_unhealthy = engine.services().view(name.as_str()).is_some_and(|view| !is_well(now, view));
-        let own = self.services.get(name).filter(|_| is_unhealthy).and_then(|of| of.first.as_ref());
-        let own = own.map(|first| (now.since(first.at), engine.identity.node.clone(), Some(first.kind.clone())));
-        let heard =
-            engine.registry.peers().report_on(name).then(|| engine.registry.cluster_view(now, name.as_str())).flatten();
-        let peers = heard.into_iter().flat_map(|view| view.peers);
-        let peers = peers.filter_map(|peer| Some((failing_for(&peer)?, peer.host.to_string(), None)));
-        let (ago, node, kind) = own.into_iter().chain(peers).max_by_key(|(ago, ..)| *ago)?;
-        Some(FirstFailure { node, kind, ago_ms: encoding::millis(ago) })
+    /// Where the service's current outage began: on `node`, which is this host, or on the peer that has been failing
+    /// longest.
+    pub fn first(&self, registry: &Registry, now: MonoTime, node: &str, name: &ServiceName) -> Option<FirstFailure> {
+        let is_unhealthy = registry.services().view(name.as_str()).is_some_and(|view| !is_healthy(now, view));
+        let own = self.services.get(name).filter(|_| is_unhealthy).and_then(|of| of.first.as_ref()).map(|first| {
+            FirstFailure { node: node.to_owned(), kind: Some(first.kind.clone()), ago: now.since(first.at) }
+        });
+        let view = registry.peers().report_on(name).then(|| registry.cluster_view(now, name.as_str())).flatten();
+        let of_peer =
+            |peer: PeerReport| Some(FirstFailure { ago: failing_for(&peer)?, node: peer.host.to_string(), kind: None });
+        own.into_iter()
+            .chain(view.into_iter().flat_map(|view| view.peers).filter_map(of_peer))
+            .max_by_key(|first| first.ago)
     }
 
     /// Kinds that the service's policy names but that have never occurred, although other failures have.
-    pub(super) fn unseen(&self, engine: &Engine, name: &ServiceName) -> Vec<String> {
+    pub fn unseen(&self, policy: &Policy, name: &ServiceName) -> Vec<String> {
         let Some(of_service) = self.services.get(name) else { return Vec::new() };
-        let policy = engine.config.policy_of(name);
-        let unseen = named(&policy).enumerate().filter(|(index, _)| !of_service.seen.contains(index));
+        let unseen = named(policy).enumerate().filter(|(index, _)| !of_service.seen.contains(index));
         let unseen: BTreeSet<&str> = unseen.map(|(_, kind)| kind.as_str()).collect();
         unseen.into_iter().map(str::to_owned).collect()
     }
 }
 
 impl ServiceFailures {
-    fn note(&mut self, now: MonoTime, policy: &Policy, was_well: bool, ended_before: u64, call: &Call, calls: u32) {
+    fn note(&mut self, now: MonoTime, policy: &Policy, was_healthy: bool, ended_before: u64, call: &Call, calls: u32) {
         let Some(label) = kind_of(call) else { return };
-        if was_well || self.first.is_none() {
+        if was_healthy || self.first.is_none() {
             self.first = Some(OutageStart { at: now, kind: label.to_owned(), before: self.failed, ended_before });
         }
         self.failed += u64::from(calls);
@@ -175,11 +179,6 @@ impl ServiceFailures {
     }
 }
 
-/// A path and its ancestors, deepest first.
-pub(super) fn levels(path: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(Some(path), |path| path.rsplit_once('/').map(|(above, _)| above))
-}
-
 /// The kind of a failed call, or its outcome if the application gave no kind.
 fn kind_of(call: &Call) -> Option<&str> {
     let said = call.kind.as_ref().map(Kind::as_str);
@@ -198,7 +197,7 @@ fn named(policy: &Policy) -> impl Iterator<Item = &Kind> {
 }
 
 /// Whether the service is healthy, so that a failure now would start a new outage.
-fn is_well(now: MonoTime, view: &Service) -> bool {
+fn is_healthy(now: MonoTime, view: &Service) -> bool {
     let refuses = matches!(view.state(), StateKind::Open | StateKind::HalfOpen | StateKind::Ramping);
     let counts = *view.breaker.tally(now).counts();
     !refuses && view.breaker.streak().failures == 0 && !is_failing(counts.failed, counts.total)
@@ -208,7 +207,7 @@ fn is_failing(failed: u64, calls: u64) -> bool {
     failed > 0 && failed * 10 >= calls
 }
 
-/// A lower bound on how long a peer's own calls have been failing; `None` if they succeed or the peer is sick.
+/// A lower bound on how long a peer's own calls have been failing; `None` if they succeed or the peer is an outlier.
 fn failing_for(peer: &PeerReport) -> Option<Duration> {
     let digest = &peer.digest;
     if digest.flags.outlier {

@@ -1,39 +1,25 @@
-//! Latency warnings: which services are slower than their baseline, and which of them is the first cause.
+//! Connects `core/warnings` to reported calls, and announces its changes.
 
 use breaker_client::wire::{Event, Failure, LimitExceeded, Quantile as WireQuantile, Response};
 
 use super::convert::answers;
 use super::convert::encoding::micros;
-use super::engine::Engine;
 use super::{Asker, Driver};
 use crate::core::latency::Exceeded;
 use crate::core::name::top_of;
-use crate::core::outcome::{Call, Outcome};
+use crate::core::outcome::Call;
 use crate::core::policy::{LatencyLimit, Quantile};
 use crate::core::time::MonoTime;
-use crate::core::warnings::{Observation, Warning, WarningChange};
+use crate::core::warnings::{Warning, WarningChange};
 
 impl Driver {
     /// Feeds identical calls into the baseline, and announces any change of warnings.
     pub(super) fn watch_latency(&mut self, now: MonoTime, asker: Asker<'_>, service: &str, call: &Call, calls: u32) {
-        let failed = match classified(&self.engine, service, call) {
-            Outcome::Success | Outcome::Ignored => false,
-            Outcome::Failure | Outcome::Timeout => true,
-            Outcome::Throttled | Outcome::Cancelled | Outcome::Abandoned => return,
-        };
         let Self { connections, warnings, .. } = self;
         let connection = asker.connection.and_then(|connection| connections.get(&connection));
         let introduced = connection.and_then(|connection| connection.service.as_deref());
         let caller = asker.service.or(introduced).unwrap_or_default();
-        let ended = Observation { caller, service: top_of(service), took: call.duration, failed, calls };
-        let mut changes = Vec::from_iter(warnings.ended(now, &ended));
-        if let Some(took) = call.duration
-            && let Some(view) = self.engine.services().view(top_of(service))
-            && view.breaker.policy().is_long(took)
-        {
-            let exceeded = self.engine.services().exceeded(now, &view.name);
-            changes.extend(self.warnings.limit(now, view.name.as_str(), exceeded));
-        }
+        let changes = warnings.observe(self.engine.services(), now, caller, service, call, calls);
         if !changes.is_empty() {
             self.announce_warnings(now, &changes);
         }
@@ -41,12 +27,7 @@ impl Driver {
 
     /// Ends the warnings of services that are no longer called or are back within their latency limits.
     pub(super) fn end_warnings(&mut self, now: MonoTime) {
-        let mut changes = self.warnings.silenced(now);
-        for name in self.warnings.limited() {
-            let view = self.engine.services().view(&name);
-            let exceeded = view.and_then(|view| self.engine.services().exceeded(now, &view.name));
-            changes.extend(self.warnings.limit(now, &name, exceeded));
-        }
+        let changes = self.warnings.review(self.engine.services(), now);
         if !changes.is_empty() {
             self.announce_warnings(now, &changes);
         }
@@ -85,15 +66,6 @@ impl Driver {
         }
         Ok(Response::Done)
     }
-}
-
-/// The call's outcome as the service's policy classifies it.
-fn classified(engine: &Engine, service: &str, call: &Call) -> Outcome {
-    if call.outcome == Outcome::Success {
-        return Outcome::Success;
-    }
-    let view = engine.services().view(service);
-    view.map_or(call.outcome, |view| view.breaker.policy().classify(call))
 }
 
 pub(super) fn limit_exceeded(exceeded: Exceeded) -> LimitExceeded {

@@ -5,16 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use breaker_client::wire::Outcome;
-
+use super::values::{ObservedCalls, ProxyId};
 use crate::core::calls::totals::OutcomeCounts;
 use crate::core::name::ServiceName;
+use crate::core::outcome::Outcome;
+use crate::core::services::Services;
 use crate::core::time::MonoTime;
-use crate::driver::engine::Engine;
-use crate::mail::{ProxiedCalls, ProxyId};
 
 /// The calls to one service, split by who reported them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ServiceBalance {
     /// Calls counted from proxies' reports.
     taken: CallCounts,
@@ -24,7 +23,7 @@ pub(super) struct ServiceBalance {
 }
 
 /// Matches one proxy's reports of a service against those of applications.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct ProxyBalance {
     /// The applications' total at the proxy's last report.
     reported: CallCounts,
@@ -33,19 +32,19 @@ struct ProxyBalance {
     /// When applications last reported any.
     reported_at: Option<MonoTime>,
     /// Calls held back until the proxy's next report.
-    waiting: Vec<ProxiedCalls>,
+    waiting: Vec<ObservedCalls>,
 }
 
 /// Counts of successful and unsuccessful calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::driver) struct CallCounts {
-    pub(in crate::driver) good: u64,
+pub struct CallCounts {
+    pub good: u64,
     bad: u64,
 }
 
 /// All reported calls to a service and its instances, from applications and proxies.
-pub(in crate::driver) fn reported_calls(engine: &Engine, service: &ServiceName) -> CallCounts {
-    let all = engine.services().views_from(service.as_str());
+pub fn reported_calls(services: &Services, service: &ServiceName) -> CallCounts {
+    let all = services.views_from(service.as_str());
     all.map(|view| CallCounts::of(view.totals.ended)).fold(CallCounts::default(), CallCounts::plus)
 }
 
@@ -78,8 +77,8 @@ impl ServiceBalance {
         now: MonoTime,
         proxy: ProxyId,
         ended: CallCounts,
-        calls: Vec<ProxiedCalls>,
-    ) -> Vec<ProxiedCalls> {
+        calls: Vec<ObservedCalls>,
+    ) -> Vec<ObservedCalls> {
         let reported = self.reported(ended);
         if self.proxies.len() >= PROXIES_MAX && !self.proxies.contains_key(&proxy) {
             self.proxies.retain(|_, balance| !balance.waiting.is_empty());

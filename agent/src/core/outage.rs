@@ -1,0 +1,10 @@
+//! What is recorded about a service's outages: how and where one began (`first_failure`), what it cost (`cost`), and the
+//! totals of all of them (`stats`). Nothing here affects a call.
+
+mod cost;
+mod first_failure;
+mod stats;
+
+pub use cost::{Cost, HostState, Incident, Ledger};
+pub use first_failure::{Failures, FirstFailure, HealthBefore, KindFailures};
+pub use stats::{CAUSES, FALLBACKS, OutageStats, RefusalCause, STATES};

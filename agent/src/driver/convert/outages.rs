@@ -1,0 +1,46 @@
+//! Converts failures and incidents between the core's types and the protocol's. The state file stores the protocol's.
+
+use std::time::Duration;
+
+use breaker_client::wire::{self, IncidentReport, KindCount};
+
+use super::encoding::millis;
+use crate::core::name::ServiceName;
+use crate::core::outage::{Cost, FirstFailure, Incident, KindFailures};
+use crate::core::time::{Moment, MonoTime};
+
+pub(crate) fn kind_count(now: MonoTime, of: &KindFailures) -> KindCount {
+    KindCount { kind: of.kind.clone(), calls: of.calls, last_ms: millis(now.since(of.last)), counts: of.counts }
+}
+
+pub(crate) fn first_failure(FirstFailure { node, kind, ago }: FirstFailure) -> wire::FirstFailure {
+    wire::FirstFailure { node, kind, ago_ms: millis(ago) }
+}
+
+pub(crate) fn report(now: MonoTime, service: &ServiceName, incident: Incident) -> IncidentReport {
+    let Incident { at, noticed, lasted, recovered, first_cause, cost: Cost { failed, refused, spared_ppm } } = incident;
+    let (noticed_by, noticed_before) = noticed.unzip();
+    let incident = wire::Incident {
+        service: service.to_string(),
+        ago_ms: millis(at.age(now)),
+        noticed_by,
+        noticed_ms: noticed_before.map(millis),
+        lasted_ms: lasted.map(millis),
+        recovered,
+        hosts: 1,
+    };
+    IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } }
+}
+
+/// Reads a report that was saved `away` before the agent's start.
+pub(crate) fn restored(report: IncidentReport, away: Duration) -> Incident {
+    let IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } } = report;
+    Incident {
+        at: Moment::before(MonoTime::START, away + Duration::from_millis(incident.ago_ms)),
+        noticed: incident.noticed_by.zip(incident.noticed_ms.map(Duration::from_millis)),
+        lasted: incident.lasted_ms.map(Duration::from_millis),
+        recovered: incident.recovered,
+        first_cause,
+        cost: Cost { failed, refused, spared_ppm },
+    }
+}
