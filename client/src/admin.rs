@@ -1,7 +1,7 @@
 //! Requests outside the call path, for operators, dashboards and the command line.
 //!
 //! Nothing fails open here: every request returns the agent's answer or an [`AskError`]. Paged answers are fetched in
-//! full. Pagination that does not advance, or never ends, is a protocol error.
+//! full.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use crate::client::Client;
 use crate::connection::watch::Watch;
 use crate::display::documents::Applied;
 use crate::error::AskError;
+use crate::queries::{Queries, Selection, Source};
 use crate::wire::{
     Action, BatchEntry, CallReport, DetailsPage, DrillReport, EventsPage, FallbackUse, Faults, HistoryPage, Hold,
     IncidentsPage, KeyChange, KeysPage, Member, Mesh, PeerDigest, Permit, Pick, Receipt, Rejection, Reloaded, Request,
@@ -39,15 +40,19 @@ pub enum Reach {
 }
 
 impl Client {
+    /// The requests that change nothing, for `breakerctl`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn queries(&self) -> Queries<&Self> {
+        Queries(self)
+    }
+
     /// Returns whether a call would be allowed, without changing any state.
     ///
     /// # Errors
     /// [`AskError`] if there is no answer.
     pub async fn query(&self, service: &str) -> Result<Verdict, AskError> {
-        match self.ask(Request::Query { service: service.to_owned() }).await? {
-            Response::Verdict(verdict) => Ok(verdict),
-            _ => Err(not_an_answer()),
-        }
+        self.queries().verdict(service).await
     }
 
     /// Acquires a permit that outlives the connection and this client. Any connection of the same user can report it
@@ -65,7 +70,7 @@ impl Client {
                 tokio::time::sleep(Duration::from_micros(delayed.wait_us)).await;
                 Ok(delayed.answer)
             }
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
@@ -91,8 +96,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer.
     pub async fn status_of(&self, service: &str, peers: WithPeers) -> Result<StatusPage, AskError> {
-        let request = Request::Status { service: Some(service.to_owned()), after: None, limit: 1, peers };
-        self.page(request).await
+        self.queries().status_of(service, peers).await
     }
 
     /// Returns the status of the agent and all its services. The agent's own figures come from the first page.
@@ -100,20 +104,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if any page has no answer.
     pub async fn status(&self, peers: WithPeers) -> Result<StatusPage, AskError> {
-        let ask = |after| self.page(Request::Status { service: None, after, limit: PAGE_LIMIT, peers });
-        let mut all = ask(None).await?;
-        let mut pages = 1;
-        while let Some(after) = all.next.take() {
-            let page = ask(Some(after.clone())).await?;
-            pages += 1;
-            // A cursor that does not advance would loop forever.
-            if page.next.as_ref().is_some_and(|next| *next <= after) || pages > PAGES_MAX {
-                return Err(AskError::protocol("its pages of status have no end"));
-            }
-            all.services.extend(page.services);
-            all.next = page.next;
-        }
-        Ok(all)
+        self.queries().status(None, u32::MAX, peers).await
     }
 
     /// Returns the details that accompany the status, for one service or all.
@@ -121,21 +112,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn details(&self, service: Option<&str>) -> Result<DetailsPage, AskError> {
-        let mut all = DetailsPage::default();
-        for _ in 0..PAGES_MAX {
-            let (service, after) = (service.map(str::to_owned), all.next.take());
-            let request = Request::Details { service, after: after.clone(), limit: PAGE_LIMIT };
-            let Response::Details(page) = self.ask(request).await? else { return Err(not_an_answer()) };
-            all.services.extend(page.services);
-            all.notices = page.notices;
-            match page.next {
-                None => return Ok(all),
-                // A cursor that does not advance would loop forever.
-                Some(next) if after.is_some_and(|after| next <= after) => break,
-                next => all.next = next,
-            }
-        }
-        Err(AskError::protocol("its pages of details have no end"))
+        self.queries().details(Selection::of(service)).await
     }
 
     /// Returns the proxies of all hosts, and the health checks of one service or of all unhealthy ones.
@@ -143,10 +120,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn mesh(&self, service: Option<&str>) -> Result<Mesh, AskError> {
-        match self.ask(Request::Mesh { service: service.map(str::to_owned) }).await? {
-            Response::Mesh(mesh) => Ok(mesh),
-            _ => Err(not_an_answer()),
-        }
+        self.queries().mesh(service).await
     }
 
     /// Returns this host's latencies and warnings, for one service or all.
@@ -154,12 +128,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn latency(&self, service: Option<&str>) -> Result<Vec<ServiceLatency>, AskError> {
-        let ask = |after| Request::Latency { service: service.map(str::to_owned), after, limit: PAGE_LIMIT };
-        let read = |answer| match answer {
-            Response::Latency(page) => Some((page.services, page.next)),
-            _ => None,
-        };
-        self.all_pages(ask, read, "its pages of latencies have no end").await
+        self.queries().latency(Selection::of(service)).await
     }
 
     /// Returns baselines, exceeded latency limits and deploys in progress, for one service or all.
@@ -167,12 +136,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn baseline(&self, service: Option<&str>) -> Result<Vec<ServiceBaseline>, AskError> {
-        let ask = |after| Request::Usual { service: service.map(str::to_owned), after, limit: PAGE_LIMIT };
-        let read = |answer| match answer {
-            Response::Usual(page) => Some((page.services, page.next)),
-            _ => None,
-        };
-        self.all_pages(ask, read, "its pages of what is usual have no end").await
+        self.queries().baselines(Selection::of(service)).await
     }
 
     /// Returns the failure digests of all hosts that had problems with a service, including this one, sorted by name.
@@ -180,10 +144,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn hosts(&self, service: &str) -> Result<Vec<PeerDigest>, AskError> {
-        match self.ask(Request::Hosts { service: service.to_owned() }).await? {
-            Response::Hosts(hosts) => Ok(hosts),
-            _ => Err(not_an_answer()),
-        }
+        self.queries().hosts(service).await
     }
 
     /// Returns past events, oldest first, optionally limited to one service and to the period `within`.
@@ -191,21 +152,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn events(&self, service: Option<&str>, within: Option<Duration>) -> Result<EventsPage, AskError> {
-        let within_ms = within.map(|within| u64::try_from(within.as_millis()).unwrap_or(u64::MAX));
-        let mut all = EventsPage { more: true, ..EventsPage::default() };
-        let mut after = None;
-        while all.more {
-            let request = Request::Events { service: service.map(str::to_owned), after, within_ms, limit: PAGE_LIMIT };
-            let Response::Events(page) = self.ask(request).await? else { return Err(not_an_answer()) };
-            // A cursor that does not advance would loop forever.
-            if page.more && after.is_some_and(|after| page.upto <= after) {
-                return Err(AskError::protocol("its pages of events have no end"));
-            }
-            all.events.extend(page.events);
-            (all.missed, all.upto, all.more) = (all.missed + page.missed, page.upto, page.more);
-            after = Some(all.upto);
-        }
-        Ok(all)
+        self.queries().events(service, within).await
     }
 
     /// Returns the cluster members that the agent knows.
@@ -213,10 +160,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer.
     pub async fn members(&self) -> Result<Vec<Member>, AskError> {
-        match self.ask(Request::Members).await? {
-            Response::Members(members) => Ok(members),
-            _ => Err(not_an_answer()),
-        }
+        self.queries().members().await
     }
 
     /// Carries out an operator's action. Only for root and the agent's own user.
@@ -241,12 +185,10 @@ impl Client {
     /// [`AskError`] if there is no answer, or the agent did not do it.
     pub async fn apply(&self, operation: Operation, reach: Reach) -> Result<Applied, AskError> {
         let members = if reach == Reach::Cluster { self.members().await? } else { Vec::new() };
-        let service = operation.service.clone();
         let (unconfirmed, version) = self.send_operation(operation, reach).await?;
         // An older agent does not wait for confirmations.
         let unconfirmed = if version < CONFIRMS_SINCE { members.clone() } else { unconfirmed };
-        // The action has taken effect, so a failure to fetch the notices must not say otherwise.
-        let notices = self.details(Some(&service)).await.unwrap_or_default().notices;
+        let notices = self.queries().notices_after_command().await;
         Ok(Applied::new(&members, &unconfirmed, &notices))
     }
 
@@ -262,7 +204,7 @@ impl Client {
         match answer.response {
             Response::Done => Ok((Vec::new(), answer.version)),
             Response::Members(unconfirmed) => Ok((unconfirmed, answer.version)),
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
@@ -273,7 +215,7 @@ impl Client {
     pub async fn reload(&self) -> Result<Reloaded, AskError> {
         match self.ask(Request::Reload).await? {
             Response::Reloaded(reloaded) => Ok(reloaded),
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
@@ -284,7 +226,7 @@ impl Client {
     pub async fn log(&self, filter: &str) -> Result<(), AskError> {
         match self.ask(Request::Log { filter: filter.to_owned() }).await? {
             Response::Done => Ok(()),
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
@@ -312,7 +254,7 @@ impl Client {
     pub async fn report_fallbacks(&self, uses: Vec<FallbackUse>) -> Result<(), AskError> {
         match self.ask(Request::TellFallbacks { uses }).await? {
             Response::Done => Ok(()),
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
@@ -324,7 +266,7 @@ impl Client {
         let request = Request::Past { service: service.map(str::to_owned), cluster: reach == Reach::Cluster };
         match self.ask(request).await? {
             Response::Past(page) => Ok(page),
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
@@ -336,7 +278,7 @@ impl Client {
         let request = Request::Incidents { service: service.map(str::to_owned), cluster: reach == Reach::Cluster };
         match self.ask(request).await? {
             Response::Incidents(page) => Ok(page),
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
@@ -376,56 +318,32 @@ impl Client {
         began.unwrap_or(Err(AskError::Late(deadline)))
     }
 
-    /// Collects the services of a paged answer. `endless` is the error message for a cursor that does not advance.
-    async fn all_pages<T>(
-        &self,
-        ask: impl Fn(Option<String>) -> Request,
-        read: impl Fn(Response) -> Option<(Vec<T>, Option<String>)>,
-        endless: &str,
-    ) -> Result<Vec<T>, AskError> {
-        let (mut all, mut after) = (Vec::new(), None);
-        loop {
-            let (services, next) = read(self.ask(ask(after.clone())).await?).ok_or_else(not_an_answer)?;
-            all.extend(services);
-            match next {
-                None => return Ok(all),
-                next if next <= after => return Err(AskError::protocol(endless)),
-                next => after = next,
-            }
-        }
-    }
-
     async fn drills_page(&self, request: Request) -> Result<Vec<DrillReport>, AskError> {
         match self.ask(request).await? {
             Response::Drills(drills) => Ok(drills),
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
     async fn keys_page(&self, request: Request, deadline: Duration) -> Result<KeysPage, AskError> {
         match self.exchange(request, None, deadline).await?.response {
             Response::Keys(page) => Ok(page),
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 
     async fn receipt(&self, request: Request) -> Result<Receipt, AskError> {
         match self.ask(request).await? {
             Response::Reported(receipt) => Ok(receipt),
-            _ => Err(not_an_answer()),
-        }
-    }
-
-    async fn page(&self, request: Request) -> Result<StatusPage, AskError> {
-        match self.ask(request).await? {
-            Response::Status(page) => Ok(page),
-            _ => Err(not_an_answer()),
+            _ => Err(AskError::not_an_answer()),
         }
     }
 }
 
-fn not_an_answer() -> AskError {
-    AskError::protocol("its answer is of another kind than the question")
+impl Source for &Client {
+    fn send(&self, request: Request) -> impl Future<Output = Result<Response, AskError>> + Send {
+        self.ask(request)
+    }
 }
 
 /// Added to the deadline of a command, because the agent waits up to 800 ms for its disk and its peers.
@@ -433,9 +351,3 @@ const COMMAND_WAIT: Duration = Duration::from_secs(1);
 
 /// The first protocol version in which the agent reports confirmations.
 const CONFIRMS_SINCE: u16 = 14;
-
-/// Services asked for at a time; with the longest names and reasons some 130 fit in a frame.
-const PAGE_LIMIT: u32 = 100;
-
-/// Page limit for one status: a hundred times what an agent tracks by default.
-const PAGES_MAX: u32 = 10_000;

@@ -106,6 +106,20 @@ impl AskError {
         Self::NoAgent(why.to_string().into())
     }
 
+    pub(crate) fn too_old(version: u16) -> Self {
+        Self::protocol(format!("{TOO_OLD}{version}"))
+    }
+
+    pub(crate) fn not_an_answer() -> Self {
+        Self::protocol("its answer is of another kind than the question")
+    }
+
+    /// Returns whether the agent's release does not support the request. The request was not sent.
+    #[must_use]
+    pub fn is_too_old(&self) -> bool {
+        matches!(self, Self::Protocol(why) if why.starts_with(TOO_OLD))
+    }
+
     /// Returns whether a socket exists that this process may not open. A group in the agent's `socket.owner`, or
     /// `socket.mode`, grants access. Any other [`AskError::NoAgent`] means that no agent is listening.
     #[must_use]
@@ -240,3 +254,6 @@ impl std::error::Error for Rejected {}
 
 /// The message prefix for a denied connection. It is not a variant, so that applications' matches keep working.
 const MAY_NOT_CONNECT: &str = "this process may not open its socket: ";
+
+/// Marks an [`AskError::Protocol`] for a request that the agent does not support. The enum cannot gain a variant.
+const TOO_OLD: &str = "this agent is too old to be asked that, it speaks version ";

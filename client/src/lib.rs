@@ -43,6 +43,8 @@ pub mod encoding;
 mod error;
 mod fast_path;
 mod options;
+#[doc(hidden)]
+pub mod queries;
 pub mod text;
 pub mod wire;
 

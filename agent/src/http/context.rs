@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use axum::body::Bytes;
-use breaker_client::wire::{
-    DetailsPage, EventId, EventsPage, Member, Mesh, PeerDigest, Reason, Request, Response, ServiceBaseline,
-    ServiceLatency, StatusPage, Verdict, WithPeers,
-};
+use breaker_client::AskError;
+use breaker_client::queries::{Queries, Source};
+use breaker_client::wire::{EventId, EventsPage, Failure, Request, Response};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::yield_now;
 use tokio_util::sync::CancellationToken;
 
-use super::problem::Problem;
+use super::problem::{Problem, stopping};
 use super::rights::Asker;
 use crate::config::Config;
 use crate::core::name::ServiceName;
@@ -47,18 +46,22 @@ impl ApiContext {
         service: Option<ServiceName>,
         request: Request,
     ) -> Result<Response, Problem> {
+        Ok(self.send(asker, service, request).await?)
+    }
+
+    async fn send(&self, asker: Asker, service: Option<ServiceName>, request: Request) -> Result<Response, Failure> {
         // These wait for peers, and would hold up all other reads meanwhile.
         let asks_peers =
             matches!(request, Request::Past { cluster: true, .. } | Request::Incidents { cluster: true, .. });
         let question = |answer| Mail::Question { uid: asker.uid, service, request, answer };
         match self.query(asker.class.is_background() && !asks_peers, question).await? {
-            Response::Failed(failure) => Err(failure.into()),
+            Response::Failed(failure) => Err(failure),
             response => Ok(response),
         }
     }
 
     /// Sends a query when the mailbox has room, and awaits the answer. It fails only if the agent is stopping.
-    async fn query<T>(&self, is_background: bool, mail: impl FnOnce(oneshot::Sender<T>) -> Mail) -> Result<T, Problem> {
+    async fn query<T>(&self, is_background: bool, mail: impl FnOnce(oneshot::Sender<T>) -> Mail) -> Result<T, Failure> {
         let _exclusive = if is_background {
             let exclusive = self.background.lock().await;
             // The runtime polls the sockets before it resumes this task.
@@ -68,8 +71,8 @@ impl ApiContext {
             None
         };
         let (answer, answered) = oneshot::channel();
-        self.mailbox.send(mail(answer)).await.map_err(|_stopped| Problem::busy())?;
-        answered.await.map_err(|_stopped| Problem::busy())
+        self.mailbox.send(mail(answer)).await.map_err(|_stopped| stopping())?;
+        answered.await.map_err(|_stopped| stopping())
     }
 
     /// The driver, for questions of proxies.
@@ -77,98 +80,9 @@ impl ApiContext {
         DriverHandle { mailbox: self.mailbox.clone(), counters: Arc::clone(&self.counters) }
     }
 
-    /// Services in order of name, as many as wanted; the agent gives them in smaller pages.
-    pub(super) async fn services(
-        &self,
-        asker: Asker,
-        after: Option<String>,
-        limit: u32,
-        peers: WithPeers,
-    ) -> Result<StatusPage, Problem> {
-        let ask = |after, limit| self.status(asker, Request::Status { service: None, after, limit, peers });
-        let mut all = ask(after, limit.min(PAGE)).await?;
-        while let Some(after) = all.next.take() {
-            let left = limit - u32::try_from(all.services.len()).unwrap_or(limit).min(limit);
-            if left == 0 {
-                all.next = Some(after);
-                break;
-            }
-            let page = ask(Some(after), left.min(PAGE)).await?;
-            all.services.extend(page.services);
-            all.next = page.next;
-        }
-        Ok(all)
-    }
-
-    /// Proxies and health checks.
-    pub(super) async fn mesh(&self, asker: Asker, service: Option<String>) -> Result<Mesh, Problem> {
-        match self.ask(asker, Request::Mesh { service }).await? {
-            Response::Mesh(mesh) => Ok(mesh),
-            _ => Err(Problem::bug()),
-        }
-    }
-
-    /// How long calls take, and warnings: of one service, or of all.
-    pub(super) async fn latency(&self, asker: Asker, service: Option<String>) -> Result<Vec<ServiceLatency>, Problem> {
-        let ask = |after| Request::Latency { service: service.clone(), after, limit: PAGE };
-        let read = |answer| match answer {
-            Response::Latency(page) => Some((page.services, page.next)),
-            _ => None,
-        };
-        self.all_pages(asker, ask, read).await
-    }
-
-    /// Returns the baselines of one service, or of all.
-    pub(super) async fn baseline(
-        &self,
-        asker: Asker,
-        service: Option<String>,
-    ) -> Result<Vec<ServiceBaseline>, Problem> {
-        let ask = |after| Request::Usual { service: service.clone(), after, limit: PAGE };
-        let read = |answer| match answer {
-            Response::Usual(page) => Some((page.services, page.next)),
-            _ => None,
-        };
-        self.all_pages(asker, ask, read).await
-    }
-
-    /// All services of an answer that comes in pages.
-    async fn all_pages<T>(
-        &self,
-        asker: Asker,
-        ask: impl Fn(Option<String>) -> Request,
-        read: impl Fn(Response) -> Option<(Vec<T>, Option<String>)>,
-    ) -> Result<Vec<T>, Problem> {
-        let (mut all, mut after) = (Vec::new(), None);
-        loop {
-            let (services, next) = read(self.ask(asker, ask(after)).await?).ok_or_else(Problem::bug)?;
-            all.extend(services);
-            after = next;
-            if after.is_none() {
-                return Ok(all);
-            }
-        }
-    }
-
-    /// What is known beside the figures of these services.
-    pub(super) async fn details(
-        &self,
-        asker: Asker,
-        after: Option<String>,
-        of: &StatusPage,
-    ) -> Result<DetailsPage, Problem> {
-        let mut all = DetailsPage { next: after, ..DetailsPage::default() };
-        let last = of.services.last().map(|last| last.service.as_str()).unwrap_or_default();
-        loop {
-            let request = Request::Details { service: None, after: all.next.take(), limit: PAGE };
-            let Response::Details(page) = self.ask(asker, request).await? else { return Err(Problem::bug()) };
-            all.notices = page.notices;
-            all.services.extend(page.services);
-            match page.next {
-                Some(next) if next.as_str() < last => all.next = Some(next),
-                _ => return Ok(all),
-            }
-        }
+    /// The requests that change nothing.
+    pub(super) fn queries(&self, asker: Asker) -> Queries<AskedBy<'_>> {
+        Queries(AskedBy { context: self, asker })
     }
 
     /// The figures of all services.
@@ -184,50 +98,7 @@ impl ApiContext {
         }
     }
 
-    pub(super) async fn status(&self, asker: Asker, request: Request) -> Result<StatusPage, Problem> {
-        match self.ask(asker, request).await? {
-            Response::Status(page) => Ok(page),
-            _ => Err(Problem::bug()),
-        }
-    }
-
-    pub(super) async fn verdict(&self, asker: Asker, service: &str) -> Result<Verdict, Problem> {
-        match self.ask(asker, Request::Query { service: service.to_owned() }).await? {
-            Response::Verdict(verdict) => Ok(verdict),
-            _ => Err(Problem::bug()),
-        }
-    }
-
-    /// Returns notices about the agent's own problems.
-    pub(super) async fn notices(&self, asker: Asker) -> Result<Vec<Reason>, Problem> {
-        match self.ask(asker, Request::Details { service: None, after: None, limit: 1 }).await? {
-            Response::Details(page) => Ok(page.notices),
-            _ => Err(Problem::bug()),
-        }
-    }
-
-    pub(super) async fn details_of(&self, asker: Asker, service: &str) -> Result<DetailsPage, Problem> {
-        let request = Request::Details { service: Some(service.to_owned()), after: None, limit: 1 };
-        match self.ask(asker, request).await? {
-            Response::Details(page) => Ok(page),
-            _ => Err(Problem::bug()),
-        }
-    }
-
-    pub(super) async fn members(&self, asker: Asker) -> Result<Vec<Member>, Problem> {
-        match self.ask(asker, Request::Members).await? {
-            Response::Members(members) => Ok(members),
-            _ => Err(Problem::bug()),
-        }
-    }
-
-    pub(super) async fn hosts(&self, asker: Asker, service: &str) -> Result<Vec<PeerDigest>, Problem> {
-        match self.ask(asker, Request::Hosts { service: service.to_owned() }).await? {
-            Response::Hosts(hosts) => Ok(hosts),
-            _ => Err(Problem::bug()),
-        }
-    }
-
+    /// One page of events.
     pub(super) async fn events(
         &self,
         asker: Asker,
@@ -244,5 +115,14 @@ impl ApiContext {
     }
 }
 
-/// Services asked for at a time.
-pub(super) const PAGE: u32 = 100;
+/// The driver, as one HTTP client may ask it.
+pub(super) struct AskedBy<'a> {
+    context: &'a ApiContext,
+    asker: Asker,
+}
+
+impl Source for AskedBy<'_> {
+    async fn send(&self, request: Request) -> Result<Response, AskError> {
+        self.context.send(self.asker, None, request).await.map_err(AskError::Failed)
+    }
+}

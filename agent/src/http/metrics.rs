@@ -13,7 +13,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Extension, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response as Answer};
-use breaker_client::wire::{GossipHealth, Member, Presence, Quantiles, Request, StatusPage, WithPeers};
+use breaker_client::wire::{GossipHealth, Member, Presence, Quantiles, StatusPage, WithPeers};
 use futures_util::stream;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
@@ -33,11 +33,10 @@ pub(super) async fn metrics(
     State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
 ) -> Result<Answer, Problem> {
-    let request = Request::Status { service: None, after: None, limit: 1, peers: WithPeers::No };
     let scrape = Scrape {
-        agent: context.status(asker, request).await?,
-        members: context.members(asker).await?,
-        notices: context.notices(asker).await?.into_iter().map(|notice| notice.code).collect(),
+        agent: context.queries(asker).status(None, 1, WithPeers::No).await?,
+        members: context.queries(asker).members().await?,
+        notices: context.queries(asker).notices().await?.into_iter().map(|notice| notice.code).collect(),
         services: context.measures(asker).await?,
     };
     let (to, from) = mpsc::channel(PIECES);

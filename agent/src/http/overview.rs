@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::response::Response as Answer;
-use breaker_client::wire::{
-    GossipHealth, HostProxy, Member, Presence, Quantiles, Reason, Request, WarningStatus, WithPeers,
-};
+use breaker_client::wire::{GossipHealth, HostProxy, Member, Presence, Quantiles, Reason, WarningStatus, WithPeers};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -75,10 +73,10 @@ pub(super) async fn overview(
     State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
 ) -> Result<Answer, Problem> {
-    let request = Request::Status { service: None, after: None, limit: 1, peers: WithPeers::No };
-    let agent = context.status(asker, request).await?.agent;
-    let members = context.members(asker).await?;
-    let (notices, proxies) = (context.notices(asker).await?, context.mesh(asker, None).await?.proxies);
+    let agent = context.queries(asker).status(None, 1, WithPeers::No).await?.agent;
+    let members = context.queries(asker).members().await?;
+    let (notices, proxies) =
+        (context.queries(asker).notices().await?, context.queries(asker).mesh(None).await?.proxies);
     let services = context.measures(asker).await?;
     let overview = move || Overview {
         agent: Agent {

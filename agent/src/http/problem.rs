@@ -3,6 +3,7 @@
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
+use breaker_client::AskError;
 use breaker_client::text::visible_json;
 use breaker_client::wire::{Failure, FailureCode};
 use serde::Serialize;
@@ -33,7 +34,7 @@ impl Problem {
 
     /// The agent is overloaded or stopping.
     pub(super) fn busy() -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, "busy", "the agent is behind, or stops; ask again later")
+        stopping().into()
     }
 
     /// Too many requests of one kind are running.
@@ -44,6 +45,21 @@ impl Problem {
     /// The driver's response does not match the request.
     pub(super) fn bug() -> Self {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "bug", "the agent gave an answer of another kind")
+    }
+}
+
+/// The failure of a request that the driver does not take.
+pub(super) fn stopping() -> Failure {
+    Failure { code: FailureCode::Busy, text: "the agent is behind, or stops; ask again later".to_owned() }
+}
+
+impl From<AskError> for Problem {
+    fn from(error: AskError) -> Self {
+        match error {
+            AskError::Failed(failure) => failure.into(),
+            // Inside the agent there is no connection that could fail.
+            _ => Self::bug(),
+        }
     }
 }
 

@@ -13,11 +13,10 @@ use axum::response::Response as Answer;
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
 use breaker_client::documents::{
-    AnswerDocument, Applied, AppliedDocument, ChangedKeysDocument, ExplainedDocument, NameDocument, OperatedDocument,
-    StatusDocument, unsaved,
+    AnswerDocument, Applied, AppliedDocument, ChangedKeysDocument, NameDocument, OperatedDocument, unsaved,
 };
-use breaker_client::explain::explain;
-use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, Verdict, WithPeers};
+use breaker_client::queries::Selection;
+use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, WithPeers};
 use tokio::time::timeout;
 
 use super::admission::ENVOY_RUNTIME;
@@ -78,15 +77,8 @@ async fn services(
         return Err(Problem::invalid(format!("limit is {limit}, expected 1 to {SERVICES_MAX}")));
     }
     let peers = if peers { WithPeers::Yes } else { WithPeers::No };
-    let page = context.services(asker, after.clone(), limit, peers).await?;
-    let details = context.details(asker, after, &page).await?;
-    let (mesh, latency) = (context.mesh(asker, None).await?, context.latency(asker, None).await?);
-    let baseline = context.baseline(asker, None).await?;
-    let document = move || {
-        let document = StatusDocument::new(&page, &details, None).beside(&mesh);
-        json(&document.with_latency(&latency).with_baselines(&baseline))
-    };
-    off_thread(document).await
+    let status = context.queries(asker).full_status(after.as_deref(), limit, peers).await?;
+    off_thread(move || json(&status.document())).await
 }
 
 async fn service(
@@ -95,23 +87,8 @@ async fn service(
     service: Result<Path<String>, PathRejection>,
 ) -> Result<Answer, Problem> {
     let Path(service) = service.map_err(|wrong| Problem::invalid(wrong.body_text()))?;
-    let request = Request::Status { service: Some(service.clone()), after: None, limit: 1, peers: WithPeers::Yes };
-    let page = context.status(asker, request).await?;
-    let details = context.details_of(asker, &service).await?;
-    let recorded = context.events(asker, Some(&service), None, None, EVENTS).await?;
-    let hosts = context.hosts(asker, &service).await?;
-    let mesh = context.mesh(asker, Some(service.clone())).await?;
-    let latency = context.latency(asker, Some(service.clone())).await?;
-    let baseline = context.baseline(asker, Some(service.clone())).await?;
-    let refusal = match context.verdict(asker, &service).await? {
-        Verdict::Refused(refusal) => Some(refusal),
-        Verdict::Allowed(_) => None,
-    };
-    let status = page.services.first().ok_or_else(Problem::bug)?;
-    let explanation = explain(status, details.services.first(), refusal.as_ref(), &recorded.events);
-    let document = StatusDocument::new(&page, &details, refusal.as_ref()).beside(&mesh);
-    let document = document.with_latency(&latency).with_baselines(&baseline);
-    json(&ExplainedDocument::new(document, &explanation, &hosts, &recorded.events, wall_clock()))
+    let explanation = context.queries(asker).explanation(&service).await?;
+    json(&explanation.document(wall_clock()).ok_or_else(Problem::bug)?)
 }
 
 async fn acquire(
@@ -120,7 +97,7 @@ async fn acquire(
     asked: Result<Json<Acquire>, JsonRejection>,
 ) -> Result<Answer, Problem> {
     let Acquire { service, timeout_ms } = body(asked)?;
-    let details = context.details_of(asker, &service).await?;
+    let details = context.queries(asker).details(Selection::One(&service)).await?;
     let details = details.services.first();
     let timeout_us = timeout_ms.map(Millis::micros);
     // A request has no connection of its own that could hold the permit.
@@ -169,20 +146,20 @@ async fn operate(
 ) -> Result<Answer, Problem> {
     let Operate { service, action, cluster, for_ms, reason } = body(wanted)?;
     let for_ms = for_ms.map(Millis::whole);
-    let details = context.details_of(asker, &service).await?;
+    let details = context.queries(asker).details(Selection::One(&service)).await?;
     let (named, why) = (service.clone(), reason.clone());
     let request = if cluster {
         Request::Order { service: named, action, for_ms, reason: why }
     } else {
         Request::Operate { service: named, action, for_ms, reason: why }
     };
-    let members = if cluster { context.members(asker).await? } else { Vec::new() };
+    let members = if cluster { context.queries(asker).members().await? } else { Vec::new() };
     let unconfirmed = match context.ask(asker, request).await? {
         Response::Done => Vec::new(),
         Response::Members(unconfirmed) => unconfirmed,
         _ => return Err(Problem::bug()),
     };
-    let applied = Applied::new(&members, &unconfirmed, &context.notices(asker).await.unwrap_or_default());
+    let applied = Applied::new(&members, &unconfirmed, &context.queries(asker).notices_after_command().await);
     let name = details.services.first().map(NameDocument::of);
     let operated = OperatedDocument { service: &service, action, for_ms, reason: reason.as_deref(), name };
     json(&AppliedDocument { operated, applied: &applied })
@@ -210,7 +187,7 @@ async fn change_keys(
     let ChangeKeys { change, force } = body(wanted)?;
     match context.ask(asker, Request::ChangeKeys { change, force }).await? {
         Response::Keys(page) => {
-            let notices = context.notices(asker).await.unwrap_or_default();
+            let notices = context.queries(asker).notices_after_command().await;
             json(&ChangedKeysDocument { page: &page, unsaved: unsaved(&notices) })
         }
         _ => Err(Problem::bug()),
@@ -218,7 +195,7 @@ async fn change_keys(
 }
 
 async fn members(State(context): State<ApiContext>, Extension(asker): Extension<Asker>) -> Result<Answer, Problem> {
-    json(&Members { members: context.members(asker).await? })
+    json(&Members { members: context.queries(asker).members().await? })
 }
 
 async fn history(
@@ -267,7 +244,7 @@ async fn healthy(
     State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
 ) -> Result<&'static str, Problem> {
-    let answer = timeout(HEALTHY_WITHIN, context.members(asker)).await;
+    let answer = timeout(HEALTHY_WITHIN, context.ask(asker, Request::Members)).await;
     answer.unwrap_or_else(|_late| Err(Problem::busy())).map(|_members| "ok\n")
 }
 
@@ -276,9 +253,6 @@ const SERVICES: u32 = 1_000;
 
 /// Most services in a page: all that an agent tracks.
 const SERVICES_MAX: u32 = 10_000;
-
-/// Events of a service that its explanation is made from.
-const EVENTS: u32 = 1_000;
 
 /// How soon a healthy agent answers, also on a busy host.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(1);

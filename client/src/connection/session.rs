@@ -243,7 +243,7 @@ impl Session {
             if let ReplyTo::Gathered { .. } = queued.reply {
                 self.gather.answered();
             }
-            return queued.reply.fail(too_old(self.version), &self.tally);
+            return queued.reply.fail(AskError::too_old(self.version), &self.tally);
         };
         let frame = RequestFrame { id: self.next_id, request };
         let encoded = ClientCodec::default().encode(&frame, &mut self.out);
@@ -368,10 +368,6 @@ fn note_written(written: std::io::Result<usize>) -> Result<(), AskError> {
 
 pub(crate) fn connection_ended() -> AskError {
     AskError::NoAgent("the connection has ended".into())
-}
-
-fn too_old(version: u16) -> AskError {
-    AskError::protocol(format!("this agent is too old to be asked that, it speaks version {version}"))
 }
 
 /// The most pending requests per connection: the default queue length, and a reasonable amount for an agent to hold for

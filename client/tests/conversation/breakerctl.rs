@@ -49,7 +49,7 @@ fn failed(code: FailureCode) -> Reaction {
     Reaction::Answer(Response::Failed(Failure { code, text: "the agent says no".into() }))
 }
 
-fn page(services: &[&str], next: Option<&str>) -> Response {
+pub(crate) fn page(services: &[&str], next: Option<&str>) -> Response {
     let agent = AgentStatus {
         node: "web-1".into(),
         zone: None,

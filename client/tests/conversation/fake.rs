@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use breaker_client::wire::{
-    AgentCodec, Evidence, Greeting, HELLO_LEN, Permit, Reason, Receipt, Rejection, Request, Response, ResponseFrame,
-    Retry, Standing, State, VERSIONS, VersionRange,
+    AgentCodec, DetailsPage, Evidence, Greeting, HELLO_LEN, Permit, Reason, Receipt, Rejection, Request, Response,
+    ResponseFrame, Retry, Standing, State, VERSIONS, VersionRange,
 };
 use breaker_client::{Client, Connector, Options};
 use futures_util::{SinkExt, StreamExt};
@@ -203,6 +203,7 @@ pub(crate) fn rejection(service: &str) -> Rejection {
 pub(crate) fn friendly(request: &Request) -> Reaction {
     Reaction::Answer(match request {
         Request::Acquire { .. } => granted(7),
+        Request::Details { .. } => Response::Details(DetailsPage::default()),
         _ => Response::Reported(Receipt { counted: 1, ..Receipt::default() }),
     })
 }

@@ -9,3 +9,4 @@ mod fake;
 mod library;
 mod losses;
 mod run_verb;
+mod status;

@@ -4,39 +4,31 @@
 
 use std::collections::BTreeMap;
 
-use breaker_client::documents::{StatusDocument, baseline_of, details_of, latency_of};
-use breaker_client::wire::{
-    DetailsPage, Known, Mesh, Rejection, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, State,
-    StatusPage,
-};
+use breaker_client::documents::{baseline_of, details_of, latency_of};
+use breaker_client::queries::FullStatus;
+use breaker_client::wire::{Known, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, State};
 
 use super::text::{brief, count, percent, state};
 use super::view;
 
-/// A status with its details, latencies and baselines.
+/// A status, with lookups for its text.
 #[derive(Debug)]
-pub(crate) struct FullStatus {
-    pub(crate) page: StatusPage,
-    pub(crate) details: DetailsPage,
-    pub(crate) mesh: Mesh,
-    pub(crate) latency: Vec<ServiceLatency>,
-    pub(crate) baseline: Vec<ServiceBaseline>,
-}
+pub(crate) struct StatusView(pub(crate) FullStatus);
 
-impl FullStatus {
+impl StatusView {
     /// Returns a service's details.
     pub(crate) fn beside(&self, service: &str) -> Option<&ServiceDetails> {
-        details_of(&self.details, service)
+        details_of(&self.0.details, service)
     }
 
     /// How long the calls to a service take.
     pub(crate) fn latency(&self, service: &str) -> Option<&ServiceLatency> {
-        latency_of(&self.latency, service)
+        latency_of(&self.0.latency, service)
     }
 
     /// Returns a service's baseline.
     pub(crate) fn baseline(&self, service: &str) -> Option<&ServiceBaseline> {
-        baseline_of(&self.baseline, service)
+        baseline_of(&self.0.baselines, service)
     }
 
     /// Returns a service's warning, if any.
@@ -49,14 +41,6 @@ impl FullStatus {
         })
     }
 
-    /// The status as a document; with the refusal that a call would meet now, where that was asked for.
-    pub(crate) fn document<'a>(&'a self, refusal: Option<&'a Rejection>) -> StatusDocument<'a> {
-        StatusDocument::new(&self.page, &self.details, refusal)
-            .beside(&self.mesh)
-            .with_latency(&self.latency)
-            .with_baselines(&self.baseline)
-    }
-
     /// Returns the nearest ancestor that refuses calls, unless the service has its own override.
     pub(crate) fn refusing_above(&self, service: &ServiceStatus) -> Option<&ServiceStatus> {
         if matches!(service.state, State::Disabled | State::MetricsOnly | State::ForcedOpen) {
@@ -64,8 +48,8 @@ impl FullStatus {
         }
         std::iter::successors(parent(&service.service), |path| parent(path))
             .filter_map(|name| {
-                let place = self.page.services.binary_search_by(|service| service.service.as_str().cmp(name)).ok()?;
-                self.page.services.get(place)
+                let index = self.0.page.services.binary_search_by(|service| service.service.as_str().cmp(name)).ok()?;
+                self.0.page.services.get(index)
             })
             .find(|above| {
                 let refuses = matches!(above.state, State::Open | State::ForcedOpen | State::HalfOpen);
@@ -76,7 +60,7 @@ impl FullStatus {
     /// Describes the failure kinds that policies name but that never occurred while others did, one sentence per list.
     pub(crate) fn unseen(&self) -> Vec<String> {
         let mut by_kinds: BTreeMap<&[String], Vec<&str>> = BTreeMap::new();
-        for details in self.details.services.iter().filter(|details| !details.unseen.is_empty()) {
+        for details in self.0.details.services.iter().filter(|details| !details.unseen.is_empty()) {
             by_kinds.entry(&details.unseen).or_default().push(&details.service);
         }
         let sentence = |(kinds, services): (&[String], Vec<&str>)| {

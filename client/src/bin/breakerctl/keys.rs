@@ -57,7 +57,7 @@ pub(crate) async fn keys(client: &Client, keys: &Keys, output: &Output) -> Resul
         sleep(LOOKED_EVERY).await;
         page = client.keys().await?;
     }
-    let notices = client.details(None).await.unwrap_or_default().notices;
+    let notices = client.queries().notices_after_command().await;
     let document = ChangedKeysDocument { page: &page, unsaved: unsaved(&notices) };
     output.answer(|screen| table(&page, screen), &document)?;
     if let Some(why) = document.unsaved {

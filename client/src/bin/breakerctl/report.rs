@@ -7,6 +7,7 @@ mod page;
 
 use std::time::{Duration, SystemTime};
 
+use breaker_client::queries::empty_if_too_old;
 use breaker_client::text::visible;
 use breaker_client::wire::{DrillReport, Figures, HistoryPage, STRETCHES, Stretch};
 use breaker_client::{Client, Reach};
@@ -80,8 +81,7 @@ pub(crate) async fn worth(client: &Client, wanted: &Worth, output: &Output) -> R
     let mut services: Vec<Row> = names.iter().zip(&pages).map(|(name, page)| row(Some(name), page)).collect();
     services.sort_by_key(|row| std::cmp::Reverse((row.spared, row.failed)));
     services.insert(0, row(service, &all));
-    // An agent that is too old has none.
-    let drills = client.drills().await.unwrap_or_default();
+    let drills = empty_if_too_old(client.drills().await)?;
     let since_ms = u64::try_from(wanted.since.unwrap_or(WEEK).as_millis()).unwrap_or(u64::MAX);
     let is_wanted =
         |drill: &&DrillReport| drill.ago_ms <= since_ms && service.is_none_or(|service| drill.service == service);

@@ -8,15 +8,15 @@ use breaker_client::wire::{
     AgentStatus, Authority, GossipHealth, HostProxy, ProxyKind, ProxyState, Reason, Recovery, ServiceStatus,
 };
 
-use super::details::{self, FullStatus};
+use super::details::{self, StatusView};
 use super::evidence;
 use super::screen::{Ink, Screen};
 use super::table::{Cell, Column, Table};
 use super::text::{brief, count, percent};
 
 /// The whole status; what peers say follows the table, for services that have any.
-pub(crate) fn render(seen: &FullStatus, screen: Screen) -> String {
-    let page = &seen.page;
+pub(crate) fn render(seen: &StatusView, screen: Screen) -> String {
+    let page = &seen.0.page;
     let mut text = agent(seen, screen);
     if page.services.is_empty() {
         text.push_str("No service has been asked for yet.\n");
@@ -33,8 +33,8 @@ pub(crate) fn render(seen: &FullStatus, screen: Screen) -> String {
 }
 
 /// The agent in a line, in two where its names are long; and a line for each thing that is wrong with it.
-pub(crate) fn agent(seen: &FullStatus, screen: Screen) -> String {
-    let agent = &seen.page.agent;
+pub(crate) fn agent(seen: &StatusView, screen: Screen) -> String {
+    let agent = &seen.0.page.agent;
     let zone = agent.zone.as_ref().map(|zone| format!(" ({zone})")).unwrap_or_default();
     let authority = match agent.authority {
         _ if agent.gossip == GossipHealth::Off => "",
@@ -55,7 +55,7 @@ pub(crate) fn agent(seen: &FullStatus, screen: Screen) -> String {
         plural(agent.services, "service"),
         plural(agent.connections, "connection"),
     ));
-    line + &alarms(agent, &seen.details.notices, screen) + &proxies(&seen.mesh.proxies, screen)
+    line + &alarms(agent, &seen.0.details.notices, screen) + &proxies(&seen.0.mesh.proxies, screen)
 }
 
 /// Which proxies obey on how many hosts; those that do not, by name.
@@ -98,7 +98,7 @@ fn alarms(agent: &AgentStatus, notices: &[Reason], screen: Screen) -> String {
     said.chain(notices).map(|text| screen.inked(&text, Ink::Bad)).collect()
 }
 
-fn services(seen: &FullStatus) -> Table {
+fn services(seen: &StatusView) -> Table {
     let columns = vec![
         Column::left("SERVICE", 24),
         Column::left("STATE", 12),
@@ -108,7 +108,7 @@ fn services(seen: &FullStatus) -> Table {
         Column::right("RETRY", 5),
     ];
     let mut table = Table::new(columns, "WHY");
-    for service in &seen.page.services {
+    for service in &seen.0.page.services {
         let above = seen.refusing_above(service);
         let retry = service.retry_after_ms.or_else(|| above?.retry_after_ms);
         table.push(vec![
@@ -125,7 +125,7 @@ fn services(seen: &FullStatus) -> Table {
 }
 
 /// Builds the reason column: enforcement or a refusing ancestor, recovery, the cluster's opening, and the reason.
-fn why(seen: &FullStatus, service: &ServiceStatus, above: Option<&ServiceStatus>) -> String {
+fn why(seen: &StatusView, service: &ServiceStatus, above: Option<&ServiceStatus>) -> String {
     let reason = service.reason.as_ref().map(|reason| reason.text.clone());
     let because: Vec<String> = evidence::opening_summary(service).into_iter().chain(reason).collect();
     let said = [

@@ -6,7 +6,7 @@
 
 use breaker_client::wire::{CheckedService, Quantiles, Rejection, ServiceBaseline, ServiceStatus};
 
-use super::details::{self, FullStatus};
+use super::details::{self, StatusView};
 use super::evidence;
 use super::screen::Screen;
 use super::status::{agent, comeback};
@@ -15,7 +15,7 @@ use super::view::{self, rejection_sentence};
 
 /// The agent, then everything it knows of the one service of the page; with the refusal that a call would meet now.
 pub(crate) fn render(
-    seen: &FullStatus,
+    seen: &StatusView,
     service: &ServiceStatus,
     refusal: Option<&Rejection>,
     screen: Screen,
@@ -31,7 +31,7 @@ pub(crate) fn render(
     let latency = seen.latency(&service.service).and_then(|latency| latency.quantiles).map(latency);
     let baseline = seen.baseline(&service.service).map(baseline).unwrap_or_default();
     let kinds = beside.map(details::facts).unwrap_or_default();
-    let checks = seen.mesh.checks.iter().find(|check| check.service == service.service).map(check);
+    let checks = seen.0.mesh.checks.iter().find(|check| check.service == service.service).map(check);
     for (title, content) in unknown
         .into_iter()
         .chain(refused)

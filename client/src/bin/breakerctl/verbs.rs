@@ -8,17 +8,18 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
-use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, EventsDocument, ExplainedDocument};
+use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, EventsDocument};
+use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
-use breaker_client::wire::{DetailsPage, Rejection, Verdict};
-use breaker_client::{AskError, Client, Connector, Options, explain};
+use breaker_client::wire::{DetailsPage, Failure, FailureCode};
+use breaker_client::{AskError, Client, Connector, Options};
 use futures_util::StreamExt;
 use futures_util::future::join;
 use serde_json::json;
 
 use super::args::{self, Cli, Format, Report, Verb};
-use super::details::FullStatus;
+use super::details::StatusView;
 use super::exit::{CliError, Exit};
 use super::output::{Output, Reader};
 use super::{details, drill, history, incidents, keys, report, status, status_detail, top, view};
@@ -53,7 +54,7 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
         Verb::Drill(wanted) => drill::drill(&client, wanted, output).await,
         Verb::Drills => drill::drills(&client, output).await,
         Verb::Check { service } => check(&client, service, output).await,
-        Verb::Report(said) => report(&client, said, output).await,
+        Verb::Report(args) => report(&client, args, output).await,
         Verb::Members => show_members(&client, output).await,
         Verb::Watch => watch(&client, output).await,
         Verb::Reload => reload(&client, output).await,
@@ -81,63 +82,39 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
 }
 
 async fn show_all(client: &Client, peers: bool, output: &Output) -> Result<Exit, CliError> {
-    let page = client.status(args::with_peers(peers)).await?;
-    // Older agents have no details.
-    let details = client.details(None).await.unwrap_or_default();
-    let mesh = client.mesh(None).await.unwrap_or_default();
-    let latency = client.latency(None).await.unwrap_or_default();
-    let baseline = client.baseline(None).await.unwrap_or_default();
-    let seen = FullStatus { page, details, mesh, latency, baseline };
-    output.answer(|screen| status::render(&seen, screen), &seen.document(None))?;
+    let seen = StatusView(client.queries().full_status(None, u32::MAX, args::with_peers(peers)).await?);
+    output.answer(|screen| status::render(&seen, screen), &seen.0.document())?;
     Ok(Exit::Ok)
 }
 
 async fn show_one(client: &Client, service: &str, peers: bool, output: &Output) -> Result<Exit, CliError> {
-    let (seen, refusal) = look_at(client, service, peers).await?;
-    let found = seen.page.services.first();
-    let text =
-        |screen| found.map_or_else(String::new, |found| status_detail::render(&seen, found, refusal.as_ref(), screen));
-    output.answer(text, &seen.document(refusal.as_ref()))?;
+    let status = client.queries().full_status_of(service, args::with_peers(peers)).await;
+    let seen = StatusView(or_suggestions(client, service, status).await?);
+    let found = seen.0.page.services.first().ok_or_else(|| never_asked(service))?;
+    output.answer(|screen| status_detail::render(&seen, found, seen.0.refusal.as_ref(), screen), &seen.0.document())?;
     Ok(Exit::Ok)
 }
 
 async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
-    let (seen, refusal) = look_at(client, service, true).await?;
-    // Older agents keep no events; then only the current state is explained.
-    let recorded = client.events(Some(service), None).await.unwrap_or_default();
-    let hosts = client.hosts(service).await.unwrap_or_default();
-    let details = seen.beside(service);
-    let found = seen.page.services.first();
-    let sentences = found.map(|found| explain::explain(found, details, refusal.as_ref(), &recorded.events));
-    let sentences = sentences.unwrap_or_default();
-    let document = ExplainedDocument::new(
-        seen.document(refusal.as_ref()),
-        &sentences,
-        &hosts,
-        &recorded.events,
-        SystemTime::now(),
-    );
-    output.answer(|screen| sentences.iter().map(|sentence| screen.sentence(sentence)).collect(), &document)?;
-    note_unknown(service, &seen.details, output);
+    let explanation = or_suggestions(client, service, client.queries().explanation(service).await).await?;
+    let document = explanation.document(SystemTime::now()).ok_or_else(|| never_asked(service))?;
+    output.answer(|screen| explanation.sentences.iter().map(|text| screen.sentence(text)).collect(), &document)?;
+    note_unknown(service, &explanation.status.details, output);
     Ok(Exit::Ok)
 }
 
-/// One service, and the refusal that a call would meet now.
-async fn look_at(client: &Client, service: &str, peers: bool) -> Result<(FullStatus, Option<Rejection>), CliError> {
-    let status = client.status_of(service, args::with_peers(peers));
-    let (details, (page, verdict)) = knowing(client, service, join(status, client.query(service))).await;
-    let page = page.map_err(|error| unserved(error, &details))?;
-    if page.services.is_empty() {
-        return Err(CliError::new(Exit::UnknownService, format!("the agent has not been asked for {service} yet")));
+/// Adds similar names to the error for an unknown service.
+async fn or_suggestions<T>(client: &Client, service: &str, answer: Result<T, AskError>) -> Result<T, CliError> {
+    match answer {
+        Err(error @ AskError::Failed(Failure { code: FailureCode::UnknownService, .. })) => {
+            Err(unserved(error, &empty_if_too_old(client.details(Some(service)).await)?))
+        }
+        answer => Ok(answer?),
     }
-    let refusal = match verdict {
-        Ok(Verdict::Refused(refusal)) => Some(refusal),
-        Ok(Verdict::Allowed(_)) | Err(_) => None,
-    };
-    let mesh = client.mesh(Some(service)).await.unwrap_or_default();
-    let latency = client.latency(Some(service)).await.unwrap_or_default();
-    let baseline = client.baseline(Some(service)).await.unwrap_or_default();
-    Ok((FullStatus { page, details, mesh, latency, baseline }, refusal))
+}
+
+fn never_asked(service: &str) -> CliError {
+    CliError::new(Exit::UnknownService, format!("the agent has not been asked for {service} yet"))
 }
 
 async fn events(
@@ -169,8 +146,8 @@ fn advise(cli: &Cli, service: &str, flags: &[OsString]) -> CliError {
 }
 
 async fn check(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
-    let (details, answer) = knowing(client, service, client.acquire_detached(service)).await;
-    let exit = match answer.map_err(|error| unserved(error, &details))? {
+    let (details, answer) = with_details(client, service, client.acquire_detached(service), output).await?;
+    let exit = match answer {
         Ok(permit) => {
             let document = AnswerDocument::granted(service, &permit, details.services.first());
             output.answer(|_| view::granted(service, &permit), &document)?;
@@ -186,11 +163,25 @@ async fn check(client: &Client, service: &str, output: &Output) -> Result<Exit, 
     Ok(exit)
 }
 
-/// Asks what the agent knows of a name, and then the question itself, which may make the name known. No details from an agent
-/// that is too old to have any.
-async fn knowing<T>(client: &Client, service: &str, question: impl Future<Output = T>) -> (DetailsPage, T) {
-    let (details, answer) = join(client.details(Some(service)), question).await;
-    (details.unwrap_or_default(), answer)
+/// Looks up a name, and then sends a request that may make the name known. The request has taken effect once it is
+/// answered, so a failed lookup is only a warning.
+async fn with_details<T>(
+    client: &Client,
+    service: &str,
+    request: impl Future<Output = Result<T, AskError>>,
+    output: &Output,
+) -> Result<(DetailsPage, T), CliError> {
+    match join(client.details(Some(service)), request).await {
+        (Ok(details), Err(error)) => Err(unserved(error, &details)),
+        (details, answer) => {
+            let answer = answer?;
+            let details = empty_if_too_old(details).unwrap_or_else(|error| {
+                output.note(&format!("warning: cannot check the name {service}: {error}"));
+                DetailsPage::default()
+            });
+            Ok((details, answer))
+        }
+    }
 }
 
 /// Warns about an unknown name, which is usually a typo.
@@ -209,13 +200,13 @@ fn unserved(error: AskError, details: &DetailsPage) -> CliError {
     trouble
 }
 
-async fn report(client: &Client, said: &Report, output: &Output) -> Result<Exit, CliError> {
-    let (Some(service), Some(ended)) = (&said.service, said.outcome) else {
-        return report::worth(client, &said.worth, output).await;
+async fn report(client: &Client, args: &Report, output: &Output) -> Result<Exit, CliError> {
+    let (Some(service), Some(ended)) = (&args.service, args.outcome) else {
+        return report::worth(client, &args.worth, output).await;
     };
-    let receipt = match said.permit {
-        Some(permit) => client.report_detached(permit, said.call(ended)).await?,
-        None => client.report_unasked_and_wait(service, said.call(ended)).await?,
+    let receipt = match args.permit {
+        Some(permit) => client.report_detached(permit, args.call(ended)).await?,
+        None => client.report_unasked_and_wait(service, args.call(ended)).await?,
     };
     output.answer(|_| view::receipt(&receipt).to_owned(), &receipt)?;
     Ok(Exit::Ok)
@@ -223,15 +214,15 @@ async fn report(client: &Client, said: &Report, output: &Output) -> Result<Exit,
 
 async fn show_members(client: &Client, output: &Output) -> Result<Exit, CliError> {
     let members = client.members().await?;
-    let notices = client.details(None).await.unwrap_or_default().notices;
+    let notices = client.queries().notices().await?;
     output.answer(|screen| view::members(&members, &notices, screen), &members)?;
     Ok(Exit::Ok)
 }
 
 async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let operation = verb.operation().expect("invariant: the verbs that are left are operations");
-    let (details, applied) = knowing(client, &operation.service, client.apply(operation.clone(), verb.reach())).await;
-    let applied = applied.map_err(|error| unserved(error, &details))?;
+    let request = client.apply(operation.clone(), verb.reach());
+    let (details, applied) = with_details(client, &operation.service, request, output).await?;
     let operated = view::operated_document(&operation, details.services.first());
     let text = |_| view::operated(&operation, verb.reach(), &applied);
     output.answer(text, &AppliedDocument { operated, applied: &applied })?;

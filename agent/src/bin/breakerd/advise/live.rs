@@ -9,6 +9,7 @@ use breaker_agent::config::{Amended, Config, amended_file};
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::replay::advice::{Candidate, ScoredCalls, ServiceCalls};
 use breaker_agent::storage::edit::{EditError, edit};
+use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
 use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentsPage};
@@ -132,8 +133,7 @@ fn ask(
         let (client, service) = (Client::connect_with(connector, &options), Some(service.as_str()));
         let (history, page) =
             (client.history(service, Reach::Host).await?, client.incidents(service, Reach::Host).await?);
-        // Older agents do not support drills.
-        let drills = client.drills().await.unwrap_or_default().into_iter();
+        let drills = empty_if_too_old(client.drills().await)?.into_iter();
         let drills = drills.filter(|drill| drill.state == DrillState::Over).collect();
         Ok::<_, AskError>((history, page, drills))
     });

@@ -3,6 +3,7 @@
 //! The exact ones are what a user sees, so that a change of layout is a change somebody has looked at; the law about 80
 //! columns covers the names, reasons and figures nobody thought of.
 
+use breaker_client::queries::FullStatus;
 use breaker_client::wire::{
     ClusterStatus, DetailsPage, DigestFlags, Evidence, FirstFailure, HostProxy, JudgementStatus, KindCount, Known,
     Mesh, OpeningStatus, Operator, PeerDigest, PeerOpening, Phase, ProxyKind, ProxyState, Reason, Recovery, Rejection,
@@ -131,14 +132,15 @@ fn in_opening(phase: Phase, evidence: Evidence) -> ServiceStatus {
     }
 }
 
-fn page(services: Vec<ServiceStatus>) -> FullStatus {
-    FullStatus {
+fn page(services: Vec<ServiceStatus>) -> StatusView {
+    StatusView(FullStatus {
         page: StatusPage { agent: web(), services, next: None },
         details: DetailsPage::default(),
         mesh: Mesh::default(),
         latency: Vec::new(),
-        baseline: Vec::new(),
-    }
+        baselines: Vec::new(),
+        refusal: None,
+    })
 }
 
 /// A terminal's default width.
@@ -252,7 +254,7 @@ fn the_document_of_a_status_has_the_evidence_too() {
         ..peer("web-3", DigestFlags { deaf: true, ..DigestFlags::default() })
     };
     let service = ServiceStatus { peers: vec![peer], ..in_opening(Phase::Open, Evidence::Hearsay) };
-    let document = serde_json::to_value(page(vec![service]).document(None)).unwrap();
+    let document = serde_json::to_value(page(vec![service]).0.document()).unwrap();
     let agent = &document["agent"];
     assert_eq!((&agent["deaf"], &agent["authority"]), (&false.into(), &"authoritative".into()));
     let cluster = &document["services"][0]["cluster"];
@@ -289,7 +291,7 @@ fn a_table_marks_shadow_mode_and_what_refuses_above_and_notices_come_first() {
         known("shop"),
         known("shop/refunds"),
     ];
-    seen.details = DetailsPage { notices, services, next: None };
+    seen.0.details = DetailsPage { notices, services, next: None };
     let expected = "\
 WRONG KEY: 2 peers have another key
 SERVICE       STATE   FAILED  SLOW  CALLS  RETRY  WHY
@@ -304,10 +306,10 @@ b: the policy names conect, and no failure was of that kind; misspelt?
     let text = render(&seen, PLAIN);
     assert!(text.ends_with(expected), "{text}");
     // An override applies to its own path, and shadow mode refuses nothing below it either.
-    seen.page.services[3].state = State::Disabled;
+    seen.0.page.services[3].state = State::Disabled;
     assert!(!render(&seen, PLAIN).contains("(above it)"));
-    seen.page.services[3].state = State::Closed;
-    seen.details.services[2].enforced_ppm = 0;
+    seen.0.page.services[3].state = State::Closed;
+    seen.0.details.services[2].enforced_ppm = 0;
     assert!(!render(&seen, PLAIN).contains("(above it)"));
 }
 
@@ -324,7 +326,7 @@ fn one_service_shows_how_its_calls_fail_and_who_refuses_them() {
     };
     let service = well("shop/refunds");
     let mut seen = page(vec![]);
-    seen.details.services.push(details);
+    seen.0.details.services.push(details);
     let refusal = Rejection {
         service: "shop".into(),
         state: State::Open,
@@ -344,10 +346,11 @@ fn one_service_shows_how_its_calls_fail_and_who_refuses_them() {
     ] {
         assert!(text.lines().any(|shown| shown == line), "no {line:?} in\n{text}");
     }
-    let document = serde_json::to_value(page(vec![service.clone()]).document(None)).unwrap();
+    let document = serde_json::to_value(page(vec![service.clone()]).0.document()).unwrap();
     assert_eq!(document["services"][0]["failures"], serde_json::Value::Null, "an older agent says nothing of it");
-    seen.page.services.push(service);
-    let document = serde_json::to_value(seen.document(Some(&refusal))).unwrap();
+    seen.0.page.services.push(service);
+    seen.0.refusal = Some(refusal);
+    let document = serde_json::to_value(seen.0.document()).unwrap();
     let shown = &document["services"][0];
     assert_eq!((&shown["known"], &shown["failures"][0]["kind"]), (&"unknown".into(), &"connect".into()));
     assert_eq!((&shown["service"], &shown["refusal"]["service"]), (&"shop/refunds".into(), &"shop".into()));
@@ -365,7 +368,7 @@ fn an_opening_whose_time_is_over_says_so() {
 fn what_is_wrong_with_the_agent_is_said_loudly() {
     let text = |change: fn(&mut AgentStatus)| {
         let mut page = page(vec![]);
-        change(&mut page.page.agent);
+        change(&mut page.0.page.agent);
         render(&page, ANSI)
     };
     assert!(!text(|_| {}).contains("\x1b["));
@@ -462,10 +465,10 @@ proptest! {
         let details = services.iter().map(|service| any_details(&service.service, &node)).collect();
         let notices = vec![Reason { code: node.clone(), text: node.repeat(9) }];
         let page = StatusPage { agent: AgentStatus { node, zone, ..ill }, services, next: None };
-        let seen = FullStatus { page, details: DetailsPage { notices, services: details, next: None }, mesh: Mesh::default(), latency: Vec::new(), baseline: Vec::new() };
+        let seen = StatusView(FullStatus { page, details: DetailsPage { notices, services: details, next: None }, mesh: Mesh::default(), latency: Vec::new(), baselines: Vec::new(), refusal: None });
         for columns in [20, 40, 80, 200] {
             let screen = Screen { width: Some(columns), ..PLAIN };
-            let detail = status_detail::render(&seen, &seen.page.services[0], None, screen);
+            let detail = status_detail::render(&seen, &seen.0.page.services[0], None, screen);
             for line in render(&seen, screen).lines().chain(detail.lines()) {
                 prop_assert!(width(line) <= columns, "{columns} columns: {line}");
             }
@@ -478,9 +481,9 @@ fn proxies_are_named_by_what_they_do_and_those_that_do_not_obey_stand_out() {
     let proxy = |node: &str, proxy, state| HostProxy { node: node.to_owned(), proxy, state };
     let obeying = (1..=5).map(|host| proxy(&format!("web-{host}"), ProxyKind::HaProxy, ProxyState::Obeys));
     let mut seen = page(Vec::new());
-    seen.mesh.proxies = obeying.collect();
-    seen.mesh.proxies.push(proxy("db-1", ProxyKind::Nginx, ProxyState::OutOfTouch));
-    seen.mesh.proxies.push(proxy("db-2", ProxyKind::Envoy, ProxyState::Disobeys));
+    seen.0.mesh.proxies = obeying.collect();
+    seen.0.mesh.proxies.push(proxy("db-1", ProxyKind::Nginx, ProxyState::OutOfTouch));
+    seen.0.mesh.proxies.push(proxy("db-2", ProxyKind::Envoy, ProxyState::Disobeys));
     let text = render(&seen, Screen::PIPE);
     let said = [
         "HAProxy obeys on 5 hosts, web-1 among them\n",

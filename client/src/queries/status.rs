@@ -1,0 +1,108 @@
+//! A status with everything that accompanies it.
+
+use std::time::SystemTime;
+
+use super::{Queries, Selection, Source, empty_if_too_old};
+use crate::display::documents::{ExplainedDocument, StatusDocument};
+use crate::display::explain::explain;
+use crate::error::AskError;
+use crate::wire::{
+    DetailsPage, Mesh, PeerDigest, Reason, RecordedEvent, Rejection, ServiceBaseline, ServiceLatency, StatusPage,
+    Verdict, WithPeers,
+};
+
+/// The status of some services. Each list is in order of name.
+#[derive(Clone, Debug)]
+pub struct FullStatus {
+    /// The agent and the states of the services.
+    pub page: StatusPage,
+    /// Their failures, and the agent's notices.
+    pub details: DetailsPage,
+    /// Proxies and health checks.
+    pub mesh: Mesh,
+    /// Their latencies and warnings.
+    pub latency: Vec<ServiceLatency>,
+    /// Their baselines.
+    pub baselines: Vec<ServiceBaseline>,
+    /// For a single service, the rejection that a call would get now.
+    pub refusal: Option<Rejection>,
+}
+
+/// One service, and why it is in its state.
+#[derive(Clone, Debug)]
+pub struct Explanation {
+    /// Its status.
+    pub status: FullStatus,
+    /// The explanation for people.
+    pub sentences: Vec<String>,
+    hosts: Vec<PeerDigest>,
+    events: Vec<RecordedEvent>,
+}
+
+impl<S: Source> Queries<S> {
+    /// The full status of at most `limit` services that sort after `after`.
+    pub async fn full_status(&self, after: Option<&str>, limit: u32, peers: WithPeers) -> Result<FullStatus, AskError> {
+        let page = self.status(after, limit, peers).await?;
+        let last = page.services.last().map(|last| last.service.clone()).unwrap_or_default();
+        self.complete(page, Selection::Range { after, through: Some(&last) }).await
+    }
+
+    /// The full status of one service.
+    pub async fn full_status_of(&self, service: &str, peers: WithPeers) -> Result<FullStatus, AskError> {
+        let page = self.status_of(service, peers).await?;
+        let refusal = match self.verdict(service).await? {
+            Verdict::Refused(refusal) => Some(refusal),
+            Verdict::Allowed(_) => None,
+        };
+        Ok(FullStatus { refusal, ..self.complete(page, Selection::One(service)).await? })
+    }
+
+    /// Explains the state of one service.
+    pub async fn explanation(&self, service: &str) -> Result<Explanation, AskError> {
+        let status = self.full_status_of(service, WithPeers::Yes).await?;
+        let events = empty_if_too_old(self.events(Some(service), None).await)?.events;
+        let hosts = empty_if_too_old(self.hosts(service).await)?;
+        let explained = |found| explain(found, status.details.services.first(), status.refusal.as_ref(), &events);
+        let sentences = status.page.services.first().map(explained).unwrap_or_default();
+        Ok(Explanation { status, sentences, hosts, events })
+    }
+
+    /// The agent's notices after a command. The command has taken effect, so a failure to fetch them is no error. It
+    /// becomes a notice that the change may not be saved.
+    pub async fn notices_after_command(&self) -> Vec<Reason> {
+        self.notices().await.unwrap_or_else(|error| {
+            let text = format!("cannot confirm that the change is saved: {error}");
+            vec![Reason { code: "state_unsaved".to_owned(), text }]
+        })
+    }
+
+    async fn complete(&self, page: StatusPage, which: Selection<'_>) -> Result<FullStatus, AskError> {
+        Ok(FullStatus {
+            page,
+            details: empty_if_too_old(self.details(which).await)?,
+            mesh: empty_if_too_old(self.mesh(which.service().as_deref()).await)?,
+            latency: empty_if_too_old(self.latency(which).await)?,
+            baselines: empty_if_too_old(self.baselines(which).await)?,
+            refusal: None,
+        })
+    }
+}
+
+impl FullStatus {
+    /// The JSON form.
+    #[must_use]
+    pub fn document(&self) -> StatusDocument<'_> {
+        StatusDocument::new(&self.page, &self.details, self.refusal.as_ref())
+            .beside(&self.mesh)
+            .with_latency(&self.latency)
+            .with_baselines(&self.baselines)
+    }
+}
+
+impl Explanation {
+    /// The JSON form; `None` if the agent has no status of the service. `now` is the wall-clock time.
+    #[must_use]
+    pub fn document(&self, now: SystemTime) -> Option<ExplainedDocument<'_>> {
+        ExplainedDocument::new(self.status.document(), &self.sentences, &self.hosts, &self.events, now)
+    }
+}
