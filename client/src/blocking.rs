@@ -3,6 +3,21 @@
 //! The calling thread reads decisions from the page. A background thread, shared by all handles, does the rest. It ends
 //! once the last handle is dropped and all reports are sent. The thread does not survive a `fork`, so the child needs
 //! its own client: calls through the inherited one go unguarded whenever they would need the agent.
+//!
+//! ```no_run
+//! use breaker_client::CallReport;
+//! use breaker_client::blocking::Client;
+//!
+//! # fn charge() -> std::io::Result<u64> { Ok(7) }
+//! # fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let payments = Client::connect_default()?.service("payments");
+//! let receipt = payments.call(charge, |result| match result {
+//!     Ok(_) => CallReport::success(),
+//!     Err(error) => CallReport::of_error(error, "connect"),
+//! })?;
+//! # let _ = receipt; Ok(())
+//! # }
+//! ```
 
 use std::convert::Infallible;
 use std::sync::mpsc::{Receiver, sync_channel};

@@ -2,7 +2,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use breaker_client::{Client, wire::CallReport};
+//! use breaker_client::{CallReport, Client};
 //!
 //! let payments = Client::connect_default().service("payments");
 //! let permit = payments.acquire().await?;
@@ -23,8 +23,17 @@
 //! whose [`Permit::standing`] is [`Standing::Unguarded`], and [`Client::counters`] counts it. A busy application is not a
 //! lost agent: while the agent's heartbeat continues, its refusals and limits hold, however late its answers are read.
 //!
-//! Code map: `client` is the handle, `queue` what it hands to the background task, `link` the task that connects, `session` one
-//! connection, `transport` how streams are opened, [`wire`] the protocol, which the agent uses too.
+//! # Features
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `fallback` | the module `fallback`: what to return when a call is refused or fails |
+//! | `http` | the module `classify`: HTTP and gRPC responses as outcomes |
+//! | `tower` | the module `layer`: a layer for hyper, axum and tonic |
+//! | `reqwest` | the module `middleware`: a middleware for reqwest |
+//! | `cli` (default) | the program `breakerctl`. Set `default-features = false` to build only the library |
+//!
+//! Each of these modules has an example. [`blocking`] is for threads without tokio, and [`wire`] has the protocol's types.
 
 #![deny(missing_docs)]
 
@@ -39,12 +48,14 @@ mod counters;
 pub mod deadline;
 mod display;
 mod earlier_names;
+#[doc(hidden)]
 pub mod encoding;
 mod error;
 mod fast_path;
 mod options;
 #[doc(hidden)]
 pub mod queries;
+#[doc(hidden)]
 pub mod text;
 pub mod wire;
 
@@ -70,9 +81,12 @@ pub use connection::socket_path;
 pub use connection::transport::{Connector, Stream};
 pub use connection::watch::Watch;
 pub use counters::Counters;
+pub use display::documents::Applied;
+#[doc(hidden)]
 pub use display::{accounts, documents, duration, explain};
 pub use error::{AskError, CallError, Rejected};
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};
+pub use wire::{CallReport, Outcome, State};
 
 // The names of earlier releases.
 pub use self::{BulkheadPermit as Placed, BulkheadSlot as Place, RetryPolicy as Attempts};

@@ -3,6 +3,20 @@
 //! Server errors count as failures. 429 counts as throttled: the service is up but wants less load. Other client errors
 //! are ignored. A gRPC status takes precedence over the HTTP status. It arrives in the headers if the call fails at
 //! once, and otherwise in the trailers (see `body`).
+//!
+//! ```no_run
+//! use breaker_client::Client;
+//! use breaker_client::classify::http_answer;
+//!
+//! # async fn send() -> http::Response<()> { http::Response::new(()) }
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let payments = Client::connect_default().service("payments");
+//! let permit = payments.acquire().await?;
+//! let response = send().await;
+//! permit.report(http_answer(response.status(), response.headers()));
+//! # Ok(())
+//! # }
+//! ```
 
 use std::borrow::Cow;
 use std::error::Error;

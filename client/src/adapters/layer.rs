@@ -5,6 +5,29 @@
 //!
 //! The HTTP layer wraps response bodies, because the call ends with the body ([`WholeAnswer`]). Other layers return
 //! responses unchanged.
+//!
+//! ```no_run
+//! use std::future::poll_fn;
+//!
+//! use breaker_client::layer::BreakerLayer;
+//! use breaker_client::{CallError, Client};
+//! use http::{Request, Response};
+//! use tower_layer::Layer;
+//! use tower_service::Service;
+//!
+//! # async fn example(
+//! #     http_client: impl Service<Request<String>, Response = Response<String>, Error = std::io::Error> + Clone,
+//! # ) -> Result<(), Box<dyn std::error::Error>> {
+//! let mut guarded = BreakerLayer::by_host(Client::connect_default()).layer(http_client);
+//! poll_fn(|context| guarded.poll_ready(context)).await?;
+//! match guarded.call(Request::get("http://payments:8080/charge").body(String::new())?).await {
+//!     Ok(response) => println!("{}", response.status()),
+//!     Err(CallError::Rejected(rejected)) => println!("not sent: {rejected}"),
+//!     Err(error) => return Err(error.into()),
+//! }
+//! # Ok(())
+//! # }
+//! ```
 
 use std::borrow::Cow;
 use std::future::Future;

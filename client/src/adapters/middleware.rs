@@ -1,4 +1,17 @@
 //! The breaker as a reqwest middleware. A call ends with its response body (see `body`).
+//!
+//! ```no_run
+//! use breaker_client::Client;
+//! use breaker_client::middleware::BreakerMiddleware;
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let http = reqwest_middleware::ClientBuilder::new(reqwest::Client::new())
+//!     .with(BreakerMiddleware::by_host(Client::connect_default()))
+//!     .build();
+//! let receipt = http.get("http://payments:8080/charge").send().await?.text().await?;
+//! # let _ = receipt; Ok(())
+//! # }
+//! ```
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -6,6 +6,32 @@
 //!
 //! The agent's configuration can choose a service's fallback ([`Service::configured`]). A degraded function must be
 //! added in code.
+//!
+//! ```no_run
+//! use std::time::Duration;
+//!
+//! use breaker_client::fallback::Answer;
+//! use breaker_client::{CallReport, Client};
+//!
+//! # async fn fetch_price(_service: String) -> std::io::Result<u64> { Ok(12) }
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let prices = Client::connect_default()
+//!     .service("prices")
+//!     .with_fallback::<u64>()
+//!     .or_cached(Duration::from_secs(60), 10_000, (1 << 20, size_of_val))
+//!     .or_off();
+//! let classify = |result: &std::io::Result<u64>| match result {
+//!     Ok(_) => CallReport::success(),
+//!     Err(error) => CallReport::of_error(error, "connect"),
+//! };
+//! match prices.call("article-7", |service| fetch_price(service.path().to_owned()), classify).await? {
+//!     Answer::Fresh(price) => println!("{price}"),
+//!     Answer::Cached(price, age) => println!("{price}, as of {age:?} ago"),
+//!     _ => println!("no price is available"),
+//! }
+//! # Ok(())
+//! # }
+//! ```
 
 mod choice;
 mod counts;

@@ -25,37 +25,48 @@ use serde::{Deserialize, Serialize};
 use super::{Evidence, Retry, State};
 
 /// What the first word of a page holds.
+#[doc(hidden)]
 pub const PAGE_MAGIC: u64 = u64::from_le_bytes(*b"BRKDPAGE");
 
 /// The version of the layout, in the second word.
+#[doc(hidden)]
 pub const PAGE_VERSION: u64 = 1;
 
 /// Words before those of the first slot.
+#[doc(hidden)]
 pub const PAGE_HEADER: usize = 8;
 
 /// Which word of the header is the beat.
+#[doc(hidden)]
 pub const PAGE_BEAT: usize = 3;
 
 /// The header word with the agent's clock at the last beat ([`page_nanos`]); 0 for older agents. A reader in another
 /// time namespace needs it, because its own clock differs.
+#[doc(hidden)]
 pub const PAGE_CLOCK: usize = 4;
 
 /// The header word with feature bits; 0 for older agents.
+#[doc(hidden)]
 pub const PAGE_FEATURES: usize = 5;
 
 /// The feature bit that says that decisions carry a [`Purpose`]. Without it, those bits belong to the generation.
+#[doc(hidden)]
 pub const FEATURE_PURPOSE: u64 = 1;
 
 /// The header word that is not 0 while the agent may refuse a call to some service; 0 for older agents.
+#[doc(hidden)]
 pub const PAGE_RESTRICTS: usize = 6;
 
 /// Words of a slot: the decision, and when calls may be tried again.
+#[doc(hidden)]
 pub const SLOT_WORDS: usize = 2;
 
 /// Most slots a page has. Services beyond are asked for over the socket.
+#[doc(hidden)]
 pub const SLOTS_MAX: usize = 16_384;
 
 /// Bytes of the largest page.
+#[doc(hidden)]
 pub const PAGE_MAX: usize = (PAGE_HEADER + SLOTS_MAX * SLOT_WORDS) * size_of::<u64>();
 
 /// A service's slot on the page, and the limits that apply to all its calls.
@@ -99,6 +110,7 @@ pub enum Pick {
 
 /// What is done with the calls to a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct Decision {
     /// The share of calls let go, in parts per million.
     pub share_ppm: u32,
@@ -118,6 +130,7 @@ pub struct Decision {
 
 /// Whether a call needs a permit of the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Permits {
     /// It goes without.
     Needless,
@@ -128,6 +141,7 @@ pub enum Permits {
 /// What a permit is for. It tells a client what to do while the agent's answer is pending or late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub enum Purpose {
     /// The agent only observes the call, so the call may go ahead without an answer.
     Tracking,
@@ -139,6 +153,7 @@ pub enum Purpose {
 
 /// A decision as encoded on the page. It changes atomically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct Word(pub u64);
 
 impl Word {
@@ -251,6 +266,7 @@ impl Word {
 }
 
 /// A word of shared memory. It is a trait so that `loom` can test every order of reads and writes.
+#[doc(hidden)]
 pub trait SharedWord {
     /// Loads the word with acquire semantics.
     fn read(&self) -> u64;
@@ -276,6 +292,7 @@ impl SharedWord for AtomicU64 {
 /// the acquire semantics.
 #[doc(hidden)]
 #[inline(always)]
+#[doc(hidden)]
 pub fn read_shared(load: impl FnOnce(Ordering) -> u64, fence: impl FnOnce(Ordering)) -> u64 {
     let value = load(Ordering::Relaxed);
     fence(Ordering::Acquire);
@@ -285,11 +302,13 @@ pub fn read_shared(load: impl FnOnce(Ordering) -> u64, fence: impl FnOnce(Orderi
 /// The ordering of [`SharedWord::write`], shared with its `loom` model.
 #[doc(hidden)]
 #[inline(always)]
+#[doc(hidden)]
 pub fn write_shared(store: impl FnOnce(Ordering)) {
     store(Ordering::Release);
 }
 
 /// Writes a slot so that a reader of the decision also sees its time, or that of a later one.
+#[doc(hidden)]
 pub fn write_slot<S: SharedWord>([decision, time]: [&S; SLOT_WORDS], word: Word, until: u64) {
     time.write(until);
     decision.write(word.0);
@@ -298,6 +317,7 @@ pub fn write_slot<S: SharedWord>([decision, time]: [&S; SLOT_WORDS], word: Word,
 /// Reads both words of a slot.
 #[inline(always)]
 #[must_use]
+#[doc(hidden)]
 pub fn read_slot<S: SharedWord>([decision, time]: [&S; SLOT_WORDS]) -> (Word, u64) {
     let word = Word(decision.read());
     (word, time.read())
@@ -305,6 +325,7 @@ pub fn read_slot<S: SharedWord>([decision, time]: [&S; SLOT_WORDS]) -> (Word, u6
 
 /// Reads the page's clock: the host's monotonic clock, in nanoseconds.
 #[must_use]
+#[doc(hidden)]
 pub fn page_nanos() -> u64 {
     let now = clock_gettime(ClockId::Monotonic);
     let seconds = u64::try_from(now.tv_sec).unwrap_or_default();
@@ -316,11 +337,13 @@ const ALL: u32 = 1_000_000;
 
 /// Returns the next tenant number, wrapping from [`TENANT_MAX`] to 1.
 #[must_use]
+#[doc(hidden)]
 pub fn next_tenant(tenant: u32) -> u32 {
     if tenant >= TENANT_MAX { 1 } else { tenant + 1 }
 }
 
 /// The largest tenant number. The next one also fits but is never assigned, so readers can use it to match nothing.
+#[doc(hidden)]
 pub const TENANT_MAX: u32 = (1 << (u64::BITS - TENANT_AT)) - 2;
 
 const SHARE: u64 = (1 << 20) - 1;
