@@ -7,7 +7,7 @@
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use breaker_client::wire::{
@@ -16,6 +16,7 @@ use breaker_client::wire::{
 };
 use bytes::BytesMut;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tempfile::TempDir;
 use tokio_util::codec::{Decoder, Encoder};
 
 fn main() {
@@ -85,16 +86,15 @@ fn touch(agent: &Agent, services: impl Iterator<Item = String>, how: fn() -> Cal
 /// A running `breakerd`, killed when dropped.
 struct Agent {
     process: Child,
-    directory: PathBuf,
+    directory: TempDir,
 }
 
 impl Agent {
     fn start() -> Self {
-        let directory = std::env::temp_dir().join(format!("breakerd-memory-{}", std::process::id()));
-        std::fs::create_dir(&directory).expect("the directory is new");
+        let directory = tempfile::tempdir().expect("a temporary directory can be created");
         let process = Command::new(env!("CARGO_BIN_EXE_breakerd"))
             .args(["--gossip-listen", "127.0.0.1:0", "--node-id", "bench", "--socket"])
-            .arg(directory.join("agent.sock"))
+            .arg(directory.path().join("agent.sock"))
             .stderr(Stdio::null())
             .spawn()
             .expect("breakerd starts");
@@ -102,12 +102,12 @@ impl Agent {
     }
 
     fn connect(&self) -> Connection {
-        Connection::open(&self.directory.join("agent.sock"))
+        Connection::open(&self.directory.path().join("agent.sock"))
     }
 
     /// Sends a liveness probe and returns its HTTP connection, still open.
     fn probe(&self) -> UnixStream {
-        let mut stream = connect(&self.directory.join("http.sock"));
+        let mut stream = connect(&self.directory.path().join("http.sock"));
         stream.write_all(b"GET /-/healthy HTTP/1.1\r\nhost: agent\r\n\r\n").expect("the agent reads");
         let mut response = [0; 512];
         let length = stream.read(&mut response).expect("the agent answers");
@@ -135,7 +135,6 @@ impl Agent {
 impl Drop for Agent {
     fn drop(&mut self) {
         self.process.kill().and_then(|()| self.process.wait()).expect("it is ours");
-        std::fs::remove_dir_all(&self.directory).ok();
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -18,6 +18,7 @@ use breaker_client::wire::{
     to_bytes,
 };
 use serde_json::json;
+use tempfile::TempDir;
 
 fn main() {
     // Skipped when benchmarks are only tested or listed.
@@ -25,7 +26,7 @@ fn main() {
         return;
     }
     let agent = Agent::start();
-    while !agent.directory.join("agent.state.v1").exists() {
+    while !agent.directory.path().join("agent.state.v1").exists() {
         sleep(Duration::from_millis(100));
     }
     println!("{:<34} {:>10} {:>10} {:>9} {:>11} {:>9}", "", "99.9 %", "slowest", "/ quiet", "written", "peak");
@@ -54,18 +55,17 @@ fn repeat(times: usize, action: impl Fn()) {
 /// A running `breakerd`, killed when dropped.
 struct Agent {
     process: Child,
-    directory: PathBuf,
+    directory: TempDir,
 }
 
 impl Agent {
     fn start() -> Self {
-        let directory = std::env::temp_dir().join(format!("breakerd-persistence-{}", std::process::id()));
-        std::fs::create_dir(&directory).expect("the directory is new");
-        write_first_format(&directory.join("agent.state"));
-        std::fs::write(directory.join("breakerd.yaml"), "{}").expect("the directory is writable");
+        let directory = tempfile::tempdir().expect("a temporary directory can be created");
+        write_first_format(&directory.path().join("agent.state"));
+        std::fs::write(directory.path().join("breakerd.yaml"), "{}").expect("the directory is writable");
         let process = Command::new(env!("CARGO_BIN_EXE_breakerd"))
             .args(["--gossip-listen", "off", "--node-id", "bench", "--config", "breakerd.yaml", "--socket"])
-            .arg(directory.join("agent.sock"))
+            .arg(directory.path().join("agent.sock"))
             .current_dir(&directory)
             .env_remove("STATE_DIRECTORY")
             .stderr(Stdio::null())
@@ -96,14 +96,14 @@ impl Agent {
     }
 
     fn connect(&self) -> Connection {
-        let mut stream = UnixStream::connect(self.directory.join("agent.sock")).expect("the agent listens");
+        let mut stream = UnixStream::connect(self.directory.path().join("agent.sock")).expect("the agent listens");
         stream.write_all(&VERSIONS.to_hello()).expect("the agent reads");
         stream.read_exact(&mut [0; HELLO_LEN]).expect("the agent answers");
         Connection(stream)
     }
 
     fn scrape(&self) {
-        let mut stream = UnixStream::connect(self.directory.join("http.sock")).expect("the agent listens");
+        let mut stream = UnixStream::connect(self.directory.path().join("http.sock")).expect("the agent listens");
         stream
             .write_all(b"GET /metrics HTTP/1.1\r\nHost: agent\r\nConnection: close\r\n\r\n")
             .expect("the agent reads");
@@ -122,7 +122,6 @@ impl Agent {
 impl Drop for Agent {
     fn drop(&mut self) {
         self.process.kill().and_then(|()| self.process.wait()).expect("it is ours");
-        std::fs::remove_dir_all(&self.directory).ok();
     }
 }
 

@@ -8,12 +8,11 @@ use std::process::{Command, Stdio};
 
 /// What an agent started under these limits says until it is ready.
 fn said_under(limits: &str) -> String {
-    let directory = std::env::temp_dir().join(format!("breakerd-files-{}-{}", std::process::id(), limits.len()));
-    std::fs::create_dir(&directory).expect("the directory is new");
+    let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let mut agent = Command::new("sh")
         .args(["-c", &format!("{limits} && exec \"$0\" \"$@\""), env!("CARGO_BIN_EXE_breakerd")])
         .args(["--gossip-listen", "off", "--socket"])
-        .arg(directory.join("agent.sock"))
+        .arg(directory.path().join("agent.sock"))
         .env_remove("RUST_LOG")
         .stderr(Stdio::piped())
         .spawn()
@@ -21,7 +20,6 @@ fn said_under(limits: &str) -> String {
     let lines = BufReader::new(agent.stderr.take().expect("it is piped")).lines().map_while(Result::ok);
     let said: Vec<String> = lines.take_while(|line| !line.starts_with("Try:")).collect();
     agent.kill().and_then(|()| agent.wait()).expect("it is ours");
-    std::fs::remove_dir_all(&directory).ok();
     said.join("\n")
 }
 

@@ -62,9 +62,8 @@ fn main() {
     if !words.iter().any(|word| word == "--bench") {
         return;
     }
-    let directory = std::env::temp_dir().join(format!("breakerd-calls-{}", std::process::id()));
-    std::fs::create_dir(&directory).expect("the directory is new");
-    let socket: PathBuf = directory.join("agent.sock");
+    let directory = tempfile::tempdir().expect("a temporary directory can be created");
+    let socket: PathBuf = directory.path().join("agent.sock");
     let config = Config::load(POLICY, "the benchmark").expect("it is valid");
     servers::agent(socket.clone(), config);
     let wanted: Vec<&String> = words.iter().filter(|word| !word.starts_with('-')).collect();
@@ -76,7 +75,6 @@ fn main() {
         }
     }
     println!("{}", summary::of(&rows));
-    std::fs::remove_dir_all(&directory).ok();
 }
 
 /// A client that does not give up on a busy machine.

@@ -54,12 +54,12 @@ enum Placement {
 }
 
 fn main() {
-    let directory = std::env::temp_dir().join(format!("breakerd-bench-{}", std::process::id()));
-    std::fs::create_dir(&directory).expect("the directory is new");
+    let directory = tempfile::tempdir().expect("a temporary directory can be created");
     let cores = servers::cores();
     let mut pairs = Vec::new();
     for (placement, core) in [Placement::OneCore, Placement::TwoCores].into_iter().zip(&cores) {
-        let (agent, echo) = (directory.join(format!("agent{core}.sock")), directory.join(format!("echo{core}.sock")));
+        let (agent, echo) =
+            (directory.path().join(format!("agent{core}.sock")), directory.path().join(format!("echo{core}.sock")));
         // Threads inherit the CPU affinity of their parent.
         servers::stay_on(*core);
         servers::agent(agent.clone(), Config::default());
@@ -81,7 +81,6 @@ fn main() {
         let rows: Vec<Row> = pairs.iter_mut().map(Row::measure).collect();
         println!("{}", table::of(&rows));
     }
-    std::fs::remove_dir_all(&directory).ok();
 }
 
 impl Placement {

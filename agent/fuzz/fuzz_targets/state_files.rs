@@ -42,11 +42,10 @@ fn start_from(saved: Saved) {
 }
 
 fn incarnation(text: &[u8]) {
-    let path = std::env::temp_dir().join(format!("breakerd-fuzz-{}", std::process::id()));
+    let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     std::fs::write(&path, text).unwrap();
     // Raising to zero reads the file and never writes it.
     let _ = incarnation::raise(&path, 0);
-    std::fs::remove_file(&path).unwrap();
 }
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

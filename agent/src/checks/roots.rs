@@ -112,10 +112,9 @@ mod tests {
 
     #[test]
     fn a_ca_file_is_read_up_to_its_limit() {
-        let path = std::env::temp_dir().join(format!("breakerd-large-ca-{}", std::process::id()));
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         let file = File::create(&path).unwrap();
         let is_read = [FILE_MAX, FILE_MAX + 1].map(|size| file.set_len(size as u64).and_then(|()| read(&path)).is_ok());
-        fs::remove_file(&path).unwrap();
         assert_eq!(is_read, [true, false]);
     }
 }

@@ -25,14 +25,14 @@ impl Driver {
             // Already consumed by `receive_for_drill`.
             GossipNews::Drill { .. } => {}
             GossipNews::Override { relay, cluster_override } => {
-                self.receive_legacy_override(now, &relay, *cluster_override)
+                self.receive_legacy_override(now, &relay, *cluster_override);
             }
             GossipNews::Replication { from, message } => self.receive_replication(now, from, *message),
             GossipNews::Keys { host, status } => self.receive_keys(host, &status),
             GossipNews::Report { peer_report, way } => registry.receive(&mut context, &peer_report, way),
             GossipNews::Withdrawn { host, service } => registry.withdrawn(&mut context, &host, &service),
             GossipNews::Status { host, incarnation, status } => {
-                registry.receive_status(&mut context, &host, incarnation, status)
+                registry.receive_status(&mut context, &host, incarnation, status);
             }
             GossipNews::Waits { host, waits } => self.warnings.receive(host, waits),
             GossipNews::Proxies { host, proxies } => drop(self.peer_proxies.insert(host, proxies)),

@@ -109,8 +109,8 @@ pub(super) fn settings(config: &Config, identity: &Identity, gossip: GossipHealt
         shortest_span: config.cluster.sustained.value.index(),
         recovery_timeout: config.cluster.recovery_timeout.value,
         reach: PeerTimeouts::of_gossip_every(config.gossip.interval.value),
-        // Without gossip, alerts have no receiver.
-        guards: Guards { alerts: guards.alerts && gossip != GossipHealth::Off, ..guards },
+        is_alone: gossip == GossipHealth::Off,
+        guards,
     }
 }
 

@@ -60,7 +60,7 @@ pub enum Membership {
     /// By gossip.
     #[default]
     Gossiped,
-    /// From a static list. There is no state plane, only alerts.
+    /// From a static list. There is no state plane, only alerts. Only the simulator selects this.
     Given(Vec<GivenPeer>),
 }
 

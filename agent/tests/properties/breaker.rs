@@ -89,7 +89,7 @@ impl Pair {
                 self.model.advance(self.real.now);
             }
             Step::LocalOverride(..) | Step::ForceClose | Step::Reset | Step::Open(_) | Step::HalfOpen => {
-                self.operate(step)
+                self.operate(step);
             }
         }
         Ok(())

@@ -1,7 +1,6 @@
-//! The rulings a breaker obeys, one by one, by example: at the boundary, just before it and just after it.
+//! The rules of a breaker, by example: at each boundary, just before it and just after it.
 //!
-//! Their numbers are those of the design's list. What a law covers (windows, backoff, permits, eviction, paths) is not
-//! said again here.
+//! What the property tests cover (windows, backoff, permits, eviction, paths) is not repeated here.
 
 #[path = "../support/mod.rs"]
 mod support;

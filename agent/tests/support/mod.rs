@@ -83,7 +83,7 @@ impl Stand {
     /// Does something with the registry, in a turn at the present time.
     pub(crate) fn context<T>(&mut self, act: impl FnOnce(&mut Registry, &mut Context<'_>) -> T) -> T {
         let Self { registry, now, caller, rng, policies, .. } = self;
-        let done = act(registry, &mut Context { now: *now, caller: *caller, rng, policies: policies });
+        let done = act(registry, &mut Context { now: *now, caller: *caller, rng, policies });
         let Effects { notices, alerts, host, decided } = std::mem::take(registry.effects());
         self.notices.extend(notices);
         self.effects.alerts.extend(alerts);

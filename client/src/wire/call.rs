@@ -108,7 +108,7 @@ pub struct BatchEntry {
     pub repeat: u32,
 }
 
-/// The ways a call can end. The words are those of the design: a throttled call (429) is a soft failure, an ignored one
+/// The ways a call can end. A throttled call (429) is a soft failure, an ignored one
 /// counts nowhere, a cancelled one did not happen. The caller of an abandoned one stopped waiting for it: the agent finds a
 /// timeout in it if the call had been out for much longer than usual, and else nothing. It came with version 7.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,7 +5,6 @@
 //! first on a connection is a [`Hello`].
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use breaker_client::wire::{
@@ -118,11 +117,8 @@ impl Drop for OnSocket {
 
 /// A path for a socket where nothing is.
 pub(crate) fn unused_path() -> PathBuf {
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let number = NEXT.fetch_add(1, Ordering::Relaxed);
-    let path = std::env::temp_dir().join(format!("breaker-client-{}-{number}.sock", std::process::id()));
-    let _ = std::fs::remove_file(&path);
-    path
+    // The file is removed at once, and its random name stays unused.
+    tempfile::NamedTempFile::new().expect("a temporary file can be created").path().to_owned()
 }
 
 async fn serve<S, F>(mut stream: S, hello: Hello, mut answer: F, heard: mpsc::UnboundedSender<Request>)

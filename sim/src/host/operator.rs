@@ -53,7 +53,7 @@ impl Host {
         let work = async {
             match &task.command {
                 Command::ClusterOverride { action, service } => {
-                    self.cluster_override(&client, &task, *action, service).await
+                    self.override_cluster(&client, &task, *action, service).await;
                 }
                 Command::Reload => {
                     if answered(async || client.reload().await).await.is_ok() {
@@ -72,7 +72,7 @@ impl Host {
     }
 
     /// Each attempt is an order of its own, because one without an answer may have taken effect.
-    async fn cluster_override(&self, client: &Client, task: &Task, action: Action, service: &str) {
+    async fn override_cluster(&self, client: &Client, task: &Task, action: Action, service: &str) {
         let world = &self.around.world;
         let attempt = async || {
             let cluster_override = world.overridden(self.number, service, action, task.lasting);

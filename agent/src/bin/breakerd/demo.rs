@@ -9,7 +9,7 @@ mod service;
 use std::error::Error;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,10 +42,10 @@ type BoxError = Box<dyn Error>;
 /// Runs the demo. Without a `dashboard` address it uses the default port, or any free one if that is taken.
 pub(crate) fn run(lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), BoxError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let folder = Folder::new()?;
+    let folder = tempfile::TempDir::with_prefix("breakerd-demo-")?;
     let ended = runtime.block_on(async {
         tokio::select! {
-            ended = play(&folder.0, lasting, dashboard) => ended,
+            ended = play(folder.path(), lasting, dashboard) => ended,
             _ = tokio::signal::ctrl_c() => Ok(()),
         }
     });
@@ -186,24 +186,6 @@ fn print(text: &str) -> Result<(), BoxError> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)
-}
-
-/// A folder for the sockets, removed on drop.
-struct Folder(PathBuf);
-
-impl Folder {
-    fn new() -> std::io::Result<Self> {
-        let path = std::env::temp_dir().join(format!("breakerd-demo-{}", std::process::id()));
-        std::fs::create_dir(&path)?;
-        Ok(Self(path))
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        // Leftovers in a temporary folder are harmless.
-        std::fs::remove_dir_all(&self.0).ok();
-    }
 }
 
 const HOSTS: usize = 3;

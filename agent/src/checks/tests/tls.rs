@@ -2,8 +2,6 @@
 
 use std::convert::Infallible;
 use std::fs;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use ::http::{HeaderMap, Request, Response};
 use bytes::Bytes;
@@ -15,6 +13,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
+use tempfile::{NamedTempFile, TempPath};
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
@@ -24,18 +23,17 @@ use crate::checks::tls::provider;
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: Certificate,
-    file: PathBuf,
+    file: TempPath,
 }
 
 impl Authority {
     /// It is also a self-signed certificate for `pay.example`, which expires in this year.
     fn until(year: i32) -> Self {
-        static CREATED: AtomicU32 = AtomicU32::new(0);
-        let name = format!("breakerd-ca-{}-{}", std::process::id(), CREATED.fetch_add(1, Ordering::Relaxed));
+        let file = NamedTempFile::new().unwrap().into_temp_path();
         let (mut params, key) = (params("pay.example", year), KeyPair::generate().unwrap());
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.distinguished_name.push(DnType::CommonName, &name);
-        let (certificate, file) = (params.self_signed(&key).unwrap(), std::env::temp_dir().join(name));
+        params.distinguished_name.push(DnType::CommonName, file.display().to_string());
+        let certificate = params.self_signed(&key).unwrap();
         fs::write(&file, certificate.pem()).unwrap();
         Self { issuer: Issuer::new(params, key), certificate, file }
     }
@@ -49,12 +47,6 @@ impl Authority {
     /// The keys of a check that trusts this authority.
     fn trusted(&self, more: &str) -> String {
         format!("tls: {{ca_file: '{}', {more}}}", self.file.display())
-    }
-}
-
-impl Drop for Authority {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.file);
     }
 }
 

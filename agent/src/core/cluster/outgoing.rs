@@ -56,7 +56,7 @@ impl Cluster {
         let service = services.at(slot);
         let mut digest = self.digest(now, service, services.seen(now, service))?;
         digest.sequence = self.next_sequence();
-        self.settings.guards.alerts.then_some(Alert { urgency, digest })
+        (self.settings.guards.alerts && !self.settings.is_alone).then_some(Alert { urgency, digest })
     }
 
     /// This host's status. Its rates are those of the last [`Cluster::digests`].

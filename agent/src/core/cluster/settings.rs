@@ -21,6 +21,8 @@ pub struct ClusterSettings {
     pub recovery_timeout: Duration,
     /// How long a silent peer still counts.
     pub reach: PeerTimeouts,
+    /// Whether gossip is off, so that alerts have no receiver.
+    pub is_alone: bool,
     pub guards: Guards,
 }
 
@@ -28,7 +30,7 @@ impl ClusterSettings {
     /// Returns the settings of an agent without peers.
     pub fn alone() -> Self {
         let reach = PeerTimeouts::of_gossip_every(Duration::ZERO);
-        Self { reach, guards: Guards { alerts: false, ..Guards::ON }, ..Self::default() }
+        Self { reach, is_alone: true, ..Self::default() }
     }
 }
 

@@ -50,7 +50,7 @@ fn an_agent_judges_with_others_as_its_configuration_says() {
         let config = Config::load(yaml, "test.yaml").unwrap();
         settings(&config, identity, gossip, Guards { margin: false, ..Guards::ON })
     };
-    assert!(!with("", GossipHealth::Off).guards.alerts, "nobody takes them");
+    assert!(with("", GossipHealth::Off).is_alone, "nobody takes them");
     let default = with("", GossipHealth::Running);
     assert_eq!((default.authority, default.shortest_span), (Authority::Authoritative, 1));
     assert_eq!((default.me.as_str(), default.zone.as_deref(), default.guards.margin), ("me", Some("here"), false));

@@ -1,7 +1,7 @@
 //! Gossip with a static member list: the alert plane without chitchat.
 //!
-//! It serves clusters too large for the state plane, and measurements of the alert plane alone. There is no failure
-//! detector, so every member always counts as live.
+//! Only the simulator can select it, to measure the alert plane alone and to run clusters that are too large for the
+//! state plane. There is no failure detector, so every member always counts as live.
 
 use std::sync::Arc;
 use std::time::Duration;

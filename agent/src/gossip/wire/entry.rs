@@ -290,7 +290,7 @@ const OVERRIDE_VALUE_MAX: usize = 500;
 /// Longest digest in base64: 300 bytes; with the largest numbers there are it takes 190.
 pub(crate) const DIGEST_VALUE_MAX: usize = 400;
 
-/// Longest host value in base64: the 1.5 KB the design allows it.
+/// Longest host value in base64: 1.5 KB, so that many fit in one message.
 pub(crate) const HOST_VALUE_MAX: usize = 2_000;
 
 #[cfg(test)]

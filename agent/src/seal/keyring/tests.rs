@@ -67,7 +67,7 @@ fn a_generated_keyring_reads_back_as_itself_and_debug_hides_it() {
 
 #[test]
 fn a_file_others_can_read_is_told_apart() {
-    let path = std::env::temp_dir().join(format!("breakerd-keyring-{}", std::process::id()));
+    let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     fs::write(&path, keys(1)).unwrap();
     for (mode, exposure) in [(0o600, Exposure::Private), (0o640, Exposure::Private), (0o604, Exposure::Exposed)] {
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
@@ -81,7 +81,7 @@ fn a_file_others_can_read_is_told_apart() {
 
 #[test]
 fn a_file_is_read_however_it_was_saved() {
-    let path = std::env::temp_dir().join(format!("breakerd-keyring-saved-{}", std::process::id()));
+    let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     let windows = format!("\u{feff}{}", keys(2).replace('\n', "\r\n"));
     let joined = windows.replacen('\n', "\n\u{feff}", 1);
     for bytes in
@@ -92,7 +92,6 @@ fn a_file_is_read_however_it_was_saved() {
     }
     fs::write(&path, b"# new\n# caf\xe9\n").unwrap();
     assert!(Keyring::read(&path).unwrap_err().to_string().starts_with("line 2: expected UTF-8"));
-    fs::remove_file(&path).unwrap();
 }
 
 proptest! {

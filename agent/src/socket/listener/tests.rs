@@ -2,40 +2,30 @@
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, symlink};
 use std::os::unix::net::{UnixDatagram, UnixStream as StdUnixStream};
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
+
+use tempfile::TempDir;
 
 use super::file::identity;
 use super::*;
 use crate::socket::path::Directory;
 
 /// An empty directory, removed at the end of the test.
-struct Scratch(PathBuf);
+struct Scratch(TempDir);
 
 impl Scratch {
     fn new() -> Self {
-        static NUMBER: AtomicU32 = AtomicU32::new(0);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("breakerd-test-{}-{number}", std::process::id()));
-        fs::create_dir(&path).unwrap();
-        Self(path)
+        Self(tempfile::tempdir().unwrap())
     }
 
     fn location(&self) -> ListenPath {
-        ListenPath::given(self.0.join("agent.sock"))
+        ListenPath::given(self.0.path().join("agent.sock"))
     }
 
-    fn place_within(&self, directory: &str, kind: Directory) -> ListenPath {
-        ListenPath { path: self.0.join(directory).join("agent.sock"), directory: kind }
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).ok();
+    fn location_within(&self, directory: &str, kind: Directory) -> ListenPath {
+        ListenPath { path: self.0.path().join(directory).join("agent.sock"), directory: kind }
     }
 }
 
@@ -106,13 +96,13 @@ async fn a_stale_socket_is_replaced() {
 async fn what_is_not_a_stream_socket_is_never_removed() {
     let scratch = Scratch::new();
     let location = scratch.location();
-    let target = scratch.0.join("target");
+    let target = scratch.0.path().join("target");
     leave_stale_socket(&target);
     let obstacles: [(&str, &dyn Fn()); 4] = [
         ("file", &|| fs::write(&location.path, "precious").unwrap()),
         ("directory", &|| fs::create_dir(&location.path).unwrap()),
         ("link", &|| symlink(&target, &location.path).unwrap()),
-        ("dangling link", &|| symlink(scratch.0.join("nowhere"), &location.path).unwrap()),
+        ("dangling link", &|| symlink(scratch.0.path().join("nowhere"), &location.path).unwrap()),
     ];
     for (name, put) in obstacles {
         put();
@@ -188,7 +178,7 @@ async fn the_socket_is_removed_at_the_end_if_it_is_still_ours() {
     assert!(!location.path.exists());
 
     let replaced = UnixSocket::bind(&location, OWN).unwrap();
-    fs::rename(&location.path, scratch.0.join("aside")).unwrap();
+    fs::rename(&location.path, scratch.0.path().join("aside")).unwrap();
     leave_stale_socket(&location.path);
     drop(replaced);
     assert!(fs::symlink_metadata(&location.path).unwrap().file_type().is_socket(), "it was not ours");
@@ -224,7 +214,7 @@ async fn a_socket_whose_file_is_gone_gets_a_new_one_and_loses_no_client() {
 async fn a_directory_that_is_gone_comes_back_as_it_was() {
     for kind in [Directory::AsFound, Directory::Shared, Directory::Private] {
         let scratch = Scratch::new();
-        let location = scratch.place_within("dir", kind);
+        let location = scratch.location_within("dir", kind);
         let directory = location.path.parent().unwrap();
         fs::create_dir(directory).unwrap();
         fs::set_permissions(directory, fs::Permissions::from_mode(0o750)).unwrap();
@@ -252,7 +242,7 @@ async fn what_stands_where_the_file_was_stays_and_the_socket_comes_back_after_it
     fs::remove_file(&location.path).unwrap();
 
     // Another agent, which found neither a socket nor a lock.
-    fs::remove_file(scratch.0.join("agent.sock.lock")).unwrap();
+    fs::remove_file(scratch.0.path().join("agent.sock.lock")).unwrap();
     let other = UnixSocket::bind(&location, OWN).unwrap();
     let theirs = identity(&location.path).unwrap();
     socket.look_after_file();
@@ -268,7 +258,7 @@ async fn a_lock_that_was_removed_is_taken_again() {
     let scratch = Scratch::new();
     let location = scratch.location();
     let mut socket = UnixSocket::bind(&location, OWN).unwrap();
-    let (file, lock) = (identity(&location.path).unwrap(), scratch.0.join("agent.sock.lock"));
+    let (file, lock) = (identity(&location.path).unwrap(), scratch.0.path().join("agent.sock.lock"));
     fs::remove_file(&lock).unwrap();
     socket.look_after_file();
     assert!(lock.exists());
@@ -292,12 +282,12 @@ async fn a_failed_step_leaves_no_socket_behind() {
 #[tokio::test]
 async fn the_longest_path_is_bound_and_one_byte_more_is_a_clear_error() {
     let scratch = Scratch::new();
-    let room = SOCKET_PATH_MAX - scratch.0.as_os_str().len() - 1;
-    let longest = ListenPath::given(scratch.0.join("x".repeat(room)));
+    let room = SOCKET_PATH_MAX - scratch.0.path().as_os_str().len() - 1;
+    let longest = ListenPath::given(scratch.0.path().join("x".repeat(room)));
     let _socket = UnixSocket::bind(&longest, OWN).unwrap();
     assert!(connects(&longest.path));
 
-    let longer = ListenPath::given(scratch.0.join("x".repeat(room + 1)));
+    let longer = ListenPath::given(scratch.0.path().join("x".repeat(room + 1)));
     let refusal = UnixSocket::bind(&longer, OWN).unwrap_err();
     assert!(matches!(refusal, BindError::PathTooLong { bytes: 108, .. }), "{refusal}");
     assert!(refusal.to_string().contains("has 108 bytes, at most 107 are possible"), "{refusal}");
@@ -306,10 +296,10 @@ async fn the_longest_path_is_bound_and_one_byte_more_is_a_clear_error() {
 #[tokio::test]
 async fn a_private_directory_is_made_for_us_alone_and_a_shared_one_for_all_to_pass() {
     let scratch = Scratch::new();
-    let private = scratch.place_within("private", Directory::Private);
+    let private = scratch.location_within("private", Directory::Private);
     let one = UnixSocket::bind(&private, OWN).unwrap();
     assert_eq!(mode(private.path.parent().unwrap()), 0o700);
-    let shared = scratch.place_within("shared", Directory::Shared);
+    let shared = scratch.location_within("shared", Directory::Shared);
     let other = UnixSocket::bind(&shared, OWN).unwrap();
     assert_eq!(mode(shared.path.parent().unwrap()), 0o755);
 
@@ -322,7 +312,7 @@ async fn a_private_directory_is_made_for_us_alone_and_a_shared_one_for_all_to_pa
 #[tokio::test]
 async fn a_private_directory_that_is_not_ours_alone_is_refused() {
     let scratch = Scratch::new();
-    let location = scratch.place_within("dir", Directory::Private);
+    let location = scratch.location_within("dir", Directory::Private);
     let directory = location.path.parent().unwrap();
     let refuses = |why: &str| {
         let refusal = UnixSocket::bind(&location, OWN).unwrap_err();
@@ -331,8 +321,8 @@ async fn a_private_directory_that_is_not_ours_alone_is_refused() {
         assert!(!location.path.exists());
     };
 
-    fs::create_dir(scratch.0.join("elsewhere")).unwrap();
-    symlink(scratch.0.join("elsewhere"), directory).unwrap();
+    fs::create_dir(scratch.0.path().join("elsewhere")).unwrap();
+    symlink(scratch.0.path().join("elsewhere"), directory).unwrap();
     refuses("is not a directory");
     fs::remove_file(directory).unwrap();
 
@@ -349,7 +339,7 @@ async fn a_private_directory_that_is_not_ours_alone_is_refused() {
 #[ignore = "needs root"]
 async fn a_private_directory_of_another_user_is_refused() {
     let scratch = Scratch::new();
-    let location = scratch.place_within("private", Directory::Private);
+    let location = scratch.location_within("private", Directory::Private);
     let directory = location.path.parent().unwrap();
     fs::create_dir(directory).unwrap();
     std::os::unix::fs::chown(directory, Some(12_345), None).expect("this test needs root");
@@ -362,13 +352,13 @@ async fn a_private_directory_of_another_user_is_refused() {
 #[tokio::test]
 async fn the_first_place_that_can_be_written_is_taken() {
     let scratch = Scratch::new();
-    let nowhere = scratch.place_within("missing/deeper", Directory::Shared);
+    let nowhere = scratch.location_within("missing/deeper", Directory::Shared);
     let not_a_directory = {
-        fs::write(scratch.0.join("file"), "").unwrap();
-        scratch.place_within("file/deeper", Directory::Private)
+        fs::write(scratch.0.path().join("file"), "").unwrap();
+        scratch.location_within("file/deeper", Directory::Private)
     };
-    let good = scratch.place_within("good", Directory::Private);
-    let spare = scratch.place_within("spare", Directory::Private);
+    let good = scratch.location_within("good", Directory::Private);
+    let spare = scratch.location_within("spare", Directory::Private);
     let places = [nowhere.clone(), not_a_directory.clone(), good.clone(), spare.clone()];
     let socket = UnixSocket::bind_first(&places, OWN).unwrap();
     assert_eq!(socket.path(), good.path);
@@ -389,10 +379,10 @@ async fn the_first_place_that_can_be_written_is_taken() {
 #[tokio::test]
 async fn a_directory_that_cannot_take_the_socket_is_named() {
     let scratch = Scratch::new();
-    fs::write(scratch.0.join("file"), "").unwrap();
+    fs::write(scratch.0.path().join("file"), "").unwrap();
     for (name, why) in [("missing", "does not exist; create it first"), ("file", "is not one")] {
-        let refusal = UnixSocket::bind(&scratch.place_within(name, Directory::AsFound), OWN).unwrap_err();
-        let expected = format!("the directory {} {why}", scratch.0.join(name).display());
+        let refusal = UnixSocket::bind(&scratch.location_within(name, Directory::AsFound), OWN).unwrap_err();
+        let expected = format!("the directory {} {why}", scratch.0.path().join(name).display());
         assert!(refusal.to_string().ends_with(&expected), "{refusal}");
     }
 }
@@ -402,7 +392,7 @@ async fn a_path_no_system_can_have_is_an_error() {
     use std::os::unix::ffi::OsStringExt;
     let scratch = Scratch::new();
     let with_zero = std::ffi::OsString::from_vec(b"agent\0.sock".to_vec());
-    let refusal = UnixSocket::bind(&ListenPath::given(scratch.0.join(with_zero)), OWN).unwrap_err();
+    let refusal = UnixSocket::bind(&ListenPath::given(scratch.0.path().join(with_zero)), OWN).unwrap_err();
     assert!(matches!(refusal, BindError::Refused { .. }), "{refusal}");
     for no_file in ["", "/", ".."] {
         let refusal = UnixSocket::bind(&ListenPath::given(no_file.into()), OWN).unwrap_err();

@@ -261,7 +261,8 @@ async fn a_driver_that_takes_no_more_mail_cannot_keep_the_server_from_stopping()
 #[tokio::test]
 async fn a_well_formed_client_is_answered_throughout_ten_thousand_malformed_ones() {
     let (links, mut diary) = stand_in();
-    let path = std::env::temp_dir().join(format!("breakerd-server-{}.sock", std::process::id()));
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("agent.sock");
     let socket =
         UnixSocket::bind(&ListenPath::given(path.clone()), Access { mode: 0o600, owner: None, group: None }).unwrap();
     let server = tokio::spawn(run(socket, links.clone()));
@@ -295,7 +296,6 @@ async fn a_well_formed_client_is_answered_throughout_ten_thousand_malformed_ones
     links.shutdown.cancel();
     soon(server).await.unwrap();
     assert!(!path.exists());
-    std::fs::remove_file(path.with_extension("sock.lock")).unwrap();
 }
 
 fn gone(pages: &[Seen]) -> u64 {

@@ -4,20 +4,20 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 
 use rustix::fs::setxattr;
+use tempfile::TempDir;
 
 use super::*;
 
 /// A directory with one file, which holds [`OLD`].
 struct Scratch {
-    directory: PathBuf,
+    directory: TempDir,
     file: PathBuf,
 }
 
 impl Scratch {
-    fn new(test: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("breakerd-edit-{test}-{}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
-        let file = directory.join("a.yaml");
+    fn new() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("a.yaml");
         fs::write(&file, OLD).unwrap();
         Self { directory, file }
     }
@@ -35,12 +35,6 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.directory).ok();
-    }
-}
-
 /// An ACL that lets the owner read and write, and the current user read by name.
 fn acl() -> Vec<u8> {
     let (user, nobody) = (rustix::process::geteuid().as_raw(), u32::MAX);
@@ -53,9 +47,9 @@ fn acl() -> Vec<u8> {
 
 #[test]
 fn an_acl_and_a_symbolic_link_survive_an_atomic_edit() {
-    let scratch = Scratch::new("acl");
+    let scratch = Scratch::new();
     setxattr(&scratch.file, "system.posix_acl_access", &acl(), XattrFlags::empty()).unwrap();
-    let link = scratch.directory.join("link");
+    let link = scratch.directory.path().join("link");
     symlink("a.yaml", &link).unwrap();
     let (before, mut reader) = (scratch.metadata(), File::open(&scratch.file).unwrap());
     edit(&link, OLD, NEW).unwrap();
@@ -66,9 +60,9 @@ fn an_acl_and_a_symbolic_link_survive_an_atomic_edit() {
 
 #[test]
 fn the_default_acl_of_the_directory_is_not_added() {
-    let scratch = Scratch::new("default-acl");
+    let scratch = Scratch::new();
     fs::set_permissions(&scratch.file, fs::Permissions::from_mode(0o640)).unwrap();
-    setxattr(&scratch.directory, "system.posix_acl_default", &acl(), XattrFlags::empty()).unwrap();
+    setxattr(scratch.directory.path(), "system.posix_acl_default", &acl(), XattrFlags::empty()).unwrap();
     let before = scratch.metadata();
     edit(&scratch.file, OLD, NEW).unwrap();
     assert_eq!(scratch.metadata(), before);
@@ -76,8 +70,8 @@ fn the_default_acl_of_the_directory_is_not_added() {
 
 #[test]
 fn hard_links_get_the_new_content() {
-    let scratch = Scratch::new("hard-link");
-    let link = scratch.directory.join("link");
+    let scratch = Scratch::new();
+    let link = scratch.directory.path().join("link");
     fs::hard_link(&scratch.file, &link).unwrap();
     edit(&scratch.file, OLD, NEW).unwrap();
     assert_eq!(fs::read(&link).unwrap(), NEW);
@@ -86,7 +80,7 @@ fn hard_links_get_the_new_content() {
 
 #[test]
 fn a_concurrent_edit_is_kept() {
-    let scratch = Scratch::new("concurrent");
+    let scratch = Scratch::new();
     assert!(matches!(edit(&scratch.file, b"what was read earlier", NEW), Err(EditError::Changed)));
     let editor = File::open(&scratch.file).unwrap();
     editor.lock().unwrap();

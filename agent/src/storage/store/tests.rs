@@ -1,6 +1,7 @@
 //! Saved state reads back unchanged, a save writes only what changed, and damage is detected.
 
 use proptest::prelude::*;
+use tempfile::TempDir;
 
 use super::*;
 use crate::core::breaker::adaptive::{BaselineSnapshot, Hour};
@@ -14,27 +15,19 @@ use crate::core::outage::OutageStats;
 use crate::storage::saved::SavedService;
 
 /// A directory that is removed with the value.
-struct Folder(PathBuf);
+struct Folder(TempDir);
 
 impl Folder {
-    fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("breakerd-store-{name}-{}", std::process::id()));
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
     }
 
     fn state(&self) -> PathBuf {
-        self.0.join("agent.state")
+        self.0.path().join("agent.state")
     }
 
     fn open(&self) -> (Store, Loaded) {
-        Store::open(self.state(), self.0.join("agent.keys"), "web-07")
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.0).unwrap();
+        Store::open(self.state(), self.0.path().join("agent.keys"), "web-07")
     }
 }
 
@@ -91,7 +84,7 @@ fn first_format_file() -> String {
 
 #[test]
 fn every_state_comes_back_as_it_was() {
-    let folder = Folder::new("states");
+    let folder = Folder::new();
     let automatic = [SnapshotState::Closed, SnapshotState::Away { left: Duration::from_millis(250) }];
     let overridden =
         [StateKind::ForcedOpen, StateKind::Disabled, StateKind::MetricsOnly].map(|state| held(state, 5_000));
@@ -106,7 +99,7 @@ fn every_state_comes_back_as_it_was() {
 
 #[test]
 fn the_passing_of_time_writes_nothing() {
-    let folder = Folder::new("idle");
+    let folder = Folder::new();
     let (mut store, _) = folder.open();
     save(&mut store, &saved_state(1_000, held(StateKind::ForcedOpen, 60_000))).unwrap();
     let before = fs::read(folder.state()).unwrap();
@@ -116,7 +109,7 @@ fn the_passing_of_time_writes_nothing() {
 
 #[test]
 fn a_partial_save_keeps_other_records_and_a_complete_one_deletes_them() {
-    let folder = Folder::new("scopes");
+    let folder = Folder::new();
     let saved = saved_state(1_000, SnapshotState::Closed);
     let nothing = Saved { services: Vec::new(), ..saved.clone() };
     let removal = Saved { removed: vec![ServiceName::parse("pay/a").unwrap()], ..nothing.clone() };
@@ -135,7 +128,7 @@ fn a_partial_save_keeps_other_records_and_a_complete_one_deletes_them() {
 
 #[test]
 fn a_removed_directory_is_an_error_until_it_is_back() {
-    let folder = Folder::new("removed");
+    let folder = Folder::new();
     let (mut store, _) = folder.open();
     let saved = saved_state(1_000, SnapshotState::Closed);
     save(&mut store, &saved).unwrap();
@@ -150,13 +143,13 @@ fn a_removed_directory_is_an_error_until_it_is_back() {
 
 #[test]
 fn format_1_migrates_whole_and_stays_beside_the_new_file() {
-    let folder = Folder::new("first");
+    let folder = Folder::new();
     fs::write(folder.state(), first_format_file()).unwrap();
     let (mut store, loaded) = folder.open();
     let saved = loaded.saved.unwrap();
     save(&mut store, &saved).unwrap();
     drop(store);
-    assert_eq!(fs::read_to_string(folder.0.join("agent.state.v1")).unwrap(), first_format_file());
+    assert_eq!(fs::read_to_string(folder.0.path().join("agent.state.v1")).unwrap(), first_format_file());
     let mut migrated = folder.open().1.saved.unwrap();
     migrated.services.reverse();
     assert_eq!(migrated, saved);
@@ -183,7 +176,7 @@ fn a_damaged_file_of_format_1_is_never_read_as_another_one() {
 
 #[test]
 fn a_damaged_database_is_set_aside() {
-    let folder = Folder::new("damaged");
+    let folder = Folder::new();
     save(&mut folder.open().0, &saved_state(1_000, SnapshotState::Closed)).unwrap();
     let whole = fs::read(folder.state()).unwrap();
     let mut altered = whole.clone();

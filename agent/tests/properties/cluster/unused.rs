@@ -79,7 +79,7 @@ fn a_host_that_missed_the_end_of_an_opening_follows_later() {
     // Gossip withdraws the digests that the peers have deleted meanwhile.
     let service = ServiceName::parse(S).unwrap();
     (0..IDLE).for_each(|peer| {
-        world.hosts[IDLE].context(|registry, context| registry.withdrawn(context, &id(peer), &service))
+        world.hosts[IDLE].context(|registry, context| registry.withdrawn(context, &id(peer), &service));
     });
     others_call(&mut world, 45_000, Outcome::Success);
     assert_eq!((world.state(IDLE, S), last_reason(&world)), (StateKind::Closed, "recovered_elsewhere"));

@@ -60,6 +60,7 @@ pub(crate) fn id(host: usize) -> HostId {
 
 pub(crate) fn settings(host: usize) -> ClusterSettings {
     ClusterSettings {
+        is_alone: false,
         me: id(host),
         zone: None,
         seed: 11,

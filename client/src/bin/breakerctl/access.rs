@@ -133,13 +133,12 @@ mod tests {
 
     #[test]
     fn a_file_says_what_it_is() {
-        let folder = std::env::temp_dir().join(format!("breakerctl-access-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
         let (left, plain) = (folder.join("left.sock"), folder.join("plain"));
         drop(std::os::unix::net::UnixListener::bind(&left).unwrap());
         std::fs::write(&plain, "").unwrap();
         let found = [&left, &plain, &folder.join("none")].map(|path| look_at(path));
-        std::fs::remove_dir_all(&folder).unwrap();
         assert_eq!(found, [SocketDiagnosis::Deserted, SocketDiagnosis::NoSocket, SocketDiagnosis::Nothing]);
     }
 }

@@ -1,20 +1,20 @@
 //! Files in a folder of their own: written, torn, of other arguments.
 
 use std::fs;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
+
+use tempfile::{NamedTempFile, TempPath};
 
 use super::*;
 use crate::scenario::request::tests::{of, request};
 
 /// A file that is gone afterwards.
-struct TempFile(PathBuf);
+struct TempFile(TempPath);
 
 impl TempFile {
     fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        Self(std::env::temp_dir().join(format!("breaker-sim-{}-{number}.jsonl", std::process::id())))
+        let path = NamedTempFile::new().unwrap().into_temp_path();
+        fs::remove_file(&path).unwrap();
+        Self(path)
     }
 
     fn text(&self) -> String {
@@ -23,12 +23,6 @@ impl TempFile {
 
     fn open(&self, existing: Existing, planned: &[Request]) -> Result<Journal, String> {
         Journal::open(&self.0, existing, planned).map_err(|error| error.to_string())
-    }
-}
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        fs::remove_file(&self.0).ok();
     }
 }
 

@@ -94,7 +94,8 @@ fn two_runs_of_one_seed_that_differ_are_a_failure() {
 
 #[test]
 fn what_is_remembered_is_not_run_again_and_counts_the_same() {
-    let path = std::env::temp_dir().join(format!("breaker-sim-sweep-{}.jsonl", std::process::id()));
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("sweep.jsonl");
     let mut journal = Journal::open(&path, Existing::Refuse, &sweep(5).requests).unwrap();
     let all = |request: &Request| match request.seed {
         2 => Ok(broken(request, "L1")),
@@ -109,7 +110,6 @@ fn what_is_remembered_is_not_run_again_and_counts_the_same() {
         all(request)
     };
     let second = sweep(7).run(&rest, &mut journal, &mut |progress| seen.push(progress)).unwrap();
-    std::fs::remove_file(&path).unwrap();
     let mut ran = ran.into_inner().unwrap();
     ran.sort_unstable();
     assert_eq!(ran, [6, 7]);

@@ -111,12 +111,8 @@ impl Ground {
 
     fn try_call(&self) -> Option<Answer> {
         let began = Instant::now();
-        let mut stream = TcpStream::connect(self.address).ok()?;
-        stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
-        stream.write_all(b"GET /charge?card=%zz HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n").ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        let status = answer.split(' ').nth(1)?.parse().ok()?;
+        let answer = try_exchange(self.address, "shop", "GET /charge?card=%zz", &[], "").ok()?;
+        let status = status_of(&answer)?;
         let lower = answer.to_lowercase();
         let retry_after = lower.lines().find_map(|line| line.strip_prefix("retry-after: ")?.parse().ok());
         Some(Answer { status, retry_after, took: began.elapsed() })
@@ -142,15 +138,30 @@ pub(crate) fn end(proxy: &mut Child) {
 
 /// Sends a request, given without its version, and returns the whole response.
 pub(crate) fn exchange(address: SocketAddr, request: &str, headers: &[&str], body: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("the proxy listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a socket takes a timeout");
+    try_exchange(address, "shop", request, headers, body).expect("the proxy responds")
+}
+
+/// Like [`exchange`], for any `host`. The bytes are written by hand, because the tests also send invalid requests.
+pub(crate) fn try_exchange(
+    address: SocketAddr,
+    host: &str,
+    request: &str,
+    headers: &[&str],
+    body: &str,
+) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(PATIENCE))?;
     let headers: String = headers.iter().flat_map(|header| [header, "\r\n"]).collect();
     let length = if body.is_empty() { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
-    let request = format!("{request} HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n{headers}{length}\r\n{body}");
-    stream.write_all(request.as_bytes()).expect("the proxy reads");
+    let request = format!("{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}{length}\r\n{body}");
+    stream.write_all(request.as_bytes())?;
     let mut response = String::new();
-    stream.read_to_string(&mut response).expect("the proxy responds");
-    response
+    stream.read_to_string(&mut response)?;
+    Ok(response)
+}
+
+pub(crate) fn status_of(response: &str) -> Option<u16> {
+    response.split(' ').nth(1)?.parse().ok()
 }
 
 /// Replaces text that must occur.

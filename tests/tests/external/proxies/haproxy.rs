@@ -3,7 +3,7 @@
 //! It runs with the configuration of `agent/docs/haproxy.md`, read from there. Only addresses and paths are others.
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::process::{Child, Command, Stdio};
@@ -14,7 +14,7 @@ use breaker_tests::harness::{Agent, Folder, PATIENCE, Web, WebHealth, free_addre
 use breaker_tests::tidy::root;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::ground::ProxyAddresses;
+use super::ground::{ProxyAddresses, try_exchange};
 
 /// How often HAProxy asks, and as long again for a busy machine.
 const ONE_CHECK: Duration = Duration::from_secs(2 + 2);
@@ -79,11 +79,8 @@ impl Stage {
 
     /// The first line and the headers of an answer.
     fn head(&self) -> String {
-        let mut stream = TcpStream::connect(self.door).expect("HAProxy listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket takes a timeout");
-        stream.write_all(b"GET / HTTP/1.1\r\nHost: payments\r\nConnection: close\r\n\r\n").expect("HAProxy reads");
-        let lines = BufReader::new(stream).lines().map(|line| line.expect("HAProxy answers"));
-        lines.take_while(|line| !line.is_empty()).map(|line| line + "\n").collect()
+        let response = try_exchange(self.door, "payments", "GET /", &[], "").expect("HAProxy answers");
+        response.lines().take_while(|line| !line.is_empty()).flat_map(|line| [line, "\n"]).collect()
     }
 
     /// Calls until one ends so.

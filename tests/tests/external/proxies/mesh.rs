@@ -3,7 +3,7 @@
 //!
 //! What is measured is written to standard error. The hosts are network namespaces.
 
-use std::io::{BufRead, BufReader, Write, stderr};
+use std::io::{Write, stderr};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -17,7 +17,7 @@ use breaker_client::wire::State;
 use breaker_client::{Connector, Options};
 use breaker_tests::harness::{Folder, Hosts, Web, WebHealth, wait_for};
 
-use super::ground::{ProxyAddresses, end, printed};
+use super::ground::{ProxyAddresses, end, printed, status_of, try_exchange};
 use super::haproxy::haproxy_with;
 use super::{envoy, nginx};
 
@@ -231,12 +231,7 @@ fn go_on(stop: &AtomicBool, mut call: impl FnMut()) {
 
 /// The status of an answer; `None` if there is none.
 fn status(door: SocketAddr) -> Option<u16> {
-    let mut stream = TcpStream::connect(door).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
-    stream.write_all(b"GET / HTTP/1.1\r\nHost: payments\r\nConnection: close\r\n\r\n").ok()?;
-    let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line).ok()?;
-    line.split(' ').nth(1)?.parse().ok()
+    status_of(&try_exchange(door, "payments", "GET /", &[], "").ok()?)
 }
 
 fn door(port: u16) -> SocketAddr {

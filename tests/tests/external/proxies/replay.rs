@@ -4,15 +4,17 @@
 //! live traffic, and `breakerd replay` on that log, with the same policy.
 
 use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::Write;
+use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 
 use breaker_client::wire::State;
-use breaker_tests::harness::{Agent, Ended, Folder, PATIENCE, Plan, Web, WebHealth, binaries, free_address, wait_for};
+use breaker_tests::harness::{Agent, Ended, Folder, Plan, Web, WebHealth, binaries, free_address, wait_for};
 use breaker_tests::tidy::root;
 use rustix::process::{Pid, Signal, getuid, kill_process};
 use serde_json::Value;
+
+use super::ground::{status_of, try_exchange};
 
 #[test]
 #[ignore = "needs nginx"]
@@ -162,12 +164,7 @@ impl Site {
     }
 
     fn status(&self) -> Option<u16> {
-        let mut stream = TcpStream::connect(self.address).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
-        stream.write_all(b"GET /charge HTTP/1.1\r\nHost: payments\r\nConnection: close\r\n\r\n").ok()?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response).ok()?;
-        response.split(' ').nth(1)?.parse().ok()
+        status_of(&try_exchange(self.address, "payments", "GET /charge", &[], "").ok()?)
     }
 }
 

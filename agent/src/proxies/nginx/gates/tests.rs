@@ -17,7 +17,8 @@ fn the_closed_slots_add_up_to_the_refused_share() {
 
 #[test]
 fn gates_are_reachable_for_two_seconds_and_are_removed_when_lifted() {
-    let directory = std::env::temp_dir().join(format!("breakerd-gates-{}", std::process::id()));
+    let parent = tempfile::tempdir().unwrap();
+    let directory = parent.path().join("gates");
     let publisher = GatePublisher::new(directory.clone());
     publisher.add_alias("*.shop", &ServiceName::parse("_.shop").unwrap());
     let now = SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777);
@@ -40,5 +41,4 @@ fn gates_are_reachable_for_two_seconds_and_are_removed_when_lifted() {
     assert_eq!([exists(38, "pay 1"), exists(38, "shop/cart 1"), exists(39, "pay 1")], [true, false, false]);
     publisher.contents(&gates(&[]), now).write(&directory, None).unwrap();
     assert!(!exists(38, "pay 1") && directory.join("active").is_file());
-    fs::remove_dir_all(&directory).unwrap();
 }
