@@ -53,6 +53,13 @@ use_cargo_tool() {
       --config 'profile.dev.package."*".opt-level=0'
 }
 
+# Installs the programs that Debian lacks from conda-forge, into $target/conda.
+install_conda_programs() {
+  [ ! -x "$target/conda/bin/cargo-deny" ] || return 0
+  command -v micromamba >/dev/null || fail "micromamba is required, to install cargo-deny and Python 3.10"
+  step micromamba create --quiet --yes --prefix "$target/conda" --channel conda-forge cargo-deny=0.19 python=3.10 pip
+}
+
 # Extracts the sources of a released commit into $target/releases/COMMIT/source.
 extract_release() {
   local commit=$1 source=$target/releases/$1/source
