@@ -1,13 +1,10 @@
 //! The configuration: turns an optional YAML file into validated values.
 //!
-//! The file is parsed once into a tree (`tree`) and walked by key (`section`, `setting`). Policies are layers (`layer`)
-//! that are merged (`services`), checked for consistency (`contradiction`) and converted for the core (`effective`).
-//! All of this is pure: the caller reads the file, finds the host name and prints. All errors are listed at once, each
-//! with file, line, column and key.
+//! `yaml` reads the file, `host` has the settings of the agent, and `policy` those of services. All of this is pure: the
+//! caller reads the file, finds the host name and prints. All errors are listed at once, each with file, line, column
+//! and key.
 //!
 //! **Invariant:** nothing but [`Config::load_tree`] makes a policy from text, so that what the core is given was checked.
-//!
-//! `encoding`, `tree`, `section` and `error` know nothing of the agent: the simulator reads its scenarios with them too.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

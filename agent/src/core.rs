@@ -6,13 +6,15 @@
 //! 1. `time`, `name`, `fnv`, `guards`, `judgement` and `outcome` are plain values.
 //! 2. `policy` configures a service, `calls` and `latency` count and time its calls, and `reason` explains its state.
 //! 3. `recovery` has the shared probes and the ramp. `breaker` is the state machine of one service.
-//! 4. `digest` is what hosts send each other. `services` stores all tracked services, with their permits and openings.
+//! 4. `digest` is what hosts send each other, and `members` describes the peers. `services` stores all tracked services,
+//!    with their permits and openings.
 //! 5. `cluster` pools the reports of peers, and decides when a service enters or leaves an opening.
 //! 6. `registry` is the entry point: it routes calls, reports, gossip and time to all of the above.
-//! 7. `checks` (health checks), `warnings` (unusual latency or failures) and `drill` (injected faults) build on these.
+//! 7. The features build on these: `proxy`, `checks` (health checks), `warnings` (unusual latency or failures), `drill`
+//!    (injected faults), `outage` (incidents and their cost) and `keys` (key rotation).
 //!
-//! **Invariant:** nothing here imports anything but std, `rand_core` and `thiserror`: no async, no clock, no entropy, no logging, no
-//! I/O, no hash map that anything iterates. A test in `tests/` reads the files to make sure.
+//! **Invariant:** nothing here imports anything but the standard library, `rand_core` and `thiserror`: no async, no clock,
+//! no entropy, no logging, no I/O, no hash map that anything iterates. A test in `tests/` reads the files to make sure.
 
 pub mod breaker;
 pub mod calls;

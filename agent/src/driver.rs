@@ -5,7 +5,8 @@
 //! connection's outbox without blocking. A session that does not drain its outbox loses its connection, without
 //! affecting the others.
 //!
-//! Each turn handles expired deadlines, then the mail, and then carries out the results (`effects`, `publish`).
+//! Each turn handles expired deadlines, then the mail, and then carries out the results (`effects`, `publish`). A
+//! feature's decisions are in `core`. Its file here converts requests and answers, logs, and sends.
 //!
 //! [`run`] prefers mail to the timer. This cannot starve deadlines, because they are also handled before every mail.
 
@@ -146,7 +147,7 @@ pub struct Driver {
     events: Events,
     ledger: Ledger,
     overrides: OverrideRegister,
-    /// When an order was last refused at the limit.
+    /// When an override was last refused at the limit.
     overrides_refused_at: Option<MonoTime>,
     replicator: Replicator,
     saving: Saving,

@@ -1,7 +1,8 @@
 //! The edge towards proxies of this host: HAProxy, Envoy and nginx.
 //!
-//! HAProxy's agent checks are answered here. Outcomes are read from HAProxy's statistics and nginx's log, and sent to
-//! the driver. nginx reads the decisions from files. Envoy asks and reports over HTTP (`http/proxies`).
+//! HAProxy's agent checks are answered here. Outcomes are read from HAProxy's statistics and the logs of Envoy and nginx
+//! (`attempt`, `log_batch`), and sent to the driver. nginx reads the decisions from files. Envoy's requests arrive over
+//! HTTP (`http/proxies`). The decisions are in `core/proxy`.
 //!
 //! It runs as a separate task: if it fails, the breakers keep working.
 

@@ -1,4 +1,4 @@
-//! Settings of the host: who this agent is, and the socket it answers on.
+//! Settings of the host. This file has the agent's identity and its socket, and each other section has a file below.
 //!
 //! Names of users and groups are only checked for their form here: whether they exist is known when the socket is
 //! made. A socket's mode is octal however it is written (`"0660"`, `0660`, `660`): nobody means another base, and YAML

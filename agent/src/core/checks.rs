@@ -278,7 +278,7 @@ fn part_of(time: Duration, rng: &mut dyn Rng) -> Duration {
     time * (rng.next_u32() >> 16) / (1 << 16)
 }
 
-/// Pingers per service. Two, because one may be sick or have a broken network.
+/// Pingers per service. Two, because one may be faulty or have a broken network.
 const PINGERS: usize = 2;
 
 /// How often per interval a host recomputes the ranking. If both pingers die, their successors take over within three

@@ -94,7 +94,7 @@ impl Cluster {
         self.judge_at = self.judge_at.or(Some(now + JUDGE_EVERY));
     }
 
-    /// When the next judgement or sick-host check is due.
+    /// When the next judgement or outlier check is due.
     pub fn deadline(&self) -> Option<MonoTime> {
         [self.judge_at, self.examine_at].into_iter().flatten().min()
     }
@@ -129,7 +129,7 @@ impl Cluster {
         })
     }
 
-    /// The peers that call a service and are neither sick nor overridden.
+    /// The peers that call a service and are neither outliers nor overridden.
     fn fit_callers(&self, now: MonoTime, name: &ServiceName) -> impl Iterator<Item = CallingPeer<'_>> + use<'_> {
         let callers = self.peers.callers(now, name);
         callers.filter(|caller| !(caller.is_overridden() || self.settings.guards.sick_host && caller.is_outlier()))

@@ -1,7 +1,7 @@
 //! What agents send each other: a small failure digest per service, and a status per host.
 //!
 //! Both carry ages and counts, never timestamps, so that two machines need not share a clock; each host that relays or
-//! stores one adds the time it held it. Hosts publish digests only for services that are not plainly healthy. Testimony
+//! stores one adds the time it held it. Hosts publish digests only for services that are not plainly healthy. A report
 //! leaves out failures that were the host's own fault: those say nothing about the service.
 //!
 //! Only the newest digest per host and service counts, by incarnation and then by sequence, on any channel. So delay,
@@ -67,7 +67,7 @@ pub struct RampStatus {
 pub struct Flags {
     /// Its own breaker is Open, by the service's failures.
     pub standing: bool,
-    /// The host is sick, so its evidence is excluded.
+    /// The host is an outlier, so its evidence is excluded.
     pub outlier: bool,
     /// The host hears fewer than half of the others.
     pub isolated: bool,

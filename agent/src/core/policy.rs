@@ -38,7 +38,7 @@ pub struct Policy {
     pub ramp: RampPlan,
     /// How long a call may take at most where the client does not say; `None` for no limit.
     pub timeout: Option<Duration>,
-    /// How many calls may be under way at a time on this host; `None` for any number.
+    /// How many calls may be in flight at a time on this host; `None` for any number.
     pub max_concurrent: Option<u64>,
     /// The share of refusals that is enforced.
     pub enforce: Rate,

@@ -67,7 +67,8 @@ impl Driver {
             cluster_override.map(|cluster_override| Push::new(now, cluster_override, self.engine.members.peers()));
         let mut waiting =
             Waiting { reply_to: None, response, revision: self.saving.revision(), deadline: now + ANSWER_MAX, push };
-        // Past the limit, the periodic exchange replicates the order, and the answer lists every peer as unconfirmed.
+        // Past the limit, the periodic exchange replicates the override, and the answer lists every peer as
+        // unconfirmed.
         let is_full = self.acknowledgements.waiting.len() >= WAITING_MAX;
         if is_full || waiting.is_complete(self.saving.attempted()) {
             let can_list = self.can_wait(asker);
@@ -85,7 +86,7 @@ impl Driver {
         answer
     }
 
-    /// Pushes orders to the peers that have not answered, and answers the commands that are complete or overdue.
+    /// Pushes overrides to the peers that have not answered, and answers the commands that are complete or overdue.
     pub(super) fn acknowledge(&mut self, now: MonoTime) {
         if self.acknowledgements.waiting.is_empty() {
             return;
@@ -112,7 +113,7 @@ impl Driver {
         }
     }
 
-    /// The answer to a command: for an order, the members that have not confirmed it, if there are any.
+    /// The answer to a command: for an override, the members that have not confirmed it, if there are any.
     fn response_of(&mut self, now: MonoTime, waiting: Waiting) -> Response {
         if self.saving.attempted() < waiting.revision {
             self.report_late_save(now);

@@ -51,7 +51,7 @@ impl InFlight {
         self.len >= ENTRIES_MAX
     }
 
-    /// Calls to a service that are under way.
+    /// Calls to a service that are in flight.
     pub(super) fn of(&self, service: &ServiceName) -> u64 {
         self.sums.get(service).copied().unwrap_or_default()
     }

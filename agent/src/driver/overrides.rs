@@ -20,8 +20,8 @@ use crate::notices::{Source, notice};
 use crate::override_wire;
 
 impl Driver {
-    /// Carries out an `Operate` or `Order` request. Returns the order if it is for the whole cluster. If this host cannot
-    /// apply it, nothing is recorded.
+    /// Carries out an `Operate` or `Order` request. Returns the override if it is for the whole cluster. If this host
+    /// cannot apply it, nothing is recorded.
     pub(super) fn operate(
         &mut self,
         now: MonoTime,
@@ -74,7 +74,7 @@ impl Driver {
         self.engine.publish_soon();
     }
 
-    /// The periodic work: marks expired orders, retries those that could not be applied, and updates the notices.
+    /// The periodic work: marks expired overrides, retries those that could not be applied, and updates the notices.
     pub(super) fn maintain_overrides(&mut self, now: MonoTime) {
         self.overrides.expire(now);
         if let Some(cluster_ms) = self.confirmed_ms(now) {
@@ -88,7 +88,7 @@ impl Driver {
         self.engine.notices.update(Source::Overrides, notices, now);
     }
 
-    /// The orders to publish on the state plane. There are none unless a member lacks the register.
+    /// The overrides to publish on the state plane. There are none unless a member lacks the register.
     pub(super) fn legacy_overrides(&self, now: MonoTime) -> BTreeMap<Subject, ClusterOverride> {
         let peers = self.engine.members.peers();
         if !peers.iter().any(|peer| peer.agent == PeerAgent::Legacy && peer.liveness != Liveness::Left) {
@@ -146,7 +146,7 @@ fn too_many() -> String {
     )
 }
 
-/// Validates an operator's command and the asker's right to give it. The hold carries its duration and reason.
+/// Validates an operator's command and the asker's right to give it. The override carries its duration and reason.
 fn command(
     engine: &Engine,
     now: MonoTime,

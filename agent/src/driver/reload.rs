@@ -31,7 +31,7 @@ pub(super) enum ReplyTo {
 /// A new configuration that is being applied to the tracked services.
 #[derive(Debug)]
 pub(super) struct Rollout {
-    /// The first place of the next step.
+    /// The first slot of the next step.
     next: u32,
     due: MonoTime,
     windows_reset: usize,

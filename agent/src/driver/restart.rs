@@ -159,7 +159,7 @@ impl Driver {
     }
 
     /// Records an override that no saved command explains as a local one, because format 1 has no local commands. Older
-    /// orders that arrive later then leave it alone.
+    /// overrides that arrive later then leave it alone.
     fn adopt_override(&mut self, kept: &Snapshot, away: Duration) {
         let SnapshotState::Overridden { state, uid, comment, left } = &kept.state else { return };
         let cluster_override = ClusterOverride {

@@ -1,13 +1,13 @@
 //! The alert plane: decides which news is pushed at once, relayed or suppressed.
 //!
 //! Alerts spread as a push epidemic. An *opening update* (a new opening or phase, or the trip of a host's own breaker)
-//! goes to [`FAN_OUT`] peers and testimony to [`FAN_OUT_REPORT`], most of them random. Each receiver relays it once.
+//! goes to [`FAN_OUT`] peers and a report to [`FAN_OUT_REPORT`], most of them random. Each receiver relays it once.
 //! With links of 1 to 3 ms and 5 % loss, a fan-out of six reaches 99 % of a hundred hosts within 10 ms; three never
 //! reaches the last 6 %. Nothing is acknowledged or resent: the state plane repairs losses.
 //!
-//! Duplicates are detected by content. Testimony is news if it is the newest for its host and service. Once its host is
+//! Duplicates are detected by content. A report is news if it is the newest for its host and service. Once its host is
 //! in an opening, only a new opening, phase, probe claim or probe result is news. Only the first two joins are relayed,
-//! because a host whose own calls fail follows two others. Peers' testimony about a refused service is relayed until
+//! because a host whose own calls fail follows two others. A peer's report about a refused service is relayed until
 //! [`OPENING_SETTLES`] after an opening update. Our own failures are sent unless our newest failure digest is in the
 //! opening. So an outage causes traffic only until all hosts are convinced.
 //!
@@ -15,7 +15,7 @@
 //! All hosts choose the same listeners, so a few hosts still have all the evidence and can judge.
 //!
 //! The first alert is sent at once. Later ones are batched for a millisecond or two, and longer as the budget runs low.
-//! Opening updates queue only behind each other, so testimony does not slow them down; with the budget spent, they wait
+//! Opening updates queue only behind each other, so a report does not slow them down; with the budget spent, they wait
 //! until it covers a fan-out. Each alert carries its age, and is dropped after waiting for [`WAIT_MAX`].
 //!
 //! This module does no I/O: `now` and the generator are arguments.
@@ -165,7 +165,7 @@ impl Alerts {
         self.add(kind, peer_report, None, now);
     }
 
-    /// Handles a message and returns its new testimony for the driver.
+    /// Handles a message and returns its new reports for the driver.
     pub(super) fn receive(&mut self, came: ReceivedAlerts<'_>, now: MonoTime) -> Vec<PeerReport> {
         let mut news = Vec::new();
         for reported in wire::read(self.me.cluster, came.message) {
@@ -225,7 +225,7 @@ impl Alerts {
         self.outnumbered_by
     }
 
-    /// Handles a peer's testimony and returns it if it is the newest.
+    /// Handles a peer's report and returns it if it is the newest.
     fn receive_entry(&mut self, reported: AlertEntry, from: SocketAddr, now: MonoTime) -> Option<PeerReport> {
         let peer_report = reported.peer_report.clone();
         let was_settled = self.is_settled(&peer_report.digest.service, now);
@@ -262,7 +262,7 @@ impl Alerts {
         }
     }
 
-    /// Whether the service has been refused long enough for all hosts to have judged. Until then, any further testimony
+    /// Whether the service has been refused long enough for all hosts to have judged. Until then, any further report
     /// may be the one that convinces a host.
     fn is_settled(&self, service: &ServiceName, now: MonoTime) -> bool {
         self.memory.refused_at(service).is_some_and(|at| {
@@ -364,7 +364,7 @@ const TO_SPARE: usize = 2;
 const GATHER_MIN: Duration = Duration::from_millis(1);
 const GATHER_TYPICAL: Duration = Duration::from_millis(2);
 
-/// The delay with the budget spent: the time to refill one fan-out of opening updates. Testimony needs less.
+/// The delay with the budget spent: the time to refill one fan-out of opening updates. A report needs less.
 const GATHER_MAX: Duration = Duration::from_millis(20);
 
 /// With the budget spent, opening updates use half of the refill. Otherwise hundreds of probes would starve the polls.
@@ -374,7 +374,7 @@ const GATHER_OPENINGS_MAX: Duration = Duration::from_millis(40);
 /// host that was silent for this long, and the state plane has the current state.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Time after an opening update by which hosts have judged from testimony. Later hosts follow the majority.
+/// Time after an opening update by which hosts have judged from a report. Later hosts follow the majority.
 const OPENING_SETTLES: Duration = Duration::from_millis(500);
 
 /// Time after an opening update during which the service counts as refused, even if this host has not joined.

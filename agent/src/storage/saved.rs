@@ -294,7 +294,7 @@ impl SavedShard {
     }
 }
 
-/// Format 1 has one list of orders. They are sorted into their shards when they are restored.
+/// Format 1 has one list of overrides. They are sorted into their shards when they are restored.
 fn overrides_of_first_format<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<SavedShard>, D::Error> {
     Ok(vec![SavedShard { orders: Vec::deserialize(input)?, ..SavedShard::default() }])
 }

@@ -1,9 +1,9 @@
 //! Batches the outcomes of page-admitted calls for the agent.
 //!
 //! Calling threads only count successes; this module reads the counts every few milliseconds while there are calls.
-//! Other outcomes arrive one by one and are sent at once, interleaved with the successes (see `weave`), so that the
-//! agent sees consecutive failures only where there were some. A batch waits until the previous one is acknowledged, so
-//! batches grow when the agent is busy.
+//! Other outcomes arrive one by one and are sent at once, interleaved with the successes (see `interleave`), so that
+//! the agent sees consecutive failures only where there were some. A batch waits until the previous one is
+//! acknowledged, so batches grow when the agent is busy.
 //!
 //! The agent also gets latency samples for its baseline, and the number of long-running calls, so that it knows what a
 //! killed process was waiting for.

@@ -17,7 +17,7 @@
 //! guards: {alerts: off}            # what the agents do without; no agent's own configuration has this key
 //! ```
 //!
-//! The file is parsed into the agent's `config::tree`, `--set` and `--hosts` modify the tree, and plain functions walk
+//! The file is parsed into the agent's `config::yaml::tree`, `--set` and `--hosts` modify it, and plain functions walk
 //! it. Every error, including an unknown key, is reported with its line and a caret. See `faults` for the kinds of
 //! faults, `services` for sizes relative to demand, and `hosts` and `groups` for ways to name hosts.
 

@@ -4,7 +4,7 @@
 //! What is shown can be read back: `config show` prints a file that loads to the same values.
 //!
 //! Numbers and switches may be quoted, because templates quote every value. Durations and rates are in `unit`, words of policies in
-//! `policy_word`.
+//! `policy/keywords`.
 
 use std::path::PathBuf;
 

@@ -17,7 +17,7 @@ pub struct Contribution {
     pub window: Option<TimeWindow>,
     /// The ancestor's streak and window serials, with the child's failures in that streak.
     pub streak: Streak,
-    /// Its part in the ancestor's testimony.
+    /// Its part in the ancestor's report.
     pub spans: Option<Box<OwnSpans>>,
 }
 

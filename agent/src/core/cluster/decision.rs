@@ -26,7 +26,7 @@ use crate::core::services::opening::{Opening, OpeningEntry};
 use crate::core::services::{Service, Services};
 use crate::core::time::MonoTime;
 
-/// The callers of one service that count: those that are not sick or overridden, this host among them.
+/// The callers of one service that count: those that are not outliers or overridden, this host among them.
 pub(super) struct EligibleCallers<'a> {
     cluster: &'a Cluster,
     callers: Vec<CallingPeer<'a>>,

@@ -39,7 +39,7 @@ impl Cluster {
     pub fn call_failed(&mut self, now: MonoTime, slot: SlotId, service: &mut Service) -> Option<Urgency> {
         self.unwell.insert(slot);
         self.promises.check(now, slot, service);
-        // A host can only find itself sick by comparison with others.
+        // A host can only find itself an outlier by comparison with others.
         self.examine_at = self.examine_at.or(self.peers.is_anybody_known().then(|| now + LOOK_EVERY));
         // An open breaker has already raised its alert.
         if service.state() == StateKind::Open || service.evidence.alerted.is_some_and(|at| now.since(at) < ALERT_EVERY)
@@ -74,7 +74,7 @@ impl Cluster {
     fn digest(&self, now: MonoTime, service: &Service, spans: Spans) -> Option<FailureDigest> {
         let state = match service.state() {
             StateKind::ForcedOpen | StateKind::Disabled => return None,
-            // MetricsOnly lets calls through, so its testimony is valid. The override itself is not reported.
+            // MetricsOnly lets calls through, so its report is valid. The override itself is not reported.
             StateKind::MetricsOnly | StateKind::Closed => StateKind::Closed,
             state @ (StateKind::Open | StateKind::HalfOpen | StateKind::Ramping) => state,
         };

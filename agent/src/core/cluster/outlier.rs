@@ -1,6 +1,6 @@
-//! Detects that this host is sick: its calls fail where others' succeed. A sick host's evidence is excluded.
+//! Detects that this host is an outlier: its calls fail where others' succeed. An outlier's evidence is excluded.
 //!
-//! A broken network card, a full disk or a wrong clock makes every call of one host fail, so its testimony is honest
+//! A broken network card, a full disk or a wrong clock makes every call of one host fail, so its report is honest
 //! but useless. The host diagnoses itself: for five seconds, at least three services and half of those it calls fail
 //! here but not on its peers. The rule is slow on purpose. Below 30 % of the callers such hosts can open nothing
 //! anyway, and a faster rule would discount the first hosts that see a real outage.
@@ -40,7 +40,7 @@ pub struct Symptoms {
 }
 
 impl Cluster {
-    /// Checks whether this host is sick, if that is due.
+    /// Checks whether this host is an outlier, if that is due.
     pub fn examine(&mut self, now: MonoTime, services: &Services) -> Option<HostNotice> {
         self.examine_at.filter(|at| *at <= now)?;
         let symptoms = self.symptoms(now, services);
@@ -77,7 +77,7 @@ impl Cluster {
 }
 
 impl Health {
-    /// Updates the state from the symptoms. Returns a notice if the host became sick or well.
+    /// Updates the state from the symptoms. Returns a notice if the host became an outlier or ceased to be one.
     pub fn look(&mut self, now: MonoTime, symptoms: Symptoms) -> Option<HostNotice> {
         let was = self.is_outlier();
         *self = match (*self, symptoms.indicate_outlier()) {
@@ -102,7 +102,7 @@ impl Symptoms {
     }
 }
 
-/// Whether the service fails here and is in no opening. HalfOpen after failures still counts, or a sick host would seem
+/// Whether the service fails here and is in no opening. HalfOpen after failures still counts, or an outlier would seem
 /// well whenever its breakers probe.
 fn fails(now: MonoTime, service: &Service) -> bool {
     let part = &service.evidence;
@@ -125,7 +125,7 @@ fn is_called(now: MonoTime, service: &Service) -> bool {
 pub(super) const SEEN_IN: usize = 4;
 
 /// The one-minute span, in which a service must have been called to count. An unused breaker stays Open for an hour,
-/// and would keep the host sick for as long.
+/// and would keep the host an outlier for as long.
 const CALLED_IN: usize = 6;
 
 /// Fewest own failures by which a service fails here.

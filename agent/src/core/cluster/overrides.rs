@@ -1,14 +1,14 @@
 //! Cluster-wide overrides: one replicated last-writer-wins register for each service.
 //!
-//! Every host has the whole register. An order's stamp comes from a hybrid logical clock (`clocks`), so the latest
+//! Every host has the whole register. An override's stamp comes from a hybrid logical clock (`clocks`), so the latest
 //! command wins even if two were given on both sides of a partition. Merging is commutative and idempotent, and hosts
-//! with equal checksums have the same orders (`shard`).
+//! with equal checksums have the same overrides (`shard`).
 //!
-//! An order travels with its age, measured on monotonic clocks, in direct messages only. A timed one therefore ends at
-//! the same moment on all hosts, whatever their wall clocks say. A downtime is measured by the wall clock, so an age that
-//! includes one is checked against the cluster time.
+//! An override travels with its age, measured on monotonic clocks, in direct messages only. A timed one therefore ends
+//! at the same moment on all hosts, whatever their wall clocks say. A downtime is measured by the wall clock, so an age
+//! that includes one is checked against the cluster time.
 //!
-//! A command for one host takes part in the same ordering: it stands until a later order arrives. A deploy has a
+//! A command for one host takes part in the same ordering: it stands until a later override arrives. A deploy has a
 //! register of its own. It changes no state and revokes nothing.
 
 pub mod clocks;
@@ -46,7 +46,7 @@ pub struct TooMany;
 /// A message between the registers of two hosts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Replication {
-    /// A new order, from the host where it was issued. `cluster_ms` is the sender's cluster time.
+    /// A new override, from the host where it was issued. `cluster_ms` is the sender's cluster time.
     Push { cluster_override: ClusterOverride, cluster_ms: u64 },
     /// Answers a push.
     Confirm { host: HostId, subject: Subject, number: u64, is_applied: bool },
@@ -63,7 +63,8 @@ impl Default for OverrideRegister {
 }
 
 impl OverrideRegister {
-    /// Stamps an order that is issued on this host. It is not stored until it is passed to [`OverrideRegister::record`].
+    /// Stamps an override that is issued on this host. It is not stored until it is passed to
+    /// [`OverrideRegister::record`].
     pub fn stamp(
         &self,
         now: MonoTime,
@@ -84,7 +85,7 @@ impl OverrideRegister {
         Ok(ClusterOverride { number: cluster_ms.max(previous + 1), ..cluster_override })
     }
 
-    /// Stores an order that this host has issued and applied.
+    /// Stores an override that this host has issued and applied.
     pub fn record(&mut self, now: MonoTime, cluster_override: ClusterOverride) {
         let subject = cluster_override.subject();
         let shard = self.shard_mut(&subject);
@@ -98,14 +99,14 @@ impl OverrideRegister {
         self.shard_mut(&cluster_override.subject()).record_local(now, cluster_override);
     }
 
-    /// Merges an order from a peer. Returns whether the register changed.
+    /// Merges an override from a peer. Returns whether the register changed.
     pub fn merge_override(&mut self, now: MonoTime, cluster_override: ClusterOverride) -> bool {
         cluster_override.number <= NUMBER_MAX
             && self.shard_mut(&cluster_override.subject()).merge_override(now, cluster_override)
     }
 
-    /// Merges an order that `relay`, an agent without the register, publishes. Such an agent forgets old orders and then
-    /// counts from one again, so a command that was just given there gets a stamp if its number would lose.
+    /// Merges an override that `relay`, an agent without the register, publishes. Such an agent forgets old overrides
+    /// and then counts from one again, so a command that was just given there gets a stamp if its number would lose.
     pub fn merge_legacy(
         &mut self,
         now: MonoTime,
@@ -143,12 +144,12 @@ impl OverrideRegister {
         self.shards.get_mut(state.index).is_some_and(|shard| shard.merge(now, state))
     }
 
-    /// Marks the orders whose time is over. Returns whether there were any.
+    /// Marks the overrides whose time is over. Returns whether there were any.
     pub fn expire(&mut self, now: MonoTime) -> bool {
         self.shards.iter_mut().filter_map(|shard| shard.expire(now).then_some(())).count() > 0
     }
 
-    /// Corrects estimated ages, given a cluster time that several clocks confirm. Corrected orders become pending.
+    /// Corrects estimated ages, given a cluster time that several clocks confirm. Corrected overrides become pending.
     pub fn correct_ages(&mut self, now: MonoTime, cluster_ms: u64) {
         self.shards.iter_mut().for_each(|shard| shard.correct_ages(now, cluster_ms));
     }
@@ -183,7 +184,7 @@ impl OverrideRegister {
         }
     }
 
-    /// Whether this host has applied the order, and nothing later. `None` if it has not received it.
+    /// Whether this host has applied the override, and nothing later. `None` if it has not received it.
     pub fn is_applied(&self, cluster_override: &ClusterOverride) -> Option<bool> {
         let subject = cluster_override.subject();
         let shard = self.shard(&subject);
@@ -212,8 +213,8 @@ impl OverrideRegister {
         indices.map(|index| self.shards[index].state(now, index)).collect()
     }
 
-    /// The orders that this host publishes for agents without the register: the latest of those that it issued or is a
-    /// carrier of. Timed orders that have ended are left out, because such an agent can misjudge their age.
+    /// The overrides that this host publishes for agents without the register: the latest of those that it issued or is
+    /// a carrier of. Timed overrides that have ended are left out, because such an agent can misjudge their age.
     pub fn for_legacy_peers(
         &self,
         now: MonoTime,
@@ -301,7 +302,7 @@ pub const SHARDS: usize = 64;
 /// Most cluster-wide overrides and deploys in force. Those that have ended do not count.
 pub const OVERRIDES_MAX: usize = 1_024;
 
-/// Most orders in force in one shard: four times the average at the limit, which leaves room for tombstones.
+/// Most overrides in force in one shard: four times the average at the limit, which leaves room for tombstones.
 const SHARD_IN_FORCE_MAX: usize = 64;
 
 /// The highest stamp accepted. Agents without the register have the same limit.
@@ -313,10 +314,10 @@ const RELEASE_FRESH: Duration = Duration::from_secs(10);
 /// The age up to which the estimate from heartbeats is good enough to place a command in time.
 const JUST_ISSUED: Duration = Duration::from_secs(5);
 
-/// Hosts that publish an order for agents without the register, besides the one that issued it.
+/// Hosts that publish an override for agents without the register, besides the one that issued it.
 const CARRIERS: usize = 3;
 
-/// Most orders that an agent without the register stores.
+/// Most overrides that an agent without the register stores.
 pub const LEGACY_OVERRIDES_MAX: usize = 256;
 
 /// How long an agent without the register remembers a force-close or reset.

@@ -1,6 +1,6 @@
 //! What this host knows about its peers: membership, their status, and their reports on each service.
 //!
-//! Only the newest testimony per host and service counts, by incarnation and then by sequence, so duplicates, delay and
+//! Only the newest report per host and service counts, by incarnation and then by sequence, so duplicates, delay and
 //! reordering converge. Of two copies, the one that implies the greater age wins, because transit time can only be
 //! undercounted. A higher incarnation replaces everything from the previous one.
 //!
@@ -8,7 +8,7 @@
 //! known for a minute. Its reports are kept while it is known; spans fade with age, stays in openings do not. Alerts
 //! are never withdrawn, so they expire after a minute unless the state plane confirms them.
 //!
-//! Hosts and testimonies are bounded. At a limit, new entries are dropped and counted, but existing ones are still
+//! Hosts and reports are bounded. At a limit, new entries are dropped and counted, but existing ones are still
 //! updated.
 
 mod calling_peer;
@@ -46,7 +46,7 @@ pub struct PeerTimeouts {
     pub known_for: Duration,
 }
 
-/// How a testimony came.
+/// How a report came.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Channel {
     /// By an alert: its host need not keep it on the state plane.
@@ -60,7 +60,7 @@ impl Peers {
         Self { reach, ..Self::default() }
     }
 
-    /// Stores a peer's testimony. Returns whether it was new.
+    /// Stores a peer's report. Returns whether it was new.
     pub fn receive(&mut self, now: MonoTime, peer_report: &PeerReport, way: Channel) -> bool {
         let made = Moment::before(now, peer_report.age);
         // An impossibly high number is a lie or a fault, and no later opening could exceed it.
@@ -87,7 +87,7 @@ impl Peers {
         is_news
     }
 
-    /// Withdraws a peer's testimony on a service.
+    /// Withdraws a peer's report on a service.
     pub fn withdrawn(&mut self, now: MonoTime, host: &HostId, service: &ServiceName) {
         let Some(of_service) = self.services.get_mut(service) else { return };
         self.peer_reports -= of_service.withdraw(now, host);
@@ -129,7 +129,7 @@ impl Peers {
         self.sweep(now);
     }
 
-    /// Drops old withdrawn testimonies and unconfirmed alerts, so that short-lived instances cannot fill the store.
+    /// Drops old withdrawn reports and unconfirmed alerts, so that short-lived instances cannot fill the store.
     fn sweep(&mut self, now: MonoTime) {
         let mut swept = Vec::new();
         for (service, of_service) in &mut self.services {
@@ -213,12 +213,12 @@ impl Peers {
         services.filter(|(_, of_service)| of_service.peer_reports().next().is_some()).map(|(name, _)| name)
     }
 
-    /// Whether any peer has a testimony on the service.
+    /// Whether any peer has a report on the service.
     pub fn report_on(&self, service: &ServiceName) -> bool {
         self.services.get(service).is_some_and(|of_service| of_service.peer_reports().next().is_some())
     }
 
-    /// How many testimonies and hosts were dropped at a limit.
+    /// How many reports and hosts were dropped at a limit.
     pub fn dropped(&self) -> u64 {
         self.dropped
     }
@@ -295,7 +295,7 @@ pub const REACHABLE_FOR_MIN: Duration = Duration::from_secs(3);
 /// How long a silent peer stays known, and counts when this host checks whether it hears enough peers.
 pub const KNOWN_FOR_MIN: Duration = Duration::from_secs(60);
 
-/// Most testimonies kept: 200 failing services on 500 hosts; about 400 bytes each, 40 MB.
+/// Most reports kept: 200 failing services on 500 hosts; about 400 bytes each, 40 MB.
 pub const PEER_REPORTS_MAX: usize = 100_000;
 
 /// Most hosts heard of: twice what gossip's own messages can carry.

@@ -10,7 +10,7 @@
 //! **Enough hosts** are 30 % of all callers, and two at least. In a short span few callers of a quiet service have a
 //! call at all. So a host that calls once in four spans counts as four, up to a fifth of those needed; one that calls
 //! in each span, or whose own breaker is open, counts as one. (A quorum of only the hosts expected to call would let
-//! two busy sick hosts of ten decide for all.) Hosts whose own breaker is Open on the service's failures suffice
+//! two busy outliers of ten decide for all.) Hosts whose own breaker is Open on the service's failures suffice
 //! without a rate: two hosts that call ten times a second both trip before their calls are enough to judge by, and
 //! would come back one by one, up to 20 s later.
 //!
@@ -87,7 +87,7 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
     }
 }
 
-/// Returns how many of `callers` must agree: more than the sick or lying hosts we tolerate, and at least two.
+/// Returns how many of `callers` must agree: more than the faulty or lying hosts we tolerate, and at least two.
 pub fn quorum(callers: usize) -> usize {
     (callers * QUORUM_PERCENT).div_ceil(100).max(QUORUM_MIN)
 }

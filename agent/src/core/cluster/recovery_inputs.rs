@@ -2,7 +2,7 @@
 //!
 //! Probes are a budget of the whole cluster. The next one goes to a real call on the host that is first in the order of
 //! probers, among those in the same opening whose callers want it; should that one not take it, twice as many hosts may every
-//! tenth of a second. A sick host probes nothing.
+//! tenth of a second. An outlier probes nothing.
 
 use std::time::Duration;
 

@@ -385,7 +385,7 @@ const BACK: i64 = -150_000;
 /// After this many stages without a sign of overload, the level has risen by half, and climbs again.
 const CALM_STAGES: u32 = 4;
 
-/// A host with this many successes in a row ignores the failures of its peers, which may be sick.
+/// A host with this many successes in a row ignores the failures of its peers, which may be outliers.
 const UNAFFECTED: u32 = 20;
 
 /// The cut per stage while more calls fail than the baseline explains, in parts per million of the share.

@@ -1,4 +1,4 @@
-//! Propagates a change of state to the ancestors, the testimony, the deadline and the watchers.
+//! Propagates a change of state to the ancestors, the report, the deadline and the watchers.
 //!
 //! All changes pass through here, local ones and those of openings. So a service that opens is always withdrawn from
 //! its ancestors, and its deadline is always current.

@@ -29,7 +29,7 @@ impl Registry {
         }
     }
 
-    /// Withdraws a peer's testimony: the service is plainly healthy there, or the peer is gone.
+    /// Withdraws a peer's report: the service is plainly healthy there, or the peer is gone.
     pub fn withdrawn(&mut self, context: &mut Context<'_>, host: &HostId, name: &ServiceName) {
         self.advance(context);
         self.cluster.peers.withdrawn(context.now, host, name);

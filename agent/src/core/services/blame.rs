@@ -3,7 +3,7 @@
 //! The breaker of `payments` counts the calls to all its instances, and opens for all of them. A child that opens
 //! withdraws its outcomes. But one that fails just below its threshold, is held closed or only measures could still
 //! open its parent for healthy siblings. So a parent opens only if two thirds of the required counts remain without any
-//! one child. The parent's testimony omits the child with the most failures, so the cluster follows the same rule
+//! one child. The parent's report omits the child with the most failures, so the cluster follows the same rule
 //! without knowing about children.
 
 use super::SlotId;
@@ -109,7 +109,7 @@ impl Services {
 const LOOKED_AT_MAX: usize = 1_000;
 
 impl Service {
-    /// Returns its contribution to its parent's testimony.
+    /// Returns its contribution to its parent's report.
     fn part_above(&self, now: MonoTime) -> Spans {
         let spans = self.contributions.first().and_then(|share| share.spans.as_ref());
         spans.map(|spans| spans.counted(now)).unwrap_or_default()

@@ -4,7 +4,7 @@
 //! - If this host's own calls opened it, it closes when peers or a health check find the service healthy. Its Open time
 //!   must be over, and it must have had no calls for that long, so that a rare caller keeps its protection.
 //! - If anything else opened it (an override that ended, peers, a health check), it closes unless it is known to fail.
-//! - It closes in any case after an hour without calls, and after a minute if its place in the store is needed.
+//! - It closes in any case after an hour without calls, and after a minute if its slot in the store is needed.
 //!
 //! A breaker whose health check fails has a cause, and stays open.
 

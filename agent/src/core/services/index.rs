@@ -1,5 +1,5 @@
-//! From a name to its place among the services, in constant time: an ordered map of 10,000 names costs fourteen comparisons
-//! and as many cache misses on every call.
+//! From a name to its slot among the services, in constant time: an ordered map of 10,000 names costs fourteen
+//! comparisons and as many cache misses on every call.
 //!
 //! It is never iterated, so its order decides nothing; the store keeps an ordered map beside it for that. The seed is
 //! passed in and secret, so names cannot be chosen to collide. The hash folds 64 by 64 bit products, as wyhash does.

@@ -1,7 +1,7 @@
-//! A service's cluster state on this host: the host's own testimony, and its stay in an opening.
+//! A service's cluster state on this host: the host's own report, and its stay in an opening.
 //!
-//! Testimony is the host's own calls and nothing else: what peers say never gets in here, and being in an opening is no
-//! testimony. It is emptied when the breaker closes and when an opening is left, because calls from before that say
+//! It counts the host's own calls and nothing else: what peers say never gets in here, and being in an opening is no
+//! evidence. It is emptied when the breaker closes and when an opening is left, because calls from before that say
 //! nothing about the service as it is now: a service called once a minute would otherwise be opened again by the same
 //! failures.
 
@@ -51,7 +51,7 @@ impl OwnEvidence {
         }
     }
 
-    /// Clears the testimony.
+    /// Clears the report.
     pub fn forget(&mut self) {
         self.spans = OwnSpans::default();
         self.row = 0;

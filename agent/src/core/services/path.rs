@@ -140,7 +140,7 @@ impl Path {
         self.slots().iter().for_each(|slot| services.at_mut(*slot).in_flight_total -= 1);
     }
 
-    /// Adds an outcome to the host's own testimony, and to what each child has put into it.
+    /// Adds an outcome to the host's own report, and to what each child has put into it.
     #[inline]
     pub fn record_own(self, services: &mut Services, now: MonoTime, level: usize, sample: Sample) -> Option<Span> {
         let calls = services.at_mut(self.slots()[level]).evidence.record_own(now, sample)?;

@@ -18,7 +18,7 @@ use crate::core::breaker::Grant;
 use crate::core::name::SEGMENTS_MAX;
 use crate::core::time::MonoTime;
 
-/// The number of a permit: its place and a serial number.
+/// The number of a permit: its cell and a serial number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PermitId(u64);
 
@@ -37,7 +37,7 @@ pub struct Permit {
     pub since: MonoTime,
     /// When its lease runs out (inclusive).
     pub until: MonoTime,
-    /// The place of its service.
+    /// The slot of its service.
     pub service: SlotId,
     /// What each breaker of the path gave, the deepest first.
     pub grants: [Grant; SEGMENTS_MAX],
@@ -49,7 +49,7 @@ pub struct Permit {
 pub struct Permits {
     cells: Vec<PermitCell>,
     free: Vec<u32>,
-    /// The first place of each list of permits by holder.
+    /// The first cell of each list of permits by holder.
     heads: Box<[Option<u32>]>,
     probes: BTreeSet<(MonoTime, u32)>,
     serial: u32,

@@ -252,7 +252,7 @@ impl Service {
         }
     }
 
-    /// Updates the testimony after a local transition. Returns whether the service's failures just opened the breaker.
+    /// Updates the report after a local transition. Returns whether the service's failures just opened the breaker.
     pub fn follow(&mut self, now: MonoTime, change: &Transition) -> bool {
         // Evidence from a completed ramp is still current.
         if change.from != StateKind::Ramping || change.to != StateKind::Closed {

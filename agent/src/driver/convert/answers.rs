@@ -52,7 +52,7 @@ pub fn failure(code: FailureCode, text: String) -> Failure {
     Failure { code, text }
 }
 
-/// Builds a rejection. `place` is the opening that the refusing service is in, if any.
+/// Builds a rejection. `opening` is the opening that the refusing service is in, if any.
 pub fn rejection(rejected: &Rejected, opening: Option<&OpeningView>) -> Rejection {
     let Refusal { state: kind, reason: why, retry_after } = &rejected.refusal;
     Rejection {

@@ -1,4 +1,4 @@
-//! Converts the core's evidence to protocol types: judgements, openings and their steps, and peers' testimonies.
+//! Converts the core's evidence to protocol types: judgements, openings and their steps, and peers' reports.
 //!
 //! The numbers shown are exactly those that the decision used. Only a service's list of peers is truncated to fit a
 //! frame, keeping the newest.
@@ -90,7 +90,7 @@ pub(crate) fn judgement(judged: &Judgement) -> JudgementStatus {
     }
 }
 
-/// Converts as many testimonies as fit, newest first.
+/// Converts as many reports as fit, newest first.
 pub(crate) fn peers(mut peer_reports: Vec<PeerReport>, known: &MemberList) -> Vec<PeerDigest> {
     peer_reports.sort_by(|a, b| (a.age, &a.host).cmp(&(b.age, &b.host)));
     let mut room = PEERS_BYTES_MAX;

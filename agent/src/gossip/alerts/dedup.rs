@@ -1,4 +1,4 @@
-//! Duplicate detection: the newest testimony's version per host and service, and the progress of each opening.
+//! Duplicate detection: the newest report's version per host and service, and the progress of each opening.
 //!
 //! An alert is news if it changes this state. The state holds only maxima and unions, so order and repetition do not
 //! matter. Both maps are bounded and evict the least recently updated entry. An evicted entry may count as news again,
@@ -17,7 +17,7 @@ pub(super) struct SeenAlerts {
     services: LruMap<ServiceName, SeenOpenings>,
 }
 
-/// Identifies the newest testimony of a host about a service.
+/// Identifies the newest report of a host about a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct SeenVersion {
     /// Incarnation and sequence.
@@ -26,7 +26,7 @@ struct SeenVersion {
     stands: bool,
 }
 
-/// What is new in a testimony.
+/// What is new in a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Novelty {
     /// It is the newest for its host and service.
@@ -80,7 +80,7 @@ impl SeenAlerts {
         Self { newest: LruMap::new(NEWEST_MAX), services: LruMap::new(SERVICES_MAX) }
     }
 
-    /// Records testimony and returns what is new in it.
+    /// Records a report and returns what is new in it.
     pub(super) fn take(&mut self, peer_report: &PeerReport, now: MonoTime) -> Novelty {
         let PeerReport { host, incarnation, digest, .. } = peer_report;
         let version = (*incarnation, digest.sequence);
@@ -184,7 +184,7 @@ impl<K: Ord + Clone, V: Default> LruMap<K, V> {
     }
 }
 
-/// Most hosts and services whose newest testimony is remembered: 160 services failing on each of 100 hosts, 4 MB. At
+/// Most hosts and services whose newest report is remembered: 160 services failing on each of 100 hosts, 4 MB. At
 /// rest none is.
 pub(super) const NEWEST_MAX: usize = 16_384;
 

@@ -14,7 +14,7 @@ pub(super) enum AlertKind {
     ListenersOnly,
     /// The results of calls during a ramp.
     Poll,
-    /// Consecutive failures, and relayed testimony.
+    /// Consecutive failures, and relayed reports.
     Failing,
     /// A probe's claim or result. It ranks low so that probes of two hundred services cannot starve the evidence about
     /// another one. A lost claim only costs an extra probe.

@@ -1,6 +1,6 @@
-//! The bounded priority queue of alerts to send. It holds the newest testimony of each host and service.
+//! The bounded priority queue of alerts to send. It holds the newest report of each host and service.
 //!
-//! Newer testimony replaces a queued one and takes the better of their two positions. A full queue drops the oldest
+//! A newer report replaces a queued one and takes the better of their two positions. A full queue drops the oldest
 //! alert of the least urgent kind.
 
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@
 //! version, 1 | tag of the cluster, 4 | entries, each: length, 2 | bincode
 //! ```
 //! All integers outside bincode are little endian. The tag separates clusters that share a key and an address. An entry
-//! is testimony: its audience, host, age in microseconds (a relay holds it for one or two milliseconds) and service.
+//! is a report: its audience, host, age in microseconds (a relay holds it for one or two milliseconds) and service.
 //! Entries are length-prefixed, so an unreadable one does not affect the others. A message without entries is a
 //! greeting, which completes the transport's handshake ahead of the first alert.
 

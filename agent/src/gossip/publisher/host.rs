@@ -1,8 +1,8 @@
 //! Decides when the host's status is rewritten.
 //!
 //! The value is long and reaches every host, so it is normally written at most twice a minute. Changes that would
-//! mislead peers are urgent: a withdrawn rate, or a sick or deaf host. A new host's status fills up quickly, so it is
-//! also written after 1, 2, 4, 8 and 16 s.
+//! mislead peers are urgent: a withdrawn rate, or an outlier or an isolated host. A new host's status fills up quickly,
+//! so it is also written after 1, 2, 4, 8 and 16 s.
 
 use std::time::Duration;
 

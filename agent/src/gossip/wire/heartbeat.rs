@@ -4,7 +4,7 @@
 //! heartbeats faster than values. So the writer stamps a value with its heartbeat and the recent time per beat, and the
 //! reader counts the beats since. (The heartbeat also advances with each received message, so its pace depends on the
 //! cluster and must be sent.) The estimate omits the last hop, which takes up to two intervals. The reader ages the
-//! counts by that much, so testimony from the state plane has no weight in short spans.
+//! counts by that much, so a report from the state plane has no weight in short spans.
 
 use std::time::Duration;
 

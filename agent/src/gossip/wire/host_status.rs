@@ -29,7 +29,7 @@ pub(crate) struct Octaves(u8);
 #[derive(Serialize, Deserialize)]
 pub(crate) struct WireHost {
     zone: Option<String>,
-    /// Bit 0: sick; bit 1: deaf.
+    /// Bit 0: outlier; bit 1: isolated.
     flags: u8,
     rates: Vec<WireRate>,
 }

@@ -1,4 +1,4 @@
-//! The cluster time, which stamps orders.
+//! The cluster time, which stamps overrides.
 //!
 //! It is this host's wall clock, unless that differs by more than [`SKEW_MAX`] from the median of a few peers' clocks
 //! and its own. Then it is that median. Samples are kept relative to the monotonic clock, so they stay valid through a
@@ -79,7 +79,7 @@ pub const SAMPLES_MAX: usize = 6;
 /// How long a sample counts. A monotonic clock that drifts by 50 ppm stays within the tolerance for eleven hours.
 const SAMPLE_LIFE: Duration = Duration::from_secs(6 * 3_600);
 
-/// The year 6429. It leaves as many stamps again for orders that follow one with such a stamp.
+/// The year 6429. It leaves as many stamps again for overrides that follow one with such a stamp.
 const CLOCK_MAX: u64 = 1 << 47;
 
 #[cfg(test)]

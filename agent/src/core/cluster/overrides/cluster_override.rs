@@ -32,7 +32,7 @@ pub struct ClusterOverride {
     pub is_estimated: bool,
 }
 
-/// The key of an order. A later order replaces an earlier one with the same subject.
+/// The key of an override. A later override replaces an earlier one with the same subject.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subject {
     pub service: ServiceName,
@@ -56,13 +56,13 @@ pub enum Command {
     Deploy,
 }
 
-/// An order with its times on this host's monotonic clock.
+/// An override with its times on this host's monotonic clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     /// Its `age` is not maintained; see [`Entry::override_at`].
     pub(super) cluster_override: ClusterOverride,
     pub(super) issued: Moment,
-    /// When this host may mark it as expired. This ignores the order's age, which a restart with a wrong clock
+    /// When this host may mark it as expired. This ignores the override's age, which a restart with a wrong clock
     /// falsifies, so that no such host can end an override for the others.
     pub(super) expires: Option<MonoTime>,
 }
@@ -125,7 +125,7 @@ impl Entry {
         Self { issued: Moment::before(now, cluster_override.age), expires, cluster_override }
     }
 
-    /// Returns the order with its current age.
+    /// Returns the override with its current age.
     pub(super) fn override_at(&self, now: MonoTime) -> ClusterOverride {
         ClusterOverride { age: self.issued.age(now), ..self.cluster_override.clone() }
     }
@@ -136,5 +136,5 @@ impl Entry {
     }
 }
 
-/// The delay before an order is marked as expired. It lets each host end the override on its own timer first.
+/// The delay before an override is marked as expired. It lets each host end the override on its own timer first.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(2);

@@ -1,8 +1,8 @@
 //! One shard of the register: the latest order of each subject whose name hashes to it.
 //!
-//! An ended order stays as a tombstone, so that a host that was absent cannot bring back what it replaced. Tombstones
-//! are bounded by number, not by time. When the oldest is dropped, its stamp becomes the shard's *horizon*. An order at
-//! or below a host's horizon that the host does not have was replaced there, and every host drops it.
+//! An ended override stays as a tombstone, so that a host that was absent cannot bring back what it replaced.
+//! Tombstones are bounded by number, not by time. When the oldest is dropped, its stamp becomes the shard's *horizon*.
+//! An override at or below a host's horizon that the host does not have was replaced there, and every host drops it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub struct ShardState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShardSnapshot {
     pub state: ShardState,
-    /// The subjects whose order this host has yet to apply.
+    /// The subjects whose override this host has yet to apply.
     pub pending: Vec<Subject>,
     /// The commands for this host alone.
     pub local: Vec<ClusterOverride>,
@@ -39,14 +39,14 @@ pub(super) struct Shard {
     /// The earliest time at which an entry is marked as expired.
     next_expiry: Option<MonoTime>,
     pub(super) pending: BTreeSet<Subject>,
-    /// The latest command for this host alone, for each subject, unless a later order has replaced it.
+    /// The latest command for this host alone, for each subject, unless a later override has replaced it.
     pub(super) local: BTreeMap<Subject, Entry>,
     /// Whether it changed since it was last saved.
     pub(super) is_modified: bool,
 }
 
 impl Shard {
-    /// Merges one order. Returns whether anything changed.
+    /// Merges one override. Returns whether anything changed.
     pub(super) fn merge_override(&mut self, now: MonoTime, cluster_override: ClusterOverride) -> bool {
         self.insert(now, cluster_override);
         self.refresh()
@@ -75,7 +75,7 @@ impl Shard {
         self.refresh()
     }
 
-    /// Corrects the estimated ages of timed orders that a wrong wall clock has falsified.
+    /// Corrects the estimated ages of timed overrides that a wrong wall clock has falsified.
     pub(super) fn correct_ages(&mut self, now: MonoTime, cluster_ms: u64) {
         for (subject, Entry { cluster_override, issued, .. }) in &mut self.entries {
             let is_uncertain =
@@ -84,7 +84,7 @@ impl Shard {
             let (estimate, age) = (issued.age(now), Duration::from_millis(cluster_ms.saturating_sub(issued_ms)));
             // The issuer's clock and this one may each be off by the tolerance.
             if age.abs_diff(estimate) > SKEW_MAX * 2 {
-                // A local command that followed the order must stay the later one.
+                // A local command that followed the override must stay the later one.
                 if let Some(local) = self.local.get_mut(subject).filter(|local| local.issued >= *issued) {
                     local.issued = local.issued.max(Moment::before(now, age));
                 }
@@ -175,7 +175,7 @@ impl Shard {
     }
 }
 
-/// Most orders in a shard, tombstones included. With the longest names and reasons they fit in one message.
+/// Most overrides in a shard, tombstones included. With the longest names and reasons they fit in one message.
 pub const SHARD_MAX: usize = 80;
 
 /// Most local commands remembered in a shard: about one for each service that an agent can track.

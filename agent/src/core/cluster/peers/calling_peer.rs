@@ -18,7 +18,7 @@ pub struct CallingPeer<'a> {
     pub status: &'a HostStatus,
     /// How often it calls, in calls per 1,000 s; 0 if it does not say.
     pub rate: u32,
-    /// Its latest testimony, with its age.
+    /// Its latest report, with its age.
     pub latest: Option<(&'a PeerReport, Duration)>,
 }
 

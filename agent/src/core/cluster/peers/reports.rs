@@ -1,4 +1,4 @@
-//! Peer reports on one service: each peer's rate and newest testimony, and the opening numbers.
+//! Peer reports on one service: each peer's rate and newest report, and the opening numbers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +37,7 @@ enum Validity {
     Holds,
     /// Received only by alerts, which are never withdrawn.
     Alerted,
-    /// A tombstone, kept so that older testimony that arrives late is recognised.
+    /// A tombstone, kept so that an older report that arrives late is recognised.
     Withdrawn,
 }
 
@@ -74,17 +74,17 @@ impl ServiceReports {
         self.reports.iter()
     }
 
-    /// Returns all testimonies that are not withdrawn, including those of silent peers.
+    /// Returns all reports that are not withdrawn, including those of silent peers.
     pub fn peer_reports(&self) -> impl Iterator<Item = &LatestReport> {
         self.reports.values().filter_map(ServiceReport::peer_report)
     }
 
-    /// Whether a testimony of this host is kept, though it may be withdrawn.
+    /// Whether a report of this host is kept, though it may be withdrawn.
     pub(super) fn knows(&self, host: &HostId) -> bool {
         self.reports.get(host).is_some_and(|report| report.latest.is_some())
     }
 
-    /// Stores a testimony. Returns whether it was new.
+    /// Stores a report. Returns whether it was new.
     pub(super) fn receive(&mut self, host: &HostId, made: Moment, peer_report: &PeerReport, way: Channel) -> bool {
         let validity = if way == Channel::Alert { Validity::Alerted } else { Validity::Holds };
         let mut latest = LatestReport { peer_report: peer_report.clone(), made, validity };
@@ -112,7 +112,7 @@ impl ServiceReports {
         }
     }
 
-    /// Returns how many testimonies were removed.
+    /// Returns how many reports were removed.
     pub(super) fn withdraw(&mut self, now: MonoTime, host: &HostId) -> usize {
         if let Some(latest) = self.reports.get_mut(host).and_then(|report| report.latest.as_mut()) {
             latest.validity = Validity::Withdrawn;
@@ -120,7 +120,7 @@ impl ServiceReports {
         self.sweep(now)
     }
 
-    /// Drops expired tombstones and unconfirmed alerts. Returns how many testimonies were removed.
+    /// Drops expired tombstones and unconfirmed alerts. Returns how many reports were removed.
     pub(super) fn sweep(&mut self, now: MonoTime) -> usize {
         let mut gone = 0;
         for report in self.reports.values_mut() {
@@ -144,7 +144,7 @@ impl ServiceReports {
         self.clean();
     }
 
-    /// Returns how many testimonies were removed.
+    /// Returns how many reports were removed.
     pub(super) fn forget(&mut self, host: &HostId) -> usize {
         self.reports.remove(host).map_or(0, |report| usize::from(report.latest.is_some()))
     }
@@ -160,7 +160,7 @@ impl ServiceReports {
 }
 
 impl ServiceReport {
-    /// Its testimony, unless withdrawn.
+    /// Its report, unless withdrawn.
     pub fn peer_report(&self) -> Option<&LatestReport> {
         self.latest.as_deref().filter(|latest| latest.validity != Validity::Withdrawn)
     }
@@ -219,7 +219,7 @@ impl OpeningNumbers {
     }
 }
 
-/// The longest delay of a testimony, through a few relays and the repair of the state plane.
+/// The longest delay of a report, through a few relays and the repair of the state plane.
 const LATE_MAX: Duration = Duration::from_secs(10);
 
 /// How long an alert counts unless the state plane confirms it. A host with 200 failing services needs fifty seconds to

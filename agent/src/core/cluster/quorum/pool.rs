@@ -3,7 +3,7 @@
 //! **Silence.** Healthy hosts send few reports. If a caller reports fewer calls than its published rate implies, the
 //! missing ones count as successes. But calls are discrete and random: among callers that average a quarter of a call
 //! per span, three quarters have none to report. So the pool as a whole is filled up to the sum of all rates. A caller
-//! above its rate offsets at most one call of the others, or a busy sick host would cancel their silence. (Filled up
+//! above its rate offsets at most one call of the others, or a busy outlier would cancel their silence. (Filled up
 //! host by host, a dead service that 100 hosts each call once a minute would seem to fail half its calls, and never
 //! open.)
 //!
@@ -168,7 +168,7 @@ struct SpanEvidence {
 const PARTS: u64 = 1_000_000;
 
 /// Fewest hosts, heard in one span, that can stand for the others of the quorum. Chosen by feel: two unlucky calls of
-/// infrequent callers must not complete the quorum of a few busy sick hosts.
+/// infrequent callers must not complete the quorum of a few busy outliers.
 const QUORUM_REPORTED_MIN: u64 = 5;
 
 /// Fewest local calls that can overrule peers: two successes may be luck.
