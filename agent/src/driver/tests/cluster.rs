@@ -75,7 +75,7 @@ fn alone_or_in_a_cluster_an_agent_at_rest_wakes_once_a_second() {
 }
 
 #[test]
-fn every_testimony_is_observed_and_counted_whatever_it_says() {
+fn every_peer_report_is_observed_and_counted() {
     let mut stand = Stand::start("", GossipHealth::Running);
     let mut client = stand.connect(None);
     stand.pass(SECOND / 2);
@@ -86,7 +86,7 @@ fn every_testimony_is_observed_and_counted_whatever_it_says() {
     let service = ServiceName::parse(S).unwrap();
     stand.receive(GossipNews::Withdrawn { host: HostId::new("b"), service });
     let seen = stand.seen();
-    assert!(seen.iter().all(|(at, what)| *at == stand.now && what.starts_with("Heard(")), "{seen:?}");
+    assert!(seen.iter().all(|(at, what)| *at == stand.now && what.starts_with("Report(")), "{seen:?}");
     assert_eq!((seen.len(), stand.counter(&mut client, "testimonies_heard")), (3, 3));
 }
 
@@ -101,7 +101,7 @@ fn what_was_due_is_observed_before_what_the_mail_brings() {
     stand.now = stand.now + SECOND;
     stand.receive(heard("b"));
     let seen = stand.seen();
-    assert!(seen[0].1.contains("OperatorHoldOver") && seen[1].1.starts_with("Heard("), "{seen:?}");
+    assert!(seen[0].1.contains("OverrideExpired") && seen[1].1.starts_with("Report("), "{seen:?}");
     assert_eq!(seen.len(), 2);
 }
 
@@ -143,7 +143,7 @@ fn what_happens_to_the_host_is_observed_counted_and_published_soon() {
     stand.driver.engine.registry.effects().host.extend(all);
     stand.driver.wake(stand.now);
     let seen: Vec<String> = stand.seen().into_iter().map(|(_, what)| what).collect();
-    assert_eq!(seen, ["Host(Deaf(true))", "Host(Sick(true))", "Host(Deaf(false))", "Host(Sick(false))"]);
+    assert_eq!(seen, ["Host(Isolated(true))", "Host(Outlier(true))", "Host(Isolated(false))", "Host(Outlier(false))"]);
     assert_eq!(stand.counter(&mut client, "became_deaf"), 1);
     assert_eq!(stand.counter(&mut client, "became_sick"), 1);
     assert_eq!(stand.driver.engine.published_at, stand.now, "at once, half a second after the last time");
