@@ -15,7 +15,8 @@ use serde_json::Value;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::fake::{OnSocket, PATIENCE, Reaction, friendly, granted, rejected, unused_path};
+use crate::fake::{OnSocket, PATIENCE, Reaction, friendly, rejected, unused_path};
+use crate::status::healthy;
 
 /// Runs `breakerctl` at this socket with a deadline that no busy machine misses.
 pub(crate) async fn breakerctl(socket: &Path, words: &[&str]) -> Output {
@@ -119,7 +120,7 @@ async fn a_name_that_nobody_knows_is_said_to_be_one_and_the_status_stays() {
         }
         Request::Operate { .. } => Reaction::Answer(Response::Done),
         Request::Status { .. } => Reaction::Answer(page(&["paymnets"], None)),
-        other => friendly(other),
+        other => healthy(other),
     });
     for words in [&["check", "paymnets"][..], &["force-open", "paymnets"], &["status", "paymnets"]] {
         let ended = breakerctl(&agent.path, words).await;
@@ -239,8 +240,7 @@ async fn status_pages_through_all_services() {
     let mut agent = OnSocket::start(|request: &Request| match request {
         Request::Status { after: None, .. } => Reaction::Answer(page(&["a", "b"], Some("b"))),
         Request::Status { after: Some(after), .. } if after == "b" => Reaction::Answer(page(&["c"], None)),
-        Request::Details { .. } => Reaction::Answer(Response::Done),
-        other => panic!("{other:?}"),
+        other => healthy(other),
     });
     let shown = breakerctl(&agent.path, &["status", "--peers"]).await;
     assert_eq!(code(&shown), 0, "{}", err(&shown));
@@ -262,7 +262,10 @@ async fn pages_that_never_end_are_an_error() {
 
 #[tokio::test]
 async fn the_status_of_a_service_nobody_asked_for_returns_11() {
-    let agent = OnSocket::start(|_: &Request| Reaction::Answer(page(&[], None)));
+    let agent = OnSocket::start(|request: &Request| match request {
+        Request::Status { .. } => Reaction::Answer(page(&[], None)),
+        other => healthy(other),
+    });
     assert_eq!(code(&breakerctl(&agent.path, &["status", "nobody"]).await), 11);
 }
 
@@ -303,7 +306,7 @@ async fn watch_prints_a_line_for_each_event_and_ends_with_its_agent() {
 /// Standard output is a pipe whose reader has gone.
 #[tokio::test]
 async fn a_reader_that_has_gone_is_no_error() {
-    let agent = OnSocket::start(|_: &Request| Reaction::Answer(granted(1)));
+    let agent = OnSocket::start(friendly);
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let mut checking = command(&agent.path);

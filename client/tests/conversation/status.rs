@@ -11,7 +11,8 @@ use breaker_client::{AskError, Options};
 use crate::breakerctl::{breakerctl, code, err, out, page};
 use crate::fake::{Hello, OnSocket, Reaction, WELCOME, friendly, in_memory, unused_path};
 
-fn healthy(request: &Request) -> Reaction {
+/// Answers every part of a status, for an agent with one service.
+pub(crate) fn healthy(request: &Request) -> Reaction {
     Reaction::Answer(match request {
         Request::Status { .. } => page(&["a"], None),
         Request::Query { .. } => Response::Verdict(Verdict::Allowed(Standing::Allowed)),
