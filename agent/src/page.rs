@@ -167,7 +167,7 @@ fn index(slot: SlotId) -> Option<usize> {
 /// The heartbeat interval. Clients consider the agent gone after three missed beats.
 const BEAT_EVERY: Duration = Duration::from_millis(500);
 
-const _: () = assert!(SERVICES_MAX <= SLOTS_MAX, "every service has a place");
+const _: () = assert!(SERVICES_MAX <= SLOTS_MAX, "every service has a slot");
 
 #[cfg(test)]
 mod tests {

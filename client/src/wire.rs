@@ -56,6 +56,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio_util::codec::{Decoder, Encoder};
 
 /// First four bytes of both hellos.
+#[doc(hidden)]
 pub const MAGIC: [u8; 4] = *b"BRKD";
 
 /// The lowest and highest protocol versions this build speaks. Nothing below 6 was ever released. Versions 7 to
@@ -63,17 +64,21 @@ pub const MAGIC: [u8; 4] = *b"BRKD";
 /// From version 14, overrides and key changes are answered once they are on disk, and an order may be answered with the
 /// members that have not confirmed it. From version 15, a kind may be followed by class names ([`CLASS_SEPARATOR`]),
 /// and from version 16 by a wait ([`CallReport::retry_after`]).
+#[doc(hidden)]
 pub const VERSIONS: VersionRange = VersionRange { min: 6, max: 16 };
 
 /// Largest frame body in bytes: enough for a page of status, small enough that a thousand hostile connections holding
 /// one unfinished frame each stay within the agent's memory target.
+#[doc(hidden)]
 pub const FRAME_MAX: usize = 64 * 1024;
 
 /// Bytes of a hello, in both directions.
+#[doc(hidden)]
 pub const HELLO_LEN: usize = 8;
 
 /// A range of protocol versions, both ends included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub struct VersionRange {
     /// Lowest version spoken.
     pub min: u16,
@@ -83,6 +88,7 @@ pub struct VersionRange {
 
 /// How the agent answers a client's hello.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Greeting {
     /// Frames may follow, in this version.
     Welcome {
@@ -100,6 +106,7 @@ pub enum Greeting {
 
 /// Why bytes could not be read as a message. The connection state is undefined afterwards: close it.
 #[derive(Debug, thiserror::Error)]
+#[doc(hidden)]
 pub enum WireError {
     /// The first bytes are not a hello of this protocol.
     #[error("not a breakerd hello: expected the magic bytes \"BRKD\"")]
@@ -190,6 +197,7 @@ fn halves(bytes: [u8; HELLO_LEN]) -> Result<(u16, u16), WireError> {
 ///
 /// # Errors
 /// [`WireError::Malformed`] when the value has no encoding (a sequence of unknown length); none of ours is so.
+#[doc(hidden)]
 pub fn to_bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, WireError> {
     bincode::serde::encode_to_vec(value, bincode::config::standard()).map_err(|e| WireError::Malformed(e.to_string()))
 }
@@ -198,6 +206,7 @@ pub fn to_bytes<T: Serialize>(value: &T) -> Result<Vec<u8>, WireError> {
 ///
 /// # Errors
 /// [`WireError::Malformed`] on anything else, [`WireError::FrameTooLarge`] above [`FRAME_MAX`] bytes.
+#[doc(hidden)]
 pub fn from_bytes<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
     if bytes.len() > FRAME_MAX {
         return Err(WireError::FrameTooLarge { announced: bytes.len() });
@@ -214,13 +223,16 @@ pub fn from_bytes<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, WireError> {
 
 /// Frames of `In` coming, frames of `Out` going: [`ClientCodec`] and [`AgentCodec`] are its two uses.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct Codec<In, Out> {
     flow: std::marker::PhantomData<fn(Out) -> In>,
 }
 
 /// The client's side: answers come, requests go.
+#[doc(hidden)]
 pub type ClientCodec = Codec<ResponseFrame, RequestFrame>;
 /// The agent's side: requests come, answers go.
+#[doc(hidden)]
 pub type AgentCodec = Codec<RequestFrame, ResponseFrame>;
 
 impl<In, Out> Default for Codec<In, Out> {

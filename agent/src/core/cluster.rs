@@ -49,12 +49,12 @@ pub struct Cluster {
     sequence: u64,
     /// The serial number of the last probe.
     probes: u32,
-    /// Places of services whose judgement may change with time alone.
+    /// Slots of services whose judgement may change with time alone.
     watched: BTreeSet<SlotId>,
     judge_at: Option<MonoTime>,
     examine_at: Option<MonoTime>,
     promises: Promises,
-    /// Places of services that may have something to report.
+    /// Slots of services that may have something to report.
     pub(super) unwell: BTreeSet<SlotId>,
 }
 

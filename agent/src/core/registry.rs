@@ -64,7 +64,7 @@ pub struct Effects {
     pub alerts: Vec<Alert>,
     /// What happened to the host itself, in order.
     pub host: Vec<HostNotice>,
-    /// Places of services whose outlook may have changed, or that were evicted.
+    /// Slots of services whose outlook may have changed, or that were evicted.
     pub decided: Vec<SlotId>,
 }
 

@@ -10,7 +10,6 @@ use breaker_client::wire::{
 
 use super::Driver;
 use super::convert::{answers, encoding, evidence};
-use crate::core::name::top_of;
 use crate::core::services::users::Caller;
 use crate::core::services::{Outlook, PermitPurpose, SlotId};
 use crate::core::time::MonoTime;
@@ -148,9 +147,9 @@ impl Driver {
         }
     }
 
-    /// Whether calls may be retried. A warning forbids it, because retries can bring down a slow service.
+    /// Whether calls may be retried, as the protocol says it.
     pub(super) fn retry(&self, service: &str, may_retry: bool) -> Retry {
-        if may_retry && !self.warnings.is_warned(top_of(service)) { Retry::Yes } else { Retry::No }
+        if may_retry && self.warnings.allows_retries(service) { Retry::Yes } else { Retry::No }
     }
 
     /// The number that identifies a service in its slot. Numbers start at a random offset in each run, so that a client

@@ -1,6 +1,5 @@
 //! Operators' overrides, for this host or the whole cluster. Each is applied once, whether issued here or on a peer.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Request, Response};
@@ -10,11 +9,7 @@ use super::convert::encoding::millis;
 use super::engine::Engine;
 use super::{Asker, Driver};
 use crate::core::breaker::state::{Action, LocalOverride};
-use crate::core::cluster::Authority;
-use crate::core::cluster::overrides::{ClusterOverride, Command, Effect, OVERRIDES_MAX, Subject, TooMany};
-use crate::core::digest::Liveness;
-use crate::core::members::PeerAgent;
-use crate::core::name::HostId;
+use crate::core::cluster::overrides::{ClusterOverride, Command, Effect, OVERRIDES_MAX, TooMany};
 use crate::core::time::MonoTime;
 use crate::notices::{Source, notice};
 use crate::override_wire;
@@ -88,20 +83,10 @@ impl Driver {
         self.engine.notices.update(Source::Overrides, notices, now);
     }
 
-    /// The overrides to publish on the state plane. There are none unless a member lacks the register.
-    pub(super) fn legacy_overrides(&self, now: MonoTime) -> BTreeMap<Subject, ClusterOverride> {
-        let peers = self.engine.members.peers();
-        if !peers.iter().any(|peer| peer.agent == PeerAgent::Legacy && peer.liveness != Liveness::Left) {
-            return BTreeMap::new();
-        }
-        let others: Vec<HostId> = self.replicas().map(|peer| peer.node.clone()).collect();
-        self.overrides.for_legacy_peers(now, &self.engine.me(), &others)
-    }
-
     /// Applies the register's pending changes, if the cluster is authoritative here. Returns a description of one that
     /// found no room; it stays pending.
     fn follow_register(&mut self, now: MonoTime) -> Option<String> {
-        if self.engine.config.cluster.authority.value != Authority::Authoritative {
+        if !self.engine.config.cluster.authority.value.follows_overrides() {
             return None;
         }
         let mut unapplied = None;

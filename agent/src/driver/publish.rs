@@ -32,7 +32,7 @@ impl Driver {
             .collect();
         let live: Vec<HostId> = self.engine.registry.peers().live().cloned().collect();
         let me = self.engine.me();
-        let overrides = self.legacy_overrides(now);
+        let overrides = self.overrides.to_publish(now, &me, self.engine.members.peers());
         let agent = Some(self.agent_info(now));
         let keys = self.keys.as_mut().map(|keys| keys.published(now, &me, &live, self.engine.members.peers()));
         let host = self.engine.registry.cluster().status();

@@ -72,10 +72,10 @@ impl Driver {
         }
     }
 
-    /// Merges an override from the state plane, unless its publisher has the register and so the exact one.
+    /// Merges an override from the state plane.
     pub(super) fn receive_legacy_override(&mut self, now: MonoTime, relay: &HostId, cluster_override: ClusterOverride) {
-        let is_legacy = self.engine.members.peer(relay).is_none_or(|peer| peer.agent.info().is_none());
-        if is_legacy && self.overrides.merge_legacy(now, self.cluster_ms(now), relay, cluster_override) {
+        let (cluster_ms, members) = (self.cluster_ms(now), self.engine.members.peers());
+        if self.overrides.receive_published(now, cluster_ms, members, relay, cluster_override) {
             self.register_changed(now);
         }
     }
@@ -108,7 +108,7 @@ impl Driver {
     }
 
     /// The live peers that have the register.
-    pub(super) fn replicas(&self) -> impl Iterator<Item = &MemberView> {
+    fn replicas(&self) -> impl Iterator<Item = &MemberView> {
         self.engine.members.peers().iter().filter(|peer| peer.is_replica())
     }
 }

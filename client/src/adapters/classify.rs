@@ -2,7 +2,7 @@
 //!
 //! Server errors count as failures. 429 counts as throttled: the service is up but wants less load. Other client errors
 //! are ignored. A gRPC status takes precedence over the HTTP status. It arrives in the headers if the call fails at
-//! once, and otherwise in the trailers (see `body`).
+//! once, and otherwise in the trailers.
 //!
 //! ```no_run
 //! use breaker_client::Client;

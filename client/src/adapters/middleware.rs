@@ -1,4 +1,4 @@
-//! The breaker as a reqwest middleware. A call ends with its response body (see `body`).
+//! The breaker as a reqwest middleware. A call ends with its response body.
 //!
 //! ```no_run
 //! use breaker_client::Client;

@@ -32,7 +32,7 @@ pub struct Bulkhead {
 pub struct BulkheadPermit<'s> {
     /// The permit for reporting the outcome.
     pub permit: Permit<'s>,
-    /// Keep this until the call has ended.
+    /// The bulkhead's slot, under its released name. Keep it until the call has ended.
     pub place: BulkheadSlot,
 }
 

@@ -35,6 +35,7 @@ pub enum SocketLocation {
     Shared(PathBuf),
 }
 
+#[doc(hidden)]
 pub use SocketLocation as Place;
 
 impl Environment {
@@ -81,6 +82,7 @@ impl SocketLocation {
 /// Returns whether this user owns a directory. The uid is not enough: a user namespace shows all unmapped users as one
 /// uid, which may equal ours. But only the real owner can open it with `O_NOATIME`.
 #[must_use]
+#[doc(hidden)]
 pub fn is_ours(directory: &Path) -> bool {
     let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::NOATIME | OFlags::CLOEXEC;
     let found = rustix::fs::open(directory, flags, Mode::empty()).and_then(rustix::fs::fstat);

@@ -13,6 +13,7 @@ use super::{
 
 /// One request with the id its answer will carry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct RequestFrame {
     /// Chosen by the client; two requests in flight on one connection must differ.
     pub id: u32,
@@ -22,6 +23,7 @@ pub struct RequestFrame {
 
 /// One answer with the id of its request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct ResponseFrame {
     /// The id of the request.
     pub id: u32,
@@ -31,6 +33,7 @@ pub struct ResponseFrame {
 
 /// What a client may ask.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
 pub enum Request {
     /// May a call to this service go ahead? Answered by [`Response::Granted`] or [`Response::Rejected`].
     Acquire {
@@ -300,6 +303,7 @@ pub enum State {
 
 /// What the agent answers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[doc(hidden)]
 pub enum Response {
     /// The call may go ahead.
     Granted(Permit),

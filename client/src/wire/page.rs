@@ -71,6 +71,7 @@ pub const PAGE_MAX: usize = (PAGE_HEADER + SLOTS_MAX * SLOT_WORDS) * size_of::<u
 
 /// A service's slot on the page, and the limits that apply to all its calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct Located {
     /// Its slot.
     pub place: u32,
@@ -84,6 +85,7 @@ pub struct Located {
 
 /// Calls to one service that the page decided since the client's last report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
 pub struct Used {
     /// Path of the service.
     pub service: String,
@@ -101,6 +103,7 @@ pub const CALLS_IN_FLIGHT_MAX: u32 = 1 << 20;
 /// Which side samples the calls when only a share is admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[doc(hidden)]
 pub enum Pick {
     /// The agent.
     Agent,

@@ -14,6 +14,7 @@
 pub mod clocks;
 mod cluster_override;
 mod effect;
+mod legacy;
 mod push;
 mod replicator;
 mod shard;

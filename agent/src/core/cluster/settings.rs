@@ -45,3 +45,10 @@ pub enum Authority {
     /// Nothing: this host sends and displays evidence, but never joins an opening.
     Advisory,
 }
+
+impl Authority {
+    /// Whether overrides from other hosts take effect on this one.
+    pub fn follows_overrides(self) -> bool {
+        self == Self::Authoritative
+    }
+}

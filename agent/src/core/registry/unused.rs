@@ -64,8 +64,8 @@ impl Registry {
     }
 }
 
-/// Places per review. A full store takes 20 s.
+/// Slots per review. A full store takes 20 s.
 const REVIEWED_AT_ONCE: usize = 512;
 
-/// Places searched for each new name in a full store, which keeps a flood of names cheap.
+/// Slots searched for each new name in a full store, which keeps a flood of names cheap.
 const SEARCHED_AT_ONCE: usize = 64;

@@ -33,6 +33,12 @@ impl Warnings {
         changes
     }
 
+    /// Whether calls may be retried, given that the breakers allow it. A warning forbids it, because retries can bring
+    /// down a slow service.
+    pub fn allows_retries(&self, service: &str) -> bool {
+        !self.is_warned(top_of(service))
+    }
+
     /// Ends the warnings of services that are no longer called or are back within their latency limits.
     pub fn review(&mut self, services: &Services, now: MonoTime) -> Vec<WarningChange> {
         let mut changes = self.silenced(now);
