@@ -91,7 +91,7 @@ async fn ping(check: HealthCheck, clients: Arc<TlsClients>) -> Result<(), PingEr
 }
 
 async fn within(limit: Duration, ping: impl Future<Output = Result<(), PingError>>) -> Result<(), PingError> {
-    timeout(limit, ping).await.unwrap_or_else(|_late| Err(failed(format!("no answer within {limit:?}"))))
+    timeout(limit, ping).await.unwrap_or_else(|_late| Err(failed(format!("no response within {limit:?}"))))
 }
 
 fn failed(why: impl Display) -> PingError {

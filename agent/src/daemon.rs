@@ -92,7 +92,7 @@ pub struct GossipSeam {
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonError {
     /// An essential task has died, which is a bug.
-    #[error("the {part} has died: {why}")]
+    #[error("the {part} task failed: {why}")]
     Died {
         part: &'static str,
         /// The panic message, or a note that the task returned.
@@ -216,7 +216,7 @@ pub async fn run<L: Listener>(
         while memory.join_next().await.is_some() {}
     });
     if ended.await.is_err() {
-        tracing::warn!(within = ?STOP_MAX, "not everything came to its end in time");
+        tracing::warn!(within = ?STOP_MAX, "shutdown timed out");
     }
     died.map_or(Ok(()), Err)
 }
@@ -249,7 +249,7 @@ impl GossipSupervisor {
                 spawn_owned(gossip::run(setup, datagrams, self.published.clone(), self.mailbox.clone(), stop.clone()));
             match life.join_next().await {
                 Some(Err(death)) if !stop.is_cancelled() => {
-                    tracing::error!(%death, "gossip died and is started again; breakers work on");
+                    tracing::error!(%death, "gossip failed and is restarting; breakers keep working");
                 }
                 _ => return,
             }
@@ -296,7 +296,7 @@ impl DaemonError {
     fn died(part: &'static str, ended: Option<Result<(), tokio::task::JoinError>>) -> Self {
         let why = match ended {
             Some(Err(death)) => death.to_string(),
-            Some(Ok(())) | None => "it returned".to_owned(),
+            Some(Ok(())) | None => "it exited unexpectedly".to_owned(),
         };
         Self::Died { part, why }
     }

@@ -175,7 +175,7 @@ impl Gossip {
                 StopReason::Died { why } => {
                     self.setup.counters.gossip_deaths.one();
                     let pause = self.restarts.after_death(self.transport.now().since(began));
-                    tracing::error!(%why, again_in = ?pause, "gossip died; the breakers work on without it");
+                    tracing::error!(%why, again_in = ?pause, "gossip failed; breakers keep working without it");
                     self.driver.update_health(GossipHealth::Degraded, self.incarnation);
                     self.raise_above(self.incarnation);
                     pause
@@ -278,7 +278,7 @@ impl Gossip {
                 node,
                 ours,
                 theirs = by,
-                "another agent goes by this node's id, or this one lost its file of incarnations; going above it"
+                "another agent uses this node ID, or the incarnation file was lost; raising the incarnation"
             );
         }
         Some(StopReason::Outnumbered { by })
@@ -378,6 +378,9 @@ const GOODBYES_MAX: usize = 3;
 
 /// The log filter that limits chitchat to errors. It would warn about every lost datagram.
 pub const QUIET: &str = "chitchat=error";
+
+/// The name under which the gossip library logs.
+pub const LIBRARY: &str = "chitchat";
 
 #[cfg(test)]
 mod tests;

@@ -107,7 +107,7 @@ pub enum SealError {
     #[error("message of {bytes} bytes, at most {MESSAGE_MAX} are allowed")]
     Oversized { bytes: usize },
     /// Without a key nothing is sent beyond loopback.
-    #[error("{to} is beyond loopback, and there is no key")]
+    #[error("{to} is not on loopback, and no key is configured")]
     NonLoopback {
         /// The destination.
         to: SocketAddr,

@@ -26,12 +26,15 @@ fn said_under(limits: &str) -> String {
 #[test]
 fn an_agent_that_cannot_raise_the_limit_of_open_files_far_enough_says_so_and_runs() {
     let said = said_under("ulimit -S -n 100 && ulimit -H -n 200");
-    assert!(said.contains("cannot be raised as far as 1024 connections need") && said.contains("limit=200"), "{said}");
+    assert!(
+        said.contains("cannot raise the open file limit enough for 1024 connections") && said.contains("limit=200"),
+        "{said}"
+    );
     assert!(said.contains("is ready"), "{said}");
 }
 
 #[test]
 fn an_agent_that_can_raise_the_limit_of_open_files_says_nothing_of_it() {
     let said = said_under("ulimit -S -n 100");
-    assert!(said.contains("is ready") && !said.contains("open files"), "{said}");
+    assert!(said.contains("is ready") && !said.contains("open file limit"), "{said}");
 }

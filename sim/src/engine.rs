@@ -359,7 +359,7 @@ fn no_bugs(counters: &BTreeMap<String, u64>, scenario: &Scenario) -> InvariantOu
     let counted = NEVER.iter().find(|name| count(name) > 0 && !is_expected(name));
     InvariantOutcome {
         name: "counters".to_owned(),
-        says: "no agent counts what only a bug can cause".to_owned(),
+        says: "no agent increments a counter that indicates a bug".to_owned(),
         held: counted.is_none(),
         first_violation: counted.map(|name| format!("{name}: {}", count(name))),
     }

@@ -187,7 +187,7 @@ impl Outcome {
     /// Returns one line per problem.
     pub fn complaints(&self) -> Vec<String> {
         let broken = self.broken().map(|invariant| {
-            let first = invariant.first_violation.as_deref().unwrap_or("no more is known");
+            let first = invariant.first_violation.as_deref().unwrap_or("no details");
             format!("{} ({}) broken: {first}", invariant.name, invariant.says)
         });
         // The other modes are references, and some faults miss them: the oracle calls nothing that is down, and a lone

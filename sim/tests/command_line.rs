@@ -78,9 +78,9 @@ fn a_file_of_other_arguments_is_not_gone_on_from() {
     let line = r#"{"run":"breaker-sim run x","of":"?","seed":1,"text":"","outcome":null,"died":"x"}"#;
     let out = file("other.jsonl", &format!("{line}\n"));
     let sweep = ["sweep", "outage", "--seeds", "1", "--out", &out];
-    assert!(refused(&sweep).contains("--resume goes on from it"));
+    assert!(refused(&sweep).contains("use --resume to continue it"));
     let resumed: Vec<_> = sweep.into_iter().chain(["--resume"]).collect();
-    assert!(refused(&resumed).contains(":1: is of other arguments"));
+    assert!(refused(&resumed).contains(":1: recorded with different arguments"));
     let torn = file("torn.jsonl", "{\"run\n{}\n");
     let said = refused(&["compare", "outage", "--seeds", "1", "--out", &torn, "--resume"]);
     assert!(said.contains(":1: expected a finished run"), "{said}");

@@ -51,7 +51,7 @@ fn a_sweep_cut_short_goes_on_where_it_was_and_ends_as_if_it_had_not_been() {
     let out = fresh("sweep.jsonl");
     let sweep = format!("sweep lone-host --seeds 1..4 {SHORT} --out {}", out.display());
     let page = printed(&sweep, 0);
-    assert!(page.contains("lone-host     4       0") && page.contains("1 done twice"), "{page}");
+    assert!(page.contains("lone-host     4       0") && page.contains("1 repeated"), "{page}");
     let whole = fs::read_to_string(&out).unwrap();
     assert_eq!(hashes(&whole).iter().map(|(seed, _)| *seed).collect::<Vec<_>>(), [1, 2, 3, 4]);
 

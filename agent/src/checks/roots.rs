@@ -58,7 +58,7 @@ impl Roots {
             // Concatenating files without a final line break puts two markers on one line.
             let pem = lines.join("\n").replace("----------", "-----\n-----");
             let certificates: Result<_, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-            certificates.or(Err("a PEM section is damaged or cut off"))?
+            certificates.or(Err("a PEM section is corrupt or truncated"))?
         };
         let mut store = RootCertStore::empty();
         store.add_parsable_certificates(listed.iter().cloned());

@@ -127,5 +127,5 @@ async fn a_silent_service_fails_at_the_timeout() {
     let request = request(&format!("{}, timeout: 100ms", http("").await));
     orders.send(request.clone()).await.unwrap();
     let Some(Mail::Pinged { service, ended }) = mail.recv().await else { panic!("no result was reported") };
-    assert_eq!((service, ended), (request.service, Err(failed("no answer within 100ms"))));
+    assert_eq!((service, ended), (request.service, Err(failed("no response within 100ms"))));
 }

@@ -130,7 +130,7 @@ fn explain(error: &io::Error) -> String {
         Some(Error::InvalidCertificate(CertificateError::Other(why))) => {
             format!("invalid certificate ({why}); it needs an alternative name, and tls.ca_file if it is self-signed")
         }
-        Some(Error::InvalidMessage(_)) => "the server does not speak TLS on this port".to_owned(),
+        Some(Error::InvalidMessage(_)) => "the server does not use TLS on this port".to_owned(),
         _ => error.to_string(),
     }
 }

@@ -51,7 +51,7 @@ pub fn amended_file(bytes: &[u8], config: &Config, service: &ServiceName, policy
         notes.push(format!("{service} had no health check, so its new entry has `health_check: off`"));
     }
     if !config.admits(service) {
-        notes.push(format!("{service} is now listed, so `unknown_services: refuse` no longer refuses it"));
+        notes.push(format!("{service} is now listed, so `unknown_services: refuse` no longer rejects it"));
     }
     let encoding = Encoding::of(bytes);
     let text = encoding.decode(bytes).map_err(|_invalid| AmendError::Invalid("it is not text".to_owned()))?;

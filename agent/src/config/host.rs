@@ -176,7 +176,7 @@ impl ScalarSetting for SocketMode {
         let octal = (3..=4).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_digit());
         let mode = u32::from_str_radix(digits, 8).ok().filter(|&mode| octal && mode <= 0o777).ok_or(Wrong::Else)?;
         if mode & 0o222 == 0 {
-            return Err(Wrong::Because("nobody could connect: that takes the right to write".to_owned()));
+            return Err(Wrong::Because("no client could connect: connecting requires write permission".to_owned()));
         }
         Ok(Self(mode))
     }
@@ -226,7 +226,7 @@ impl Principal {
 
 impl ScalarSetting for Principal {
     fn expected() -> String {
-        "the name or the number of a group".to_owned()
+        "a group name or ID".to_owned()
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {

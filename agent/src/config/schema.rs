@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 pub fn schema() -> Value {
     let mut top = object("The configuration of breakerd.");
     let mut above: Vec<(usize, String)> = Vec::new();
-    let mut said: Vec<&str> = Vec::new();
+    let mut comment: Vec<&str> = Vec::new();
     // A setting without a default follows its description. Examples come between a description and its setting.
     let mut is_used = false;
     let mut words = String::new();
@@ -20,26 +20,26 @@ pub fn schema() -> Value {
         match (setting, text.strip_prefix('#')) {
             (None, Some(words)) => {
                 if std::mem::take(&mut is_used) {
-                    said.clear();
+                    comment.clear();
                 }
-                said.push(words.trim());
+                comment.push(words.trim());
                 continue;
             }
             (None, None) if text.is_empty() => {
-                said.clear();
+                comment.clear();
                 continue;
             }
             _ => {}
         }
         let (key, value) = setting.unwrap_or(text).split_once(':').unwrap_or((text, ""));
         above.retain(|(column, _)| *column < indent);
-        let mut place = &mut top;
+        let mut parent = &mut top;
         for (_, key) in &above {
-            place = &mut place["properties"][key];
+            parent = &mut parent["properties"][key];
         }
         // A key without a description shares that of the previous key.
-        if !said.is_empty() {
-            words = said.join(" ");
+        if !comment.is_empty() {
+            words = comment.join(" ");
         }
         let mut entry = object(&words);
         match value.trim() {
@@ -53,11 +53,11 @@ pub fn schema() -> Value {
                 }
             }
         }
-        let known = place["properties"].as_object_mut();
+        let known = parent["properties"].as_object_mut();
         if let Some(known) = known.filter(|known| setting.is_none() || !known.contains_key(key)) {
             known.insert(key.to_owned(), entry);
         }
-        if setting.is_some() { is_used = true } else { said.clear() }
+        if setting.is_some() { is_used = true } else { comment.clear() }
     }
     let policy = top["properties"]["defaults"]["properties"]["circuit_breaker"].take();
     let one = json!({ "type": ["object", "null"], "additionalProperties": false, "properties": { "circuit_breaker": { "$ref": POLICY } } });

@@ -68,9 +68,9 @@ impl ListingLine {
 impl Config {
     /// What holds for one service: its merged policy, each key with the layer that wrote it.
     pub fn show_service(&self, service: &ServiceName) -> Listing {
-        let mut notes = vec![format!("what holds for {service}")];
+        let mut notes = vec![format!("effective settings for {service}")];
         if !self.admits(service) {
-            notes.push("not admitted: it is not listed, and unknown_services is refuse".to_owned());
+            notes.push("rejected: the service is not listed, and unknown_services is refuse".to_owned());
         }
         let mut page = Listing { notes, lines: Vec::new() };
         let complete = self.services.in_effect(service).completed_by(self.services.effective(service).layer());
@@ -92,7 +92,7 @@ impl Config {
     /// Everything: the host's settings, the policy of services that are not listed, and what each layer writes.
     pub fn show(&self) -> Listing {
         let mut page = Listing {
-            notes: vec!["all settings; --service NAME shows what holds for one".to_owned()],
+            notes: vec!["all settings; --service NAME shows the effective settings of one service".to_owned()],
             lines: Vec::new(),
         };
         self.push_host(&mut page);

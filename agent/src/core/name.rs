@@ -18,19 +18,19 @@ pub struct ServiceName(Arc<str>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    #[error("a service's name cannot be empty")]
+    #[error("a service name cannot be empty")]
     Empty,
-    #[error("a service's name has at most {NAME_MAX} bytes, this one has {bytes}")]
+    #[error("a service name is limited to {NAME_MAX} bytes; this one has {bytes}")]
     TooLong { bytes: usize },
-    #[error("a service's name has at most {SEGMENTS_MAX} segments, this one has {segments}")]
+    #[error("a service name is limited to {SEGMENTS_MAX} segments; this one has {segments}")]
     TooDeep { segments: usize },
-    #[error("a service's name has no empty segment (no '/' at an end, no '//')")]
+    #[error("a service name cannot have an empty segment (a leading or trailing '/', or '//')")]
     EmptySegment,
     /// Only patterns may have `*`.
-    #[error("a service's name has no spaces, control characters or '*', this one has {character:?}")]
+    #[error("a service name cannot contain spaces, control characters or '*'; this one has {character:?}")]
     BadCharacter { character: char },
     /// The name would look like another one.
-    #[error("a service's name has no invisible characters, this one has U+{:04X}: type it anew", u32::from(*.character))]
+    #[error("a service name cannot contain invisible characters; this one has U+{:04X}: retype it", u32::from(*.character))]
     Invisible { character: char },
 }
 

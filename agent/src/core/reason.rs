@@ -15,74 +15,74 @@ pub enum Reason {
     #[error("{} in a row (limit {threshold})", many(.failures, "failure"))]
     ConsecutiveFailures { failures: u64, threshold: u64 },
     /// The counts cover the calls since they last matched the baseline.
-    #[error("{failures} of {} failed, usually {baseline} do", many(.calls, "call"))]
+    #[error("{failures} of {} failed (baseline {baseline})", many(.calls, "call"))]
     Unusual { failures: u64, calls: u64, baseline: Rate },
-    #[error("{of} {} >= {threshold} ({part} of {total} calls)", rate(.part, .total))]
+    #[error("{of} {} >= {threshold} ({part} of {total} calls)", rate(.part, .total, .threshold))]
     Rate { of: RateOf, part: u64, total: u64, threshold: Rate },
     /// Of this kind or of all.
     #[error("{}{} in the window (limit {threshold})", many(.failures, "failure"), of_kind(.kind))]
     Count { kind: Option<Kind>, failures: u64, threshold: u64 },
     #[error("average response time {average:.1?} >= {threshold:.1?}")]
     AverageResponseTime { average: Duration, threshold: Duration },
-    #[error("recovery timeout over, probing")]
+    #[error("recovery timeout expired, probing")]
     RecoveryTimeoutOver,
-    #[error("many calls were refused, probing early")]
+    #[error("many calls were rejected, probing early")]
     ProbingEarly,
-    #[error("{} decided for closing", many(.probes, "probe"))]
+    #[error("{} succeeded", many(.probes, "probe"))]
     ProbesSucceeded { probes: u64 },
     #[error("the service asked callers to wait (Retry-After)")]
     RetryAfter,
-    #[error("degraded: about {percent} % of the calls fail; calls are allowed, retries are not")]
+    #[error("degraded: about {percent} % of calls fail; calls are allowed, retries are not")]
     Degraded { percent: u32 },
     #[error("a probe failed")]
     ProbeFailed,
-    #[error("{} out, no more may go before that", many(.out, "probe"))]
+    #[error("{} in flight (the limit)", many(.out, "probe"))]
     ProbesOut { out: u64 },
     /// The state admits no call without a permit.
-    #[error("the agent has no permit left to give")]
+    #[error("the agent's permit table is full")]
     PermitsOut,
-    #[error("{} under way, no more may be", many(.most, "call"))]
+    #[error("{} in flight (max_concurrent)", many(.most, "call"))]
     Saturated { most: u64 },
-    #[error("a probe was never answered (its lease ran out)")]
+    #[error("a probe's outcome was not reported before its lease expired")]
     ProbeLeaseOver,
-    #[error("no verdict in half-open within its maximum wait")]
+    #[error("no result in half-open within max_wait")]
     MaxWaitOver,
-    #[error("an operator's action{}", by(.0))]
+    #[error("set by an operator{}", by(.0))]
     Operator(Option<Operator>),
-    #[error("an operator's action has ended")]
+    #[error("the override expired")]
     OverrideExpired,
     /// This host reached the judgement itself.
     #[error(
-        "the cluster finds it failing: {failed} of {calls} calls of the last {span:?} failed on {failing_hosts} \
-         of {callers} hosts (opening {number})"
+        "failing on {failing_hosts} of {callers} hosts: {failed} of {calls} calls failed in the last {span:?} \
+         (opening {number})"
     )]
     ClusterOpened { number: u64, failed: u64, calls: u64, failing_hosts: u32, callers: u32, span: Duration },
-    #[error("the cluster refuses it: {hosts} of {callers} hosts (opening {number})")]
+    #[error("open on {hosts} of {callers} hosts (opening {number})")]
     ClusterAdopted { number: u64, hosts: u32, callers: u32 },
     /// Peer reports lowered the threshold for local calls.
-    #[error("{failed} of {calls} calls failed here, and it fails on {failing_hosts} of {callers} hosts")]
+    #[error("{failed} of {calls} calls failed on this host, and {failing_hosts} of {callers} hosts see failures")]
     ClusterHastened { failed: u32, calls: u32, failing_hosts: u32, callers: u32 },
-    #[error("it comes back, and only {} % of the calls go", .share.ppm().div_ceil(10_000))]
+    #[error("recovering: {} % of calls are allowed", .share.ppm().div_ceil(10_000))]
     Ramping { share: Rate },
-    #[error("it is at its capacity, with {} in flight from this host", many(.in_flight, "call"))]
+    #[error("at capacity, with {} in flight from this host", many(.in_flight, "call"))]
     RampBusy { in_flight: u64 },
-    #[error("it bears all calls again")]
+    #[error("recovered")]
     RampOver,
-    #[error("it bears next to none of the calls")]
+    #[error("still failing with almost no traffic")]
     RampFailed,
-    #[error("it comes back, and most hosts ramp (opening {number})")]
+    #[error("recovering on most hosts (opening {number})")]
     RampAdopted { number: u64 },
     /// No real call has succeeded since.
-    #[error("{} in a row, from {}", many(.failed, "failed health check"), many(.hosts, "host"))]
+    #[error("{} in a row from {}", many(.failed, "failed health check"), many(.hosts, "host"))]
     ChecksFail { failed: u32, hosts: u32 },
-    #[error("no recent calls here, and peers or health checks find it healthy")]
+    #[error("no recent calls on this host, and healthy according to peers or health checks")]
     RecoveredElsewhere,
-    #[error("no recent calls here, and no sign that it still fails")]
+    #[error("no recent calls on this host, and no recent failures elsewhere")]
     Unused,
     /// What it was before the agent was restarted.
     #[error("{0}")]
     Before(Arc<str>),
-    #[error("the cluster probes with one call at a time, and this is not its turn (opening {number})")]
+    #[error("only probe calls are allowed, one at a time across the cluster (opening {number})")]
     NotOurProbe { number: u64 },
 }
 
@@ -166,8 +166,10 @@ fn many<N: Copy + Into<u64>>(count: &N, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
-fn rate(part: &u64, total: &u64) -> Rate {
-    Rate::of(*part, *total).unwrap_or(Rate::ALL)
+/// The rate in whole tenths of a percent, unless that would show it below the threshold.
+fn rate(part: &u64, total: &u64, threshold: &Rate) -> Rate {
+    let exact = Rate::of(*part, *total).unwrap_or(Rate::ALL);
+    Rate::from_ppm(exact.ppm() / 1_000 * 1_000).filter(|rounded| rounded >= threshold).unwrap_or(exact)
 }
 
 fn of_kind(kind: &Option<Kind>) -> String {

@@ -91,7 +91,7 @@ impl HealthChecks {
         if let Err(PingError::CannotStart(_)) = ended {
             tracing::warn!(%service, why, "a health check cannot start on this host");
         } else {
-            tracing::info!(%service, why, "a health check fails");
+            tracing::info!(%service, why, "health check failing");
         }
         self.wrong.insert(service.clone(), why);
     }

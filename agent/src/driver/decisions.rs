@@ -21,7 +21,7 @@ impl Driver {
         let (registry, mut context) = self.engine.context_for(now, caller);
         let located = registry.locate(&mut context, service).map_err(answers::failed)?;
         let none = || {
-            let text = "this agent has no page, or cannot keep the service there: ask for each call".to_owned();
+            let text = "the service has no slot in shared memory: acquire a permit for each call".to_owned();
             answers::failure(FailureCode::Busy, text)
         };
         let located = located.filter(|_| self.engine.outlets.page.is_some()).ok_or_else(none)?;
@@ -43,15 +43,14 @@ impl Driver {
         services: &[Used],
     ) -> Result<Response, Failure> {
         if services.len() > BATCH_MAX {
-            let text = format!("at most {BATCH_MAX} services are told of at once, these are {}", services.len());
+            let text = format!("a request is limited to {BATCH_MAX} services; this one has {}", services.len());
             return Err(answers::failure(FailureCode::InvalidArgument, text));
         }
         if let Some(Used { service, under_way: in_flight, .. }) =
             services.iter().find(|used| used.under_way > CALLS_IN_FLIGHT_MAX)
         {
-            let text = format!(
-                "{in_flight} calls to {service} are said to be under way, at most {CALLS_IN_FLIGHT_MAX} can be"
-            );
+            let text =
+                format!("{in_flight} calls to {service} are reported in flight, the maximum is {CALLS_IN_FLIGHT_MAX}");
             return Err(answers::failure(FailureCode::InvalidArgument, text));
         }
         // Validate all entries first, so that an invalid request changes nothing.

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use breaker_client::wire::{Delayed, DrillReport, FRAME_MAX, Failure, FailureCode, Faults, Permit, Response};
 
-use super::convert::encoding::{PAGE_RESERVE, micros, page};
+use super::convert::encoding::{PAGE_RESERVE, micros, millis, page};
 use super::convert::{answers, drills as convert};
 use super::engine::Engine;
 use super::{Asker, Driver};
 use crate::config::Drills as Allowed;
-use crate::core::drill::{Drill, DrillEffect, Injected, LocalHost, is_alias};
+use crate::core::drill::{Drill, DrillCounts, DrillEffect, Injected, LocalHost, is_alias};
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::Ask;
@@ -31,14 +31,16 @@ impl Driver {
         let request = convert::request(answers::name(service)?, faults);
         let (host, mut context) = local_host(&mut self.engine, now);
         let started = self.drills.start(&mut context, &host, request, Some(uid));
-        started.map_err(|error| answers::failure(FailureCode::InvalidArgument, format!("no drill: {error}")))?;
+        started.map_err(|error| {
+            answers::failure(FailureCode::InvalidArgument, format!("cannot start the drill: {error}"))
+        })?;
         self.flush_drill_effects();
         Ok(self.list_drills(now))
     }
 
     pub(super) fn end_drill(&mut self, now: MonoTime, asker: Asker<'_>) -> Result<Response, Failure> {
         let uid = self.engine.operator(asker)?;
-        self.drills.abort(now, format!("user {uid} ended it on {}", self.engine.identity.node));
+        self.drills.abort(now, format!("stopped by user {uid} on {}", self.engine.identity.node));
         self.flush_drill_effects();
         Ok(self.list_drills(now))
     }
@@ -65,7 +67,7 @@ impl Driver {
         let Some(request) = self.weekly_drills.due(now, &host, &self.drills, services, recent_calls) else { return };
         let service = request.service.clone();
         if let Err(error) = self.drills.start(&mut context, &host, request, None) {
-            tracing::warn!(%service, why = error.to_string(), "no weekly drill");
+            tracing::warn!(%service, why = error.to_string(), "weekly drill skipped");
         }
         self.flush_drill_effects();
     }
@@ -158,14 +160,16 @@ impl Driver {
         for effect in self.drills.effects.drain(..) {
             let service = match effect {
                 DrillEffect::Began { service, by, hosts } => {
-                    tracing::warn!(%service, %by, hosts, "a drill begins");
+                    tracing::warn!(%service, %by, hosts, "drill started");
                     service
                 }
                 DrillEffect::Ended { service, seen, aborted } => {
                     if let Some(why) = aborted {
-                        tracing::warn!(%service, why, "the drill is ended early");
+                        tracing::warn!(%service, why, "drill aborted");
                     }
-                    tracing::info!(%service, ?seen, "the drill is over");
+                    let DrillCounts { calls, failed, refused, opened, back } = seen;
+                    let (opened_ms, recovered_ms) = (opened.map(millis), back.map(millis));
+                    tracing::info!(%service, calls, failed, rejected = refused, opened_ms, recovered_ms, "drill finished");
                     service
                 }
             };

@@ -74,14 +74,14 @@ impl Engine {
         match notice {
             HostNotice::Isolated(true) => {
                 self.counters.became_deaf.one();
-                tracing::warn!("deaf: fewer than half of the peers are heard");
+                tracing::warn!("host isolated: fewer than half of the peers are reachable");
             }
-            HostNotice::Isolated(false) => tracing::warn!("no longer deaf"),
+            HostNotice::Isolated(false) => tracing::warn!("host no longer isolated"),
             HostNotice::Outlier(true) => {
                 self.counters.became_sick.one();
-                tracing::warn!("sick: services fail here that peers find well; what this host says counts nowhere");
+                tracing::warn!("host unhealthy: calls fail here but succeed elsewhere; the cluster ignores this host");
             }
-            HostNotice::Outlier(false) => tracing::warn!("no longer sick"),
+            HostNotice::Outlier(false) => tracing::warn!("host healthy again"),
         }
     }
 
@@ -95,7 +95,12 @@ impl Engine {
             }
             Notice::Share { share, why } => {
                 self.counters.shares_changed.one();
-                tracing::info!(%service, %share, why = why.as_str(), "ramping");
+                let what = match why {
+                    StepCause::Borne => "ramp increased",
+                    StepCause::Delay => "ramp reduced because of latency",
+                    StepCause::Failures => "ramp reduced because of failures",
+                };
+                tracing::info!(%service, share = %format_args!("{}%", share.ppm().div_ceil(10_000)), "{what}");
             }
             Notice::Exceeded(reason) => {
                 self.counters.conditions_exceeded.one();
@@ -115,17 +120,17 @@ impl Engine {
                     WayIn::Adopted => &self.counters.openings_adopted,
                 };
                 counter.one();
-                tracing::info!(%service, number, from, ?how, on_hearsay, "opening entered");
+                tracing::info!(%service, number, from, ?how, on_hearsay, "cluster opening entered");
             }
-            ClusterNotice::HalfOpen { number } => tracing::info!(%service, number, "opening half-open"),
+            ClusterNotice::HalfOpen { number } => tracing::info!(%service, number, "cluster opening half-open"),
             ClusterNotice::Probe { number, probe } => {
                 self.counters.probes_claimed.one();
                 tracing::debug!(%service, number, probe, "probe claimed");
             }
             ClusterNotice::Probed { number, probe, good } => {
-                tracing::debug!(%service, number, probe, good, "probe over");
+                tracing::debug!(%service, number, probe, good, "probe finished");
             }
-            ClusterNotice::Left { number, reason } => tracing::info!(%service, number, %reason, "opening left"),
+            ClusterNotice::Left { number, reason } => tracing::info!(%service, number, %reason, "cluster opening left"),
         }
     }
 

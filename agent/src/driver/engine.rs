@@ -66,7 +66,8 @@ impl Engine {
     /// Returns the asker's uid, or an error if the asker is not an operator.
     pub(super) fn operator(&self, asker: Asker<'_>) -> Result<u32, Failure> {
         asker.uid.filter(|uid| self.identity.is_operator(*uid)).ok_or_else(|| {
-            let text = "only root, the agent's own user and the group of socket.operators may do what an operator does";
+            let text =
+                "permission denied: only root, the agent's own user and the group in socket.operators are operators";
             answers::failure(FailureCode::NotPermitted, text.to_owned())
         })
     }

@@ -125,7 +125,7 @@ impl Driver {
         }
         keys.rotation.changed(removed, force);
         if ring != *keys.ring {
-            tracing::info!(uid, seals = %ring.seals(), "an operator changed the keys of gossip");
+            tracing::info!(uid, seals = %ring.seals(), "gossip keys changed by an operator");
             keys.ring = Arc::new(ring);
         }
         self.save_soon(None);
@@ -138,7 +138,7 @@ impl Driver {
         let Some(keys) = self.keys.as_mut() else { return };
         let mut ring = Ring::clone(&keys.ring);
         if ring.receive(status) {
-            tracing::info!(%host, seals = %ring.seals(), "a peer passed on a change of the keys of gossip");
+            tracing::info!(%host, seals = %ring.seals(), "gossip key change received from a peer");
             keys.ring = Arc::new(ring);
             self.save_soon(None);
             self.engine.publish_soon();
@@ -157,7 +157,8 @@ fn refuse_to_lock_out(members: &[Holder<'_>], force: bool) -> Result<(), Failure
     let more = if more == 0 { String::new() } else { format!(" and {more} more") };
     let names = named(members.iter()).join(", ");
     let text = format!(
-        "this would lock out {names}{more}: they have not confirmed the keys that it needs; --force does it anyway"
+        "this would lock out {names}{more}, which have not confirmed the required keys; use --force to proceed \
+         anyway"
     );
     Err(invalid(text))
 }
@@ -173,11 +174,11 @@ fn named<'a>(holders: impl Iterator<Item = &'a Holder<'a>>) -> Vec<String> {
 }
 
 fn key_id(text: &str) -> Result<KeyId, Failure> {
-    KeyId::parse(text).ok_or_else(|| invalid("expected the id of a key: one to eight hex digits".to_owned()))
+    KeyId::parse(text).ok_or_else(|| invalid("expected a key ID of one to eight hex digits".to_owned()))
 }
 
 fn no_keys() -> Failure {
-    invalid("this agent gossips without keys: set gossip.keyring on all hosts first".to_owned())
+    invalid("gossip is not encrypted: set gossip.keyring on all hosts first".to_owned())
 }
 
 fn invalid(text: String) -> Failure {

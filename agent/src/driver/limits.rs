@@ -95,7 +95,7 @@ const LIMITS: [Limit; 20] = [
     Limit {
         code: "limit_untracked_calls",
         gauge: Gauge::Counter(|driver| driver.engine.registry.untracked()),
-        text: "calls go ahead without a breaker, because the service table or the permit table is full",
+        text: "calls are allowed without a breaker, because the service table or the permit table is full",
     },
     Limit {
         code: "limit_services",
@@ -124,18 +124,18 @@ const LIMITS: [Limit; 20] = [
     Limit {
         code: "limit_mailbox",
         gauge: Gauge::Counter(|driver| driver.engine.counters.server_answers_busy.value()),
-        text: "the agent is overloaded and answers busy, so calls go ahead without protection; check the host's CPU",
+        text: "the agent is overloaded and answers busy, so calls are allowed without protection; check the host's CPU",
     },
     Limit {
         code: "limit_proxy_questions",
         gauge: Gauge::Counter(|driver| sum(PROXIES.map(|proxy| driver.engine.counters.unanswered(proxy)))),
-        text: "a proxy's questions get no decision, so it forwards those calls; check the names that HAProxy \
-               sends, what else connects to the agent check port, and that the agent can write nginx's directory",
+        text: "a proxy's requests get no decision, so it forwards those calls; check the names that HAProxy sends, \
+               what else connects to the agent check port, and that the agent can write nginx's directory",
     },
     Limit {
         code: "limit_proxy_logs",
         gauge: Gauge::Counter(|driver| driver.engine.counters.proxy_logs_dropped.value()),
-        text: "a proxy reports more outcomes than the agent can take, so some are not counted",
+        text: "a proxy reports more outcomes than the agent can process, so some are not counted",
     },
     Limit {
         code: "limit_http_connections",
@@ -171,7 +171,7 @@ const LIMITS: [Limit; 20] = [
     Limit {
         code: "limit_users",
         gauge: Gauge::Counter(|driver| driver.engine.registry.unisolated()),
-        text: "more than eight users call one service, so the failures of one can get another's calls refused",
+        text: "more than eight users call one service, so one user's failures can get another's calls rejected",
     },
     Limit {
         code: "limit_calls_in_flight",

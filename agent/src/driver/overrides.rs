@@ -27,7 +27,7 @@ impl Driver {
         let (Request::Operate { service, action, for_ms, reason } | Request::Order { service, action, for_ms, reason }) =
             request
         else {
-            return Err(answers::failure(FailureCode::InvalidArgument, "this is not an override".to_owned()));
+            return Err(answers::failure(FailureCode::InvalidArgument, "the request is not an override".to_owned()));
         };
         let (command, local_override) = command(&self.engine, now, asker, action, for_ms, reason.as_deref())?;
         let cluster_override = ClusterOverride {
@@ -101,7 +101,7 @@ impl Driver {
                     continue;
                 }
                 if let Effect::Apply(ClusterOverride { host, command, .. }) = &effect {
-                    tracing::info!(%service, %host, ?command, "applied a cluster-wide override");
+                    tracing::info!(%service, %host, ?command, "cluster-wide override applied");
                 }
                 self.save_soon(Some(service.clone()));
             }
@@ -127,7 +127,8 @@ impl Driver {
 
 fn too_many() -> String {
     format!(
-        "the limit of {OVERRIDES_MAX} cluster-wide overrides and deploys in force is reached: end some, or override their parent service"
+        "the limit of {OVERRIDES_MAX} active cluster-wide overrides and deploys is reached: remove some, or \
+         override their parent service"
     )
 }
 
@@ -148,7 +149,7 @@ fn command(
     if command == Command::Deploy && for_ms.is_none_or(|ms| ms > millis(DEPLOY_MAX)) {
         return Err(answers::failure(
             FailureCode::InvalidArgument,
-            "a deploy lasts a day at most, and for_ms says how long".to_owned(),
+            "a deploy requires for_ms, and lasts at most one day".to_owned(),
         ));
     }
     Ok((command, local_override))

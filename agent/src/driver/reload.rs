@@ -53,7 +53,7 @@ impl Driver {
         }
         match &self.engine.outlets.reload {
             None => {
-                let text = "this agent has no configuration to read again".to_owned();
+                let text = "this agent has no configuration file to reload".to_owned();
                 let failure = answers::failure(FailureCode::InvalidArgument, text);
                 self.reply(waiting, Response::Failed(failure));
             }
@@ -68,7 +68,7 @@ impl Driver {
     pub(super) fn log(&self, asker: Asker<'_>, filter: &str) -> Result<Response, Failure> {
         self.engine.operator(asker)?;
         let invalid = |text| answers::failure(FailureCode::InvalidArgument, text);
-        let log = self.engine.outlets.log.as_ref().ok_or_else(|| invalid("this agent does not log".to_owned()))?;
+        let log = self.engine.outlets.log.as_ref().ok_or_else(|| invalid("this agent has no log".to_owned()))?;
         log(filter).map_err(invalid)?;
         Ok(Response::Done)
     }
@@ -84,7 +84,7 @@ impl Driver {
         match read {
             Ok(update) => self.reconfigure(now, *update, waiting),
             Err(text) => {
-                tracing::error!(text = %redact_errors(&text), "the configuration is wrong; the one before holds on");
+                tracing::error!(text = %redact_errors(&text), "invalid configuration; the previous one remains in effect");
                 let response = Response::Failed(answers::failure(FailureCode::InvalidArgument, text));
                 waiting.into_iter().for_each(|waiting| self.reply(waiting, response.clone()));
             }
@@ -105,7 +105,7 @@ impl Driver {
             tuned.filter(allowed).unwrap_or(config)
         });
         changed.iter().for_each(|change| tracing::info!(%change, "configuration"));
-        restart.iter().for_each(|change| tracing::warn!(%change, "holds only after a restart"));
+        restart.iter().for_each(|change| tracing::warn!(%change, "setting takes effect after a restart"));
         let response = Response::Reloaded(Reloaded { changed, restart });
         self.apply_config(now, config, waiting.into_iter().map(|waiting| (waiting, response.clone())).collect());
     }
@@ -118,7 +118,7 @@ impl Driver {
             return;
         }
         self.apply_config(now, config, Vec::new());
-        tracing::warn!(%service, policy, "tuned: this policy would have done clearly better in recent incidents");
+        tracing::warn!(%service, policy, "policy tuned: it would have performed clearly better in recent incidents");
         self.tuned.insert(service, policy);
     }
 
@@ -147,7 +147,7 @@ impl Driver {
         }
         // Clients must find the new decisions on the page when the reload is acknowledged.
         self.flush_effects(now);
-        tracing::info!(windows_reset = rollout.windows_reset, "the configuration is in effect");
+        tracing::info!(windows_reset = rollout.windows_reset, "configuration applied");
         rollout.answers.into_iter().for_each(|(waiting, response)| self.reply(waiting, response));
     }
 

@@ -161,7 +161,7 @@ impl Driver {
             self.engine.counters.permits_unknown.one();
             return Err(answers::failure(
                 FailureCode::UnknownPermit,
-                "no such permit: never granted to this client, already used, or its lease has run out".to_owned(),
+                "unknown permit: not granted to this client, already used, or expired".to_owned(),
             ));
         };
         let mut receipt = Receipt::default();
@@ -209,8 +209,8 @@ impl Driver {
             return Err(answers::failure(
                 FailureCode::InvalidArgument,
                 format!(
-                    "a batch has at most {BATCH_MAX} entries, {SUCCESSES_MAX} successes and {REPEAT_MAX} other calls, this \
-                     one has {}, {good} and {others}",
+                    "a batch is limited to {BATCH_MAX} entries, {SUCCESSES_MAX} successes and {REPEAT_MAX} other \
+                     calls; this one has {}, {good} and {others}",
                     entries.len()
                 ),
             ));
@@ -350,7 +350,7 @@ impl Asker<'_> {
     }
 
     pub(super) fn connection(self) -> Result<ConnectionId, Failure> {
-        let text = "this takes a connection to the agent's own socket".to_owned();
+        let text = "this request requires a connection to the agent's main socket".to_owned();
         self.connection.ok_or_else(|| answers::failure(FailureCode::InvalidArgument, text))
     }
 
@@ -364,6 +364,6 @@ impl Asker<'_> {
 }
 
 fn nobody() -> Failure {
-    let text = "a detached permit belongs to a user, and nobody is known at the other end".to_owned();
+    let text = "a detached permit belongs to a user, but the client's user is unknown".to_owned();
     answers::failure(FailureCode::NotPermitted, text)
 }

@@ -92,7 +92,7 @@ impl Driver {
     pub(super) fn finish_save(&mut self, now: MonoTime, revision: u64, result: Result<(), String>) {
         let has_changed = self.saving.failure.is_some() != result.is_err();
         if has_changed && result.is_ok() {
-            tracing::info!("the state is saved again");
+            tracing::info!("saving the state works again");
         }
         self.saving.attempted = revision;
         self.saving.is_late &= revision < self.saving.revision;

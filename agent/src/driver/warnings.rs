@@ -38,10 +38,10 @@ impl Driver {
         for WarningChange { service, over, warning: Warning { failing, first_cause, exceeded, .. } } in changes {
             let exceeded = exceeded.filter(|_| !over).map(limit_exceeded);
             if *over {
-                tracing::info!(%service, "as usual again");
+                tracing::info!(%service, "back to baseline");
             } else {
                 self.engine.counters.warnings.one();
-                let what = if *failing { "fails more than usual" } else { "slower than usual" };
+                let what = if *failing { "failure rate above baseline" } else { "latency above baseline" };
                 let what = exceeded.as_ref().map_or(what.to_owned(), ToString::to_string);
                 tracing::warn!(%service, %first_cause, "{what}");
             }

@@ -61,7 +61,7 @@ impl OwnPause {
         let mut state = self.lock();
         if let Some(late) = state.notice(now) {
             self.counters.gossip_away.one();
-            tracing::warn!(?late, "this agent was away; what came meanwhile is dropped");
+            tracing::warn!(?late, "the agent was paused; messages received in the meantime are dropped");
         }
         state.input_age(now)
     }

@@ -144,7 +144,7 @@ impl GossipTasks {
     pub(super) async fn death(&mut self) -> String {
         match self.tasks.join_next().await {
             Some(Err(death)) => death.to_string(),
-            Some(Ok(())) | None => "a task of gossip ended".to_owned(),
+            Some(Ok(())) | None => "a gossip task exited".to_owned(),
         }
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn serve<L: Listener>(
             () = server.stop.cancelled() => break,
             Some(ended) = connections.join_next() => {
                 if let Err(error) = ended {
-                    tracing::error!(%error, "an HTTP connection died of a bug; the agent goes on");
+                    tracing::error!(%error, "an HTTP connection panicked; the agent keeps running");
                 }
             }
             accepted = listener.accept() => match accepted {

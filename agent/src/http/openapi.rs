@@ -27,7 +27,7 @@ pub(super) fn openapi() -> Value {
     let mut schemas = settings.into_generator();
     let service = json!({
         "name": "service", "in": "path", "required": true, "schema": {"type": "string"},
-        "description": "Its name; a slash in it may be written %2F."
+        "description": "The service's name. A slash may be encoded as %2F."
     });
     let mut paths = Map::new();
     let mut path = |path: &str, method: &str, operation: Value| {
@@ -36,57 +36,57 @@ pub(super) fn openapi() -> Value {
     let all = &mut schemas;
     path("/v1/services", "get", {
         let parameters = parameters::<ServicesQuery>(all);
-        reads::<StatusDocument<'_>>(all, "services", "The agent and its services, in order of name.", &parameters)
-    });
-    path("/v1/services/{service}", "get", {
-        reads::<ExplainedDocument<'_>>(
+        reads::<StatusDocument<'_>>(
             all,
-            "service",
-            "All that is known of a service, and why it is as it is.",
-            &[service],
+            "services",
+            "The status of the agent and its services, sorted by name.",
+            &parameters,
         )
     });
-    path("/v1/overview", "get", reads::<Overview>(all, "overview", "All services in few figures.", &[]));
-    path("/v1/members", "get", reads::<Members>(all, "members", "The agents of the cluster.", &[]));
+    path("/v1/services/{service}", "get", {
+        reads::<ExplainedDocument<'_>>(all, "service", "The status of one service, with an explanation.", &[service])
+    });
+    path("/v1/overview", "get", reads::<Overview>(all, "overview", "A summary of all services.", &[]));
+    path("/v1/members", "get", reads::<Members>(all, "members", "The members of the cluster.", &[]));
     path("/v1/events", "get", {
         let parameters = parameters::<Since>(all);
-        let what = "What has happened, the oldest first. With `Accept: text/event-stream` a stream that goes on.";
+        let what = "Recorded events, oldest first. With `Accept: text/event-stream`, a live stream.";
         reads::<EventsDocument<'_>>(all, "events", what, &parameters)
     });
     path("/v1/history", "get", {
         let parameters = parameters::<PastOf>(all);
-        reads::<HistoryPage>(all, "history", "What services have been through in the last five weeks.", &parameters)
+        reads::<HistoryPage>(all, "history", "The history of services over the last five weeks.", &parameters)
     });
     path("/v1/incidents", "get", {
         let parameters = parameters::<PastOf>(all);
-        let what = "When calls were refused, what began it, and what it cost.";
+        let what = "Periods in which calls were rejected, with their cause and cost.";
         reads::<IncidentsPage>(all, "incidents", what, &parameters)
     });
     path("/v1/config", "get", {
         let parameters = parameters::<Settings>(all);
-        reads::<Map<String, Value>>(all, "config", "Every setting that holds, with where it comes from.", &parameters)
+        reads::<Map<String, Value>>(all, "config", "The effective settings and their sources.", &parameters)
     });
     path("/v1/acquire", "post", {
-        let what = "May a call go ahead? The permit of one that may is to be reported.";
+        let what = "Asks whether a call is allowed. Report the outcome of an allowed call with its permit.";
         writes::<Acquire, AnswerDocument<'_>>(all, "acquire", what)
     });
-    path("/v1/report", "post", writes::<Report, Receipt>(all, "report", "How a call went."));
+    path("/v1/report", "post", writes::<Report, Receipt>(all, "report", "Reports the outcome of a call."));
     path("/v1/operate", "post", {
-        let what = "Overrides the breaker of a service, or lets it go on by itself. For operators.";
+        let what = "Sets or removes an override of a service's breaker. Operators only.";
         writes::<Operate, AppliedDocument<'_>>(all, "operate", what)
     });
     path("/v1/reload", "post", {
-        let what = "Has the configuration read again; what is wrong with it changes nothing. For operators.";
+        let what = "Reloads the configuration. An invalid one changes nothing. Operators only.";
         reads::<Reloaded>(all, "reload", what, &[])
     });
     path("/v1/keys", "get", {
-        reads::<KeysPage>(all, "keys", "Which hosts have which keys of gossip. For operators.", &[])
+        reads::<KeysPage>(all, "keys", "Lists the gossip keys of each host. Operators only.", &[])
     });
     path("/v1/keys", "post", {
         writes::<ChangeKeys, ChangedKeysDocument<'_>>(
             all,
             "change_keys",
-            "Changes the keys of gossip on all hosts. For operators.",
+            "Changes the gossip keys on all hosts. Operators only.",
         )
     });
     let problem = all.subschema_for::<Problem>();
@@ -102,7 +102,7 @@ pub(super) fn openapi() -> Value {
         "components": {
             "schemas": schemas.take_definitions(true),
             "responses": {"Problem": {
-                "description": "Why there is no answer.",
+                "description": "The request failed.",
                 "content": {"application/problem+json": {"schema": problem}},
             }},
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
@@ -128,7 +128,7 @@ fn writes<Q: JsonSchema, T: JsonSchema>(all: &mut SchemaGenerator, id: &str, wha
 fn responses<T: JsonSchema>(all: &mut SchemaGenerator) -> Value {
     let answer = all.subschema_for::<T>();
     json!({
-        "200": {"description": "The answer.", "content": {"application/json": {"schema": answer}}},
+        "200": {"description": "The request succeeded.", "content": {"application/json": {"schema": answer}}},
         "default": {"$ref": "#/components/responses/Problem"},
     })
 }

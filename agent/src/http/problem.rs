@@ -44,13 +44,13 @@ impl Problem {
 
     /// The driver's response does not match the request.
     pub(super) fn bug() -> Self {
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "bug", "the agent gave an answer of another kind")
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "bug", "the agent returned an unexpected response")
     }
 }
 
 /// The failure of a request that the driver does not take.
 pub(super) fn stopping() -> Failure {
-    Failure { code: FailureCode::Busy, text: "the agent is behind, or stops; ask again later".to_owned() }
+    Failure { code: FailureCode::Busy, text: "the agent is overloaded or stopping; retry later".to_owned() }
 }
 
 impl From<AskError> for Problem {

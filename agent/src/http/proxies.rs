@@ -82,7 +82,7 @@ pub(super) async fn health(
         guidance.refusal.is_some() && matches!(guidance.own_state, StateKind::Open | StateKind::ForcedOpen)
     });
     let is_meant = instance.is_some() == target.instance.is_some();
-    if is_open && is_meant { Err(unserved("calls to this instance are refused")) } else { Ok(HEALTHY) }
+    if is_open && is_meant { Err(unserved("calls to this instance are rejected")) } else { Ok(HEALTHY) }
 }
 
 /// Receives Envoy's access log.
@@ -136,7 +136,7 @@ impl Proxy {
     /// Identifies the proxy. A permit requires write access, so it must ask on the Unix socket.
     fn run_by(self, asker: Asker) -> Result<ProxyId, Problem> {
         match asker.uid {
-            None => Err(unserved("proxies ask on the agent's socket, not at an address")),
+            None => Err(unserved("proxies must connect to the agent's Unix socket, not over TCP")),
             uid => Ok(ProxyId { kind: self.kind(), uid }),
         }
     }
@@ -158,7 +158,7 @@ impl Proxy {
         };
         let after = retry_after.unwrap_or_default().as_secs_f64().ceil().max(RETRY_MIN);
         let mut answer =
-            Problem::new(status, "refused", "this service takes no calls now; try again later").into_response();
+            Problem::new(status, "refused", "the service is temporarily unavailable; retry later").into_response();
         answer.headers_mut().insert(RETRY_AFTER, HeaderValue::from(after as u64));
         answer
     }

@@ -67,12 +67,13 @@ impl Authenticator {
         let only_reads = matches!(*request.method(), Method::GET | Method::HEAD);
         match (&config.http.token, token_of(request)) {
             (Some(token), Some(given)) if token.is(given) => Ok(self.identity.uid),
-            (Some(_), Some(_)) => Err(unauthorized("this is not the token of the agent's http.token_file")),
+            (Some(_), Some(_)) => Err(unauthorized("the token does not match the agent's http.token_file")),
             (_, None) | (None, Some(_)) if only_reads => Ok(None),
-            (Some(_), None) => Err(unauthorized("over an address this takes the token of the agent's http.token_file")),
+            (Some(_), None) => {
+                Err(unauthorized("writes over TCP need \"Authorization: Bearer TOKEN\" (see http.token_file)"))
+            }
             (None, _) => {
-                let detail = "over an address there is only reading, unless http.token_file names a token; the socket \
-                              takes what its user may do";
+                let detail = "TCP access is read-only unless http.token_file is set; use the Unix socket for writes";
                 Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", detail))
             }
         }

@@ -57,9 +57,7 @@ pub(super) fn router(context: ApiContext) -> Router {
         .route("/metrics", get(metrics::metrics))
         .route("/-/healthy", get(healthy))
         .route("/-/ready", get(healthy))
-        .fallback(|| async {
-            Problem::new(StatusCode::NOT_FOUND, "not_found", "there is no such path; see /v1/openapi.json")
-        })
+        .fallback(|| async { Problem::new(StatusCode::NOT_FOUND, "not_found", "unknown path; see /v1/openapi.json") })
         .method_not_allowed_fallback(|| async {
             Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "see /v1/openapi.json")
         })
@@ -125,12 +123,12 @@ async fn report(
         (Some(permit), None) => {
             let permit = permit
                 .parse()
-                .map_err(|_no_number| Problem::invalid("permit is the number that /v1/acquire gave, as a string"))?;
+                .map_err(|_no_number| Problem::invalid("permit must be the string that /v1/acquire returned"))?;
             Request::Report { permit, call }
         }
         (None, Some(service)) => Request::ReportBatch { entries: vec![BatchEntry { service, call, repeat: 1 }] },
         (Some(_), Some(_)) | (None, None) => {
-            return Err(Problem::invalid("write the permit, or the service if the call had none"));
+            return Err(Problem::invalid("specify either permit, or service for a call without a permit"));
         }
     };
     match context.ask_as(asker, caller, request).await? {

@@ -80,7 +80,7 @@ impl ProxyLog {
     pub async fn take(&mut self, uid: Option<u32>, text: &str, entries: Option<Vec<LogEntry>>) {
         if entries.is_none() && !std::mem::replace(&mut self.is_strange, true) {
             let line: String = text.chars().take(SHOWN_MAX).collect();
-            tracing::warn!(proxy = ?self.proxy, ?line, "a proxy's log has lines in another format than its page; they are left out");
+            tracing::warn!(proxy = ?self.proxy, ?line, "ignoring proxy log lines that are not in the documented format");
         }
         for entry in entries.into_iter().flatten() {
             match entry {

@@ -79,7 +79,7 @@ async fn read_log(endpoints: &NginxEndpoints, gates: &GatePublisher, driver: Dri
             },
         };
         if let Err(error) = result {
-            tracing::warn!(%error, "cannot read what nginx logs; trying again");
+            tracing::warn!(%error, "cannot read nginx's log; retrying");
             sleep(PAUSE).await;
         }
     }

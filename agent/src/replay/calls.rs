@@ -170,7 +170,7 @@ impl NameTable {
         if let Some(id) = self.ids.get(name) {
             return Ok(*id);
         }
-        let too_many = || CallsError::TooMany { line, most: NAMES_MAX, what: "names of services" };
+        let too_many = || CallsError::TooMany { line, most: NAMES_MAX, what: "service names" };
         let id = u16::try_from(self.names.len()).ok().filter(|id| usize::from(*id) < NAMES_MAX).ok_or_else(too_many)?;
         self.ids.insert(name.into(), id);
         self.names.push(name.into());
@@ -221,7 +221,7 @@ impl<'a> CsvRow<'a> {
 
     fn service(&self, column: usize) -> Result<&'a str, CallsError> {
         let name = self.text(column);
-        if name.is_empty() { Err(self.wrong(column, NEEDED[2], "the name of a service")) } else { Ok(name) }
+        if name.is_empty() { Err(self.wrong(column, NEEDED[2], "a service name")) } else { Ok(name) }
     }
 
     fn time(&self, column: usize) -> Result<u64, CallsError> {

@@ -12,7 +12,7 @@ use crate::core::outcome::KindError;
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
     /// The configuration does not admit the service.
-    #[error("the configuration admits only named services, and {0} is none")]
+    #[error("{0} is not listed in the configuration (unknown_services: refuse)")]
     Unknown(String),
     /// It is not a step.
     #[error("{0}; expected an object such as {{\"at_ms\": 0, \"op\": \"fail\"}}")]
@@ -21,13 +21,13 @@ pub enum ReplayError {
     #[error("expected the key {0}; a line is an object such as {{\"at_ms\": 0, \"op\": \"fail\"}}")]
     Missing(&'static str),
     /// There is no such operation.
-    #[error("there is no operation {}, expected {list}", quoted(.0), list = one_of(.1))]
+    #[error("unknown operation {}, expected {list}", quoted(.0), list = one_of(.1))]
     UnknownOperation(String, &'static [&'static str]),
     /// No line has such a key.
-    #[error("there is no key {}", quoted(.0))]
+    #[error("unknown key {}", quoted(.0))]
     UnknownKey(String),
     /// The key means nothing to this operation.
-    #[error("{op} takes no {key}{}", instead(.takes))]
+    #[error("{op} does not accept {key}{}", instead(.takes))]
     MisplacedKey {
         op: &'static str,
         key: String,
@@ -35,7 +35,7 @@ pub enum ReplayError {
         takes: &'static [&'static str],
     },
     /// A text is expected there.
-    #[error("{key} is {}, expected a text in quotes", quoted(&.got.to_string()))]
+    #[error("{key} is {}, expected a quoted string", quoted(&.got.to_string()))]
     NoText {
         key: &'static str,
         /// The value found.
@@ -49,7 +49,7 @@ pub enum ReplayError {
         got: Value,
     },
     /// The expectation names no field of the result.
-    #[error("expect_{0} is no expectation; one can expect {list}", list = EXPECTABLE.join(", "))]
+    #[error("unknown expectation expect_{0}; expected one of {list}", list = EXPECTABLE.join(", "))]
     UnknownExpectation(String),
     /// Time went back.
     #[error("at_ms is {at_ms}, before the {before} of an earlier line")]
@@ -63,10 +63,10 @@ pub enum ReplayError {
     #[error("at_ms is {0}, expected at most {AT_MS_MAX} (a hundred years)")]
     TooLate(u64),
     /// The token was never asked for.
-    #[error("no line before asked for the token {0:?}")]
+    #[error("no earlier line defines the token {0:?}")]
     UnknownToken(String),
     /// More names than are remembered.
-    #[error("this would be token number {}; at most {TOKENS_MAX} are remembered, so use some again", TOKENS_MAX + 1)]
+    #[error("this would be token number {}; the limit is {TOKENS_MAX}, so reuse tokens", TOKENS_MAX + 1)]
     TooManyTokens,
     /// A cancellation has no token.
     #[error("cancel needs the token of an earlier ask")]
@@ -92,5 +92,5 @@ pub enum ReplayError {
 }
 
 fn instead(takes: &[&str]) -> String {
-    if takes.is_empty() { String::new() } else { format!("; it takes {}", one_of(takes)) }
+    if takes.is_empty() { String::new() } else { format!("; it accepts {}", one_of(takes)) }
 }

@@ -131,7 +131,7 @@ fn the_lease_of_a_probe_runs_out_at_its_own_time() {
 {"at_ms": 45000, "op": "state", "expect_state": "open", "expect_retry_after_ms": 5000}
 {"at_ms": 45000, "op": "ok", "token": "probe", "expect_state": "open"}
 {"at_ms": 50000, "op": "ask", "expect_allowed": true}"#;
-    assert_eq!(well(trace)[3].reason.as_deref(), Some("a probe was never answered (its lease ran out)"));
+    assert_eq!(well(trace)[3].reason.as_deref(), Some("a probe's outcome was not reported before its lease expired"));
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn max_wait_is_over_at_its_own_time() {
 {"at_ms": 10000, "op": "ok", "expect_state": "half_open"}
 {"at_ms": 69999, "op": "ask", "token": "late", "expect_state": "half_open"}
 {"at_ms": 72000, "op": "state", "expect_state": "open", "expect_retry_after_ms": 8000}"#;
-    assert_eq!(well(trace)[3].reason.as_deref(), Some("no verdict in half-open within its maximum wait"));
+    assert_eq!(well(trace)[3].reason.as_deref(), Some("no result in half-open within max_wait"));
 }
 
 /// One of 500 ms is over before the next line, and max_wait counts from then.
@@ -190,7 +190,7 @@ fn a_call_past_the_agents_permits_goes_ahead_untracked() {
 fn a_service_that_is_not_admitted_has_no_replay() {
     let yaml = "unknown_services: refuse\n";
     let error = play(yaml, 0, "").unwrap_err().to_string();
-    assert_eq!(error, "the configuration admits only named services, and payments is none");
+    assert_eq!(error, "payments is not listed in the configuration (unknown_services: refuse)");
 }
 
 #[test]
@@ -212,9 +212,9 @@ fn what_is_expected_and_not_found_is_said() {
 #[test]
 fn one_can_expect_what_is_printed_and_nothing_else() {
     let error = wrong(r#"{"at_ms": 0, "op": "ok", "expect_failure_rate": null}"#);
-    assert!(error.starts_with("expect_failure_rate is no expectation; one can expect allowed, state"), "{error}");
+    assert!(error.starts_with("unknown expectation expect_failure_rate; expected one of allowed, state"), "{error}");
     for key in ["at_ms", "op", "", "expect_state"] {
-        assert!(wrong(&format!(r#"{{"at_ms": 0, "op": "ok", "expect_{key}": 0}}"#)).contains("no expectation"));
+        assert!(wrong(&format!(r#"{{"at_ms": 0, "op": "ok", "expect_{key}": 0}}"#)).contains("unknown expectation"));
     }
     let printed = serde_json::to_value(&well(r#"{"at_ms": 0, "op": "ok"}"#)[0]).unwrap();
     let keys = printed.as_object().unwrap().keys().filter(|key| *key != "at_ms" && *key != "op");
@@ -241,10 +241,10 @@ fn a_line_that_is_no_step_is_told_apart_and_changes_nothing() {
         (r#"{"at_ms": -1, "op": "ok"}"#, "at_ms is '-1', expected a whole number"),
         (r#"{"at_ms": 1.5, "op": "ok"}"#, "at_ms is '1.5', expected a whole number"),
         (r#"{"at_ms": "0", "op": "ok"}"#, "at_ms is '\"0\"', expected a whole number"),
-        (r#"{"at_ms": 0, "op": "ok", "token": 7}"#, "token is '7', expected a text in quotes"),
-        (r#"{"at_ms": 0, "op": "succeed"}"#, "there is no operation 'succeed', expected ok, fail, slow"),
-        (r#"{"at_ms": 0, "op": "ok\u001b[31mred"}"#, r"there is no operation 'ok\u{1b}[31mred', expected ok"),
-        (r#"{"at_ms": 0, "op": "ok", "durations_ms": 3}"#, "there is no key 'durations_ms'"),
+        (r#"{"at_ms": 0, "op": "ok", "token": 7}"#, "token is '7', expected a quoted string"),
+        (r#"{"at_ms": 0, "op": "succeed"}"#, "unknown operation 'succeed', expected ok, fail, slow"),
+        (r#"{"at_ms": 0, "op": "ok\u001b[31mred"}"#, r"unknown operation 'ok\u{1b}[31mred', expected ok"),
+        (r#"{"at_ms": 0, "op": "ok", "durations_ms": 3}"#, "unknown key 'durations_ms'"),
     ] {
         assert!(wrong(line).starts_with(said), "{line}: {}", wrong(line));
     }
@@ -309,7 +309,7 @@ fn a_line_has_64_kib_at_most() {
 fn outcomes_of_what_was_never_asked_are_wrong() {
     for op in ["ok", "fail", "slow", "timeout", "throttled", "ignored", "cancel"] {
         let error = wrong(&format!(r#"{{"at_ms": 0, "op": "{op}", "token": "t"}}"#));
-        assert_eq!(error, r#"no line before asked for the token "t""#);
+        assert_eq!(error, r#"no earlier line defines the token "t""#);
     }
     assert_eq!(wrong(r#"{"at_ms": 0, "op": "cancel"}"#), "cancel needs the token of an earlier ask");
 }
@@ -319,7 +319,7 @@ fn kinds_are_words_of_64_bytes_at_most() {
     let line = |kind: &str| format!(r#"{{"at_ms": 0, "op": "fail", "kind": "{kind}"}}"#);
     well(&line(&"k".repeat(64)));
     for kind in ["", &"k".repeat(65), r"a\nb"] {
-        assert!(wrong(&line(kind)).starts_with("kind: a kind is a word"));
+        assert!(wrong(&line(kind)).starts_with("kind: a failure kind must be"));
     }
 }
 
@@ -408,7 +408,7 @@ fn an_adaptive_policy_knows_what_is_usual_after_some_calls() {
     let fails = "{\"at_ms\": 100000, \"op\": \"fail\"}\n";
     let ok = "{\"at_ms\": 90000, \"op\": \"ok\", \"repeat\": 500}\n";
     let unusual = last(&format!("{ok}{}", fails.repeat(4)));
-    assert_eq!((unusual.state, unusual.reason.as_deref()), ("open", Some("4 of 4 calls failed, usually 0.4 % do")));
+    assert_eq!((unusual.state, unusual.reason.as_deref()), ("open", Some("4 of 4 calls failed (baseline 0.4 %)")));
     assert_eq!(last(&format!("{ok}{}", fails.repeat(3))).state, "closed");
 
     let limit = last(&fails.repeat(10));

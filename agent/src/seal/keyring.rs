@@ -57,7 +57,7 @@ pub enum Exposure {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyringError {
     /// No line holds a key.
-    #[error("no key in it: expected lines of the form 'ID KEY' (`breakerd keygen` prints one)")]
+    #[error("the file has no key: expected lines of the form 'ID KEY' (`breakerd keygen` prints one)")]
     Empty,
     /// More than [`FILE_MAX`] bytes.
     #[error("longer than {FILE_MAX} bytes: expected at most {KEYS_MAX} lines of the form 'ID KEY'")]
@@ -87,7 +87,7 @@ pub enum KeyringError {
         line: usize,
     },
     /// An id used before.
-    #[error("line {line}: expected an id of its own, this one is used above")]
+    #[error("line {line}: duplicate key ID")]
     SameId {
         /// The line number, from 1.
         line: usize,

@@ -49,12 +49,12 @@ impl SocketPermissions {
         } else if mode & GROUP != 0 && (user, group) != (0, 0) {
             format!("{owner}, and group {}", accounts::name(groups, group))
         } else if user == 0 {
-            return "root only; socket.owner or socket.mode lets others in".to_owned();
+            return "root only; set socket.owner or socket.mode to allow others".to_owned();
         } else {
             return owner;
         };
         match &self.blocked_by {
-            Some(directory) => format!("{others}, if the directory {} lets them pass", directory.display()),
+            Some(directory) => format!("{others}, if they can access the directory {}", directory.display()),
             None => others,
         }
     }
@@ -84,7 +84,7 @@ mod tests {
         assert_eq!(said(0o600, 998, 42, Some("/run/user/998")), "root and user breaker");
         assert_eq!(
             said(0o666, 998, 7, Some("/tmp/b")),
-            "every user of this host, if the directory /tmp/b lets them pass"
+            "every user of this host, if they can access the directory /tmp/b"
         );
     }
 

@@ -15,7 +15,7 @@ pub enum AccountError {
     #[error("cannot read {file}: {source}")]
     Unreadable { file: &'static str, source: std::io::Error },
     /// The file has no such name.
-    #[error("{file} has no {name:?}; create it, or write its number")]
+    #[error("{file} has no {name:?}; create it, or use its numeric ID")]
     Unknown { file: &'static str, name: String },
 }
 
@@ -89,6 +89,6 @@ mod tests {
     fn a_number_needs_no_file_and_an_unknown_name_says_where_it_was_looked_for() {
         assert_eq!(user(&Principal::Id(7)).unwrap(), 7);
         let error = group(&Principal::Name("no-such-group".to_owned())).unwrap_err();
-        assert_eq!(error.to_string(), "/etc/group has no \"no-such-group\"; create it, or write its number");
+        assert_eq!(error.to_string(), "/etc/group has no \"no-such-group\"; create it, or use its numeric ID");
     }
 }

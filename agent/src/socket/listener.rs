@@ -170,7 +170,7 @@ impl UnixSocket {
         match self.listen_anew() {
             Ok(()) => {
                 self.last_error = None;
-                tracing::warn!(socket, "the socket's file was gone; it is there again");
+                tracing::warn!(socket, "the socket file was removed and has been recreated");
             }
             Err(error) => {
                 let error = error.to_string();
@@ -178,7 +178,7 @@ impl UnixSocket {
                     tracing::error!(
                         socket,
                         error,
-                        "no new client can connect: the socket's file is gone; trying again"
+                        "new clients cannot connect because the socket file was removed; retrying"
                     );
                     self.last_error = Some(error);
                 }

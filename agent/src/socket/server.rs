@@ -58,7 +58,7 @@ impl Server {
                     Err(error) => {
                         self.links.counters.server_accept_errors.one();
                         if pause_until.is_none() {
-                            tracing::warn!(%error, "cannot accept connections; trying again");
+                            tracing::warn!(%error, "cannot accept connections; retrying");
                         }
                         pause_until = Some(Instant::now() + ACCEPT_PAUSE);
                     }
@@ -114,7 +114,7 @@ fn notice(ended: Result<(), JoinError>, counters: &Counters) {
         && error.is_panic()
     {
         counters.server_sessions_panicked.one();
-        tracing::error!(%error, "a session died of a bug; its connection was closed, the agent goes on");
+        tracing::error!(%error, "a session panicked and its connection was closed; the agent keeps running");
     }
 }
 

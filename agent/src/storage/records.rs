@@ -137,7 +137,7 @@ impl Decoder {
                 let part = rest.split_once('/').and_then(|(part, name)| Some((part.parse().ok()?, name)));
                 let Some((part, name)) = part.filter(|(part, _)| *part < PARTS) else { return Ok(()) };
                 let past = self.service(name).past.get_or_insert_default();
-                past.restore_part(part, value).ok_or("it is not a history")?;
+                past.restore_part(part, value).ok_or("invalid history record")?;
             }
             ("incidents", name) => {
                 let mut incidents: Vec<IncidentReport> = from_json(value)?;

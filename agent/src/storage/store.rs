@@ -310,7 +310,7 @@ impl Store {
     fn transaction(&mut self) -> Result<&WriteTransaction, Failure> {
         let transaction = match self.transaction.take() {
             Some(transaction) => transaction,
-            None => self.database.as_ref().ok_or("no save has begun")?.begin_write()?,
+            None => self.database.as_ref().ok_or("no save is in progress")?.begin_write()?,
         };
         Ok(self.transaction.insert(transaction))
     }
@@ -334,8 +334,8 @@ impl Default for MemoryDisk {
 /// Renames a file that cannot be used. Returns a sentence that says why, and where it is now.
 pub fn set_aside(path: &Path, suffix: &str, why: &str) -> String {
     let aside = with_suffix(path, suffix);
-    let moved =
-        fs::rename(path, &aside).map_or_else(|_| String::new(), |()| format!("; it is now {}", aside.display()));
+    let moved = fs::rename(path, &aside)
+        .map_or_else(|_| String::new(), |()| format!("; it was renamed to {}", aside.display()));
     format!("{} was not loaded: {why}{moved}", path.display())
 }
 

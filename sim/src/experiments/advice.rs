@@ -78,7 +78,7 @@ impl AdviceResults {
             },
         );
         for mode in MODES {
-            let mut sums = ["the usual", "the advised", "the best"].map(|name| (mode, name, Month::default()));
+            let mut sums = ["default", "advised", "best"].map(|name| (mode, name, Month::default()));
             for ((_, _), outcomes) in months.iter().filter(|((of, _), _)| *of == mode) {
                 let Some(default_outcome) = outcomes.get(POLICIES[0]) else { continue };
                 let advised = default_outcome
@@ -142,6 +142,6 @@ mod tests {
         let of = |policy: &str| 2.0 * [500.0, 400.0, 300.0][policy.len() % 3];
         let expected = [of(POLICIES[0]), of(POLICIES[1]), 600.0];
         assert_eq!(unserved, [expected, expected].concat());
-        assert!(worth.to_string().contains("the advised"), "{worth}");
+        assert!(worth.to_string().contains("advised"), "{worth}");
     }
 }

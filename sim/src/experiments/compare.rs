@@ -239,7 +239,7 @@ impl Compared {
             writeln!(f, "{:24}{}", cut(&name, 24), cells.concat().trim_end())?;
         }
         if some_lack {
-            writeln!(f, "\n* some runs had nothing of the sort, such as a recovery within their time")?;
+            writeln!(f, "\n* some runs have no value, for example because recovery did not complete in time")?;
         }
         writeln!(f)
     }

@@ -221,7 +221,7 @@ impl CallGenerator {
 /// The titles of the table.
 pub fn titles() -> String {
     let rules: String = Rule::all().iter().map(|(name, _)| format!("{name:>14}")).collect();
-    format!("{:<34}{rules}\n", "calls/s, failing: usually, then")
+    format!("{:<34}{rules}\n", "calls/s, failure rate: baseline, then")
 }
 
 impl fmt::Display for Row {
@@ -235,7 +235,7 @@ impl fmt::Display for Row {
         };
         let then = match self.trouble {
             Degradation::Fails(failing) => format!("{failing} %"),
-            Degradation::Creeps => "more and more".to_owned(),
+            Degradation::Creeps => "rising".to_owned(),
         };
         write!(f, "{:<34}", format!("{rate}, {baseline} %{days}, {then}"))?;
         for found in &self.found {

@@ -151,14 +151,18 @@ impl fmt::Display for JournalError {
         match self {
             Self::Io(path, error) => write!(f, "{}: {error}", path.display()),
             Self::Scenario(error) => error.fmt(f),
-            Self::Exists(path) => write!(f, "{} has runs already: --resume goes on from it", path.display()),
+            Self::Exists(path) => write!(f, "{} already contains runs: use --resume to continue it", path.display()),
             Self::Stream(path) => write!(f, "{}: --resume needs a regular file of its own", path.display()),
             Self::Torn(path, line) => write!(f, "{}:{line}: expected a finished run", path.display()),
             Self::Other(path, line, run) => {
-                write!(f, "{}:{line}: is of other arguments, expected the same but for seeds: {run}", path.display())
+                write!(
+                    f,
+                    "{}:{line}: recorded with different arguments; only the seeds may differ: {run}",
+                    path.display()
+                )
             }
             Self::Edited(path, line, run) => {
-                write!(f, "{}:{line}: the scenario has been changed since: {run}", path.display())
+                write!(f, "{}:{line}: the scenario has changed since this run: {run}", path.display())
             }
         }
     }

@@ -164,7 +164,7 @@ fn judge(guard: &str, bait: &Request, runner: &Runner<'_>) -> Option<MutantResul
         Err(died) => unclear(bait, died),
         // A failure that also occurs with the guard on is not the mutant's.
         Ok(outcome) => match damage(&outcome).next() {
-            Some(also) => unclear(bait, format!("fails with the guard on as well: {also}")),
+            Some(also) => unclear(bait, format!("also fails with the guard on: {also}")),
             None => Some(MutantResult::Caught { request: mutant, by }),
         },
     }

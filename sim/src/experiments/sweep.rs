@@ -170,7 +170,7 @@ impl fmt::Display for Swept {
             self.measured(f, outcomes)?;
             writeln!(f)?;
         }
-        write!(f, "{} done twice", self.twice)?;
+        write!(f, "{} repeated", self.twice)?;
         if self.remembered > 0 {
             write!(f, ", {} remembered", self.remembered)?;
         }

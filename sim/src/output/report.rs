@@ -59,7 +59,7 @@ impl Report<'_> {
             writeln!(f)?;
         }
         for FaultOutcome { fault, description, bit } in shown.iter().take(FAULTS_SHOWN_MAX) {
-            let bit = if *bit == 0 { "did not bite".to_owned() } else { format!("bit {bit} times") };
+            let bit = if *bit == 0 { "no effect".to_owned() } else { format!("took effect {bit} times") };
             writeln!(f, "{}", wrapped(&format!("fault: {fault}, {bit}"), Indent::LINE))?;
             writeln!(f, "{}", wrapped(description, Indent::BELOW))?;
         }
@@ -76,7 +76,7 @@ impl Report<'_> {
             writeln!(f, "{}", wrapped(&format!("held: {}", in_ranges(&held)), Indent::LINE))?;
         }
         for invariant in self.0.broken() {
-            let first = invariant.first_violation.as_deref().unwrap_or("no more is known");
+            let first = invariant.first_violation.as_deref().unwrap_or("no details");
             let text = format!("BROKEN: {}, {}: {first}", invariant.name, invariant.says);
             writeln!(f, "{}", wrapped(&text, Indent::LINE))?;
         }

@@ -16,12 +16,12 @@ impl World {
     pub fn ping(&self, host: usize, at: Duration, service: &ServiceName) -> Result<(), String> {
         let mut state = self.lock();
         let facts = &state.facts;
-        let path = facts.roster.find(service.as_str()).ok_or("there is no such service")?;
+        let path = facts.roster.find(service.as_str()).ok_or("unknown service")?;
         let window = Window::moment(at);
         let is_cut = facts.truth.is_cut(&facts.roster, host, path, window);
         let is_made_to_fail = facts.truth.is_made_to_fail(&facts.roster, host, path, window);
         let is_unwell = facts.truth.is_unwell(&facts.roster, path, Viewpoint { by: JudgedBy::Pooled, window });
         state.happened(at, &WorldEvent::Pinged { host, path });
-        if is_cut || is_made_to_fail || is_unwell { Err("it does not answer".to_owned()) } else { Ok(()) }
+        if is_cut || is_made_to_fail || is_unwell { Err("no response".to_owned()) } else { Ok(()) }
     }
 }

@@ -68,7 +68,7 @@ async fn a_drill_opens_the_breaker_of_one_host_of_four_and_a_real_failure_ends_t
             }
         });
         let why = why.await;
-        assert!(why.contains("really failed") || why.contains("pay is"), "{why}");
+        assert!(why.contains("real calls to") || why.contains("pay is"), "{why}");
     }
     apps.iter().for_each(tokio::task::JoinHandle::abort);
 }

@@ -122,7 +122,10 @@ fn agents_with_other_keys_do_not_hear_each_other() {
     let text = amiss(&first, "keys_differ");
     assert!(text.starts_with(&second.gossip_address().to_string()), "{text}");
     let text = amiss(&second, "seeds_unreached");
-    assert!(text.starts_with(&format!("0 of 1 seeds ever answered; not {}", first.gossip_address())), "{text}");
+    assert!(
+        text.starts_with(&format!("0 of 1 seeds have responded; no response from {}", first.gossip_address())),
+        "{text}"
+    );
 
     // The same name for another secret.
     let id = std::fs::read_to_string(&ring).expect("it was written");
@@ -155,7 +158,7 @@ fn two_agents_of_one_name_both_go_on_and_say_so() {
     let second = of("a", None, &[first.gossip_address()]).start();
     wait_for("the clash to be noticed", || {
         [&first, &second].iter().find(|agent| agent.counter("gossip_name_clashes") > 0).map(|agent| {
-            assert!(agent.log().contains("another agent goes by this node's id"), "{}", agent.log());
+            assert!(agent.log().contains("another agent uses this node ID"), "{}", agent.log());
         })
     });
     amiss(&second, "name_taken");
@@ -171,5 +174,5 @@ fn members_show_settings_that_differ() {
     let second = member("b", None, &[first.gossip_address()], "").start();
     let text = amiss(&second, "settings_differ");
     assert!(text.starts_with("a has cluster.sustained 256ms"), "{text}");
-    assert!(second.ctl(&["members"]).well().out.contains("write the same on all hosts"));
+    assert!(second.ctl(&["members"]).well().out.contains("use the same settings on all hosts"));
 }

@@ -16,7 +16,7 @@ fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_sa
     for agent in &cluster.agents {
         let held =
             wait_for("all to refuse it", || is(agent, "pay", State::ForcedOpen)).operator.expect("it is an operator's");
-        assert!(held.reason.expect("why").contains("deploy (for the whole cluster, said on a)"));
+        assert!(held.reason.expect("why").contains("deploy (cluster-wide, from a)"));
         assert!(held.ends_in_ms.is_some_and(|ms| (3_500_000..=3_600_000).contains(&ms)), "{:?}", held.ends_in_ms);
     }
 

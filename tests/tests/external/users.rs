@@ -52,7 +52,7 @@ fn an_agent_of_root_lets_in_whom_its_socket_names_and_says_so() {
     require_root();
     let by_group = format!("socket: {{owner: \"root:{APPS}\"}}");
     for (config, strangers, members, said) in [
-        ("", false, false, "root only; socket.owner or socket.mode lets others in"),
+        ("", false, false, "root only; set socket.owner or socket.mode to allow others"),
         (by_group.as_str(), false, true, "root, and group 64322\n"),
         ("socket: {mode: \"0666\"}", true, true, "every user of this host"),
     ] {
@@ -87,7 +87,7 @@ async fn false_reports_of_one_user_refuse_a_service_to_him_alone() {
     let told = agent.service("payments");
     assert_eq!(told.state, State::Open);
     let why = told.reason.expect("it has opened").text;
-    assert!(why.ends_with("goes on for users whose calls do not fail"), "{why}");
+    assert!(why.ends_with("calls are still allowed for users whose calls succeed"), "{why}");
     assert_eq!(client.counters().unguarded, 0);
 }
 
@@ -101,7 +101,7 @@ fn an_agent_names_the_lock_that_one_of_another_user_has_left() {
     std::fs::copy(&binaries().breakerd, &program).expect("it can be copied");
     let mut second = Command::new(&program);
     let ended = Ended::of(second.env_clear().args(plan.command().get_args()).uid(STRANGER).gid(STRANGER));
-    assert!(ended.code != 0 && ended.err.contains("remove that file if the agent is gone"), "{ended:?}");
+    assert!(ended.code != 0 && ended.err.contains("remove it if that agent is no longer running"), "{ended:?}");
 }
 
 /// The agent runs as `nobody` in a user namespace that maps no other user. To it everybody outside has its own number.

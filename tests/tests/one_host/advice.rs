@@ -33,11 +33,11 @@ fn a_better_policy_is_written_once_and_the_running_one_is_shown_until_a_reload()
     let file = agent.plan().folder().join("config.yaml");
     let advise =
         |flags: &[&str]| agent.ctl(&[&["advise", "pay", "--config", file.to_str().unwrap()], flags].concat()).well();
-    assert!(advise(&[]).out.contains("There is nothing to learn from."));
+    assert!(advise(&[]).out.contains("so there is no advice."));
 
     incident(&agent);
     let told = advise(&["--write"]).out;
-    assert!(told.contains("\nbest: circuit_breaker: {") && told.contains("wrote it into"), "{told}");
+    assert!(told.contains("\nbest: circuit_breaker: {") && told.contains("updated"), "{told}");
     assert!(told.contains("  yours\n") && !told.contains("running"), "{told}");
     let written = std::fs::read_to_string(&file).unwrap();
     for kept in ["    # it is patient\n", "# ask them first\n", "ramp: off", "enforce: 0%"] {

@@ -25,7 +25,7 @@ fn a_second_agent_on_a_live_socket_is_refused_and_the_first_goes_on() {
     let second = Ended::of(&mut agent.plan().command());
     assert_eq!((second.code, second.out.as_str()), (1, ""), "{second:?}");
     let socket = agent.socket();
-    let expected = format!("another agent is live on {}", socket.display());
+    let expected = format!("another agent is running on {}", socket.display());
     assert!(second.err.contains(&expected) && second.err.contains("choose another socket"), "{second:?}");
     agent.connect().call("demo");
     assert_eq!(agent.connect().status().services[0].granted, 2, "it is still the first");
@@ -58,9 +58,9 @@ fn a_socket_whose_file_was_removed_is_there_again_and_open_connections_stay() {
     agent.connect().call("demo");
     assert_eq!(agent.connect().status().services[0].granted, 2, "it is the same agent");
     assert_eq!(fs::metadata(agent.socket()).expect("it listens").permissions().mode() & 0o777, 0o660);
-    wait_for("the agent to say so", || agent.log().contains("the socket's file was gone").then_some(()));
+    wait_for("the agent to say so", || agent.log().contains("the socket file was removed").then_some(()));
     let second = Ended::of(&mut agent.plan().command());
-    assert!(second.code == 1 && second.err.contains("another agent is live on"), "{second:?}");
+    assert!(second.code == 1 && second.err.contains("another agent is running on"), "{second:?}");
 }
 
 #[test]

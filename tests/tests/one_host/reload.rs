@@ -98,5 +98,7 @@ fn the_log_can_be_made_to_say_more_and_less() {
     agent.ctl(&["force-open", "loud"]).well();
     wait_for("the log", || agent.log().contains("loud").then_some(()));
     assert!(!agent.log().contains("quiet"));
-    assert_eq!(agent.ctl(&["log", "a=b=c"]).code, 2);
+    for filter in ["a=b=c", "warning", "info,verbose"] {
+        assert_eq!(agent.ctl(&["log", filter]).code, 2, "{filter}");
+    }
 }

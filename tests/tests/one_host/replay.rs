@@ -202,5 +202,5 @@ fn an_access_log_shows_which_policy_would_have_served_best() {
     let config = folder.write("breakerd.yaml", "circuit_breaker: {failure_threshold: 3}");
     assert!(run(&[path, "--config", config.to_str().unwrap()]).well().out.contains("  yours\n"));
     let none = run(&[config.to_str().unwrap()]);
-    assert!(none.code == 1 && none.err.contains("no line is a call"), "{none:?}");
+    assert!(none.code == 1 && none.err.contains("the log contains no calls"), "{none:?}");
 }

@@ -18,17 +18,17 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
-/// The agent of breakerd: asked over a Unix socket whether a call may go ahead.
+/// The breakerd agent: decides for the applications on this host whether their calls are allowed.
 ///
-/// Without a configuration every default is useful: a rate of 50 % or ten failures in a row opens a service's breaker
-/// for half a minute. Ask it with breakerctl.
+/// No configuration is required. By default, a service's breaker opens at a failure rate of 50 % or after ten
+/// consecutive failures. Use breakerctl to query the agent.
 #[derive(Debug, Parser)]
 #[command(name = "breakerd", version, max_term_width = 80)]
 pub(crate) struct Cli {
     /// Flags of the agent itself.
     #[command(flatten)]
     pub(crate) flags: Flags,
-    /// How the log is written, to standard error
+    /// The format of the log on standard error
     #[arg(long, value_enum, env = "BREAKERD_LOG_FORMAT", default_value = "text")]
     pub(crate) log_format: LogFormat,
     /// Reload when the configuration file or the token file changes
@@ -42,22 +42,22 @@ pub(crate) struct Cli {
 /// What decides how an agent runs.
 #[derive(Debug, Args)]
 pub(crate) struct Flags {
-    /// The configuration, YAML; without it, defaults
+    /// The YAML configuration file; defaults apply without one
     #[arg(long, value_name = "FILE", env = "BREAKERD_CONFIG")]
     pub(crate) config: Option<PathBuf>,
     /// The socket applications connect to
     #[arg(long, value_name = "PATH", env = "BREAKERD_SOCKET")]
     socket: Option<String>,
-    /// This agent's id in the cluster; by default the host's name
+    /// This agent's ID in the cluster; defaults to the host name
     #[arg(long, value_name = "ID", env = "BREAKERD_NODE_ID")]
     node_id: Option<String>,
     /// The address to gossip on, or off
     #[arg(long, value_name = "ADDRESS|off", env = "BREAKERD_GOSSIP_LISTEN")]
     gossip_listen: Option<String>,
-    /// A host to gossip with first, as host:port; may be repeated
+    /// A peer to join the cluster through, as host:port; may be repeated
     #[arg(long, value_name = "HOST:PORT", env = "BREAKERD_SEED", value_delimiter = ',')]
     seed: Vec<String>,
-    /// Where browsers and Prometheus reach it: an address, a port of loopback, or off
+    /// The HTTP address for the dashboard and metrics: address:port, a loopback port, or off
     #[arg(long, value_name = "ADDRESS|PORT|off", env = "BREAKERD_HTTP_LISTEN")]
     http_listen: Option<String>,
 }
@@ -65,9 +65,9 @@ pub(crate) struct Flags {
 /// How the log is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs: JSON.
+    /// JSON.
     Json,
 }
 
@@ -77,43 +77,43 @@ pub(crate) enum Command {
     /// Check or show a configuration
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Run three agents, a service that fails now and then, and callers, to watch on a dashboard
+    /// Run a local demo: three agents, failing services, callers and a dashboard
     Demo {
-        /// How long
+        /// How long to run
         #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = breaker_client::duration::parse)]
         lasting: Duration,
     },
-    /// Print what a shell needs to complete words
+    /// Print a shell completion script
     Completions { shell: Shell },
-    /// Write manual pages into a folder
+    /// Write the man pages to a directory
     Man { folder: PathBuf },
-    /// Print a new keyring for gossip
+    /// Generate a gossip keyring
     Keygen,
-    /// Play a recorded or invented sequence of calls through a policy, offline
+    /// Replay an access log, recorded calls or a trace against a policy, offline
     Replay(Replay),
-    /// Show which policy would have served a service best in the incidents that agents remember
+    /// Recommend a policy for a service, based on its recorded incidents
     Advise(Advise),
 }
 
 /// What to do with a configuration.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Check a file; say everything that is wrong with it
+    /// Validate a file and list all errors
     Check {
-        /// The file, YAML
+        /// The YAML configuration file
         file: PathBuf,
     },
-    /// Print a JSON schema, for editors that complete keys
+    /// Print the configuration's JSON schema, for editors
     Schema,
-    /// Show the effective values, each with where it comes from
+    /// Show the effective settings and their sources
     Show {
         /// Flags of the agent itself.
         #[command(flatten)]
         flags: Flags,
-        /// Only what holds for this service
+        /// Show only the effective settings of this service
         #[arg(long, value_name = "NAME", value_parser = service)]
         service: Option<ServiceName>,
-        /// How to print
+        /// The output format
         #[arg(long, value_enum, default_value = "text")]
         format: LogFormat,
     },
@@ -122,19 +122,19 @@ pub(crate) enum ConfigCommand {
 /// What to replay.
 #[derive(Debug, Args)]
 pub(crate) struct Replay {
-    /// The configuration, YAML; without it, defaults
+    /// The YAML configuration file; defaults apply without one
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// The service whose policy to play; with --access-log, the only service to show
+    /// The service whose policy to replay; with --access-log, the only service to show
     #[arg(long, value_name = "NAME", value_parser = service, required_unless_present_any = ["calls", "access_log"])]
     pub(crate) service: Option<ServiceName>,
-    /// What jitter is drawn from
+    /// The random seed for jitter
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) seed: u64,
-    /// Recorded calls, CSV, also gzipped; prints which warnings there would have been
+    /// Recorded calls as CSV, optionally gzipped; prints the warnings they would have raised
     #[arg(long, value_name = "FILE", conflicts_with_all = ["service", "trace"])]
     pub(crate) calls: Option<PathBuf>,
-    /// Access logs of proxies or web servers, also gzipped; prints what several policies would have done
+    /// Access logs of proxies or web servers, optionally gzipped; compares several policies
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["calls", "trace"])]
     pub(crate) access_log: Vec<PathBuf>,
     /// The format of the access logs, if it is not detected
@@ -144,10 +144,10 @@ pub(crate) struct Replay {
     /// keys, such as time=ts,status=code,duration_ms=took,service=upstream.name
     #[arg(long, value_name = "FORMAT", value_parser = access_format, requires = "access_log")]
     pub(crate) log_format: Option<Box<AccessFormat>>,
-    /// How to print what policies would have done
+    /// The output format of the policy comparison
     #[arg(long, value_enum, default_value = "text", requires = "access_log")]
     pub(crate) format: LogFormat,
-    /// The trace, JSON lines; - for standard input
+    /// The trace, as JSON lines; - for standard input
     #[arg(required_unless_present_any = ["calls", "access_log"])]
     pub(crate) trace: Option<PathBuf>,
 }
@@ -158,16 +158,16 @@ pub(crate) struct Advise {
     /// The service
     #[arg(value_parser = service)]
     pub(crate) service: ServiceName,
-    /// The configuration to improve, YAML; without it, the running agent's policy
+    /// The YAML configuration to improve; defaults to the running agent's policy
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// The agent's socket; by default where the libraries look for it
+    /// The agent's socket; defaults to the standard locations
     #[arg(long, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
     /// Write a clearly better policy into the configuration, preserving the rest of the file
     #[arg(long)]
     pub(crate) write: bool,
-    /// How to print it
+    /// The output format
     #[arg(long, value_enum, default_value = "text", conflicts_with = "write")]
     pub(crate) format: LogFormat,
 }

@@ -55,7 +55,7 @@ pub(crate) fn run(lasting: Duration, dashboard: Option<SocketAddr>) -> Result<()
 
 async fn play(folder: &Path, lasting: Duration, dashboard: Option<SocketAddr>) -> Result<(), BoxError> {
     let doors = open(dashboard).await?;
-    print(&format!("The dashboard: http://{}/\n\n", doors.local_addr()?))?;
+    print(&format!("Dashboard: http://{}/\n\n", doors.local_addr()?))?;
     print("Three hosts call payments, catalog and search, ten times a second each.\n")?;
     let flaky = Flaky::start().await?;
     let stop = CancellationToken::new();
@@ -156,8 +156,8 @@ async fn follow(began: Instant, host: String, mut watch: Watch) {
         let Event::Transition { service, from, to, reason, .. } = event else { continue };
         let what = match (from, to) {
             (State::Closed | State::Ramping, State::Open) => "refuses",
-            (_, State::Ramping) => "lets the first calls go to",
-            (_, State::Closed) => "lets all calls go to",
+            (_, State::Ramping) => "ramps up traffic to",
+            (_, State::Closed) => "allows all calls to",
             _ => continue,
         };
         // Standard output is closed.
@@ -197,9 +197,9 @@ const PORT: u16 = 7_374;
 
 /// What happens to the service, and when.
 const SCRIPT: [(Duration, Condition, &str); 5] = [
-    (Duration::from_secs(6), Condition::PaymentsFail, "payments answers 503 to everybody."),
-    (Duration::from_secs(20), Condition::Well, "payments is back."),
+    (Duration::from_secs(6), Condition::PaymentsFail, "payments returns 503 to all hosts."),
+    (Duration::from_secs(20), Condition::Well, "payments has recovered."),
     (Duration::from_secs(30), Condition::CutOff, "host-3 cannot reach catalog; the others can."),
-    (Duration::from_secs(42), Condition::Well, "host-3 can again."),
-    (Duration::from_secs(50), Condition::HalfFail, "search answers 503 to half of the calls."),
+    (Duration::from_secs(42), Condition::Well, "host-3 can reach catalog again."),
+    (Duration::from_secs(50), Condition::HalfFail, "search returns 503 for half of the calls."),
 ];

@@ -38,6 +38,7 @@ use rand::TryRng;
 use rand::rngs::SysRng;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
@@ -50,8 +51,16 @@ pub(crate) use watch::LoadedFiles;
 /// Starts logging to standard error, filtered by `RUST_LOG`. The returned function changes the filter later.
 pub(crate) fn logging(format: LogFormat) -> std::io::Result<(Log, LogFilter)> {
     let given = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    let filter = given(EnvFilter::DEFAULT_ENV).and_then(|words| EnvFilter::try_new(words).ok());
-    let filter = filter.unwrap_or_else(|| EnvFilter::new(format!("info,{}", gossip::QUIET)));
+    let parse = |words: String| {
+        check_levels(&words)?;
+        EnvFilter::try_new(words).map_err(|error| error.to_string())
+    };
+    let default = || EnvFilter::new(format!("info,{}", gossip::QUIET));
+    let (filter, invalid) = match given(EnvFilter::DEFAULT_ENV).map(parse) {
+        None => (default(), None),
+        Some(Ok(filter)) => (filter, None),
+        Some(Err(why)) => (default(), Some(why)),
+    };
     let log = Log::begin(format)?;
     let writer = log.writer();
     let (filter, handle) = reload::Layer::new(filter);
@@ -64,15 +73,32 @@ pub(crate) fn logging(format: LogFormat) -> std::io::Result<(Log, LogFilter)> {
         }
         LogFormat::Json => all.with(lines.json()).init(),
     }
+    if let Some(why) = invalid {
+        tracing::warn!(why, "ignoring RUST_LOG");
+    }
     let set = move |words: &str| handle.reload(log_filter(words)?).map_err(|error| error.to_string());
     Ok((log, Box::new(set)))
 }
 
 fn log_filter(words: &str) -> Result<EnvFilter, String> {
+    check_levels(words)?;
     // A bare level applies to our code, not to the gossip library, which warns about every lost datagram.
     let words = if words.contains(',') { words.to_owned() } else { format!("{words},{}", gossip::QUIET) };
-    EnvFilter::try_new(words)
-        .map_err(|error| format!("expected a level such as debug, or what RUST_LOG takes: {error}"))
+    EnvFilter::try_new(words).map_err(|error| format!("expected a level such as debug, or a RUST_LOG filter: {error}"))
+}
+
+/// Rejects a bare word that is no level. As a filter it names a module, and would silence everything else.
+fn check_levels(filter: &str) -> Result<(), String> {
+    let is_unknown = |part: &&str| {
+        !part.is_empty() && !part.contains(['=', '[']) && part.parse::<LevelFilter>().is_err() && !is_module(part)
+    };
+    filter.split(',').map(str::trim).find(is_unknown).map_or(Ok(()), |word| {
+        Err(format!("unknown log level {word:?}: expected off, error, warn, info, debug or trace, or MODULE=LEVEL"))
+    })
+}
+
+fn is_module(path: &str) -> bool {
+    path.contains("::") || ["breakerd", "breaker_agent", "breaker_client", gossip::LIBRARY].contains(&path)
 }
 
 /// Returns the overrides with the host name as the default node id.
@@ -156,7 +182,11 @@ pub(crate) fn run(
 
 /// Creates the shared page. If the system does not support it, clients ask for each call.
 fn page() -> Option<Page> {
-    Page::create().inspect_err(|error| tracing::warn!(%error, "no page for clients: they ask for each call")).ok()
+    Page::create()
+        .inspect_err(
+            |error| tracing::warn!(%error, "cannot create the shared memory page; clients ask the agent for each call"),
+        )
+        .ok()
 }
 
 fn listener(config: &Config, access: Access) -> Result<UnixSocket, Box<dyn Error>> {
@@ -211,7 +241,7 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
         keys,
         on_incarnation: Arc::new(move |raised| {
             if let Err(error) = incarnation::raise(&path, raised) {
-                tracing::warn!(%error, file = %path.display(), "cannot keep the raised incarnation");
+                tracing::warn!(%error, file = %path.display(), "cannot save the raised incarnation");
             }
         }),
         membership: Membership::Gossiped,
@@ -228,7 +258,7 @@ pub(crate) fn changed_keys(config: &Config) -> Option<[String; 2]> {
 fn keyring(path: &Path) -> Result<Keyring, Box<dyn Error>> {
     let read = Keyring::read(path).map_err(|error| format!("keyring {}: {error}", path.display()))?;
     if read.exposure == Exposure::Exposed {
-        tracing::warn!(keyring = %path.display(), "everybody can read the keyring; `chmod o=` takes that away");
+        tracing::warn!(keyring = %path.display(), "the keyring is world-readable; restrict it with `chmod o=`");
     }
     Ok(read.keyring)
 }
@@ -242,7 +272,7 @@ fn first_incarnation(clock: u64, gossiping_beside: Option<&Path>) -> Result<u64,
         Err(error) if error.kind() == std::io::ErrorKind::InvalidData => Err(error.into()),
         Err(error) => {
             let file = path.display();
-            tracing::warn!(%error, %file, "the incarnation cannot be kept; the clock alone must do, and must not go back");
+            tracing::warn!(%error, %file, "cannot save the incarnation; it now depends on the clock, which must not be set back");
             Ok(clock)
         }
         Ok(incarnation) => Ok(incarnation),
@@ -286,9 +316,9 @@ fn announce(
     let policy = file.map_or("built-in defaults (no --config)".to_owned(), |file| file.display().to_string());
     let cluster = config.gossip.cluster.value.as_str();
     let talk = match gossip {
-        None => "off: this agent is on its own".to_owned(),
+        None => "off: this agent decides alone".to_owned(),
         Some(address) => match config.gossip.seeds.value.len() {
-            0 => format!("{address}, cluster {cluster}; no seeds yet, so it waits for peers"),
+            0 => format!("{address}, cluster {cluster}; no seeds, waiting for peers"),
             1 => format!("{address}, cluster {cluster}, 1 seed"),
             seeds => format!("{address}, cluster {cluster}, {seeds} seeds"),
         },

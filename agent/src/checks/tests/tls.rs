@@ -125,7 +125,7 @@ async fn a_certificate_passes_only_with_a_trusted_issuer_the_right_name_and_time
         assert_fails(&format!("{check}, {by_name}"), "expired").await;
     }
     let plain = server("HTTP/1.1 400 Bad Request\r\n\r\n").await;
-    assert_fails(&format!("http: 'https://{plain}/', {by_name}"), "does not speak TLS").await;
+    assert_fails(&format!("http: 'https://{plain}/', {by_name}"), "does not use TLS").await;
 }
 
 #[tokio::test]

@@ -149,5 +149,5 @@ fn a_new_entry_starts_no_health_check_and_says_what_it_admits() {
     }
     let named = written(&format!("{text}  pay/127.0.0.1:80:\n"), "pay/127.0.0.1:80", ADAPTIVE).unwrap();
     assert_eq!((named.config.health_checks().len(), named.notes.len()), (1, 0));
-    assert!(written("unknown_services: refuse\n", "pay", ADAPTIVE).unwrap().notes[0].contains("no longer refuses"));
+    assert!(written("unknown_services: refuse\n", "pay", ADAPTIVE).unwrap().notes[0].contains("no longer rejects"));
 }

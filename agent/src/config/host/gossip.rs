@@ -101,16 +101,17 @@ impl GossipSettings {
         if let Some((source, key, address)) = advertise
             && (address.ip().is_unspecified() || address.port() == 0)
         {
-            source.complain(findings, key, format!("nobody can reach {address}"));
+            source.complain(findings, key, format!("{address} is not reachable by peers"));
         } else if advertise.is_none() && self.listen.value.ip().is_unspecified() {
-            let what = format!("with {} write gossip.advertise: others must know where to reach this agent", listen.2);
+            let what =
+                format!("with {}, set gossip.advertise to the address at which peers reach this agent", listen.2);
             listen.0.complain(findings, listen.1, what);
         }
         let seeds = self.seeds.value.iter().filter_map(Seed::address);
         let called = seeds.map(|address| (self.seeds.source, "gossip.seeds", address));
         for (source, key, address) in advertise.into_iter().chain(called) {
             if self.listen.value.ip().is_loopback() && !address.ip().is_loopback() {
-                let what = format!("{address} is beyond loopback, where gossip.listen ({}) is not", listen.2);
+                let what = format!("{address} is not on loopback, but gossip.listen ({}) is", listen.2);
                 source.complain(findings, key, what);
             }
             self.needs_key(findings, source, key, address);
@@ -121,7 +122,9 @@ impl GossipSettings {
 
     fn needs_key(&self, findings: &mut Findings, source: Source, key: &str, address: SocketAddr) {
         if self.keyring.value.is_none() && !address.ip().is_loopback() {
-            let what = format!("{address} is beyond loopback and needs a gossip.keyring (breakerd keygen makes one)");
+            let what = format!(
+                "{address} is not on loopback and requires a gossip.keyring (generate one with breakerd keygen)"
+            );
             source.complain(findings, key, what);
         }
     }

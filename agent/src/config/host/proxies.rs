@@ -74,7 +74,7 @@ struct LogSocket(PathBuf);
 
 impl ScalarSetting for LogSocket {
     fn expected() -> String {
-        "the path of a socket from the root on, such as /run/breakerd/nginx.log".to_owned()
+        "an absolute socket path, such as /run/breakerd/nginx.log".to_owned()
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {

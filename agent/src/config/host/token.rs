@@ -15,7 +15,7 @@ impl Token {
     pub fn read(text: &str) -> Result<Self, String> {
         let token = text.trim();
         let good = (TOKEN_MIN..=TOKEN_MAX).contains(&token.len()) && token.bytes().all(|b| b.is_ascii_graphic());
-        let expected = || format!("expected {TOKEN_MIN} to {TOKEN_MAX} letters, digits or signs without a space");
+        let expected = || format!("expected {TOKEN_MIN} to {TOKEN_MAX} printable ASCII characters without spaces");
         if good { Ok(Self(token.into())) } else { Err(expected()) }
     }
 

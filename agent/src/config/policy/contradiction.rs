@@ -57,7 +57,7 @@ impl Check<'_> {
             if let Some(buckets) = &layer.buckets {
                 let of = layer.window_size.as_ref().and_then(|size| size.origin);
                 let seen = seen(of.or(layer.window_type.as_ref().and_then(|kind| kind.origin)));
-                let what = format!("only a window of time has buckets, this one is a count{seen}");
+                let what = format!("only a time-based window has buckets, but this one is count-based{seen}");
                 self.add(findings, buckets, "sliding_window.buckets", what);
             }
             return;
@@ -88,7 +88,7 @@ impl Check<'_> {
                 let seen = size.as_ref().map_or_else(|| seen(None), |size| seen(size.origin));
                 self.add(findings, buckets, "sliding_window.buckets", format!("{what}{seen}"));
             }
-            (None, Some(size)) => self.add(findings, size, "sliding_window.size", format!("{what}; write buckets")),
+            (None, Some(size)) => self.add(findings, size, "sliding_window.size", format!("{what}; set buckets")),
             (None, None) => {}
         }
     }
@@ -176,7 +176,7 @@ impl Check<'_> {
         if let Some(average) = &self.layer.average_response_time
             && average.value.is_some_and(|limit| limit > AVERAGE_MAX)
         {
-            let what = "can never be reached: calls count for 71 minutes at most".to_owned();
+            let what = "can never be reached: durations are capped at 71 minutes".to_owned();
             self.add(findings, average, "failure_criteria.average_response_time", what);
         }
         if let Some(rate) = self.layer.timeout_rate.as_ref().filter(|rate| rate.value.is_some())
@@ -189,7 +189,7 @@ impl Check<'_> {
     fn unknown_kinds(&self, findings: &mut Findings) {
         let (Some(exceptions), Some(ignore)) = (&self.layer.exceptions, &self.layer.ignore) else { return };
         for kind in exceptions.value.iter().filter(|kind| ignore.value.contains(kind)) {
-            let what = format!("{} counts nowhere, it is in ignore{}", kind.as_str(), seen(ignore.origin));
+            let what = format!("{} is never counted, because it is in ignore{}", kind.as_str(), seen(ignore.origin));
             self.add(findings, exceptions, "exceptions", what);
         }
     }

@@ -227,8 +227,7 @@ fn template(found: &Found<'_>, findings: &mut Findings) -> Option<CheckTemplate>
         return None;
     }
     if timeout >= interval {
-        found
-            .complain(findings, "a ping must end before the next one: the timeout has to be shorter than the interval");
+        found.complain(findings, "the timeout must be shorter than the interval");
         return None;
     }
     let target = match <[Target; 1]>::try_from(targets) {

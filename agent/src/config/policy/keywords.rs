@@ -63,7 +63,7 @@ impl Setting for Vec<Kind> {
                 Err(error) => item.complain(findings, error),
                 // Such a kind would never match a call.
                 Ok(_) if invisible_in(text).is_some() => {
-                    item.complain(findings, format!("{} has an invisible character; type it anew", quoted(text)));
+                    item.complain(findings, format!("{} has an invisible character; retype it", quoted(text)));
                 }
                 Ok(kind) if kinds.contains(&kind) => {
                     item.complain(findings, format!("{} is listed twice", quoted(text)));

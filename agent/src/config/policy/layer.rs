@@ -273,7 +273,7 @@ impl LayerReader<'_, '_> {
             let kind = match Kind::parse(&key.text) {
                 // No call ends with it.
                 Ok(_) if invisible_in(&key.text).is_some() => {
-                    self.findings.add(key.position, &found.key, "it has an invisible character; type it anew");
+                    self.findings.add(key.position, &found.key, "it has an invisible character; retype it");
                     continue;
                 }
                 Ok(kind) => kind,
@@ -291,7 +291,7 @@ impl LayerReader<'_, '_> {
             }
             let conditions = KindLayer { rate: self.written(rate), count: self.written(count) };
             if kinds.insert(kind, conditions).is_some() {
-                self.findings.add(key.position, &found.key, "the same kind as another one here");
+                self.findings.add(key.position, &found.key, "duplicates another kind in this map");
             }
         }
         kinds

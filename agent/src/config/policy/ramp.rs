@@ -46,7 +46,7 @@ fn steps(found: &Found<'_>, findings: &mut Findings) -> Option<RampPlan> {
     for (item, _) in texts(&listed, STEPS_MAX, "a list of shares such as [10%, 25%, 50%, 100%]", findings)? {
         let share = Rate::read(&item, findings)?;
         if share <= steps.last().copied().unwrap_or_default() {
-            item.complain(findings, "each step is a larger share than the one before, and more than 0%");
+            item.complain(findings, "each step must be above 0% and larger than the previous one");
             return None;
         }
         steps.push(share);

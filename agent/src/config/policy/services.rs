@@ -278,7 +278,7 @@ impl Target {
         match pattern {
             false => Ok(Self::One(name)),
             true if base.split('/').count() < SEGMENTS_MAX => Ok(Self::AllBelow(Box::from(base))),
-            true => Err(format!("can never match: a service's name has at most {SEGMENTS_MAX} segments")),
+            true => Err(format!("can never match: a service name is limited to {SEGMENTS_MAX} segments")),
         }
     }
 }

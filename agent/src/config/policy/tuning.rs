@@ -74,14 +74,18 @@ impl Setting for Option<Tuning> {
 
 impl<T: ScalarSetting + Copy + PartialOrd> ScalarSetting for Range<T> {
     fn expected() -> String {
-        format!("{}, two dots and another", T::expected())
+        format!("{}, two dots and an upper bound", T::expected())
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
         let (least, most) = scalar.text.split_once("..").ok_or(Wrong::Else)?;
         let part = |text: &str| T::parse(&Scalar { text: text.trim().to_owned(), ..scalar.clone() });
         let (least, most) = (part(least)?, part(most)?);
-        if least <= most { Ok(Self(least, most)) } else { Err(Wrong::Because("the smaller one goes first".to_owned())) }
+        if least <= most {
+            Ok(Self(least, most))
+        } else {
+            Err(Wrong::Because("the lower bound comes first".to_owned()))
+        }
     }
 
     fn shown(&self) -> Shown {

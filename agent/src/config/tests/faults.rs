@@ -71,8 +71,7 @@ fn a_number_without_its_unit_is_told_what_to_write() {
         "circuit_breaker.recovery_timeout: expected a duration such as 30s, got '30' (it needs a unit: 30s or 30ms)";
     one("{recovery_timeout: 30}", duration);
     one("{recovery_timeout: '30'}", duration);
-    let rate =
-        "circuit_breaker.enforce: expected a percentage from 0% to 100% such as 50%, got '50' (it needs its sign: 50%)";
+    let rate = "circuit_breaker.enforce: expected a percentage from 0% to 100% such as 50%, got '50' (it needs a percent sign: 50%)";
     one("{enforce: 50}", rate);
 }
 
@@ -84,7 +83,7 @@ fn wrong_values_are_answered_with_what_to_write() {
     expect("{ramp: [10%]}", "ramp", &format!("expected {ramp}, got a list"));
     expect("{ramp: {}}", "ramp", "expected steps, a list of shares such as [10%, 25%, 50%, 100%]");
     expect("{ramp: {steps: []}}", "ramp.steps", "expected at least one step");
-    let larger = "each step is a larger share than the one before, and more than 0%";
+    let larger = "each step must be above 0% and larger than the previous one";
     expect("{ramp: {steps: [0%]}}", "ramp.steps", larger);
     expect("{ramp: {steps: [50%, 10%]}}", "ramp.steps", larger);
     expect("{backoff: {jitter: half}}", "backoff.jitter", "expected equal, full or none, got 'half'");
@@ -99,13 +98,13 @@ fn wrong_values_are_answered_with_what_to_write() {
     expect(
         "{timeout: 0s}",
         "timeout",
-        "expected a duration such as 30s or off, got '0s' (it must be longer than nothing)",
+        "expected a duration such as 30s or off, got '0s' (it must be greater than zero)",
     );
     expect("{monitoring: {alerts_enabled: 1}}", "monitoring.alerts_enabled", "expected true or false, got '1'");
     expect("{sliding_window: [10s]}", "sliding_window", "expected a map of keys and values, got a list");
     expect("{failure_criteria: {kinds: {a: {}}}}", "failure_criteria.kinds.a", "expected a rate or a count");
     let kinds = "{failure_criteria: {kinds: {connect: {count: 1}, ConnectionException: {count: 2}}}}";
-    expect(kinds, "failure_criteria.kinds.ConnectionException", "the same kind as another one here");
+    expect(kinds, "failure_criteria.kinds.ConnectionException", "duplicates another kind in this map");
     expect("{fallback: {strategy: cached_response}}", "fallback", "cached_response needs a max_age such as 300s");
     let strategies =
         "cached_response, default_value, degraded_function, alternative_services, best_service or feature_off";
@@ -117,7 +116,7 @@ fn wrong_values_are_answered_with_what_to_write() {
         "health_check",
         "expected one of http, tcp, grpc and command, got several",
     );
-    let late = "a ping must end before the next one: the timeout has to be shorter than the interval";
+    let late = "the timeout must be shorter than the interval";
     expect("{health_check: {tcp: \"a:1\", interval: 1s, timeout: 1s}}", "health_check", late);
     expect(
         "{health_check: {tcp: a}}",
@@ -137,7 +136,7 @@ fn wrong_values_are_answered_with_what_to_write() {
 fn every_contradiction_of_a_policy_is_listed() {
     let expected = [
         "circuit_breaker.sliding_window.minimum_throughput: 20 can never be reached in a window of the last 10 calls (line 1)",
-        "circuit_breaker.sliding_window.buckets: only a window of time has buckets, this one is a count (line 1)",
+        "circuit_breaker.sliding_window.buckets: only a time-based window has buckets, but this one is count-based (line 1)",
         "circuit_breaker.failure_criteria.failure_count: 11 can never be reached in a window of the last 10 calls (line 1)",
         "circuit_breaker.failure_criteria.timeout_rate: can never be reached: timeout is not in exceptions (line 1)",
         "circuit_breaker.failure_criteria.kinds.x.count: 12 can never be reached in a window of the last 10 calls (line 1)",
@@ -145,7 +144,7 @@ fn every_contradiction_of_a_policy_is_listed() {
         "circuit_breaker.half_open.permits: replaces success_threshold (line 1); write only one of them",
         "circuit_breaker.half_open.permit_lease: 1s is below the timeout 2s (line 1): calls would outlive their permits",
         "circuit_breaker.backoff.max: 10s is below the recovery_timeout 30s (the default)",
-        "circuit_breaker.exceptions: z counts nowhere, it is in ignore (line 1)",
+        "circuit_breaker.exceptions: z is never counted, because it is in ignore (line 1)",
     ];
     let keys = "{sliding_window: {size: 10, minimum_throughput: 20, buckets: 5},
         failure_criteria: {failure_count: 11, timeout_rate: 5%, kinds: {x: {count: 12}, y: {rate: 5%}}},
@@ -165,7 +164,7 @@ fn the_shape_of_a_window_contradicts_itself_in_these_ways() {
     expect("{size: 10s, buckets: 3}", "buckets", "10s does not divide into 3 equal buckets (line 1)");
     expect("{buckets: 7}", "buckets", "10s does not divide into 7 equal buckets (the default)");
     expect("{size: 10ms, buckets: 20}", "buckets", "20 buckets of 10ms are shorter than 1ms each (line 1)");
-    expect("{size: 10000001ns}", "size", "10ms1ns does not divide into 10 equal buckets; write buckets");
+    expect("{size: 10000001ns}", "size", "10ms1ns does not divide into 10 equal buckets; set buckets");
 }
 
 #[test]
@@ -213,9 +212,9 @@ fn malformed_names_and_patterns_are_refused() {
         let what = format!("a pattern is a path with /* at its end such as payments/*, or * alone, got '{pattern}'");
         refused(pattern, &what);
     }
-    refused("a//b", "a service's name has no empty segment (no '/' at an end, no '//')");
-    refused("/*", "a service's name cannot be empty");
-    refused("a/b/c/d/*", "can never match: a service's name has at most 4 segments");
+    refused("a//b", "a service name cannot have an empty segment (a leading or trailing '/', or '//')");
+    refused("/*", "a service name cannot be empty");
+    refused("a/b/c/d/*", "can never match: a service name is limited to 4 segments");
     assert_eq!(faults("services: {a: {circuit_braker: {}}}").len(), 1);
 }
 
@@ -239,17 +238,17 @@ fn no_text_of_the_file_reaches_a_terminal_raw() {
 
 #[test]
 fn gossip_beyond_loopback_needs_a_key_and_sense() {
-    let listen = "breakerd.yaml:1:18: gossip.listen: 10.0.0.1:7373 is beyond loopback and needs a gossip.keyring (breakerd keygen makes one)";
+    let listen = "breakerd.yaml:1:18: gossip.listen: 10.0.0.1:7373 is not on loopback and requires a gossip.keyring (generate one with breakerd keygen)";
     assert_eq!(faults("gossip: {listen: '10.0.0.1:7373'}"), [listen]);
     assert_eq!(faults("gossip: {listen: '10.0.0.1:7373', keyring: k}"), [""; 0]);
     let all = faults(
         "gossip: {listen: '0.0.0.0:1', advertise: '10.0.0.1:0', seeds: ['10.0.0.2:1', 'host:1', '127.0.0.1:1']}",
     );
     assert_eq!(all.len(), 4, "{all:?}");
-    let unreachable = "breakerd.yaml:1:18: gossip.listen: with 0.0.0.0:1 write gossip.advertise: others must know where to reach this agent";
+    let unreachable = "breakerd.yaml:1:18: gossip.listen: with 0.0.0.0:1, set gossip.advertise to the address at which peers reach this agent";
     assert_eq!(faults("gossip: {listen: '0.0.0.0:1', keyring: k}"), [unreachable]);
     let loopback =
-        "breakerd.yaml:1:17: gossip.seeds: 10.0.0.2:1 is beyond loopback, where gossip.listen (127.0.0.1:7373) is not";
+        "breakerd.yaml:1:17: gossip.seeds: 10.0.0.2:1 is not on loopback, but gossip.listen (127.0.0.1:7373) is";
     assert_eq!(faults("gossip: {seeds: ['10.0.0.2:1'], keyring: k}"), [loopback]);
     for seed in ["10.0.0.1", "a b:1", ":1", "1.2.3:4", "host:0", "host:70000", "0.0.0.0:1", "::1"] {
         assert_eq!(faults(&format!("gossip: {{seeds: ['{seed}']}}")).len(), 1, "{seed}");
@@ -264,8 +263,7 @@ fn what_flags_and_variables_say_is_checked_with_the_file() {
         Err(errors) => errors.to_string().lines().map(str::to_owned).collect(),
     };
     let beyond = Overrides { gossip_listen: given("10.0.0.1:7373", GivenBy::CommandLine), ..Overrides::default() };
-    let expected =
-        "--gossip-listen: 10.0.0.1:7373 is beyond loopback and needs a gossip.keyring (breakerd keygen makes one)";
+    let expected = "--gossip-listen: 10.0.0.1:7373 is not on loopback and requires a gossip.keyring (generate one with breakerd keygen)";
     assert_eq!(errors(&beyond), [expected]);
     let wrong = Overrides {
         node_id: given("a b", GivenBy::Environment),
@@ -294,7 +292,7 @@ fn what_the_host_says_only_fills_what_nobody_wrote() {
 fn an_average_longer_than_any_call_counts_for_can_never_be_reached() {
     let policy = |limit: &str| format!("circuit_breaker: {{failure_criteria: {{average_response_time: {limit}}}}}");
     assert_eq!(faults(&policy("71m")), [""; 0]);
-    let expected = "breakerd.yaml:1:61: circuit_breaker.failure_criteria.average_response_time: can never be reached: calls count for 71 minutes at most";
+    let expected = "breakerd.yaml:1:61: circuit_breaker.failure_criteria.average_response_time: can never be reached: durations are capped at 71 minutes";
     assert_eq!(faults(&policy("72m")), [expected]);
 }
 
@@ -334,10 +332,10 @@ fn a_fraction_is_asked_what_it_means() {
             &format!("circuit_breaker.enforce: expected {expected}, got '{got}' ({because})"),
         );
     };
-    rate("0.5", "write 50% if that part of the calls is meant, 0.5% if that percentage");
-    rate("0.125", "write 12.5% if that part of the calls is meant, 0.125% if that percentage");
-    rate("1", "write 100% if that part of the calls is meant, 1% if that percentage");
-    rate("50.0", "it needs its sign: 50.0%");
+    rate("0.5", "write 50% for that fraction of the calls, or 0.5% for that percentage");
+    rate("0.125", "write 12.5% for that fraction of the calls, or 0.125% for that percentage");
+    rate("1", "write 100% for that fraction of the calls, or 1% for that percentage");
+    rate("50.0", "it needs a percent sign: 50.0%");
 }
 
 #[test]
@@ -377,11 +375,11 @@ fn what_only_looks_like_yaml_is_named_with_its_line() {
         ("services:\n  “pay”: {}\n", "typographic quote"),
         (
             "services:\n  pay\u{200b}: {}\n",
-            "2:3: services.pay\\u{200b}: a service's name has no invisible characters, this one has U+200B",
+            "2:3: services.pay\\u{200b}: a service name cannot contain invisible characters; this one has U+200B",
         ),
         ("# for all\u{2028}circuit_breaker: {}\n", "1:1: a line separator, U+2028 in a comment"),
         ("circuit_breaker:\n\tfailure_threshold: 5\n", "tabs"),
-        ("```yaml\nnode: {}\n```\n", "line 1 is the fence of a Markdown block"),
+        ("```yaml\nnode: {}\n```\n", "line 1 is a Markdown code fence"),
     ];
     for (text, says) in cases {
         let all = faults(text);
@@ -412,7 +410,7 @@ fn keys_of_other_breakers_are_answered_with_ours() {
         ("{BreakDuration: '00:00:05'}", "BreakDuration is recovery_timeout here, written 5s"),
         ("{thresholds: {failure_rate: 50}}", "failure_rate is failure_criteria.error_rate here, written 50%"),
         ("{timeouts: {recovery: 30s}}", "recovery is recovery_timeout here"),
-        ("{enabled: false}", "enabled is no key here: a breaker is on"),
+        ("{enabled: false}", "enabled is not supported: breakers are always enabled"),
         ("{failureThreshold: 5}", "did you mean failure_threshold?"),
         ("{slowCallDuration: 5s}", "did you mean failure_criteria.slow_call_duration?"),
     ];
@@ -444,5 +442,5 @@ fn quoted_numbers_and_switches_mean_the_same_as_plain_ones() {
     let policy = |keys: &str| super::policy(&super::load(&format!("circuit_breaker: {{{keys}}}")), "pay");
     assert_eq!(policy(quoted), policy(&quoted.replace(['"', '\''], "")));
     assert_eq!(policy(quoted).backoff.multiplier_milli, 1_500);
-    assert!(policy_faults("{enforce: '50'}")[0].contains("it needs its sign: 50%"));
+    assert!(policy_faults("{enforce: '50'}")[0].contains("it needs a percent sign: 50%"));
 }

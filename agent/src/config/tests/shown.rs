@@ -30,7 +30,7 @@ cluster: {sustained: 64ms}
 #[test]
 fn a_service_s_page_names_the_layer_of_each_value() {
     let page = load(FILE).show_service(&name("payments/a")).to_string();
-    let expected = r#"# what holds for payments/a
+    let expected = r#"# effective settings for payments/a
 circuit_breaker:
   failure_threshold: 5                          # breakerd.yaml:2, defaults
   recovery_mode: adaptive                       # default
@@ -135,7 +135,7 @@ fn json_has_the_value_the_source_and_the_layer() {
 #[test]
 fn a_service_that_is_not_admitted_is_said_to_be() {
     let page = load("unknown_services: refuse").show_service(&name("x")).to_string();
-    assert!(page.starts_with("# what holds for x\n# not admitted: "), "{page}");
+    assert!(page.starts_with("# effective settings for x\n# rejected: "), "{page}");
 }
 
 #[test]

@@ -35,7 +35,7 @@ pub(crate) fn counterpart(key: &str, node: &Node, elsewhere: Elsewhere<'_>) -> O
         return Some(format!("{key} is {}{path} here{}", elsewhere.above, value.unwrap_or_default()));
     }
     let (_, instead) = WITHOUT.iter().find(|(spelling, _)| *spelling == letters)?;
-    Some(format!("{key} is no key here: {instead}"))
+    Some(format!("{key} is not supported: {instead}"))
 }
 
 /// A key without what differs between languages: case, dashes, dots, underscores.
@@ -176,24 +176,18 @@ const KEYS: &[(&str, &str, ForeignUnit)] = &[
 
 /// Keys without a counterpart, and what there is instead.
 const WITHOUT: &[(&str, &str)] = &[
-    ("enabled", "a breaker is on; enforce: 0% lets every call through and only counts"),
-    ("forceopen", "that is an operator's word, breakerctl force-open SERVICE"),
-    ("forceclosed", "that is an operator's word, breakerctl metrics-only SERVICE"),
-    ("automatictransitionfromopentohalfopenenabled", "probes go by themselves once recovery_timeout is over"),
-    ("baseconfig", "what several services share stands in defaults, or under a pattern such as payments/*"),
+    ("enabled", "breakers are always enabled; enforce: 0% allows every call and only records outcomes"),
+    ("forceopen", "use the override breakerctl force-open SERVICE"),
+    ("forceclosed", "use the override breakerctl metrics-only SERVICE"),
+    ("automatictransitionfromopentohalfopenenabled", "probing starts automatically after recovery_timeout"),
+    ("baseconfig", "put shared settings in defaults, or under a pattern such as payments/*"),
     ("registerhealthindicator", "breakerctl status shows every breaker"),
-    ("interval", "every outcome is judged as it comes; sliding_window.size is the time that is looked at"),
-    (
-        "maxejectionpercent",
-        "a breaker is for a service as a whole, and the cluster opens it when enough hosts find it failing",
-    ),
-    (
-        "minhealthpercent",
-        "a breaker is for a service as a whole, and the cluster opens it when enough hosts find it failing",
-    ),
-    ("shouldhandle", "exceptions lists the kinds of failure that count, ignore those that count nowhere"),
-    ("maxretries", "clients try again, with a budget of their own"),
-    ("maxattempts", "clients try again, with a budget of their own"),
+    ("interval", "each outcome is evaluated on arrival; sliding_window.size sets the period that is considered"),
+    ("maxejectionpercent", "a breaker covers a whole service, and the cluster opens it when enough hosts see failures"),
+    ("minhealthpercent", "a breaker covers a whole service, and the cluster opens it when enough hosts see failures"),
+    ("shouldhandle", "exceptions lists the failure kinds that count, and ignore lists those that do not"),
+    ("maxretries", "the client libraries retry, with their own budget"),
+    ("maxattempts", "the client libraries retry, with their own budget"),
 ];
 
 /// Shorter spellings are the end of too many words.

@@ -31,7 +31,7 @@ pub(crate) fn misquoted(word: &str) -> Option<String> {
     let quotes = ['“', '”', '„', '‟', '«', '»', '‘', '’', '‚', '‛'];
     let wrong =
         word.chars().next().filter(|c| quotes.contains(c)).or_else(|| word.chars().find(|c| "，、".contains(*c)));
-    Some(format!("{}; in plain quotes it is taken as written", named(wrong?)?))
+    Some(format!("{}; put the value in plain quotes to keep it as written", named(wrong?)?))
 }
 
 /// Whether a character is invisible but affects how other text is displayed.
@@ -60,7 +60,7 @@ pub(crate) fn cause_before(text: &str, line: u32) -> Option<String> {
         let code = without_comment(line);
         let cause = match found_in(&code) {
             Some(odd) => format!("has {odd}"),
-            None if code.starts_with("```") => "is the fence of a Markdown block; take it out".to_owned(),
+            None if code.starts_with("```") => "is a Markdown code fence; remove it".to_owned(),
             None => {
                 let key = key_without_space(code.trim_start_matches([' ', '\t', '-', '{']))?;
                 format!("has no space after '{key}:'")
@@ -81,9 +81,14 @@ pub(crate) fn setting_in_comment(text: &str) -> Option<(usize, String)> {
         let comment = line.get(without_comment(line).len()..)?;
         let (_, hidden) = comment.split_once(is_break)?;
         let wrong = named(comment.chars().find(|c| is_break(*c))?)?;
-        hidden
-            .contains(':')
-            .then(|| (number, format!("{wrong} in a comment, which goes on behind it; break the line anew")))
+        hidden.contains(':').then(|| {
+            (
+                number,
+                format!(
+                    "{wrong} in a comment, which therefore continues on the next line; replace it with a line break"
+                ),
+            )
+        })
     })
 }
 
@@ -117,7 +122,7 @@ fn named(c: char) -> Option<String> {
         '\u{ff01}'..='\u{ff5e}' => "a full-width character",
         '‐'..='―' | '−' => "a typographic dash",
         ' ' | '\t' | '\n' | '\r' => return None,
-        c if c.is_whitespace() => "a space that is none to YAML",
+        c if c.is_whitespace() => "a space character that YAML does not recognize",
         c if is_hidden(c) => "an invisible character",
         _ => return None,
     };

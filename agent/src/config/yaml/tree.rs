@@ -151,7 +151,7 @@ impl Key {
             }
             Raw::Nothing | Raw::Bool(_) | Raw::Number => (written(text, raw.defined), false),
             Raw::List(_) | Raw::Map(_) => {
-                return Err(ConfigError::at(position, "expected a word as a key, got a list or a map".to_owned()));
+                return Err(ConfigError::at(position, "expected a string as a key, got a list or a map".to_owned()));
             }
         };
         Ok(Self { position, text: word, quoted })

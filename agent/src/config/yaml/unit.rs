@@ -28,7 +28,7 @@ impl ScalarSetting for Duration {
         let duration = breaker_client::duration::parse(text)
             .map_err(|why| if text.contains('M') { Wrong::Because(why) } else { Wrong::Else })?;
         if duration.is_zero() {
-            return Err(Wrong::Because("it must be longer than nothing".to_owned()));
+            return Err(Wrong::Because("it must be greater than zero".to_owned()));
         }
         if duration > DURATION_MAX {
             return Err(Wrong::Because("at most a year".to_owned()));
@@ -77,13 +77,13 @@ impl ScalarSetting for Rate {
             // 0.5 is ambiguous: 50% in most programs, or 0.5% without its sign.
             let part = as_percentage(text).filter(|part| text.contains('.') || part == "100%");
             return Err(Wrong::Because(match part {
-                Some(part) => format!("write {part} if that part of the calls is meant, {text}% if that percentage"),
-                None => format!("it needs its sign: {text}%"),
+                Some(part) => format!("write {part} for that fraction of the calls, or {text}% for that percentage"),
+                None => format!("it needs a percent sign: {text}%"),
             }));
         }
         let number = text.strip_suffix('%').ok_or(Wrong::Else)?.trim_end();
         let ppm = decimal(number, 4).ok_or_else(|| match decimal(&number.replacen(',', ".", 1), 4) {
-            Some(_) => Wrong::Because(format!("with a point: {}%", number.replacen(',', ".", 1))),
+            Some(_) => Wrong::Because(format!("use a decimal point: {}%", number.replacen(',', ".", 1))),
             None => Wrong::Else,
         })?;
         u32::try_from(ppm).ok().and_then(Self::from_ppm).ok_or(Wrong::Else)

@@ -41,20 +41,20 @@ pub struct DrillRequest {
 /// Why a drill is not started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    #[error("a part of the calls or hosts is at most 100 %")]
+    #[error("a share of calls or hosts cannot exceed 100 %")]
     ShareTooLarge,
-    #[error("this agent's configuration has to allow them (drills: on)")]
+    #[error("drills are disabled; set `drills: on` in this agent's configuration")]
     Disabled,
-    #[error("some calls must fail, or take longer, on some hosts")]
+    #[error("a drill needs a failure rate or a delay, and at least one host")]
     NoFault,
-    #[error("it lasts {LASTING_MAX:?} at most, and calls take {DELAY_MAX:?} longer at most")]
+    #[error("the maximum duration is {LASTING_MAX:?}, and the maximum delay is {DELAY_MAX:?}")]
     TooLong,
-    #[error("the service's name has more than {DRILLED_NAME_MAX} bytes")]
+    #[error("the service name is longer than {DRILLED_NAME_MAX} bytes")]
     NameTooLong,
     /// A drill of this service is running.
-    #[error("one of {0} is going on")]
+    #[error("a drill of {0} is already running")]
     Busy(ServiceName),
-    #[error("nobody on this host has called {0} yet")]
+    #[error("{0} has not been called on this host yet")]
     NeverCalled(ServiceName),
     /// The service has a real problem.
     #[error("{0}")]
@@ -189,7 +189,7 @@ pub(super) fn real_failure(now: MonoTime, view: &Service) -> Option<String> {
     let baseline = Rate::of(failed_before, ever.all().saturating_sub(counts.total)).map_or(0, Rate::ppm);
     let now_ppm = Rate::of(counts.failed, counts.total).map_or(0, Rate::ppm);
     let is_failing = counts.failed >= FAILED_MIN && now_ppm >= FAILING.ppm().max(baseline.saturating_mul(2));
-    is_failing.then(|| format!("{} of {} calls to {service} really failed", counts.failed, counts.total))
+    is_failing.then(|| format!("{} of {} real calls to {service} failed", counts.failed, counts.total))
 }
 
 /// The longest name whose alias is still a valid name.

@@ -99,7 +99,7 @@ impl Drills {
             return self.effects.push(DrillEffect::Ended { service, seen, aborted: None });
         }
         let failure = real.view(service.as_str()).and_then(|view| real_failure(context.now, view));
-        if let Some(why) = failure.or_else(|| (!allows_drills).then(|| format!("drills were switched off on {node}"))) {
+        if let Some(why) = failure.or_else(|| (!allows_drills).then(|| format!("drills were disabled on {node}"))) {
             self.abort(context.now, why);
         }
     }
@@ -135,7 +135,7 @@ impl Drills {
         drill.registry.update_members(context, members.iter().map(MemberView::host).collect());
         let is_live = |host: &&HostId| members.iter().any(|member| member.node == **host && member.is_live());
         if let Some(gone) = present.iter().find(|host| !is_live(host)) {
-            let why = format!("{gone} is not heard any more");
+            let why = format!("{gone} is no longer reachable");
             self.abort(context.now, why);
         }
     }

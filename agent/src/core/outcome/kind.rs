@@ -34,7 +34,7 @@ pub struct Kind {
 pub struct Cause(Meaning);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a kind is a word of 1 to {KIND_MAX} bytes without control characters")]
+#[error("a failure kind must be 1 to {KIND_MAX} bytes long, without control characters")]
 pub struct KindError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -43,7 +43,7 @@ pub fn failed(unserved: Unserved) -> Failure {
         Unserved::Name(error) => failure(FailureCode::InvalidName, error.to_string()),
         Unserved::Unknown => failure(
             FailureCode::UnknownService,
-            "the configuration admits only named services (unknown_services: refuse), and this is none".to_owned(),
+            "the service is not listed in the configuration (unknown_services: refuse)".to_owned(),
         ),
     }
 }
@@ -111,7 +111,7 @@ pub fn service(now: MonoTime, view: &Service) -> ServiceStatus {
                 reason.text = format!("{}; {}", reason.text, Reason::RetryAfter);
             }
             if view.goes_on_for_some() {
-                reason.text.push_str("; goes on for users whose calls do not fail");
+                reason.text.push_str("; calls are still allowed for users whose calls succeed");
             }
             reason
         }),
@@ -136,7 +136,7 @@ pub fn call(report: &CallReport) -> Result<Call, Failure> {
     let invalid = |text: String| failure(FailureCode::InvalidArgument, text);
     let duration = match report.duration_us {
         Some(us) if us > DURATION_MAX.as_micros() as u64 => {
-            return Err(invalid(format!("duration_us is {us}, a call lasts at most {DURATION_MAX:?}")));
+            return Err(invalid(format!("duration_us is {us}, the maximum is {DURATION_MAX:?}")));
         }
         us => us.map(Duration::from_micros),
     };
@@ -221,7 +221,9 @@ pub fn local_override(
         )));
     }
     if reason.is_some_and(|text| text.len() > REASON_MAX || text.chars().any(char::is_control)) {
-        return Err(invalid(format!("a reason has at most {REASON_MAX} bytes and no control characters")));
+        return Err(invalid(format!(
+            "a reason is limited to {REASON_MAX} bytes and cannot contain control characters"
+        )));
     }
     Ok(LocalOverride { uid, reason: reason.map(Arc::from), until: wait.map(|wait| now + wait) })
 }
@@ -233,17 +235,16 @@ pub fn local_override(
 pub(crate) fn operated(fate: Result<ReportFate, Unserved>) -> Result<Response, Failure> {
     match fate {
         Ok(ReportFate::Counted | ReportFate::Dropped) => Ok(Response::Done),
-        Ok(ReportFate::Untracked) => Err(failure(
-            FailureCode::Busy,
-            "the agent tracks as many services as it can, and none of them is idle".to_owned(),
-        )),
+        Ok(ReportFate::Untracked) => {
+            Err(failure(FailureCode::Busy, "the service table is full, and no service is idle".to_owned()))
+        }
         Err(unserved) => Err(failed(unserved)),
     }
 }
 
 /// The error for a duration given with an instantaneous action.
 pub(crate) fn endless() -> Failure {
-    let text = "force-close and reset take effect at once and have no end: leave out for_ms".to_owned();
+    let text = "force-close and reset take effect immediately and have no duration: omit for_ms".to_owned();
     failure(FailureCode::InvalidArgument, text)
 }
 

@@ -72,7 +72,7 @@ pub(crate) fn restored(report: DrillReport, away: Duration) -> DrillSummary {
 /// A refusal by the drill's breaker.
 pub(crate) fn refused(rejected: &Rejected, opening: Option<&OpeningView>) -> Rejection {
     let rejection = answers::rejection(rejected, opening);
-    let text = format!("a drill is going on, and so {}", rejection.reason.text);
+    let text = format!("drill in progress: {}", rejection.reason.text);
     Rejection { reason: Reason { code: DRILL.to_owned(), text }, ..rejection }
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn failed(service: &str) -> Rejection {
     Rejection {
         service: service.to_owned(),
         state: State::Closed,
-        reason: Reason { code: DRILL.to_owned(), text: "a drill has this call fail".to_owned() },
+        reason: Reason { code: DRILL.to_owned(), text: "failure injected by a drill".to_owned() },
         evidence: Evidence::Operator,
         retry_after_ms: None,
         number: None,

@@ -68,8 +68,7 @@ impl WaitingCalls {
         services: &[Waiting],
     ) -> Result<Response, Failure> {
         if services.len() > BATCH_MAX || services.iter().any(|waiting| waiting.calls > CALLS_IN_FLIGHT_MAX) {
-            let text =
-                format!("at most {BATCH_MAX} services are told of at once, and {CALLS_IN_FLIGHT_MAX} calls to each");
+            let text = format!("a request is limited to {BATCH_MAX} services, with {CALLS_IN_FLIGHT_MAX} calls each");
             return Err(answers::failure(FailureCode::InvalidArgument, text));
         }
         let names: Vec<ServiceName> =

@@ -51,7 +51,7 @@ fn a_dead_service_that_nobody_calls_is_refused_from_the_first_call_on() {
     let reason = stand.service(&mut client, S).reason.unwrap();
     assert_eq!(
         (reason.code.as_str(), reason.text.as_str()),
-        ("health_check", "3 failed health checks in a row, from 1 host")
+        ("health_check", "3 failed health checks in a row from 1 host")
     );
     // It stays open however long it goes without calls.
     stand.pinged(SECOND * 300, false);

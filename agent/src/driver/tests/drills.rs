@@ -154,7 +154,7 @@ fn it_ends_when_calls_really_fail_when_a_host_is_gone_and_on_a_word() {
     stand.ask(&mut operator, drill(ALL));
     assert_eq!(reason(&stand.acquire(&mut app, S)), Some(DRILL));
     stand.receive(GossipNews::Members(vec![peer("a", Liveness::Silent)]));
-    assert_eq!(why(newest(stand.ask(&mut operator, Request::Drills))), "a is not heard any more");
+    assert_eq!(why(newest(stand.ask(&mut operator, Request::Drills))), "a is no longer reachable");
     assert_eq!(reason(&stand.acquire(&mut app, S)), None, "calls go as before");
 
     stand.ask(&mut operator, drill(ALL));
@@ -233,7 +233,7 @@ fn switching_drills_off_ends_a_drill() {
     let update = crate::config::Update::new(Config::default(), &stand.driver.engine.config);
     stand.driver.apply(stand.now, Mail::Configure(Ok(update)));
     assert_eq!(reason(&stand.acquire(&mut app, S)), None);
-    let why = "drills were switched off on me".to_owned();
+    let why = "drills were disabled on me".to_owned();
     assert_eq!(newest(stand.ask(&mut operator, Request::Drills)).state, DrillState::Broken { why });
 }
 

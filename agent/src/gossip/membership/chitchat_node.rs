@@ -88,7 +88,7 @@ impl ChitchatNode {
                 Err(error) => error.to_string(),
             },
             Some(ended) = self.tasks.join_next() => match ended {
-                Ok(()) => "a task of gossip ended".to_owned(),
+                Ok(()) => "a gossip task exited".to_owned(),
                 Err(error) => error.to_string(),
             },
         }

@@ -73,38 +73,39 @@ impl Connectivity<'_> {
             Refusal::UnknownKey(id) => (
                 "keys_differ",
                 format!(
-                    "seals gossip with key {id}, which is not in this agent's keyring: install it here with `breakerctl keys \
-                     install`, or give both the same keyring"
+                    "encrypts gossip with key {id}, which is not in this agent's keyring: install it here with \
+                     `breakerctl keys install`, or give both the same keyring"
                 ),
             ),
             Refusal::OtherChoice(id) => (
                 "keys_differ",
                 format!(
-                    "seals gossip with key {id} and does not open this agent's: `breakerctl keys use {id}` here mends it"
+                    "encrypts gossip with key {id} and cannot decrypt this agent's: run `breakerctl keys use {id}` \
+                     on this host"
                 ),
             ),
             Refusal::OtherSecret => (
                 "keys_differ",
-                "and this agent have different keys under one id: give both the same keyring".to_owned(),
+                "and this agent have different keys with the same ID: give both the same keyring".to_owned(),
             ),
             Refusal::Sealed => {
-                ("keys_differ", "gossips with a keyring and this agent without: set gossip.keyring here".to_owned())
+                ("keys_differ", "uses a keyring and this agent does not: set gossip.keyring on this host".to_owned())
             }
-            Refusal::Unsealed => (
-                "keys_differ",
-                "gossips without a keyring and this agent with one: set gossip.keyring there".to_owned(),
-            ),
+            Refusal::Unsealed => {
+                ("keys_differ", "uses no keyring and this agent does: set gossip.keyring on that host".to_owned())
+            }
             Refusal::NotUnderstood => (
                 "versions_differ",
-                format!("sends gossip that this version ({version}) does not understand: run one release on all hosts"),
+                format!(
+                    "sends gossip that this version ({version}) does not understand: run the same release on all hosts"
+                ),
             ),
-            Refusal::Unheard => (
-                "answers_lost",
-                format!("is heard here and does not hear the answers: let UDP pass from {here} to {from}"),
-            ),
+            Refusal::Unheard => {
+                ("answers_lost", format!("reaches this host but receives no replies: allow UDP from {here} to {from}"))
+            }
             Refusal::OtherCluster(theirs) => {
                 let theirs = theirs.as_ref().map_or("another cluster".to_owned(), |name| format!("cluster {name}"));
-                let mend = "set gossip.cluster alike, or remove the seed";
+                let mend = "set the same gossip.cluster on both, or remove the seed";
                 ("clusters_differ", format!("belongs to {theirs} and this agent to {ours}: {mend}"))
             }
         };
@@ -113,8 +114,10 @@ impl Connectivity<'_> {
 
     fn namesake(&self) -> Option<Reason> {
         let (at, node) = (self.namesake?, self.node);
-        let text =
-            format!("another agent, at {at}, is called {node}, too, and neither sees the other: set node.id on each");
+        let text = format!(
+            "another agent, at {at}, also has the ID {node}, so neither sees the other: set a unique node.id on \
+                 each"
+        );
         Some(notice("name_taken", text))
     }
 
@@ -139,8 +142,8 @@ impl Connectivity<'_> {
         }
         let (all, answered, names) = (self.seeds.len(), self.seeds.len() - silent.len(), names.join(", "));
         let text = format!(
-            "{answered} of {all} seeds ever answered; not {names}: check that breakerd runs there with the same keyring, and \
-             that UDP passes both ways"
+            "{answered} of {all} seeds have responded; no response from {names}: check that breakerd runs there \
+             with the same keyring, and that UDP is allowed in both directions"
         );
         Some(notice("seeds_unreached", text))
     }
@@ -148,9 +151,9 @@ impl Connectivity<'_> {
     fn name(&self, seed: &Seed) -> String {
         let is_beyond = !seed.addresses.is_empty() && seed.addresses.iter().all(|at| !at.ip().is_loopback());
         match seed.written.as_str() {
-            name if seed.addresses.is_empty() => format!("{name} (no such name)"),
+            name if seed.addresses.is_empty() => format!("{name} (name not found)"),
             name if self.here.ip().is_loopback() && is_beyond => {
-                format!("{name} (beyond loopback, which takes gossip.listen and a keyring)")
+                format!("{name} (not on loopback, which requires gossip.listen and a keyring)")
             }
             name => name.to_owned(),
         }
@@ -160,9 +163,12 @@ impl Connectivity<'_> {
         let (node, theirs) = self.differing_settings.first()?;
         let more = match self.differing_settings.len() - 1 {
             0 => String::new(),
-            more => format!(" (and {more} more agents have others)"),
+            more => format!(" ({more} more agents also differ)"),
         };
-        let text = format!("{node} has {theirs}{more}, and this agent {}: write the same on all hosts", self.settings);
+        let text = format!(
+            "{node} has {theirs}{more}, but this agent has {}: use the same settings on all hosts",
+            self.settings
+        );
         Some(notice("settings_differ", text))
     }
 
@@ -170,8 +176,8 @@ impl Connectivity<'_> {
         let Missing { peers, since } = self.missing?;
         let since = humantime::format_duration(Duration::from_secs(since.as_secs()));
         let text = format!(
-            "none of the {peers} peers known before is heard, the last one {since} ago: this agent decides alone, and goes on \
-             trying them"
+            "none of the {peers} known peers is reachable (last contact {since} ago): this agent decides alone and \
+             keeps retrying"
         );
         Some(notice("peers_missing", text))
     }

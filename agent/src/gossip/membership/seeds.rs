@@ -72,7 +72,7 @@ pub(crate) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watc
                     unresolved.remove(name);
                 }
                 Err(error) if unresolved.insert(name) => {
-                    tracing::warn!(seed = %name, %error, "a seed's name does not resolve; it is tried again and again");
+                    tracing::warn!(seed = %name, %error, "cannot resolve a seed's name; retrying");
                 }
                 Err(_) => {}
             }
@@ -85,7 +85,7 @@ pub(crate) async fn resolve(names: Vec<String>, here: SocketAddr, resolved: watc
         if let Some(seed) = beyond.filter(|_| !std::mem::replace(&mut is_warned, true)) {
             tracing::warn!(
                 %seed, listen = %here,
-                "a seed is beyond loopback, where this agent does not gossip: give it gossip.listen and a keyring"
+                "a seed is not on loopback, but this agent gossips only there: set gossip.listen and a keyring"
             );
         }
         let pause = if is_lost { RETRY } else { REFRESH };

@@ -32,7 +32,7 @@ pub(crate) async fn answer_checks(listener: TcpListener, proxy: ProxyId, driver:
             biased;
             Some(ended) = checks.join_next() => {
                 if let Some(error) = ended.err().filter(JoinError::is_panic) {
-                    tracing::error!(%error, "an agent check died of a bug; the agent goes on");
+                    tracing::error!(%error, "an agent check panicked; the agent keeps running");
                 }
             }
             accepted = listener.accept() => match accepted {
@@ -44,7 +44,7 @@ pub(crate) async fn answer_checks(listener: TcpListener, proxy: ProxyId, driver:
                 }
                 Err(error) => {
                     responder.driver.counters.haproxy_unanswered.one();
-                    responder.complain(&format!("agent checks cannot be accepted: {error}"));
+                    responder.complain(&format!("cannot accept agent checks: {error}"));
                     sleep(ACCEPT_PAUSE).await;
                 }
             },
@@ -78,7 +78,7 @@ pub enum CheckError {
     Silent,
     #[error("its name is longer than {NAME_MAX} bytes")]
     TooLong,
-    #[error("its name is no text")]
+    #[error("its name is not valid UTF-8")]
     NoText(#[from] Utf8Error),
     #[error(transparent)]
     NoName(#[from] NameError),
@@ -97,7 +97,7 @@ impl Responder {
                 }
                 Err(error) => {
                     self.driver.counters.haproxy_unanswered.one();
-                    self.complain(&format!("an agent check of HAProxy cannot be answered: {error}"));
+                    self.complain(&format!("cannot answer an HAProxy agent check: {error}"));
                 }
             }
         });

@@ -37,7 +37,7 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
         let calls = match read {
             Ok(mut now) => {
                 if std::mem::take(&mut is_lost) {
-                    tracing::info!("HAProxy's statistics can be read again");
+                    tracing::info!("HAProxy's statistics are readable again");
                 }
                 let calls = before.as_ref().map(|before| before.until(&mut now)).unwrap_or_default();
                 if now.has_applied_replies {
@@ -52,7 +52,7 @@ pub(crate) async fn learn(door: ProxyDoor, proxy: ProxyId, driver: DriverHandle)
             }
             Err(error) => {
                 if !std::mem::replace(&mut is_lost, true) {
-                    tracing::warn!(%error, ?door, "HAProxy's statistics cannot be read; trying again");
+                    tracing::warn!(%error, ?door, "cannot read HAProxy's statistics; retrying");
                 }
                 Vec::new()
             }
@@ -80,9 +80,9 @@ pub struct StatsSnapshot {
 pub enum StatsError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("no answer within {ANSWER_TIME_MAX:?}")]
+    #[error("no response within {ANSWER_TIME_MAX:?}")]
     Silent,
-    #[error("the answer has no statistics, but {0:?}")]
+    #[error("expected statistics, got {0:?}")]
     Strange(String),
 }
 

@@ -83,7 +83,7 @@ pub enum AccessError {
     #[error("{0}")]
     Unread(#[from] io::Error),
     /// There is no call in it, for this reason.
-    #[error("no line is a call; {0}")]
+    #[error("the log contains no calls; {0}")]
     NoCalls(String),
     /// A key of `--log-format` is in no line.
     #[error("--log-format: no line has a value for the key {}", quoted(.0))]

@@ -65,7 +65,7 @@ fn a_message_names_the_line_the_column_and_what_is_expected() {
     assert_eq!(line("1,a,b,-1,no"), "line 3: duration_ms is '-1', expected milliseconds, such as 12.5");
     assert!(line("1,a,b,NaN,no").contains("duration_ms"));
     assert!(line("1,a,b").contains("duration_ms is ''"));
-    assert!(line("1,a,,1,no").contains("expected the name of a service"));
+    assert!(line("1,a,,1,no").contains("expected a service name"));
     let latin1 = Calls::read(&b"unix_ms,caller,service,duration_ms\n1,a,caf\xe9,1\n"[..]).unwrap_err();
     assert_eq!(latin1.to_string(), "line 2: expected UTF-8; save the file as UTF-8");
     assert!(line("1,a,b,1,maybe").contains("expected true or false"));
@@ -82,7 +82,7 @@ fn a_file_without_the_columns_is_refused() {
 fn more_services_than_an_agent_keeps_are_refused() {
     let lines: String = (0..=NAMES_MAX).map(|number| format!("1,a,s{number},1\n")).collect();
     let error = wrong(&format!("unix_ms,caller,service,duration_ms\n{lines}"));
-    assert_eq!(error, "line 10001: more than 10000 names of services; split the file");
+    assert_eq!(error, "line 10001: more than 10000 service names; split the file");
 }
 
 #[test]

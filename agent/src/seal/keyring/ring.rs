@@ -62,13 +62,13 @@ pub enum RingError {
     #[error("this agent has no key {0}")]
     Unknown(KeyId),
     /// Another key has that id.
-    #[error("this agent has another key under the id {0}: make a new one with `breakerd keygen`")]
+    #[error("this agent already has a different key with the ID {0}: generate a new one with `breakerd keygen`")]
     SameId(KeyId),
     /// The ring is full.
-    #[error("this agent has {KEYS_MAX} keys, and that is the most: remove one first")]
+    #[error("this agent has the maximum of {KEYS_MAX} keys: remove one first")]
     TooMany,
     /// Gossip is sealed with it.
-    #[error("gossip is sealed with {0}: use another key first")]
+    #[error("{0} is the active key: use another key first")]
     Seals(KeyId),
 }
 

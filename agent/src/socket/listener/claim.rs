@@ -116,7 +116,7 @@ fn create_shared(directory: &Path) -> Result<(), BindError> {
     match fs::create_dir(directory) {
         // The umask may have cleared some bits.
         Ok(()) => fs::set_permissions(directory, Permissions::from_mode(0o755))
-            .map_err(BindError::refused("open to all users the directory", directory)),
+            .map_err(BindError::refused("grant all users access to the directory", directory)),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(BindError::refused("create the directory", directory)(error)),
     }
@@ -127,7 +127,7 @@ fn create_private(directory: &Path) -> Result<(), BindError> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         other => return other.map_err(BindError::refused("create the directory", directory)),
     }
-    let found = fs::symlink_metadata(directory).map_err(BindError::refused("look at the directory", directory))?;
+    let found = fs::symlink_metadata(directory).map_err(BindError::refused("inspect the directory", directory))?;
     let not_ours = |why| Err(BindError::DirectoryNotOurs { path: directory.to_owned(), why });
     if !found.is_dir() {
         return not_ours("is not a directory");
@@ -136,7 +136,7 @@ fn create_private(directory: &Path) -> Result<(), BindError> {
         return not_ours("belongs to another user");
     }
     if found.mode() & 0o022 != 0 {
-        return not_ours("can be written by other users");
+        return not_ours("is writable by other users");
     }
     Ok(())
 }
@@ -160,8 +160,8 @@ fn no_lock(socket: &Path, lock: &Path, error: Errno) -> BindError {
     };
     let why = match error {
         Errno::NOENT if !directory.exists() => "does not exist; create it first",
-        Errno::NOTDIR => "is not one",
-        Errno::ACCESS if !lock.exists() => "may not be written by the agent's user",
+        Errno::NOTDIR => "is not a directory",
+        Errno::ACCESS if !lock.exists() => "is not writable by the agent's user",
         Errno::ACCESS => return BindError::OthersLock { lock: lock.to_owned() },
         _ => return BindError::refused("open", lock)(error),
     };
@@ -180,14 +180,14 @@ fn clear(path: &Path) -> Result<(), BindError> {
         Ok(found) if found.file_type().is_socket() => {}
         Ok(_) => return not_a_socket(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(BindError::refused("look at", path)(error)),
+        Err(error) => return Err(BindError::refused("inspect", path)(error)),
     }
     match connect(path) {
         // `AGAIN` means a full backlog, so the listener is live.
         Ok(()) | Err(Errno::AGAIN) => Err(BindError::Live { path: path.to_owned() }),
         Err(Errno::CONNREFUSED) => fs::remove_file(path).map_err(BindError::refused("remove the stale socket", path)),
         Err(Errno::PROTOTYPE) => not_a_socket(),
-        Err(error) => Err(BindError::refused("find out whether an agent is live on", path)(error)),
+        Err(error) => Err(BindError::refused("check for a running agent on", path)(error)),
     }
 }
 

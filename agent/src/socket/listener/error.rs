@@ -9,7 +9,7 @@ use super::SOCKET_PATH_MAX;
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     /// Another process is listening there, or is about to.
-    #[error("another agent is live on {}; stop it first, or choose another socket", path.display())]
+    #[error("another agent is running on {}; stop it first, or choose another socket", path.display())]
     Live { path: PathBuf },
     /// The path holds something other than a stream socket, which we must not remove.
     #[error("{} exists and is not a stream socket; remove it, or choose another path", path.display())]
@@ -22,7 +22,7 @@ pub enum BindError {
         why: &'static str,
     },
     /// The directory is missing or not writable.
-    #[error("cannot make the socket {}: the directory {} {why}", socket.display(), directory.display())]
+    #[error("cannot create the socket {}: the directory {} {why}", socket.display(), directory.display())]
     NoDirectory {
         socket: PathBuf,
         directory: PathBuf,
@@ -30,10 +30,10 @@ pub enum BindError {
         why: &'static str,
     },
     /// An agent of another user has made the lock, and may still run.
-    #[error("another user's agent has made {}; remove that file if the agent is gone", lock.display())]
+    #[error("{} was created by another user's agent; remove it if that agent is no longer running", lock.display())]
     OthersLock { lock: PathBuf },
     /// The path is longer than the system's addresses of Unix sockets.
-    #[error("the socket's path has {bytes} bytes, at most {SOCKET_PATH_MAX} are possible: {}", path.display())]
+    #[error("the socket path has {bytes} bytes, the maximum is {SOCKET_PATH_MAX}: {}", path.display())]
     PathTooLong { path: PathBuf, bytes: usize },
     /// The system refused a step.
     #[error("cannot {step} {}: {source}", path.display())]
@@ -44,7 +44,7 @@ pub enum BindError {
         source: io::Error,
     },
     /// None of several places can be used.
-    #[error("no place for the socket: {}", list(tried))]
+    #[error("no usable location for the socket: {}", list(tried))]
     NoLocation {
         /// The error for each location.
         tried: Vec<Self>,

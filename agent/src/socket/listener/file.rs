@@ -42,7 +42,7 @@ pub(super) fn listen(path: &Path, access: Access) -> Result<(SocketFile, UnixLis
     let address = SocketAddrUnix::new(path).map_err(refused("address"))?;
     rustix::net::bind(&socket, &address).map_err(refused("bind"))?;
     // From here on the file is removed again if a step fails.
-    let file = SocketFile::fresh(path).map_err(BindError::refused("look at", path))?;
+    let file = SocketFile::fresh(path).map_err(BindError::refused("inspect", path))?;
     give(path, access).map_err(BindError::refused("set the owner of", path))?;
     chmod(path, Mode::from_raw_mode(access.mode)).map_err(refused("set the mode of"))?;
     rustix::net::listen(&socket, BACKLOG).map_err(refused("listen on"))?;
@@ -75,7 +75,7 @@ impl Drop for SocketFile {
 fn give(path: &Path, access: Access) -> io::Result<()> {
     // `chown` reads this id as "leave unchanged".
     if access.owner == Some(u32::MAX) || access.group == Some(u32::MAX) {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "no user or group has this number"));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "no user or group has this ID"));
     }
     if (access.owner, access.group) == (None, None) {
         return Ok(());

@@ -65,7 +65,7 @@ async fn a_second_agent_on_a_live_socket_is_refused_and_the_first_goes_on() {
     let first = UnixSocket::bind(&location, OWN).unwrap();
     let refusal = UnixSocket::bind(&location, OWN).unwrap_err();
     assert!(matches!(&refusal, BindError::Live { path } if *path == location.path), "{refusal}");
-    assert!(refusal.to_string().starts_with("another agent is live on "), "{refusal}");
+    assert!(refusal.to_string().starts_with("another agent is running on "), "{refusal}");
     assert!(connects(&location.path));
     drop(first);
     UnixSocket::bind(&location, OWN).unwrap();
@@ -247,7 +247,7 @@ async fn what_stands_where_the_file_was_stays_and_the_socket_comes_back_after_it
     let theirs = identity(&location.path).unwrap();
     socket.look_after_file();
     assert_eq!(identity(&location.path).unwrap(), theirs);
-    assert!(socket.last_error.as_ref().is_some_and(|why| why.contains("another agent is live")), "{socket:?}");
+    assert!(socket.last_error.as_ref().is_some_and(|why| why.contains("another agent is running")), "{socket:?}");
     drop(other);
     socket.look_after_file();
     assert!(connects(&location.path) && socket.last_error.is_none(), "{socket:?}");
@@ -290,7 +290,7 @@ async fn the_longest_path_is_bound_and_one_byte_more_is_a_clear_error() {
     let longer = ListenPath::given(scratch.0.path().join("x".repeat(room + 1)));
     let refusal = UnixSocket::bind(&longer, OWN).unwrap_err();
     assert!(matches!(refusal, BindError::PathTooLong { bytes: 108, .. }), "{refusal}");
-    assert!(refusal.to_string().contains("has 108 bytes, at most 107 are possible"), "{refusal}");
+    assert!(refusal.to_string().contains("has 108 bytes, the maximum is 107"), "{refusal}");
 }
 
 #[tokio::test]
@@ -329,7 +329,7 @@ async fn a_private_directory_that_is_not_ours_alone_is_refused() {
     fs::create_dir(directory).unwrap();
     for open in [0o720, 0o702, 0o777] {
         fs::set_permissions(directory, fs::Permissions::from_mode(open)).unwrap();
-        refuses("can be written by other users");
+        refuses("is writable by other users");
     }
     fs::set_permissions(directory, fs::Permissions::from_mode(0o755)).unwrap();
     UnixSocket::bind(&location, OWN).unwrap();
@@ -380,7 +380,7 @@ async fn the_first_place_that_can_be_written_is_taken() {
 async fn a_directory_that_cannot_take_the_socket_is_named() {
     let scratch = Scratch::new();
     fs::write(scratch.0.path().join("file"), "").unwrap();
-    for (name, why) in [("missing", "does not exist; create it first"), ("file", "is not one")] {
+    for (name, why) in [("missing", "does not exist; create it first"), ("file", "is not a directory")] {
         let refusal = UnixSocket::bind(&scratch.location_within(name, Directory::AsFound), OWN).unwrap_err();
         let expected = format!("the directory {} {why}", scratch.0.path().join(name).display());
         assert!(refusal.to_string().ends_with(&expected), "{refusal}");

@@ -265,7 +265,7 @@ impl<S: Stream> Conversation<S> {
         let mut codec = AgentCodec::default();
         let Err(error) = codec.encode(frame, &mut self.outgoing) else { return };
         self.links.counters.server_answers_too_large.one();
-        let text = format!("the answer cannot be sent, ask for less: {error}");
+        let text = format!("the response is too large; request fewer items: {error}");
         let excuse = ResponseFrame { id: frame.id, response: failed(FailureCode::InvalidArgument, &text) };
         let sent: Result<(), WireError> = codec.encode(&excuse, &mut self.outgoing);
         sent.expect("invariant: a failure of one short sentence fits in a frame");
@@ -353,4 +353,4 @@ const WRITE_CHUNK: usize = 64 * 1024;
 /// Largest empty buffer that is kept for the next turn.
 const KEPT_MAX: usize = 2 * READ_CHUNK;
 
-const BUSY: &str = "the agent is behind; ask again later";
+const BUSY: &str = "the agent is overloaded; retry later";

@@ -21,21 +21,21 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// List the scenarios that come with the program
+    /// List the built-in scenarios
     List,
-    /// Run one scenario once; the same arguments give the same run, to the byte
+    /// Run one scenario once; the same arguments give a byte-identical run
     Run(RunArgs),
-    /// Run many seeds of a scenario, or of all, each in a process of its own; 1 % of them twice
+    /// Run many seeds of one or all scenarios; 1 % are repeated to check determinism
     Sweep(SweepArgs),
-    /// Run the same seeds in each mode and with four simple rivals, and show them side by side
+    /// Compare all modes and four simple rivals on the same seeds
     Compare(CompareArgs),
-    /// Switch each guard off in turn; the simulator must catch each of them
+    /// Disable each guard in turn, and check that the simulator detects it
     Mutants(MutantsArgs),
-    /// Live through the incidents of a month with each policy that agents may advise, and show what the advised one is worth
+    /// Simulate a month of incidents under each candidate policy, to measure the value of advice
     Advice(AdviceArgs),
-    /// Compare when breakers trip, the agent's beside the defaults of others, on the same calls
+    /// Compare when the agent and other breakers' defaults trip on the same calls
     Detectors {
-        /// For people, or a JSON document a line
+        /// Text, or one JSON document per line
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
@@ -49,23 +49,23 @@ pub(crate) struct RunArgs {
     scenario: Source,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Where all chance comes from, 0 to 18446744073709551615
+    /// The random seed, 0 to 18446744073709551615
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
     /// How hosts decide: as shipped, each alone, in fixed steps of recovery, knowing the capacity, or by a rival rule
     #[arg(long, value_enum, default_value_t = ModeArg::Gossip)]
     mode: ModeArg,
-    /// An account for people, a table of all metrics, or one JSON document
+    /// A readable summary, a table of all metrics, or one JSON document
     #[arg(long, value_enum, default_value_t = RunFormat::Text)]
     pub(crate) format: RunFormat,
-    /// Write what happens, a line each: time in us, host, event, details (TAB between them); FNV-1a of the file is the
+    /// Write one line per event: time in us, host, event and details, separated by tabs; FNV-1a of the file is the
     /// trace_hash
     #[arg(long, value_name = "FILE")]
     pub(crate) trace: Option<PathBuf>,
-    /// Say which policy the first agent would advise for the service that is called first
+    /// Show the policy that the first agent would advise for the first called service
     #[arg(long)]
     pub(crate) advise: bool,
-    /// Write the account with plots: one page that fetches nothing
+    /// Write the summary with plots, as a self-contained page
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
     /// Show no progress, and exit when standard input ends; for runs that another breaker-sim starts
@@ -79,13 +79,13 @@ pub(crate) struct RunArgs {
 /// The cluster of a run, and what else is changed of the scenario.
 #[derive(Clone, Debug, Args)]
 struct ClusterArgs {
-    /// As many hosts (1 to 1000) instead of the scenario's, zones in proportion
+    /// Override the number of hosts (1 to 1000); zones scale in proportion
     #[arg(long, value_name = "N", value_parser = hosts)]
     hosts: Option<usize>,
-    /// The network: turmoil (up to 50 hosts) or memory; turmoil where it can
+    /// The network: turmoil (up to 50 hosts) or memory; defaults to turmoil where possible
     #[arg(long, value_enum)]
     fabric: Option<FabricArg>,
-    /// Another value of any key of the scenario (agent.gossip.interval=1s, faults.0.at=5s), or a guard (guards.quorum=off)
+    /// Override a scenario key (agent.gossip.interval=1s, faults.0.at=5s), or a guard (guards.quorum=off)
     #[arg(long = "set", value_name = "PATH=VALUE", allow_hyphen_values = true)]
     sets: Vec<Set>,
 }
@@ -117,7 +117,7 @@ pub(crate) struct CompareArgs {
     /// Seeds 1 to K; A..B means A to B, both included
     #[arg(long, value_name = "K")]
     seeds: Seeds,
-    /// Only the first N of them in the modes besides gossip
+    /// Run only the first N seeds in modes other than gossip
     #[arg(long, value_name = "N")]
     pub(crate) others: Option<NonZeroUsize>,
     /// Write a page with the medians, and plots of the first seed in each mode
@@ -132,13 +132,13 @@ pub(crate) struct CompareArgs {
 /// How many runs are done.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BatchArgs {
-    /// As many runs at a time (1 to 1024) instead of one a core
+    /// Concurrent runs (1 to 1024); defaults to one per core
     #[arg(long, value_name = "J", value_parser = jobs)]
     jobs: Option<NonZeroUsize>,
     /// Append a line of JSON for each finished run
     #[arg(long, value_name = "FILE")]
     pub(crate) out: Option<PathBuf>,
-    /// Go on from the runs in the file of --out
+    /// Resume from the runs in the --out file
     #[arg(long, requires = "out")]
     pub(crate) resume: bool,
 }
@@ -149,7 +149,7 @@ pub(crate) struct MutantsArgs {
     /// Seeds 1 to K; A..B means A to B, both included
     #[arg(long, value_name = "K", default_value_t = Seeds::up_to(MUTANT_SEEDS))]
     pub(crate) seeds: Seeds,
-    /// As many runs at a time (1 to 1024) instead of one a core
+    /// Concurrent runs (1 to 1024); defaults to one per core
     #[arg(long, value_name = "J", value_parser = jobs)]
     jobs: Option<NonZeroUsize>,
 }
@@ -157,10 +157,10 @@ pub(crate) struct MutantsArgs {
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_HELP)]
 pub(crate) struct AdviceArgs {
-    /// A month a seed: seeds 1 to K; A..B means A to B, both included
+    /// One month per seed: seeds 1 to K; A..B means A to B, both included
     #[arg(long, value_name = "K", default_value_t = Seeds::up_to(MONTHS))]
     pub(crate) seeds: Seeds,
-    /// As many runs at a time (1 to 1024) instead of one a core
+    /// Concurrent runs (1 to 1024); defaults to one per core
     #[arg(long, value_name = "J", value_parser = jobs)]
     jobs: Option<NonZeroUsize>,
 }
@@ -329,8 +329,8 @@ const MONTHS: u64 = 10;
 /// Seeds within which each mutant must be caught.
 const MUTANT_SEEDS: u64 = 200;
 
-const EXIT_HELP: &str = "Exit status: 0 all runs did what they should, 1 one did not (or could not be written), \
-                         2 the command line or the scenario is wrong.";
+const EXIT_HELP: &str = "Exit status: 0 all runs passed, 1 a run failed or its result could not be written, 2 invalid arguments or \
+     scenario.";
 
 #[cfg(test)]
 mod tests;

@@ -273,7 +273,7 @@ fn planned(request: &Request) -> Result<Run, CommandError> {
     let run = request.run().map_err(CommandError::asked)?;
     memory::check(&run.scenario, watchdog::memory_limit()).map_err(CommandError::asked)?;
     for guard in &run.scenario.gone_guards {
-        writeln!(stderr(), "breaker-sim: guards.{guard} has no effect: agents have no such guard any more").ok();
+        writeln!(stderr(), "breaker-sim: guards.{guard} has no effect: this guard has been removed").ok();
     }
     Ok(run)
 }

@@ -68,7 +68,7 @@ impl Standings {
             (0, _) => "No seed has a result for every rival, so there is no conclusion.".to_owned(),
             (1, 1) => format!("breakerd is behind here: its cost is {costs}."),
             (1, _) if is_clearly_above(best, total[0].cost) => format!("breakerd is ahead here: its cost is {costs}."),
-            (1, _) => format!("breakerd is level here: its cost is {costs}."),
+            (1, _) => format!("breakerd is tied here: its cost is {costs}."),
             (_, 0) => format!("breakerd is behind in none of {scenarios} scenarios, and its total cost is {costs}."),
             (_, lost) => format!(
                 "breakerd is behind in {lost} of {scenarios} scenarios ({}), and its total cost is {costs}.",

@@ -72,7 +72,7 @@ fn what_only_some_runs_had_is_marked() {
     let page = compared.to_string();
     let row = page.lines().find(|line| line.starts_with("recovered_ms")).unwrap();
     assert_eq!(row.matches('*').count(), 1, "{row}");
-    assert!(page.contains("\n* some runs had nothing of the sort"), "{page}");
+    assert!(page.contains("\n* some runs have no value"), "{page}");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn last_sentence(compared: &Compared) -> String {
 
 #[test]
 fn it_ends_with_a_conclusion_that_names_the_best_rival() {
-    for (own, word) in [(5.0, "ahead"), (12.0, "level"), (12.1, "behind")] {
+    for (own, word) in [(5.0, "ahead"), (12.0, "tied"), (12.1, "behind")] {
         let compared = compared(2, &move |request: &Request| match request.mode {
             Mode::Gossip => costing(request, own),
             Mode::Aimd => costing(request, 10.0),

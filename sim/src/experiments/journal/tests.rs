@@ -85,7 +85,7 @@ fn a_file_of_other_arguments_is_refused_and_left_as_it_was() {
     for other in [vec![larger], vec![request("brownout")]] {
         let said = page.open(Existing::Resume, &other).unwrap_err();
         assert!(
-            said.contains(":1: is of other arguments") && said.ends_with("breaker-sim run outage --seed 1"),
+            said.contains(":1: recorded with different arguments") && said.ends_with("breaker-sim run outage --seed 1"),
             "{said}"
         );
     }
@@ -106,7 +106,11 @@ fn a_file_with_lines_is_not_written_to_unless_it_is_to_be_resumed() {
     let page = TempFile::new();
     let planned = two_of_three(&page);
     let before = page.text();
-    assert!(page.open(Existing::Refuse, &planned).unwrap_err().ends_with("has runs already: --resume goes on from it"));
+    assert!(
+        page.open(Existing::Refuse, &planned)
+            .unwrap_err()
+            .ends_with("already contains runs: use --resume to continue it")
+    );
     assert_eq!(page.text(), before);
 }
 
@@ -121,7 +125,7 @@ fn a_scenario_changed_since_is_refused() {
     fs::write(&named, "name: b\n").unwrap();
     let said = page.open(Existing::Resume, &planned).unwrap_err();
     fs::remove_file(&named).unwrap();
-    assert!(said.contains(":1: the scenario has been changed since"), "{said}");
+    assert!(said.contains(":1: the scenario has changed since"), "{said}");
 }
 
 #[test]

@@ -70,7 +70,7 @@ fn what_fails_with_the_guard_on_too_proves_nothing() {
     let hunted = hunted(&|request| Ok(broken(request, "L2")));
     assert!(!hunted.is_good());
     let page = hunted.to_string();
-    assert!(page.contains("fails with the guard on as well: L2"), "{page}");
+    assert!(page.contains("also fails with the guard on: L2"), "{page}");
     assert!(!hunted_with_death().is_good());
 }
 

@@ -116,7 +116,7 @@ fn what_is_remembered_is_not_run_again_and_counts_the_same() {
     assert_eq!(seen.first(), Some(&Progress { done: 5, of: 7, failed: 1 }));
     assert_eq!(seen.last(), Some(&Progress { done: 7, of: 7, failed: 1 }));
     assert!(!first.is_good() && !second.is_good());
-    assert!(second.to_string().contains("0 done twice, 5 remembered"), "{second}");
+    assert!(second.to_string().contains("0 repeated, 5 remembered"), "{second}");
 }
 
 #[test]

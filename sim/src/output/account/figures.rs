@@ -32,7 +32,7 @@ pub const GROUPS: &[(&str, &[Figure])] = &[
             always("first_trip_ms", "time to the first trip", millis),
             always("all_protected_ms", "time until all were protected", millis),
             always("doomed_calls", "failed until protected or the fault ended", calls),
-            always("alert_p99_ms", "time until 99 % heard of the first trip", millis),
+            always("alert_p99_ms", "time until 99 % knew of the first trip", millis),
             unless_zero("false_opens", "trips without a cause", |trips| count(trips, "trip")),
             unless_zero("probes", "probes", calls),
         ],

@@ -59,7 +59,7 @@ fn what_held_is_one_line_and_what_did_not_is_said_in_full() {
 fn faults_without_a_bite_come_first() {
     let page = Report(&Outcome { faults: vec![fault(3), fault(0)], ..Outcome::default() }).to_string();
     let at = |text: &str| page.find(text).unwrap();
-    assert!(at("did not bite") < at("bit 3 times"), "{page}");
+    assert!(at("no effect") < at("took effect 3 times"), "{page}");
 }
 
 #[test]

@@ -100,10 +100,10 @@ impl<'a> Reader<'a, '_> {
                 let keys: Vec<_> = KINDS.iter().map(|kind| kind.key).collect();
                 let is_beside =
                     |key: &str| ["at", "for"].contains(&key) || KINDS.iter().any(|kind| kind.beside == Some(key));
-                let expected = format!("expected what goes wrong: {}", one_of(&keys));
+                let expected = format!("expected a kind of fault: {}", one_of(&keys));
                 match entries.iter().map(|(key, _)| key).find(|key| !is_beside(&key.text)) {
                     Some(key) => {
-                        let unknown = format!("there is no fault {}, {expected}", quoted(&key.text));
+                        let unknown = format!("unknown fault {}, {expected}", quoted(&key.text));
                         self.findings.add(key.position, &self.line.key, unknown);
                     }
                     None => self.line.complain(self.findings, expected),
@@ -117,7 +117,7 @@ impl<'a> Reader<'a, '_> {
         let at = required(&self.line, section, "at", self.findings);
         let lasts = match (section.found("for"), kind.length) {
             (Some(found), Length::None(instead)) => {
-                found.complain(self.findings, format!("{} has no length: {instead}", kind.key));
+                found.complain(self.findings, format!("{} has no duration: {instead}", kind.key));
                 return None;
             }
             (None, Length::Needed(why)) => {

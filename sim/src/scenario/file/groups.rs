@@ -27,7 +27,7 @@ pub(super) fn partition(
         return None;
     };
     if nodes.len() < 2 {
-        found.complain(findings, "expected at least two groups: one is no partition");
+        found.complain(findings, "a partition needs at least two groups");
         return None;
     }
     let groups = Groups::read(endpoints, items(found), findings)?;
@@ -82,7 +82,7 @@ impl<'a> Groups<'a> {
         let rest = self.deal(free, dealt, &mut filled, findings)?;
         self.give_rest(rest, &mut filled, findings)?;
         if let Some(empty) = filled.iter().position(Vec::is_empty) {
-            self.groups[empty].0.complain(findings, "nobody is in this group");
+            self.groups[empty].0.complain(findings, "this group is empty");
             return None;
         }
         filled.iter_mut().for_each(|group| group.sort());
@@ -126,7 +126,7 @@ impl<'a> Groups<'a> {
             let wanted = counts(named) + if last && is_rounding { rounded_off } else { 0 };
             let hosts: Vec<_> = free.by_ref().take(wanted).map(Endpoint::Host).collect();
             if hosts.len() < wanted {
-                found.complain(findings, format!("of {} hosts there are not {wanted} left for this", self.hosts));
+                found.complain(findings, format!("of {} hosts, fewer than {wanted} remain for this group", self.hosts));
                 return None;
             }
             filled[index].extend(hosts);
@@ -140,7 +140,7 @@ impl<'a> Groups<'a> {
             filled[index].extend(rest.into_iter().map(Endpoint::Host));
         }
         if let Some((_, (found, _))) = asking.next() {
-            found.complain(findings, "rest can be only one group");
+            found.complain(findings, "only one group can be rest");
             return None;
         }
         Some(())

@@ -31,9 +31,9 @@ pub(super) fn names<'a>(found: &Found<'a>, zones: &[&str], findings: &mut Findin
             let wrong = match ServiceName::parse(&name) {
                 Err(error) => Some(error.to_string()),
                 Ok(_) if host_number(&name).is_some() || name == REST || zones.contains(&name.as_str()) => {
-                    Some(format!("{} is the name of hosts already", quoted(&name)))
+                    Some(format!("{} is already the name of a host or zone", quoted(&name)))
                 }
-                Ok(_) if services.contains_key(&name) => Some(format!("{} is described twice", quoted(&name))),
+                Ok(_) if services.contains_key(&name) => Some(format!("{} is defined twice", quoted(&name))),
                 Ok(_) => None,
             };
             match wrong {

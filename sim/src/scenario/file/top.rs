@@ -95,7 +95,7 @@ fn zones(whole: &Found<'_>, top: &Section<'_>, wanted: Option<usize>, findings: 
     };
     if let Some(wanted) = wanted {
         if wanted < zones.len() {
-            let places = format!("{} zones need a host each, {wanted} hosts are asked for", zones.len());
+            let places = format!("{} zones need one host each, but only {wanted} hosts are requested", zones.len());
             top.found("zones")?.complain(findings, places);
             return None;
         }

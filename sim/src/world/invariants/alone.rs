@@ -20,7 +20,7 @@ impl Invariant for OwnBreakerOnly {
     }
 
     fn description(&self) -> &'static str {
-        "one host, one caller or gossip off: the own breaker alone"
+        "with one host, one caller or gossip off, only the local breaker decides"
     }
 
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {

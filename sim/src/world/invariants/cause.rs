@@ -30,7 +30,7 @@ impl Invariant for HasCause {
     }
 
     fn description(&self) -> &'static str {
-        "every refusal has a cause that is still true: an override in force, or a recent failure"
+        "every rejection has a current cause: an active override, or a recent failure"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -64,7 +64,8 @@ impl HasCause {
         let has_cause = overrides.any(|(_, cluster_override)| {
             cluster_override.action == Action::ForceOpen && facts.overrides.may_last(cluster_override, at)
         });
-        (!has_cause).then(|| format!("{} is forced open, but no force-open lasts", breaker_label(facts, host, path)))
+        (!has_cause)
+            .then(|| format!("{} is forced open, but no force-open is active", breaker_label(facts, host, path)))
     }
 
     /// Returns the time by which the breaker had to close, if that has passed.

@@ -76,9 +76,10 @@ impl Invariant for Closing {
     fn description(&self) -> &'static str {
         match self.of {
             JudgedHosts::Well => {
-                "well and connected: every breaker Closed within the Open time left, a probe wait and its probes"
+                "when healthy and connected, every breaker closes within its remaining Open time, a probe wait and \
+                 its probes"
             }
-            JudgedHosts::Cured => "a sick host is told within 10 s and Closed again one Open time after its cure",
+            JudgedHosts::Cured => "an outlier detects it within 10 s, and closes one Open time after its fault ends",
         }
     }
 
@@ -92,7 +93,7 @@ impl Invariant for Closing {
             let (breaker, label) = (facts.agents.of(*host, *path), breaker_label(facts, *host, *path));
             let since = breaker.since.as_secs_f64();
             format!(
-                "{label} is {} since {since:.3} s, although all has been well for long enough",
+                "{label} is {} since {since:.3} s, although everything has been healthy for long enough",
                 breaker.state.as_str()
             )
         })
@@ -181,7 +182,7 @@ impl Invariant for OneNumber {
     }
 
     fn description(&self) -> &'static str {
-        "after a heal: one number, or each Closed within the bound of L2"
+        "after a partition heals, hosts share one opening number or close within the bound of L2"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {

@@ -45,7 +45,7 @@ impl Invariant for NotAgainstOwnCalls {
         (good >= GOOD_MIN && !failed).then(|| {
             let label = breaker_label(facts, *host, *path);
             let span = judged.span.as_millis();
-            format!("{label} entered opening {number}, but its own {good} calls of the last {span} ms all went well")
+            format!("{label} entered opening {number}, but its own {good} calls in the last {span} ms all succeeded")
         })
     }
 }

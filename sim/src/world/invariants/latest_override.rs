@@ -52,7 +52,7 @@ impl Invariant for LatestOverride {
     }
 
     fn description(&self) -> &'static str {
-        "the latest order is in force on every host that has been connected for 15 s"
+        "the latest override is in force on every host that has been connected for 15 s"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -142,11 +142,11 @@ impl LatestOverride {
             }
         };
         (!is_right).then(|| {
-            let latest = latest.map_or("no order lasts".to_owned(), |(_, cluster_override)| {
+            let latest = latest.map_or("no override is active".to_owned(), |(_, cluster_override)| {
                 let lasting =
                     cluster_override.lasting.map(|time| format!(" for {} s", time.as_secs_f64())).unwrap_or_default();
                 format!(
-                    "the latest order is {:?} at {:.3} s{lasting}",
+                    "the latest override is {:?} at {:.3} s{lasting}",
                     cluster_override.action,
                     cluster_override.at.as_secs_f64()
                 )

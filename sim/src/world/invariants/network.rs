@@ -20,14 +20,16 @@ impl Invariant for GenuineOnly {
     }
 
     fn description(&self) -> &'static str {
-        "recorded datagrams replayed change nothing"
+        "replayed datagrams have no effect"
     }
 
     fn finish(&mut self, _: &Facts, _: Duration, network: &NetworkFacts) -> Option<String> {
         let replayed = network.lives.iter().find(|life| life.accepted > life.delivered_distinct)?;
         let IncarnationFacts { host, incarnation, accepted, delivered_distinct, .. } = replayed;
         let host = host_name(*host);
-        Some(format!("life {incarnation} of {host} accepted {accepted} datagrams of {delivered_distinct} genuine ones"))
+        Some(format!(
+            "incarnation {incarnation} of {host} accepted {accepted} datagrams of {delivered_distinct} genuine ones"
+        ))
     }
 }
 
@@ -53,7 +55,7 @@ impl Invariant for Budgets {
                 || excess(&life.spent, WRITES_PER_SECOND, |spent| spent.values).map(|excess| ("values", excess));
             let (what, Excess { over, by }) = alerts.or_else(values)?;
             let (host, life, by) = (host_name(life.host), life.incarnation, by.as_secs_f64());
-            Some(format!("life {life} of {host}: {over:.0} {what} too many, {by} s after it began"))
+            Some(format!("incarnation {life} of {host}: {over:.0} {what} too many, {by} s after it started"))
         })
     }
 }

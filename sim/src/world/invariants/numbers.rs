@@ -37,7 +37,7 @@ impl Invariant for Rising {
     }
 
     fn description(&self) -> &'static str {
-        "no host re-enters a number, and whoever starts one starts above all it has heard of"
+        "no host re-enters an opening, and a new opening's number is above all that its host knows"
     }
 
     fn see(&mut self, facts: &Facts, _at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -57,7 +57,7 @@ impl Invariant for Rising {
                     return Some(format!("{label} entered opening {number} after {}", before.entered));
                 }
                 let is_stale = *how == WayIn::Started && *number <= before.heard;
-                is_stale.then(|| format!("{label} started opening {number} and had heard of {}", before.heard))
+                is_stale.then(|| format!("{label} started opening {number} although it knew of {}", before.heard))
             }
             WorldEvent::Notice { host, path, notice: Notice::Cluster(ClusterNotice::Left { reason, .. }), .. } => {
                 self.known.entry((*host, *path)).or_default().may_return =

@@ -29,7 +29,7 @@ impl Invariant for OutlierReport {
     }
 
     fn description(&self) -> &'static str {
-        "a sick host is told within 10 s and Closed again one Open time after its cure"
+        "an outlier detects it within 10 s, and closes one Open time after its fault ends"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -46,7 +46,10 @@ impl Invariant for OutlierReport {
             WorldEvent::Sweep => {
                 let (host, since) = self.outlier.iter().find(|(_, since)| at.saturating_sub(**since) > WITHIN)?;
                 let since = since.as_secs_f64();
-                return Some(format!("{} is sick since {since:.3} s and was not told", host_name(*host)));
+                return Some(format!(
+                    "{} has been faulty since {since:.3} s and has not detected it",
+                    host_name(*host)
+                ));
             }
             _ => {}
         }

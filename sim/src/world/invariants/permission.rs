@@ -43,17 +43,15 @@ impl Invariant for OnlyClaimedProbes {
         let breaker = facts.agents.of(host, path);
         let halfway = breaker.stay.is_some_and(|stay| stay.phase == Phase::HalfOpen);
         match breaker.state {
-            StateKind::Open | StateKind::ForcedOpen => Some(format!(
-                "{} let a call through while {}",
-                breaker_label(facts, host, path),
-                breaker.state.as_str()
-            )),
+            StateKind::Open | StateKind::ForcedOpen => {
+                Some(format!("{} allowed a call while {}", breaker_label(facts, host, path), breaker.state.as_str()))
+            }
             StateKind::HalfOpen if halfway => {
                 let granted = self.granted.entry((host, path)).or_default();
                 *granted += 1;
                 let (granted, claimed) = (*granted, breaker.claimed);
                 let label = breaker_label(facts, host, path);
-                (granted > claimed).then(|| format!("{label} let {granted} calls through and claimed {claimed} probes"))
+                (granted > claimed).then(|| format!("{label} allowed {granted} calls and claimed {claimed} probes"))
             }
             StateKind::HalfOpen | StateKind::Ramping | StateKind::Closed => None,
             StateKind::Disabled | StateKind::MetricsOnly => None,

@@ -144,7 +144,7 @@ fn look(facts: &Facts, at: Duration, path: PathId, moved: &mut Duration) -> Opti
     let late = at.saturating_sub(*moved) > with_calls && callers.iter().any(asked);
     late.then(|| {
         let (name, since) = (facts.roster.name(path), at.saturating_sub(*moved).as_secs_f64());
-        format!("{} hosts are HalfOpen for {name}, calls arrive, and for {since:.1} s no probe went", callers.len())
+        format!("{} hosts are HalfOpen for {name} and receive calls, but sent no probe for {since:.1} s", callers.len())
     })
 }
 

@@ -46,7 +46,7 @@ impl Invariant for Protected {
     }
 
     fn description(&self) -> &'static str {
-        "dead for all callers: refused by 99 % of hosts within max(3 x minimum, 0.25 s x demand) failed calls"
+        "when down for all callers, 99 % of hosts reject it within max(3 x minimum, 0.25 s x demand) failed calls"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -110,8 +110,11 @@ impl TotalOutage {
         let most = (3.0 * minimum).max(DETECTION * rate) + (self.in_flight + in_flight) as f64;
         (failed as f64 > most).then(|| {
             let (name, from) = (facts.roster.name(self.service), self.from.as_secs_f64());
-            let end =
-                if matches!(self.end, OutageProgress::Refused { .. }) { "refused it" } else { "would have refused it" };
+            let end = if matches!(self.end, OutageProgress::Refused { .. }) {
+                "rejected it"
+            } else {
+                "would have rejected it"
+            };
             format!(
                 "{name} died at {from:.3} s, and {failed} calls failed before 99 % of hosts {end}, at most {most:.0}"
             )

@@ -68,7 +68,7 @@ impl Invariant for WithinShare {
                 account.left -= CALL;
                 let share = Rate::from_ppm(u32::try_from(account.share).unwrap_or(0)).unwrap_or_default();
                 let label = breaker_label(facts, *host, *path);
-                return (account.left < -CALL).then(|| format!("{label} lets more than its share of {share} go"));
+                return (account.left < -CALL).then(|| format!("{label} allows more than its share of {share}"));
             }
             WorldEvent::HostChange { host, lives: HostChange::Started } => self.0.retain(|(of, _), _| of != host),
             _ => {}
@@ -86,7 +86,7 @@ impl Invariant for StepByStep {
     }
 
     fn description(&self) -> &'static str {
-        "a ramp rises by a step in a dwell at most"
+        "a ramp rises by at most one step per dwell time"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -129,7 +129,7 @@ impl Invariant for GoesOn {
                 .map(|(path, since)| (host, path, since))
         };
         let (host, path, since) = facts.truth.live().find_map(late)?;
-        Some(format!("{} has one share since {:.3} s", breaker_label(facts, host, path), since.as_secs_f64()))
+        Some(format!("{} has had the same share since {:.3} s", breaker_label(facts, host, path), since.as_secs_f64()))
     }
 }
 

@@ -80,7 +80,7 @@ impl Invariant for Returning {
     fn description(&self) -> &'static str {
         match self.from {
             Absence::Restart => "restarted while most are in an opening: adopted within 3 s + 2 intervals",
-            Absence::Stop => "stopped for long: on the cluster's place within 3 s + 2 intervals",
+            Absence::Stop => "after a long pause, a host joins the cluster's state within 3 s + 2 intervals",
         }
     }
 
@@ -100,7 +100,7 @@ impl Invariant for Returning {
                     (breaker_label(facts, *host, *path), at.saturating_sub(awaited.since).as_secs_f64());
                 let number = awaited.number?;
                 return Some(format!(
-                    "{label} is not in opening {number}, where most are, {since:.1} s after it came back"
+                    "{label} is not in the majority's opening {number} {since:.1} s after it returned"
                 ));
             }
             _ => {}

@@ -68,7 +68,7 @@ fn only_the_first_violation_is_kept() {
     let stand = opened(3, vec![]);
     stand.until(20_000).call(0, "a", AttemptOutcome::Good).until(30_000).call(1, "a", AttemptOutcome::Good);
     let broken = stand.finish().invariants.into_iter().find(|it| it.name == "S5").unwrap();
-    assert_eq!(broken.first_violation.unwrap(), "at 20.000 s: h0 (a) let a call through while open");
+    assert_eq!(broken.first_violation.unwrap(), "at 20.000 s: h0 (a) allowed a call while open");
 }
 
 #[test]

@@ -62,7 +62,7 @@ impl Invariant for OthersStayClosed {
     }
 
     fn description(&self) -> &'static str {
-        "with under 30 % sick or lying hosts and a well service no other host leaves Closed"
+        "with under 30 % faulty or lying hosts and a healthy service, no other host leaves Closed"
     }
 
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
@@ -88,13 +88,13 @@ impl Invariant for OthersStayClosed {
         }
         let (label, bad, callers) = (breaker_label(facts, *host, *path), bad.len(), callers.len());
         let reason = changed.reason.code();
-        Some(format!("{label} left Closed ({reason}) while {bad} of {callers} callers were sick, lying or stopped"))
+        Some(format!("{label} left Closed ({reason}) while {bad} of {callers} callers were faulty, lying or stopped"))
     }
 }
 
 /// What S1 says: this, and what `first_hand` holds.
 pub(super) const WARRANTED: &str =
-    "no start or join unless that many callers had calls fail or stood Open, none against own good calls";
+    "a host enters an opening only if enough callers see failures, and never against its own successful calls";
 
 /// The part of a span's length for which its reported counts stay in use.
 const RECEIVED_LATE: f64 = 0.75;

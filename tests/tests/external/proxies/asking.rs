@@ -54,6 +54,6 @@ fn what_cannot_be_answered_refuses_no_call() {
     assert_eq!(ask(&agent, "envoy/acquire", "").0, 200, "a route without a cluster");
     let http = HttpClient::tcp(&agent.http());
     let over_an_address = |path: &str| http.get(&format!("/v1/proxies/{path}")).header(SERVICE, "payments").send();
-    assert_eq!(over_an_address("nginx/acquire").status, 503, "there is only reading");
+    assert_eq!(over_an_address("nginx/acquire").status, 503, "TCP access is read-only");
     assert_eq!(over_an_address("envoy/health").status, 503);
 }

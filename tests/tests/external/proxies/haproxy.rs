@@ -53,7 +53,7 @@ impl Stage {
         let yaml = here(blocks[1].strip_prefix("yaml").expect("the second block is the agent's"));
         let agent = Agent::alone(&format!("{policy}\n{yaml}"));
         // So that the agent's first look at the counters comes before the first call.
-        wait_for("the agent to miss HAProxy", || agent.log().contains("cannot be read").then_some(()));
+        wait_for("the agent to miss HAProxy", || agent.log().contains("cannot read HAProxy").then_some(()));
         // One more socket, for what HAProxy's own operators do.
         let admin = format!("global\n    stats socket {} level admin\n", folder.join("admin.sock").display());
         let config = folder.write("haproxy.cfg", here(blocks[0]) + &admin);
@@ -66,7 +66,7 @@ impl Stage {
         let haproxy = command.spawn().expect("haproxy is missing: `apt-get install haproxy`");
         let stage = Self { haproxy, agent, webs, door, port, folder };
         wait_for("the agent to read HAProxy's counters", || {
-            stage.agent.log().contains("can be read again").then_some(())
+            stage.agent.log().contains("are readable again").then_some(())
         });
         stage
     }
@@ -294,6 +294,6 @@ fn garbage_on_the_port_disturbs_nobody() {
     }
     stage.agent.ctl(&["force-open", "payments"]).well();
     stage.call_until(503, PATIENCE);
-    let complaints = stage.agent.log().lines().filter(|line| line.contains("cannot be answered")).count();
+    let complaints = stage.agent.log().lines().filter(|line| line.contains("cannot answer")).count();
     assert_eq!(complaints, 1, "{}", stage.agent.log());
 }

@@ -103,5 +103,5 @@ fn garbage_in_the_log_changes_nothing() {
     }
     assert_eq!(ground.call().status, 200);
     ground.wait_told();
-    assert_eq!(ground.agent.log().matches("in another format").count(), 1, "{}", ground.agent.log());
+    assert_eq!(ground.agent.log().matches("not in the documented format").count(), 1, "{}", ground.agent.log());
 }

@@ -108,7 +108,7 @@ impl Site {
         ];
         let config = replacements.iter().fold(proxy.printed(), |config, (printed, here)| config.replace(printed, here));
         if proxy == Proxy::Haproxy {
-            wait_for("the agent to miss HAProxy", || agent.log().contains("cannot be read").then_some(()));
+            wait_for("the agent to miss HAProxy", || agent.log().contains("cannot read HAProxy").then_some(()));
         }
         let mut command = proxy.command(&config, &folder);
         command.env("PATH", format!("{}:/usr/sbin", std::env::var("PATH").unwrap_or_default()));
@@ -118,7 +118,9 @@ impl Site {
         let site = Self { proxy, process, address: listener, agent, instances, failed: 0, folder };
         if proxy == Proxy::Haproxy {
             // Calls before the first reading of the counters would not count.
-            wait_for("the agent to read the counters", || site.agent.log().contains("can be read again").then_some(()));
+            wait_for("the agent to read the counters", || {
+                site.agent.log().contains("are readable again").then_some(())
+            });
         }
         wait_for("the proxy to serve", || site.status().filter(|status| *status == 200));
         site

@@ -66,7 +66,7 @@ pub(crate) fn live(asked: &Advise, named: Option<&Path>, socket: Option<&Path>) 
     report.print(asked.format, &source)?;
     match (file.filter(|_| asked.write), report.advice.change()) {
         (None, _) => Ok(()),
-        (Some(_), None) => print("There is nothing to change.\n"),
+        (Some(_), None) => print("No changes are needed.\n"),
         (Some(file), Some(policy)) => file.write(service, policy),
     }
 }
@@ -93,10 +93,8 @@ impl<'a> ConfigFile<'a> {
         })?;
         let notes: String = notes.iter().map(|note| format!("note: {}\n", visible(note))).collect();
         match edit(self.path, &self.bytes, &bytes) {
-            Ok(()) => {
-                print(&format!("wrote it into {}; run `breakerctl reload` to apply it\n{notes}", visible(&shown)))
-            }
-            Err(EditError::Changed) => Err(format!("{shown} has changed meanwhile: try again").into()),
+            Ok(()) => print(&format!("updated {}; run `breakerctl reload` to apply it\n{notes}", visible(&shown))),
+            Err(EditError::Changed) => Err(format!("{shown} was modified in the meantime: try again").into()),
             Err(EditError::Io(error)) => Err(format!("cannot write {shown}: {error}").into()),
         }
     }

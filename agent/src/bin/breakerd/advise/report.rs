@@ -58,7 +58,7 @@ impl<'a> Report<'a> {
         match format {
             LogFormat::Text => {
                 let name = visible(service.as_str());
-                print(&format!("No incident of {name} was recorded on this host. There is nothing to learn from.\n"))
+                print(&format!("No incident of {name} was recorded on this host, so there is no advice.\n"))
             }
             LogFormat::Json => print_json(&json!({
                 "service": service.as_str(), "calls": 0, "failed": 0, "abandoned": 0, "throttled": 0, "slow": 0,
@@ -95,7 +95,7 @@ impl<'a> Report<'a> {
         let Advice { present, best, .. } = self.advice;
         let cost = |name| self.advice.verdict(name).map_or(0.0, |verdict| verdict.cost);
         let mut text = match best {
-            None => "best: no breaker: its failures were too few, or too far between\n".to_owned(),
+            None => "best: no breaker: the failures were too few or too scattered\n".to_owned(),
             Some(YOURS) => format!("best: {YOURS}\n"),
             Some(policy) => format!("best: circuit_breaker: {policy}\n"),
         };

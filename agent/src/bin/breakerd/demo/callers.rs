@@ -33,7 +33,7 @@ impl fmt::Display for CallTally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [good, failed, refused] =
             [&self.good, &self.failed, &self.refused].map(|count| count.load(Ordering::Relaxed));
-        writeln!(f, "{good} calls went well, {failed} failed, and {refused} were refused instead of failing.")
+        writeln!(f, "{good} calls succeeded, {failed} failed, and {refused} were rejected.")
     }
 }
 

@@ -33,7 +33,8 @@ pub(super) fn doors(config: &Config, main: &UnixSocket, access: Access) -> Resul
     };
     let socket = match path.map(ListenPath::given).map(bind).transpose() {
         Err(error) if http.socket.source == Source::Default => {
-            tracing::warn!(%error, "no socket for HTTP; `http: {{socket: PATH}}` puts it elsewhere, `http: off` goes without");
+            tracing::warn!(%error, "cannot create the HTTP socket; set another path with `http: {{socket: PATH}}`, or disable it with \
+                 `http: off`");
             None
         }
         socket => socket?,

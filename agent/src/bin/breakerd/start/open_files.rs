@@ -17,7 +17,7 @@ pub(super) fn raise_limit() {
         tracing::warn!(
             limit,
             wanted = FILES_WANTED,
-            "the limit of open files cannot be raised as far as {CONNECTIONS_MAX} connections need; fewer are served"
+            "cannot raise the open file limit enough for {CONNECTIONS_MAX} connections; fewer are served"
         );
     }
 }

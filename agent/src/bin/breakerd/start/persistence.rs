@@ -27,14 +27,14 @@ pub(super) fn keys(socket: &Path, file: &Keyring) -> Ring {
         }
     };
     let Some(ring) = Ring::restored(file, &changes) else {
-        set_aside(&path, "it is not as it was written");
+        set_aside(&path, "the file is corrupt");
         return Ring::of(file);
     };
     if ring.seals() != file.sealing().id() || file.keys().any(|key| !ring.has(key.id())) {
         tracing::info!(
             seals = %ring.seals(),
             file = %path.display(),
-            "operators changed the keys of gossip since gossip.keyring was written; that holds"
+            "the gossip keys were changed with `breakerctl keys`; those changes take precedence over gossip.keyring"
         );
     }
     ring
@@ -49,8 +49,8 @@ pub(super) fn changed_keys(socket: &Path, file: &Keyring) -> Option<[String; 2]>
         .find_map(|path| std::fs::read_to_string(&path).ok().map(|changes| (path, changes)))?;
     let seals = Ring::restored(file, &changes)?.seals();
     Some([
-        format!("`breakerctl keys` changed gossip.keyring: gossip seals with {seals};"),
-        format!("that is kept in {}", path.display()),
+        format!("`breakerctl keys` changed gossip.keyring: the active key is {seals};"),
+        format!("the changes are stored in {}", path.display()),
     ])
 }
 

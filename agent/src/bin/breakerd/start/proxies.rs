@@ -12,7 +12,9 @@ pub(super) fn doors(settings: &ProxySettings) -> Result<Doors, String> {
     let agent_check = match settings.agent_check.value {
         None => None,
         Some(address) => Some(super::http::listen(address).map_err(|error| {
-            format!("cannot answer HAProxy on {address}: {error}; choose another address in proxies.agent_check.listen")
+            format!(
+                "cannot listen for HAProxy on {address}: {error}; choose another address in proxies.agent_check.listen"
+            )
         })?),
     };
     Ok(Doors {
@@ -26,8 +28,8 @@ fn nginx(path: &Path) -> Result<NginxEndpoints, String> {
     let waiting = std::fs::read_to_string(QUEUE).ok().and_then(|lines| lines.trim().parse::<u32>().ok());
     if let Some(lines) = waiting.filter(|lines| *lines < LINES_MIN) {
         tracing::warn!(
-            "the system keeps only {lines} of nginx's lines for the agent, and a busy nginx loses some: `sysctl -w \
-             net.unix.max_dgram_qlen=512`, and start the agent again"
+            "the kernel queues only {lines} log lines for the agent, so a busy nginx loses some: run `sysctl -w \
+             net.unix.max_dgram_qlen=512` and restart the agent"
         );
     }
     let has_long_queue = waiting >= Some(LONG_QUEUE);

@@ -48,7 +48,7 @@ impl Headers {
 
     fn add(&mut self, name: &str, value: &Value) -> Result<(), String> {
         let Value::Scalar(value) = value else {
-            return Err(format!("expected NAME: VALUE with a text as the value, got {}", quoted(name)));
+            return Err(format!("expected NAME: VALUE with a string as the value, got {}", quoted(name)));
         };
         // A block scalar ends with a line break, and HTTP ignores surrounding whitespace.
         let value = value.text.trim_ascii();

@@ -149,12 +149,12 @@ impl ScalarSetting for HostPort {
 
 impl ScalarSetting for GrpcTarget {
     fn expected() -> String {
-        "a host and a port such as 10.0.0.5:8080, or {instance}, and perhaps /SERVICE".to_owned()
+        "a host and a port such as 10.0.0.5:8080, or {instance}, optionally followed by /SERVICE".to_owned()
     }
 
     fn parse(scalar: &Scalar) -> Result<Self, Wrong> {
         if scalar.text.contains("://") {
-            return Err(Wrong::Because("leave out the scheme; for TLS, add tls: on".to_owned()));
+            return Err(Wrong::Because("omit the scheme; for TLS, add tls: on".to_owned()));
         }
         let target = Self(scalar.text.clone());
         if is_host_and_port(target.parts().0) { Ok(target) } else { Err(Wrong::Else) }

@@ -66,7 +66,7 @@ fn an_invalid_setting_is_refused_with_its_reason() {
         ("http: 'http://a/', headers: {'a b': c}", "a", "not a valid header name"),
         ("http: 'http://a/', headers: {a: \"b\\r\\nc: d\"}", "a", "control or non-ASCII"),
         ("http: 'http://a/', headers: {a: b, A: c}", "a", "written twice"),
-        ("http: 'http://a/', headers: {a: [b]}", "a", "with a text as the value"),
+        ("http: 'http://a/', headers: {a: [b]}", "a", "with a string as the value"),
         ("http: 'http://a/', headers: {Content-Length: 5}", "a", "sets Content-Length itself"),
         ("http: 'http://a/', headers: {Host: 'http://b'}", "a", "the Host header"),
         ("http: 'http://a/', expected_statuses: []", "a", "at least one"),

@@ -104,7 +104,7 @@ impl ClusterOverride {
     /// Returns the action that applies it on a host, as a cluster-wide override.
     pub fn action(&self, now: MonoTime) -> Action {
         let given = self.reason.as_deref().map(|reason| format!("{reason} ")).unwrap_or_default();
-        let reason = Some(Arc::from(format!("{given}(for the whole cluster, said on {})", self.host)));
+        let reason = Some(Arc::from(format!("{given}(cluster-wide, from {})", self.host)));
         self.command.action(LocalOverride { reason, ..self.local_override(now) })
     }
 

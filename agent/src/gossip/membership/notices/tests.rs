@@ -61,10 +61,10 @@ fn a_seed_that_cannot_be_understood_is_told_with_the_reason_first() {
     for (why, code, words) in [
         (Refusal::UnknownKey(KeyId(7)), "keys_differ", "key 00000007, which is not in this agent's keyring"),
         (Refusal::OtherChoice(KeyId(7)), "keys_differ", "`breakerctl keys use 00000007` here"),
-        (Refusal::OtherSecret, "keys_differ", "different keys under one id"),
-        (Refusal::Sealed, "keys_differ", "set gossip.keyring here"),
-        (Refusal::Unsealed, "keys_differ", "set gossip.keyring there"),
-        (Refusal::NotUnderstood, "versions_differ", "run one release"),
+        (Refusal::OtherSecret, "keys_differ", "different keys with the same ID"),
+        (Refusal::Sealed, "keys_differ", "set gossip.keyring on this host"),
+        (Refusal::Unsealed, "keys_differ", "set gossip.keyring on that host"),
+        (Refusal::NotUnderstood, "versions_differ", "run the same release"),
         (Refusal::Unheard, "answers_lost", "from 10.0.0.1:7373 to 10.0.0.2:7373"),
         (Refusal::OtherCluster(Some("prod".to_owned())), "clusters_differ", "cluster prod and this agent to default"),
         (Refusal::OtherCluster(None), "clusters_differ", "another cluster"),
@@ -89,7 +89,9 @@ fn seeds_that_never_answered_are_counted_and_named() {
     let connectivity = Connectivity { seeds, answered: vec![address(3)], ..alone() };
     let text = connectivity.notices().remove(0).text;
     assert!(
-        text.starts_with("1 of 3 seeds ever answered; not 10.0.0.2:7373, agents.local:7373 (no such name): "),
+        text.starts_with(
+            "1 of 3 seeds have responded; no response from 10.0.0.2:7373, agents.local:7373 (name not found): "
+        ),
         "{text}"
     );
     let begins = Connectivity { has_begun: false, ..connectivity };
@@ -98,14 +100,14 @@ fn seeds_that_never_answered_are_counted_and_named() {
     assert!(many.notices()[0].text.contains("10.0.0.4:7373, 2 more: "), "{}", many.notices()[0].text);
     let here = SocketAddr::from(([127, 0, 0, 1], 7_373));
     let on_loopback = Connectivity { here, seeds: vec![seed(2)], ..alone() };
-    assert!(on_loopback.notices()[0].text.contains("beyond loopback"));
+    assert!(on_loopback.notices()[0].text.contains("not on loopback"));
 }
 
 #[test]
 fn peers_that_are_all_missing_and_a_namesake_are_told() {
     let missing = Missing { peers: 4, since: Duration::from_millis(90_007) };
     let text = Connectivity { missing: Some(missing), ..alone() }.notices().remove(0).text;
-    assert!(text.starts_with("none of the 4 peers known before is heard, the last one 1m 30s ago"), "{text}");
+    assert!(text.starts_with("none of the 4 known peers is reachable (last contact 1m 30s ago)"), "{text}");
     assert_eq!(codes(&Connectivity { namesake: Some(address(7)), ..alone() }), ["name_taken"]);
 }
 
@@ -116,7 +118,7 @@ fn settings_that_should_be_the_same_are_named_where_they_are_not() {
     let [Reason { code, text }] = &connectivity.notices()[..] else { panic!("{:?}", connectivity.notices()) };
     assert_eq!(code, "settings_differ");
     assert!(
-        text.starts_with("b has sustained 256ms (and 1 more agents have others), and this agent sustained 64ms"),
+        text.starts_with("b has sustained 256ms (1 more agents also differ), but this agent has sustained 64ms"),
         "{text}"
     );
 }

@@ -128,7 +128,7 @@ impl fmt::Display for Summary {
         if left > hung {
             writeln!(
                 f,
-                "neither good nor bad: {} whose caller left after an unknown time",
+                "not counted: {} whose caller disconnected after an unknown time",
                 counted(left - hung, "call")
             )?;
         }
@@ -233,7 +233,7 @@ const PLAUSIBLE_SECONDS_MAX: f64 = 5.0;
 const TOPICS: [(Topic, &str, Option<&str>); 5] = [
     (Topic::Time, "time", None),
     (Topic::Status, "status", None),
-    (Topic::Duration, "duration", Some("slow calls go unnoticed")),
+    (Topic::Duration, "duration", Some("slow calls are not detected")),
     (Topic::Service, "service", Some("all calls count as one service")),
     (Topic::Instance, "instance", None),
 ];

@@ -51,13 +51,13 @@ pub(super) const KINDS: &[Kind] = &[
     Kind { key: "rolling_restart", beside: None, length: Length::None(ROLLING_INSTEAD), read: rolling_restart },
     Kind { key: "gossip_dead", beside: None, length: Length::Free, read: gossip_dead },
     Kind { key: "operator", beside: None, length: Length::Free, read: operator },
-    Kind { key: "join", beside: None, length: Length::None("write leave if the hosts go again"), read: join },
-    Kind { key: "leave", beside: None, length: Length::None("write crash if the hosts come back"), read: leave },
+    Kind { key: "join", beside: None, length: Length::None("use leave to stop the hosts again"), read: join },
+    Kind { key: "leave", beside: None, length: Length::None("use crash if the hosts restart"), read: leave },
     Kind { key: "clock_skew", beside: None, length: Length::None("it lasts for the whole run"), read: clock_skew },
 ];
 
-const CRASH_INSTEAD: &str = "write restart_after if the host comes back";
-const PAUSE_NEEDS: &str = "a host that never goes on has crashed";
+const CRASH_INSTEAD: &str = "set restart_after if the host restarts";
+const PAUSE_NEEDS: &str = "use crash for a host that never resumes";
 const ROLLING_INSTEAD: &str = "it ends with the last host";
 
 fn service_down<'a>(reader: &mut Reader<'a, '_>, value: &Found<'a>, section: &Section<'a>) -> Option<Vec<FaultKind>> {

@@ -82,8 +82,8 @@ fn services_say_what_they_need() {
         ["services.pay.warmup.work: expected a number of calls from 1 to 1000000000, or the time of the demand that \
           makes them such as 60s, got '0'"]
     );
-    assert_eq!(of("h3: {capacity: 1/s}"), ["services.h3: 'h3' is the name of hosts already"]);
-    assert_eq!(of("a-1..a-3: {capacity: 1/s}, a-2: {capacity: 1/s}"), ["services.a-2: 'a-2' is described twice"]);
+    assert_eq!(of("h3: {capacity: 1/s}"), ["services.h3: 'h3' is already the name of a host or zone"]);
+    assert_eq!(of("a-1..a-3: {capacity: 1/s}, a-2: {capacity: 1/s}"), ["services.a-2: 'a-2' is defined twice"]);
     assert_eq!(of("'': {capacity: 1/s}").len(), 1);
 }
 
@@ -129,9 +129,7 @@ fn a_fault_has_a_time_and_exactly_one_kind() {
     assert_eq!(wrong_fault("at: 1s, loss: 1%, crash: h1"), "faults.0: expected one fault, got loss and crash");
     let kinds = wrong_fault("at: 1s, flood: 1%");
     assert!(
-        kinds.starts_with(
-            "faults.0: there is no fault 'flood', expected what goes wrong: service_down, service_errors,"
-        ),
+        kinds.starts_with("faults.0: unknown fault 'flood', expected a kind of fault: service_down, service_errors,"),
         "{kinds}"
     );
     assert_eq!(
@@ -144,13 +142,13 @@ fn a_fault_has_a_time_and_exactly_one_kind() {
 
 #[test]
 fn for_is_refused_where_it_has_no_sense_and_asked_for_where_it_must_be() {
-    let crash = "faults.0.for: crash has no length: write restart_after if the host comes back";
+    let crash = "faults.0.for: crash has no duration: set restart_after if the host restarts";
     assert_eq!(wrong_fault("at: 1s, for: 2s, crash: h1"), crash);
-    let rolling = "faults.0.for: rolling_restart has no length: it ends with the last host";
+    let rolling = "faults.0.for: rolling_restart has no duration: it ends with the last host";
     assert_eq!(wrong_fault("at: 1s, for: 2s, rolling_restart: {every: 1s}"), rolling);
     assert_eq!(
         wrong_fault("at: 1s, pause: h1"),
-        "faults.0: expected the key for: a host that never goes on has crashed"
+        "faults.0: expected the key for: use crash for a host that never resumes"
     );
 }
 
@@ -195,13 +193,13 @@ fn groups_that_are_no_partition_are_refused() {
     let of = |groups: &str| wrong_fault(&format!("at: 1s, partition: {groups}"));
     let sort = "faults.0.partition: expected groups such as [[h0..h4], rest] or [50%, 50%], got 'h0'";
     assert_eq!(of("h0"), sort);
-    assert_eq!(of("[[h0]]"), "faults.0.partition: expected at least two groups: one is no partition");
+    assert_eq!(of("[[h0]]"), "faults.0.partition: a partition needs at least two groups");
     assert_eq!(of("[[h0, h1], [h1..h3]]"), "faults.0.partition.1: h1 is named twice");
     assert_eq!(of("[[h0, pay], [h1..h3, pay]]"), "faults.0.partition.1: pay is named twice");
     assert_eq!(of("[[h0], [h1]]"), "faults.0.partition: h2 is in no group (rest is the group of all others)");
-    assert_eq!(of("[[h0..h3], rest]"), "faults.0.partition.1: nobody is in this group");
-    assert_eq!(of("[rest, h0, rest]"), "faults.0.partition.2: rest can be only one group");
-    assert_eq!(of("[75%, 50%]"), "faults.0.partition.1: of 4 hosts there are not 2 left for this");
+    assert_eq!(of("[[h0..h3], rest]"), "faults.0.partition.1: this group is empty");
+    assert_eq!(of("[rest, h0, rest]"), "faults.0.partition.2: only one group can be rest");
+    assert_eq!(of("[75%, 50%]"), "faults.0.partition.1: of 4 hosts, fewer than 2 remain for this group");
     assert_eq!(
         wrong_fault("at: 1s, crash: rest"),
         "faults.0.crash: expected hosts, got 'rest', which is a group of a partition"
@@ -262,7 +260,7 @@ fn a_size_that_the_faults_do_not_fit_is_said() {
     assert!(at_size(&text, 4).is_ok());
     assert!(at_size(&text, 3).unwrap_err().contains("there is no h3, the last of 3 hosts is h2"));
     let zones = "name: a\nduration: 1s\nzones: {east: 5, west: 5}\n";
-    assert!(at_size(zones, 1).unwrap_err().contains("2 zones need a host each, 1 hosts are asked for"));
+    assert!(at_size(zones, 1).unwrap_err().contains("2 zones need one host each, but only 1 hosts are requested"));
 }
 
 #[test]
@@ -289,9 +287,9 @@ fn operations_are_checked() {
     for (fault, expected) in [
         ("at: 1s, operator: {run: explode}", "expected force-open, force-close"),
         ("at: 1s, operator: {run: force-open}", "expected the key service"),
-        ("at: 1s, for: 2s, operator: {run: reload}", "reload has no length"),
+        ("at: 1s, for: 2s, operator: {run: reload}", "reload has no duration"),
         ("at: 1s, operator: {run: reload, service: a}", "reload takes no service"),
-        ("at: 1s, for: 2s, join: h1", "join has no length"),
+        ("at: 1s, for: 2s, join: h1", "join has no duration"),
         ("at: 1s, clock_skew: {hosts: h1, ahead: 1h}", "expected 0s"),
         ("at: 0s, clock_skew: {hosts: h1}", "expected either ahead or behind"),
     ] {

@@ -25,9 +25,9 @@ fn files_are_merged_in_order_and_whole_seconds_are_spread() {
     let summary = "format: nginx or Apache common (6 calls)
   time      $time_local (end)
   status    $status
-  duration  none, so slow calls go unnoticed
+  duration  none, so slow calls are not detected
   service   none, so all calls count as one service
-neither good nor bad: 1 call whose caller left after an unknown time
+not counted: 1 call whose caller disconnected after an unknown time
 skipped 2 lines: not in the expected format (first: access.log:6)
 no calls in error.log
 ";
@@ -37,9 +37,10 @@ no calls in error.log
 #[test]
 fn a_log_without_calls_is_refused_with_a_sample() {
     assert!(
-        refusal("hello\nworld").starts_with("no line is a call; 2 lines: not in the expected format\nlog:1: hello\n")
+        refusal("hello\nworld")
+            .starts_with("the log contains no calls; 2 lines: not in the expected format\nlog:1: hello\n")
     );
-    assert_eq!(refusal(""), "no line is a call; the log is empty");
+    assert_eq!(refusal(""), "the log contains no calls; the log is empty");
 }
 
 #[test]
