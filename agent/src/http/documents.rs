@@ -8,67 +8,67 @@ use serde::{Deserialize, Serialize};
 
 use super::millis::Millis;
 
-/// Which services are wanted.
+/// Selects a page of services.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ServicesQuery {
-    /// Only services whose name sorts after this one: the `next` of the page before.
+    /// Only services whose name sorts after this one: the `next` of the previous page.
     pub(super) after: Option<String>,
-    /// At most so many: 1 to 10000, 1000 if left out.
+    /// The maximum number of services, 1 to 10000. Default: 1000.
     #[schemars(range(min = 1, max = 10000))]
     pub(super) limit: Option<u32>,
-    /// Whether to add what the other agents say, and services that only they speak of.
+    /// Whether to include peers' reports, and services that only peers know.
     #[serde(default)]
     pub(super) peers: bool,
 }
 
-/// Which events are wanted.
+/// Selects events.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Since {
-    /// Only to this service.
+    /// Only events of this service.
     pub(super) service: Option<String>,
     /// Only after the event with this id.
     pub(super) after: Option<String>,
-    /// Only those of so long ago at most, such as 10m.
+    /// Only events within this period, such as 10m.
     pub(super) since: Option<String>,
-    /// At most so many: 1 to 1000, 100 if left out.
+    /// The maximum number of events, 1 to 1000. Default: 100.
     #[schemars(range(min = 1, max = 1000))]
     pub(super) limit: Option<u32>,
 }
 
-/// Whose past is wanted.
+/// Selects a history.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct PastOf {
     /// Only of this service.
     pub(super) service: Option<String>,
-    /// Of all hosts together, or of this one.
+    /// Whether to sum over all hosts instead of this one alone.
     #[serde(default)]
     pub(super) cluster: bool,
 }
 
-/// Which settings are wanted.
+/// Selects settings.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Settings {
-    /// Only what holds for this service.
+    /// Only the effective settings of this service.
     pub(super) service: Option<String>,
 }
 
-/// The question before a call.
+/// A request for a permit.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Acquire {
     /// The service to be called.
     #[schemars(length(min = 1, max = 200))]
     pub(super) service: String,
-    /// How long the call may take at most, in milliseconds, if that is known.
+    /// The call's timeout in milliseconds, if known.
     #[schemars(with = "Option<f64>", range(min = 0.001, max = 86400000))]
     pub(super) timeout_ms: Option<Millis>,
 }
 
-/// How a call went. Either with a permit, or with the service that was called without one.
+/// The outcome of a call. It names either the permit, or the service if the call had none.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Report {
@@ -76,51 +76,51 @@ pub(super) struct Report {
     pub(super) permit: Option<String>,
     /// The service, if the call had no permit.
     pub(super) service: Option<String>,
-    /// The service that made the call, so that the first cause of slow calls is found.
+    /// The service that made the call, used to find the first cause of a slowdown.
     #[schemars(length(min = 1, max = 200))]
     pub(super) caller: Option<String>,
-    /// How it ended.
+    /// The outcome.
     pub(super) outcome: Outcome,
     /// How long it took, in milliseconds.
     #[schemars(with = "Option<f64>", range(min = 0, max = 86400000))]
     pub(super) duration_ms: Option<Millis>,
-    /// The kind of failure in a word, such as connect or http_503.
+    /// The kind of failure, such as connect or http_503.
     #[schemars(length(max = 64))]
     pub(super) kind: Option<String>,
     /// How long the service asked its callers to wait (Retry-After), in milliseconds.
     #[schemars(with = "Option<f64>", range(min = 0))]
     pub(super) retry_after_ms: Option<Millis>,
-    /// Whose fault a failure was.
+    /// Whether the service or this host caused the failure.
     #[serde(default)]
     pub(super) origin: Origin,
 }
 
-/// What an operator wants.
+/// An operator's command.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Operate {
     /// The service.
     #[schemars(length(min = 1, max = 200))]
     pub(super) service: String,
-    /// What to do with it.
+    /// The action.
     pub(super) action: Action,
-    /// Whether on every host of the cluster, also on those that start later, or on this one only.
+    /// Whether it applies to all hosts, including those that start later, instead of this one alone.
     #[serde(default)]
     pub(super) cluster: bool,
-    /// How long it holds, in milliseconds; left out, until another action. Not for the actions that are over at once.
+    /// The duration in milliseconds. Default: until another action. Not allowed for force_close and reset.
     #[schemars(with = "Option<f64>", range(min = 1))]
     pub(super) for_ms: Option<Millis>,
-    /// Why, for whoever looks later.
+    /// The reason, shown with the override.
     pub(super) reason: Option<String>,
 }
 
-/// A change of the keys of gossip.
+/// A change of the gossip keys.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ChangeKeys {
     /// What to change.
     pub(super) change: KeyChange,
-    /// Also if that locks hosts out.
+    /// Whether to proceed even if the change locks hosts out.
     #[serde(default)]
     pub(super) force: bool,
 }
@@ -128,7 +128,7 @@ pub(super) struct ChangeKeys {
 /// The agents of the cluster.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(super) struct Members {
-    /// This one first.
+    /// This agent is listed first.
     pub(super) members: Vec<Member>,
 }
 

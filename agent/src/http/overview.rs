@@ -20,7 +20,7 @@ pub(super) struct Overview {
     agent: Agent,
     /// How many other agents there are.
     members: Members,
-    /// What is amiss with the agent itself.
+    /// The agent's own problems.
     notices: Vec<Reason>,
     /// The proxies of all hosts, in order of host.
     proxies: Vec<HostProxy>,
@@ -53,19 +53,19 @@ struct Service {
     since_ms: u64,
     /// Milliseconds until the state, or the share, may change by itself.
     next_ms: Option<u64>,
-    /// The share of its calls that go while it comes back, in parts per million.
+    /// The share of calls that is allowed during recovery, in parts per million.
     share_ppm: Option<u32>,
     /// The failed share of its last calls; `null` if they were too few.
     failed_ppm: Option<u32>,
     /// How long calls of the last minute or two took.
     latency: Option<Quantiles>,
-    /// Whether it is slower than usual, or fails more.
+    /// Whether its latency or failure rate is above the baseline.
     warning: Option<WarningStatus>,
     /// Calls that ended since it is tracked.
     calls: u64,
-    /// Calls that were refused.
+    /// Calls that were rejected.
     refused: u64,
-    /// Failed calls that refusing has spared, estimated.
+    /// The estimated number of failures that rejections avoided.
     spared: f64,
 }
 

@@ -8,16 +8,16 @@ use breaker_client::text::visible_json;
 use breaker_client::wire::{Failure, FailureCode};
 use serde::Serialize;
 
-/// Why a request was not answered.
+/// The reason why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 pub(super) struct Problem {
-    /// What kind of thing, always the same for a status.
+    /// The name of the HTTP status.
     title: &'static str,
     /// The HTTP status.
     status: u16,
     /// What was wrong with this request, and what to do.
     detail: String,
-    /// The kind, for programs.
+    /// A stable error code.
     code: &'static str,
 }
 

@@ -253,10 +253,10 @@ fn a_line_that_is_no_step_is_told_apart_and_changes_nothing() {
 #[test]
 fn a_key_that_means_nothing_to_an_operation_is_refused_with_those_that_do() {
     for (op, key, said) in [
-        ("force_open", "open_ms", "force_open takes no open_ms; it takes for_ms"),
-        ("open", "for_ms", "open takes no for_ms; it takes open_ms"),
-        ("ok", "open_ms", "ok takes no open_ms; it takes token or duration_ms"),
-        ("reset", "for_ms", "reset takes no for_ms"),
+        ("force_open", "open_ms", "force_open does not accept open_ms; it accepts for_ms"),
+        ("open", "for_ms", "open does not accept for_ms; it accepts open_ms"),
+        ("ok", "open_ms", "ok does not accept open_ms; it accepts token or duration_ms"),
+        ("reset", "for_ms", "reset does not accept for_ms"),
     ] {
         assert_eq!(wrong(&format!(r#"{{"at_ms": 0, "op": "{op}", "{key}": 5000}}"#)), said);
         well(&format!(r#"{{"at_ms": 0, "op": "{op}", "{key}": null}}"#));

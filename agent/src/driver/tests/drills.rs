@@ -146,7 +146,7 @@ fn it_ends_when_calls_really_fail_when_a_host_is_gone_and_on_a_word() {
         other => panic!("{other:?}"),
     };
     let told = why(newest(stand.ask(&mut operator, Request::Drills)));
-    assert_eq!(told, "3 of 23 calls to payments really failed");
+    assert_eq!(told, "3 of 23 real calls to payments failed");
     assert_eq!(refused(&stand.ask(&mut operator, drill(ALL))), FailureCode::InvalidArgument, "they still do");
 
     let (mut stand, mut app, mut operator) = self::stand(POLICY);

@@ -29,7 +29,7 @@ function time(ms) {
 }
 const brief = (us) => (us < 1000 ? `${us} µs` : us < 1e6 ? `${Math.round(us / 1000)} ms` : `${(us / 1e6).toFixed(1)} s`);
 const percent = (ppm) => (ppm === null ? "–" : `${Math.floor(ppm / 1e4)} %`);
-const number = (n) => (n >= 10 || n === 0 ? Math.round(n).toLocaleString("en") : n.toFixed(1));
+const number = (n) => (n === null ? "–" : n >= 10 || n === 0 ? Math.round(n).toLocaleString("en") : n.toFixed(1));
 
 function badge(state) {
   const [kind, sign, word] = STATES[state] ?? ["well", "", state];
@@ -41,13 +41,13 @@ function next(service) {
   const left = service.next_ms === null ? null : service.next_ms - (performance.now() - at);
   const soon = left === null ? "" : left > 0 ? `in ${time(left)}` : "any moment";
   switch (service.state) {
-    case "open": return `its calls are refused; probed ${soon}`;
-    case "half_open": return "a few of its calls go; it comes back when they succeed";
+    case "open": return `calls are rejected; next probe ${soon}`;
+    case "half_open": return "probing; other calls are rejected";
     case "ramping": return service.share_ppm < 1e6
-      ? `${percent(service.share_ppm)} of its calls go, more ${soon}` : `all calls go, closed ${soon}`;
+      ? `${percent(service.share_ppm)} of traffic allowed; next step ${soon}` : `all traffic allowed; closes ${soon}`;
     case "forced_open": case "disabled": case "metrics_only": {
-      const what = { forced_open: "refuses all calls", disabled: "lets all calls through", metrics_only: "only counts" }[service.state];
-      return `${what}, ${left === null ? "until somebody ends it" : `ends ${soon}`}`;
+      const what = { forced_open: "rejects all calls", disabled: "allows all calls", metrics_only: "only records calls" }[service.state];
+      return `${what}, ${left === null ? "until removed" : `ends ${soon}`}`;
     }
     default: return service.warning ? unusual(service.service, service.warning) : "";
   }
@@ -55,14 +55,14 @@ function next(service) {
 
 // What is unusual of a service, and because of which other one.
 function unusual(service, { first_cause, failing }) {
-  const because = first_cause === service ? "" : `, because ${first_cause} is`;
-  return `${failing ? "fails more" : "slower"} than usual${because}`;
+  const because = first_cause === service ? "" : `, caused by ${first_cause}`;
+  return `${failing ? "failure rate" : "latency"} above baseline${because}`;
 }
 
-// Calls and refusals a second since the last reading.
+// Calls and rejections a second since the last reading; unknown before the second one.
 function rates(service) {
   const last = before.get(service.service);
-  if (!last || last.at === at) return [0, 0];
+  if (!last || last.at === at) return [null, null];
   const seconds = (at - last.at) / 1000;
   return [Math.max(0, service.calls - last.calls) / seconds, Math.max(0, service.refused - last.refused) / seconds];
 }
@@ -70,13 +70,13 @@ function rates(service) {
 function draw() {
   const { agent, members, services, notices, proxies } = seen;
   $("node").textContent = [agent.node, agent.zone].filter(Boolean).join(" · ");
-  const others = members.live === 1 ? "1 other agent" : `${members.live ?? 0} other agents`;
-  const health = agent.sick ? "; this host's calls fail where others' succeed" : agent.deaf ? "; it hears too few others" : "";
-  $("cluster").textContent = agent.gossip === "off" ? "On its own" : `Hears ${others}${members.silent ? `, ${members.silent} silent` : ""}${health}`;
+  const online = (members.live ?? 0) + 1;
+  const health = agent.sick ? "; HOST UNHEALTHY: calls fail here but succeed elsewhere" : agent.deaf ? "; ISOLATED" : "";
+  $("cluster").textContent = agent.gossip === "off" ? "Gossip is off" : `${online} of ${online + (members.silent ?? 0)} agents online${health}`;
   $("notices").replaceChildren(...notices.map((notice) => element("li", notice.text)));
   $("notices").hidden = notices.length === 0;
 
-  const states = { obeys: "obeys", out_of_touch: "is out of touch", disobeys: "sends calls that are refused" };
+  const states = { obeys: "follows the agent", out_of_touch: "is out of contact", disobeys: "forwards rejected calls" };
   const names = { haproxy: "HAProxy", envoy: "Envoy", nginx: "nginx" };
   const what = (proxy) => `${names[proxy.proxy]} ${states[proxy.state]}`;
   $("proxies").replaceChildren(...[...new Set(proxies.map(what))].map((said) => {
@@ -88,9 +88,9 @@ function draw() {
 
   const count = (...states) => services.filter((service) => states.includes(service.state)).length;
   const tiles = [
-    ["bad", count("open", "half_open"), "refused"], ["mending", count("ramping"), "coming back"],
-    ["held", count("forced_open", "disabled", "metrics_only"), "overridden"], ["", count("closed"), "well"],
-    ["", Math.round(services.reduce((sum, service) => sum + service.spared, 0)), "failed calls spared here"],
+    ["bad", count("open", "half_open"), "open"], ["mending", count("ramping"), "recovering"],
+    ["held", count("forced_open", "disabled", "metrics_only"), "overridden"], ["", count("closed"), "closed"],
+    ["", Math.round(services.reduce((sum, service) => sum + service.spared, 0)), "failures avoided on this host"],
   ];
   $("summary").replaceChildren(...tiles.map(([kind, n, what]) => {
     const tile = element("div", undefined, n > 0 ? kind : "");
@@ -108,7 +108,7 @@ function draw() {
   if (focused) rows.find((row) => row.dataset.service === focused)?.querySelector("button").focus();
   $("shown").textContent = found.length > SHOWN ? `The first ${SHOWN} of ${found.length.toLocaleString("en")}` : "";
   $("empty").hidden = found.length > 0;
-  $("empty").textContent = services.length ? "No service is called so." : "No service has been called on this host yet.";
+  $("empty").textContent = services.length ? "No service matches." : "No service has been called on this host yet.";
 }
 
 function row(service) {
@@ -122,7 +122,7 @@ function row(service) {
   const [calls, refused] = rates(service);
   const success = service.failed_ppm === null ? null : 1e6 - service.failed_ppm;
   const most = service.latency === null ? "–" : brief(service.latency.p95_us);
-  const cells = [[percent(success), "succeed"], [most, "p95"], [number(calls), "calls/s"], [number(refused), "refused/s"]].map(([text, what]) => {
+  const cells = [[percent(success), "success"], [most, "p95"], [number(calls), "calls/s"], [number(refused), "rejected/s"]].map(([text, what]) => {
     const cell = element("td", text, "number");
     cell.dataset.what = what;
     return cell;
@@ -157,7 +157,7 @@ async function read() {
       await Promise.all([week("week"), drawIncidents()]);
     }
   } catch (error) {
-    $("cluster").textContent = `The agent does not answer (${error.message}); what is shown is from before`;
+    $("cluster").textContent = `The agent is not responding (${error.message}); the data below is stale`;
   }
   // A page that nobody looks at asks for nothing.
   if (!document.hidden) waiting = setTimeout(read, seen.services.length > 1000 ? 10000 : 2000);
@@ -170,14 +170,14 @@ async function week(place, service) {
   const days = stretches.filter((stretch) => stretch.lasting_ms === 86400000).map((stretch) => stretch.figures);
   const sum = (figure) => days.reduce((all, day) => all + day[figure], 0);
   const times = (n, what) => `${n.toLocaleString("en")} ${what}${n === 1 ? "" : "s"}`;
-  const said = [`breakers opened ${times(sum("trips"), "time")}, counted on each host`];
-  if (sum("recovered")) said.push(`they closed again after ${time(sum("recovering_ms") / sum("recovered"))} on average`);
+  const said = [`${times(sum("trips"), "trip")}, summed over hosts`];
+  if (sum("recovered")) said.push(`mean recovery ${time(sum("recovering_ms") / sum("recovered"))}`);
   const spared = Math.round(sum("spared_ppm") / 1e6);
-  said.push(`${times(spared, "failed call")} ${spared === 1 ? "was" : "were"} spared on all hosts`);
-  if (sum("fallbacks")) said.push(`${sum("answered").toLocaleString("en")} of ${times(sum("fallbacks"), "fallback")} had an answer`);
-  const missing = answered < hosts ? ` (${hosts - answered} of ${hosts} hosts did not say)` : "";
+  said.push(`${times(spared, "failure")} avoided`);
+  if (sum("fallbacks")) said.push(`${sum("answered").toLocaleString("en")} of ${times(sum("fallbacks"), "fallback")} succeeded`);
+  const missing = answered < hosts ? ` (${hosts - answered} of ${hosts} hosts did not respond)` : "";
   $(place).hidden = sum("trips") + sum("refused") + sum("fallbacks") === 0;
-  $(place).textContent = `In the last week ${said.join(", ")}${missing}.`;
+  $(place).textContent = `Last 7 days: ${said.join(" · ")}${missing}`;
 }
 
 // When calls were refused, on a line of the last day and in sentences, the newest first.
@@ -194,11 +194,11 @@ async function drawIncidents() {
   $("incidents").replaceChildren(...incidents.slice(0, 10).map(({ incident, first_cause, cost }) => {
     const line = element("li"), when = new Date(Date.now() - incident.ago_ms), shown = element("time", when.toLocaleString());
     shown.dateTime = when.toISOString();
-    const lasted = incident.lasted_ms === null ? "until now" : `for ${time(incident.lasted_ms)}`;
+    const lasted = incident.lasted_ms === null ? "(ongoing)" : `for ${time(incident.lasted_ms)}`;
     const hosts = incident.hosts === 1 ? "one host" : `${incident.hosts} hosts`;
-    const calls = `${cost.failed.toLocaleString("en")} calls failed, ${Math.round(cost.spared_ppm / 1e6).toLocaleString("en")} more were spared`;
-    const began = first_cause ? `; ${first_cause} began it` : "";
-    line.append(shown, `${incident.service} was refused on ${hosts} ${lasted}: ${calls}${began}`);
+    const calls = `${cost.failed.toLocaleString("en")} calls failed, ${Math.round(cost.spared_ppm / 1e6).toLocaleString("en")} failures avoided`;
+    const began = first_cause ? `; first cause: ${first_cause}` : "";
+    line.append(shown, `${incident.service} open on ${hosts} ${lasted}: ${calls}${began}`);
     return line;
   }));
 }
@@ -218,20 +218,20 @@ async function look(name) {
     line.append(shown, happened(event));
     return line;
   });
-  $("events").replaceChildren(...(events.length ? events : [element("li", "Nothing since the agent started.")]));
+  $("events").replaceChildren(...(events.length ? events : [element("li", "No events.")]));
 }
 
 function happened(event) {
   const word = (state) => (STATES[state] ?? [0, 0, state])[2];
   if (event.transition) return `${word(event.transition.to)}: ${event.transition.reason.text}`;
   if (event.share) {
-    const why = { borne: "its calls go well", delay: "its calls are delayed", failures: "its calls fail" }[event.share.why];
-    return `${percent(event.share.share_ppm)} of its calls go: ${why}`;
+    const why = { borne: "ramping up", delay: "reduced because of latency", failures: "reduced because of failures" }[event.share.why];
+    return `${why}: ${percent(event.share.share_ppm)} of traffic allowed`;
   }
-  if (event.too_slow) return `slower than its policy says: ${brief(event.too_slow.exceeded.took_us)}`;
-  if (event.deploy) return `is being deployed${event.deploy.deploy.reason ? `: ${event.deploy.deploy.reason}` : ""}`;
-  if (event.warning) return event.warning.over ? "as usual again" : unusual(event.warning.service, event.warning);
-  return event.exceeded ? `would have been refused: ${event.exceeded.reason.text}` : "some events were missed";
+  if (event.too_slow) return `latency limit exceeded: ${brief(event.too_slow.exceeded.took_us)}`;
+  if (event.deploy) return `deploy started${event.deploy.deploy.reason ? `: ${event.deploy.deploy.reason}` : ""}`;
+  if (event.warning) return event.warning.over ? "back to baseline" : unusual(event.warning.service, event.warning);
+  return event.exceeded ? `would have tripped: ${event.exceeded.reason.text}` : "some events were missed";
 }
 
 // Calls of each host in stretches of time, the oldest first: a sick host fails alone in its row, a dead service in all.
@@ -251,7 +251,7 @@ function drawHosts(hosts, members) {
     }
     const state = element("td");
     state.append(badge(host.state));
-    if (host.flags.sick) state.append(" sick host");
+    if (host.flags.sick) state.append(" unhealthy host");
     line.append(state);
     return line;
   });
@@ -282,7 +282,7 @@ $("filter").addEventListener("input", draw);
 $("actions").addEventListener("click", (event) => {
   const action = event.target.dataset.action;
   if (!action) return;
-  const what = { force_open: "Refuse all calls to", disable: "Let all calls through to", force_close: "Back to automatic for" }[action];
+  const what = { force_open: "Reject all calls to", disable: "Allow all calls to", force_close: "Remove the override of" }[action];
   $("confirm-what").textContent = `${what} ${selected} on ${seen.agent.node}?`;
   $("all-hosts").hidden = seen.agent.gossip === "off";
   $("confirm").querySelector("form").elements.cluster.checked = false;

@@ -60,7 +60,7 @@ fn strangers_cannot_make_a_cluster_that_works_look_broken() {
 fn a_seed_that_cannot_be_understood_is_told_with_the_reason_first() {
     for (why, code, words) in [
         (Refusal::UnknownKey(KeyId(7)), "keys_differ", "key 00000007, which is not in this agent's keyring"),
-        (Refusal::OtherChoice(KeyId(7)), "keys_differ", "`breakerctl keys use 00000007` here"),
+        (Refusal::OtherChoice(KeyId(7)), "keys_differ", "`breakerctl keys use 00000007` on this host"),
         (Refusal::OtherSecret, "keys_differ", "different keys with the same ID"),
         (Refusal::Sealed, "keys_differ", "set gossip.keyring on this host"),
         (Refusal::Unsealed, "keys_differ", "set gossip.keyring on that host"),

@@ -109,7 +109,7 @@ fn without_durations_only_a_long_run_of_callers_that_left_is_a_hang() {
     let access = read(&(line(0, 200) + &hang + &line(20, 200) + &line(21, 499).repeat(30) + &line(22, 200)));
     assert_eq!(access.services[0].failed, 12);
     let summary = access.summary.to_string();
-    assert!(summary.contains("assumed: 11 calls timed out") && summary.contains("nor bad: 30 calls"), "{summary}");
+    assert!(summary.contains("assumed: 11 calls timed out") && summary.contains("not counted: 30 calls"), "{summary}");
     assert_eq!(read(&hang.replace('\n', " 0.000\n")).services[0].failed, 1);
 }
 
