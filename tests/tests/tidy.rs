@@ -167,7 +167,7 @@ fn every_alert_has_a_runbook_and_every_runbook_an_alert() {
     let alerting = names(&alerts, "- alert: ");
     assert!(!alerting.is_empty());
     assert_eq!(alerting, names(&runbooks, "## "));
-    let linked = names(&alerts, "runbook: \"agent/docs/runbooks.md#");
+    let linked = names(&alerts, "runbook: \"file:///usr/share/doc/breakerd/runbooks.md#");
     assert_eq!(linked, alerting.iter().map(|name| format!("{name}\"")).collect());
 }
 

@@ -2,7 +2,7 @@
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: one alert for a service that two of three hosts refuse, and none for a muted one
+  - name: a service that two of three hosts reject raises one alert, and a muted one none
     interval: 1m
     input_series:
       - {series: 'breakerd_state{service="pay", state="open", instance="a"}', values: '0 1x9'}
@@ -12,102 +12,253 @@ tests:
       - {series: 'breakerd_state{service="pay", state="open", instance="c"}', values: '0x10'}
       - {series: 'breakerd_state{service="test", state="open", instance="a"}', values: '1x10'}
       - {series: 'breakerd_alerts_muted{service="test", instance="a"}', values: '1x10'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
     alert_rule_test:
-      - {eval_time: 1m, alertname: ServiceRefused, exp_alerts: []}
       - eval_time: 5m
         alertname: ServiceRefused
         exp_alerts:
           - exp_labels: {severity: warning, service: pay}
             exp_annotations:
-              summary: pay is refused on 2 hosts
-              description: "`breakerctl explain pay` says why, since when and on whose evidence."
-              runbook: "agent/docs/runbooks.md#servicerefused"
-  - name: a retired instance raises no alert, but a service whose rare calls are refused does
+              summary: "Calls to pay are rejected on 2 hosts"
+              description: "The service is failing. `breakerctl explain pay` shows since when and why."
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicerefused"
+  - name: a retired instance never raises an alert, but a service whose rare calls are rejected does
     interval: 1m
     input_series:
-      - {series: 'breakerd_state{service="pay/old", state="open", instance="a"}', values: '1x20'}
-      - {series: 'breakerd_unused{service="pay/old", instance="a"}', values: '1x20'}
-      - {series: 'breakerd_not_permitted_calls_total{service="pay/old", evidence="own", instance="a"}', values: '2x20'}
+      # Its last calls were rejected just before it was retired.
+      - {series: 'breakerd_state{service="pay/old", state="open", instance="a"}', values: '0 1x19'}
+      - {series: 'breakerd_unused{service="pay/old", instance="a"}', values: '_ _ 1x18'}
+      - {series: 'breakerd_not_permitted_calls_total{service="pay/old", evidence="own", instance="a"}', values: '0 20 90x18'}
       - {series: 'breakerd_state{service="rare", state="open", instance="a"}', values: '1x20'}
       - {series: 'breakerd_unused{service="rare", instance="a"}', values: '1x20'}
-      - {series: 'breakerd_not_permitted_calls_total{service="rare", evidence="own", instance="a"}', values: '0+1x20'}
+      - {series: 'breakerd_not_permitted_calls_total{service="rare", evidence="own", instance="a"}', values: '0 0 0 1 1 1 2 2 2 3 3 3 4 4 4 5 5 5 6 6 6'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (last_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="rare"}', value: 1}
     alert_rule_test:
-      - eval_time: 15m
+      - eval_time: 14m
         alertname: ServiceRefused
         exp_alerts:
           - exp_labels: {severity: warning, service: rare}
             exp_annotations:
-              summary: rare is refused on 1 hosts
-              description: "`breakerctl explain rare` says why, since when and on whose evidence."
-              runbook: "agent/docs/runbooks.md#servicerefused"
-  - name: a service that is opened every other minute flaps, on however many hosts
+              summary: "Calls to rare are rejected on 1 host"
+              description: "The service is failing. `breakerctl explain rare` shows since when and why."
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicerefused"
+  - name: shadow mode raises no alert, and a host that enforces the policy still does
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_shadow_mode{service="trial", instance="a"}', values: '1x40'}
+      - {series: 'breakerd_state{service="trial", state="open", instance="a"}', values: '1x40'}
+      - {series: 'breakerd_warning{service="trial", first_cause="trial", instance="a"}', values: '1x40'}
+      - {series: 'breakerd_transitions_total{service="trial", to="open", instance="a"}', values: '0+1x40'}
+      - {series: 'breakerd_recoveries_total{service="trial", instance="a"}', values: '0+1x40'}
+      - {series: 'breakerd_state{service="trial", state="open", instance="b"}', values: '0x35 1x4'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (last_over_time(ALERTS{alertstate="firing"}[35m]))
+        eval_time: 35m
+        exp_samples: []
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ServiceRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, service: trial}
+            exp_annotations:
+              summary: "Calls to trial are rejected on 1 host"
+              description: "The service is failing. `breakerctl explain trial` shows since when and why."
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#servicerefused"
+  - name: ServiceRefused replaces ServiceUnusual for the same service only
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_state{service="pay", state="open", instance="a"}', values: '1x5 0x4'}
+      - {series: 'breakerd_warning{service="pay", first_cause="pay", instance="a"}', values: '1x6 stale'}
+      - {series: 'breakerd_warning{service="pay", first_cause="pay", instance="b"}', values: '1x7 stale'}
+      - {series: 'breakerd_warning{service="cart", first_cause="pay", instance="a"}', values: '1x10'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (last_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="pay"}', value: 1}
+          - {labels: '{alertname="ServiceUnusual", service="cart", first_cause="pay"}', value: 1}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ServiceUnusual
+        exp_alerts:
+          - exp_labels: {severity: info, service: cart, first_cause: pay}
+            exp_annotations:
+              summary: "cart is slow or failing more than its baseline; first cause: pay"
+              description: "`breakerctl status pay` shows its latency and failures."
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceunusual"
+  - name: a service flaps only if it recovers in between and is still called
     interval: 1m
     input_series:
       - {series: 'breakerd_transitions_total{service="pay", to="open", instance="a"}', values: '0+0.5x40'}
-      - {series: 'breakerd_transitions_total{service="pay", to="open", instance="b"}', values: '0+0.5x40'}
-      - {series: 'breakerd_state{service="pay", state="open", instance="a"}', values: '0x40'}
-      - {series: 'breakerd_state{service="pay", state="open", instance="b"}', values: '0x40'}
-      - {series: 'breakerd_transitions_total{service="once", to="open", instance="a"}', values: '0 1x40'}
-      - {series: 'breakerd_state{service="once", state="open", instance="a"}', values: '0x40'}
+      - {series: 'breakerd_recoveries_total{service="pay", instance="a"}', values: '0+0.5x40'}
+      - {series: 'breakerd_calls_total{service="pay", outcome="success", instance="a"}', values: '0+100x40'}
+      - {series: 'breakerd_transitions_total{service="pay", to="open", instance="idle"}', values: '0x40'}
+      - {series: 'breakerd_recoveries_total{service="pay", instance="idle"}', values: '0x40'}
+      # It fails during each ramp. Its calls are counted under its instances.
+      - {series: 'breakerd_transitions_total{service="cold", to="open", instance="a"}', values: '0+0.5x40'}
+      - {series: 'breakerd_transitions_total{service="cold", to="ramping", instance="a"}', values: '0+0.5x40'}
+      - {series: 'breakerd_recoveries_total{service="cold", instance="a"}', values: '0x40'}
+      - {series: 'breakerd_calls_total{service="cold", outcome="success", instance="a"}', values: '0x40'}
+      # Each failed probe reopens it.
+      - {series: 'breakerd_transitions_total{service="dead", to="open", instance="a"}', values: '0+2x40'}
+      - {series: 'breakerd_recoveries_total{service="dead", instance="a"}', values: '0x40'}
+      - {series: 'breakerd_transitions_total{service="pay/old", to="open", instance="a"}', values: '0+1x25 25x14'}
+      - {series: 'breakerd_recoveries_total{service="pay/old", instance="a"}', values: '0+1x25 25x14'}
+      - {series: 'breakerd_calls_total{service="pay/old", outcome="success", instance="a"}', values: '0+100x25 2500x14'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="ServiceFlaps", service="pay"}', value: 1}
+          - {labels: '{alertname="ServiceFlaps", service="cold"}', value: 1}
+  - name: a target label named service does not replace the name of the service
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_state{service="breakerd", exported_service="pay", state="open", instance="a"}', values: '1x260'}
+      - {series: 'breakerd_state{service="breakerd", exported_service="trial", state="open", instance="a"}', values: '1x260'}
+      - {series: 'breakerd_shadow_mode{service="breakerd", exported_service="trial", instance="a"}', values: '1x260'}
+      - {series: 'breakerd_state{service="breakerd", exported_service="old", state="open", instance="a"}', values: '1x260'}
+      - {series: 'breakerd_unused{service="breakerd", exported_service="old", instance="a"}', values: '1x260'}
+      - {series: 'breakerd_warning{service="breakerd", exported_service="cart", first_cause="pay", instance="a"}', values: '1x260'}
+      - {series: 'breakerd_transitions_total{service="breakerd", exported_service="mail", to="open", instance="a"}', values: '0+0.5x260'}
+      - {series: 'breakerd_recoveries_total{service="breakerd", exported_service="mail", instance="a"}', values: '0+0.5x260'}
+      - {series: 'breakerd_state{service="breakerd", exported_service="ads", state="disabled", instance="a"}', values: '1x260'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 250m
+        exp_samples:
+          - {labels: '{alertname="ServiceRefused", service="pay"}', value: 1}
+          - {labels: '{alertname="ServiceUnusual", service="cart", first_cause="pay"}', value: 1}
+          - {labels: '{alertname="ServiceFlaps", service="mail"}', value: 1}
+          - {labels: '{alertname="OperatorsWordForgotten", service="ads", instance="a"}', value: 1}
     alert_rule_test:
       - eval_time: 35m
         alertname: ServiceFlaps
         exp_alerts:
-          - exp_labels: {severity: warning, service: pay}
+          - exp_labels: {severity: warning, service: mail}
             exp_annotations:
-              summary: pay was opened 15 times in half an hour
-              description: "It comes back and fails again. `breakerctl events pay` shows at which share."
-              runbook: "agent/docs/runbooks.md#serviceflaps"
-  - name: what is wrong with a host is said of that host
-    interval: 1m
-    input_series:
-      - {series: 'breakerd_sick{instance="a"}', values: '1x20'}
-      - {series: 'breakerd_sick{instance="b"}', values: '0x20'}
-      - {series: 'breakerd_deaf{instance="a"}', values: '0x20'}
-      - {series: 'breakerd_deaf{instance="b"}', values: '1x20'}
-      - {series: 'breakerd_agent_seal_wrong_key_total{instance="b"}', values: '0+3x20'}
-      - {series: 'breakerd_agent_server_answers_busy_total{instance="a"}', values: '0x20'}
-    alert_rule_test:
-      - eval_time: 15m
-        alertname: HostSick
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: a}
-            exp_annotations:
-              summary: Calls of a fail that succeed on other hosts
-              description: Look at its network, its name servers and its clock. The cluster does not count what it says.
-              runbook: "agent/docs/runbooks.md#hostsick"
-      - eval_time: 15m
-        alertname: HostCutOff
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: b}
-            exp_annotations:
-              summary: b hears fewer than half of the other agents
-              description: "It judges by its own calls and the peers it still hears. `breakerctl members` there shows whom it hears."
-              runbook: "agent/docs/runbooks.md#hostcutoff"
-      - eval_time: 15m
-        alertname: KeysDiffer
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: b}
-            exp_annotations:
-              summary: b gets gossip that is sealed with another key
-              description: Its keyring lacks a key that others use, or something that is no agent speaks to its port.
-              runbook: "agent/docs/runbooks.md#keysdiffer"
-      - {eval_time: 15m, alertname: AgentBehind, exp_alerts: []}
-  - name: an operator's word is called to mind after four hours
+              summary: "mail began to recover about 15 times in 30 minutes, and keeps failing again"
+              description: "`breakerctl events mail` shows how much traffic it had when it failed."
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#serviceflaps"
+  - name: an override raises an alert after four hours
     interval: 1m
     input_series:
       - {series: 'breakerd_state{service="pay", state="forced_open", instance="a"}', values: '1x260'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples: []
     alert_rule_test:
-      - {eval_time: 3h, alertname: OperatorsWordForgotten, exp_alerts: []}
       - eval_time: 4h10m
         alertname: OperatorsWordForgotten
         exp_alerts:
           - exp_labels: {severity: info, service: pay, instance: a}
             exp_annotations:
-              summary: An operator overrides pay on a for four hours
-              description: "`breakerctl force-close pay` on that host lets it go on by itself."
-              runbook: "agent/docs/runbooks.md#operatorswordforgotten"
-  - name: lasting notices alert, but a full service table and a brief limit do not
+              summary: "An override of pay has been active on a for over four hours"
+              description: "`breakerctl explain pay` on that host shows who set it and why."
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#operatorswordforgotten"
+  - name: a dead agent raises an alert under any job name, but a restart, a removed target and other programs do not
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pods", instance="dead"}', values: '1 1 0x198'}
+      - {series: 'breakerd_build_info{job="pods", instance="dead"}', values: '1 1 stale'}
+      - {series: 'up{job="pods", instance="restarted"}', values: '1 1 0 1x197'}
+      - {series: 'breakerd_build_info{job="pods", instance="restarted"}', values: '1 1 stale 1x197'}
+      - {series: 'up{job="pods", instance="removed"}', values: '1 1 0 stale'}
+      - {series: 'breakerd_build_info{job="pods", instance="removed"}', values: '1 1 stale'}
+      - {series: 'up{job="pods", instance="other"}', values: '0x200'}
+      - {series: 'up{job="breakerd", instance="never-started"}', values: '0x200'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (last_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="AgentDown", job="pods", instance="dead"}', value: 1}
+          - {labels: '{alertname="AgentDown", job="breakerd", instance="never-started"}', value: 1}
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="AgentDown", job="pods", instance="dead"}', value: 1}
+          - {labels: '{alertname="AgentDown", job="breakerd", instance="never-started"}', value: 1}
+  - name: lasting unguarded calls and a proxy that does not obey raise alerts, but one burst does not
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_unguarded_total{cause="connection", instance="a"}', values: '0+5x10'}
+      - {series: 'breakerd_unguarded_total{cause="busy", instance="a"}', values: '0 0 0 900x7'}
+      - {series: 'breakerd_proxy_state{proxy="envoy", state="out_of_touch", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_proxy_state{proxy="nginx", state="obeys", instance="a"}', values: '1x10'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (last_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="CallsUnguarded", cause="connection", instance="a"}', value: 1}
+          - {labels: '{alertname="ProxyNotEnforcing", proxy="envoy", instance="a"}', value: 1}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: CallsUnguarded
+        exp_alerts:
+          - exp_labels: {severity: warning, cause: connection, instance: a}
+            exp_annotations:
+              summary: "Calls on a get no decision from a breaker (cause: connection)"
+              description: "By default such calls are allowed, even to a service that is down."
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#callsunguarded"
+  - name: an unhealthy host raises its own alert, and none for the services that it cannot reach
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_sick{instance="a"}', values: '1x10'}
+      - {series: 'breakerd_sick{instance="b"}', values: '0x10'}
+      - {series: 'breakerd_state{service="pay", state="open", instance="a"}', values: '1x10'}
+      - {series: 'breakerd_warning{service="pay", first_cause="pay", instance="a"}', values: '1x10'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (last_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="HostSick", instance="a"}', value: 1}
+  - name: an isolated host raises an alert, but not one that reaches all remaining agents
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_build_info{job="split", instance="a"}', values: '1x20'}
+      - {series: 'breakerd_build_info{job="split", instance="b"}', values: '1x20'}
+      - {series: 'breakerd_peers{job="split", presence="live", instance="a"}', values: '0x20'}
+      - {series: 'breakerd_deaf{job="split", instance="a"}', values: '1x10 0x9'}
+      - {series: 'breakerd_notice{job="split", code="peers_missing", instance="a"}', values: '_ 1x19'}
+      - {series: 'breakerd_deaf{job="split", instance="b"}', values: '0x20'}
+      - {series: 'breakerd_build_info{job="shrunk", instance="c"}', values: '1x20'}
+      - {series: 'breakerd_build_info{job="shrunk", instance="d"}', values: '1 stale'}
+      - {series: 'breakerd_peers{job="shrunk", presence="live", instance="c"}', values: '1 0x19'}
+      - {series: 'breakerd_deaf{job="shrunk", instance="c"}', values: '0 1x19'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (last_over_time(ALERTS{alertstate="firing"}[10m]))
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="HostCutOff", job="split", instance="a"}', value: 1}
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HostCutOff", job="split", instance="a"}', value: 1}
+  - name: lasting key errors and overload raise alerts, but a short burst does not
+    interval: 1m
+    input_series:
+      - {series: 'breakerd_agent_seal_wrong_key_total{instance="a"}', values: '0+3x20'}
+      - {series: 'breakerd_notice{code="keys_differ", instance="a"}', values: '1x20'}
+      - {series: 'breakerd_notice{code="keys_differ", instance="b"}', values: '1x20'}
+      - {series: 'breakerd_agent_seal_wrong_key_total{instance="c"}', values: '0 3 6x18'}
+      - {series: 'breakerd_agent_server_answers_busy_total{instance="a"}', values: '0x20'}
+      - {series: 'breakerd_agent_server_answers_busy_total{instance="c"}', values: '0+9x20'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (last_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="KeysDiffer", instance="a"}', value: 1}
+          - {labels: '{alertname="KeysDiffer", instance="b"}', value: 1}
+          - {labels: '{alertname="AgentBehind", instance="c"}', value: 1}
+  - name: lasting notices raise alerts, but a full service table and a brief limit do not
     interval: 1m
     input_series:
       - {series: 'breakerd_notice{code="limit_permits", instance="a"}', values: '1x10'}
@@ -116,36 +267,20 @@ tests:
       - {series: 'breakerd_notice{code="state_unsaved", instance="b"}', values: '1x10'}
       - {series: 'breakerd_notice{code="clock_skew", instance="c"}', values: '1x10'}
       - {series: 'breakerd_notice{code="health_check_cannot_start", instance="c"}', values: '1x10'}
+    promql_expr_test:
+      - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="LimitReached", code="limit_permits", instance="a"}', value: 1}
+          - {labels: '{alertname="StateNotSaved", code="state_unsaved", instance="b"}', value: 1}
+          - {labels: '{alertname="ClockSkew", code="clock_skew", instance="c"}', value: 1}
+          - {labels: '{alertname="HealthCheckCannotStart", code="health_check_cannot_start", instance="c"}', value: 1}
     alert_rule_test:
-      - eval_time: 10m
-        alertname: HealthCheckCannotStart
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: c, code: health_check_cannot_start}
-            exp_annotations:
-              summary: The agent of c cannot run a health check
-              description: "Only other hosts can check the service. `breakerctl status` on that host shows the error."
-              runbook: "agent/docs/runbooks.md#healthcheckcannotstart"
       - eval_time: 10m
         alertname: LimitReached
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, code: limit_permits}
             exp_annotations:
-              summary: "The agent of a has reached a limit: limit_permits"
+              summary: "The agent on a has reached a limit: limit_permits"
               description: "`breakerctl status` on that host shows the effect and the remedy."
-              runbook: "agent/docs/runbooks.md#limitreached"
-      - eval_time: 10m
-        alertname: StateNotSaved
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: b, code: state_unsaved}
-            exp_annotations:
-              summary: "The agent of b cannot save or restore its state: state_unsaved"
-              description: "Overrides, key changes and history are at risk. `breakerctl status` on that host shows the error."
-              runbook: "agent/docs/runbooks.md#statenotsaved"
-      - eval_time: 10m
-        alertname: ClockSkew
-        exp_alerts:
-          - exp_labels: {severity: warning, instance: c, code: clock_skew}
-            exp_annotations:
-              summary: The clock of c differs from that of a peer
-              description: "Timed cluster overrides can end at the wrong time. `breakerctl status` on that host names the peer."
-              runbook: "agent/docs/runbooks.md#clockskew"
+              runbook: "file:///usr/share/doc/breakerd/runbooks.md#limitreached"

@@ -143,7 +143,10 @@ impl Driver {
                 self.engine.counters.calls_granted.one();
                 Response::Granted(answers::UNTRACKED)
             }
-            Err(unserved) => Response::Failed(answers::failed(unserved)),
+            Err(unserved) => {
+                self.engine.counters.calls_unserved.one();
+                Response::Failed(answers::failed(unserved))
+            }
         })
     }
 

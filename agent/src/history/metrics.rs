@@ -26,15 +26,17 @@ pub struct Measures {
     pub is_degraded: bool,
     /// Whether it is Open or HalfOpen, but has no calls, no proxy that asks and no failing health check.
     pub is_unused: bool,
+    /// Whether its policy enforces no rejections.
+    pub is_shadow: bool,
     /// The failed share of its window, where that is defined.
     pub failed_ppm: Option<u32>,
     /// The slow share of its window, where that is defined.
     pub slow_ppm: Option<u32>,
     /// How long calls of the last minute or two took.
     pub latency: Option<Quantiles>,
-    /// Whether it is slower than usual, or fails more.
+    /// Whether it is slower or fails more than its baseline.
     pub warning: Option<WarningStatus>,
-    /// Calls under way.
+    /// Calls in flight.
     pub in_flight: u64,
     pub totals: Totals,
     pub outage_stats: OutageStats,

@@ -1,9 +1,11 @@
-//! What Prometheus reads: the agent's counters, its peers, and the figures of each service, as OpenMetrics.
+//! What Prometheus reads: the agent's counters, its peers, and the figures of each service.
 //!
 //! Services are fetched from the driver page by page. Encoding ten thousand takes tens of milliseconds, so another
 //! thread does it and streams the text in chunks. No call waits for it, and it is never all in memory.
 //!
 //! A service without calls or problems has no series. Labels hold only service names and fixed strings.
+
+mod format;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,31 +13,37 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Extension, State};
-use axum::http::header::CONTENT_TYPE;
+use axum::http::HeaderMap;
+use axum::http::header::{CONTENT_TYPE, VARY};
 use axum::response::{IntoResponse, Response as Answer};
-use breaker_client::wire::{GossipHealth, Member, Presence, Quantiles, StatusPage, WithPeers};
+use breaker_client::wire::{GossipHealth, HostProxy, Member, Presence, ProxyState, Quantiles, StatusPage, WithPeers};
 use futures_util::stream;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::text::encode;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use tokio::sync::mpsc;
 
+use self::format::Format;
 use super::context::ApiContext;
 use super::problem::Problem;
 use super::rights::Asker;
 use crate::core::breaker::state::StateKind;
 use crate::core::outage::{CAUSES, FALLBACKS, STATES};
+use crate::counters;
 use crate::history::metrics::Measures;
 
 pub(super) async fn metrics(
     State(context): State<ApiContext>,
     Extension(asker): Extension<Asker>,
+    headers: HeaderMap,
 ) -> Result<Answer, Problem> {
+    let format = Format::negotiate(&headers);
     let scrape = Scrape {
+        format,
         agent: context.queries(asker).status(None, 1, WithPeers::No).await?,
         members: context.queries(asker).members().await?,
+        proxies: context.queries(asker).mesh(None).await?.proxies,
         notices: context.queries(asker).notices().await?.into_iter().map(|notice| notice.code).collect(),
         services: context.measures(asker).await?,
     };
@@ -45,19 +53,22 @@ pub(super) async fn metrics(
         registry.register_collector(Box::new(scrape));
         let mut text = Pieces { to, piece: String::with_capacity(PIECE) };
         // Encoding stops early if the client disconnects.
-        if encode(&mut text, &registry).is_ok() {
+        if format.encode(&mut text, &registry).is_ok() {
             text.hand_on().ok();
         }
     });
     let pieces = stream::unfold(from, |mut from| async move { Some((Ok::<_, fmt::Error>(from.recv().await?), from)) });
-    Ok(([(CONTENT_TYPE, OPENMETRICS)], Body::from_stream(pieces)).into_response())
+    Ok(([(CONTENT_TYPE, format.content_type()), (VARY, "accept")], Body::from_stream(pieces)).into_response())
 }
 
 /// The data of one scrape.
 #[derive(Debug)]
 struct Scrape {
+    format: Format,
     agent: StatusPage,
     members: Vec<Member>,
+    /// The proxies of all hosts.
+    proxies: Vec<HostProxy>,
     /// The codes of the current notices.
     notices: BTreeSet<String>,
     services: Vec<Measures>,
@@ -66,6 +77,7 @@ struct Scrape {
 impl Collector for Scrape {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
         self.encode_agent(&mut to)?;
+        self.encode_unguarded(&mut to)?;
         self.encode_services(&mut to)
     }
 }
@@ -75,19 +87,28 @@ impl Scrape {
         let agent = &self.agent.agent;
         let mut info = to.encode_descriptor("build", "The agent's version.", None, MetricType::Info)?;
         info.encode_info(&[("version", agent.version.as_str())])?;
-        gauge(to, "up_seconds", "How long the agent has run.", seconds(agent.up_ms))?;
-        gauge(to, "services", "Services that the agent keeps track of.", agent.services as f64)?;
-        gauge(to, "connections", "Connections of applications.", agent.connections as f64)?;
-        gauge(to, "gossip_running", "Whether gossip runs.", truth(agent.gossip == GossipHealth::Running))?;
-        gauge(to, "deaf", "Whether fewer than half of the peers are heard.", truth(agent.deaf))?;
-        gauge(to, "sick", "Whether calls fail here that succeed elsewhere.", truth(agent.sick))?;
+        gauge(to, "up_seconds", "Time since the agent started, in seconds.", seconds(agent.up_ms))?;
+        gauge(to, "services", "Services that the agent tracks.", agent.services as f64)?;
+        gauge(to, "connections", "Open socket connections of clients.", agent.connections as f64)?;
+        gauge(to, "gossip_running", "1 if gossip is running.", truth(agent.gossip == GossipHealth::Running))?;
+        gauge(
+            to,
+            "deaf",
+            "1 if this host is isolated: fewer than half of its peers are reachable.",
+            truth(agent.deaf),
+        )?;
+        gauge(to, "sick", "1 if this host is unhealthy: calls fail here but succeed elsewhere.", truth(agent.sick))?;
         let help = "1 for each current problem of the agent; `breakerctl status` explains it.";
         let mut notices = to.encode_descriptor("notice", help, None, MetricType::Gauge)?;
         for code in &self.notices {
             notices.encode_family(&[("code", code.as_str())])?.encode_gauge(&1.0)?;
         }
-        let mut peers =
-            to.encode_descriptor("peers", "Other agents, by whether they are heard.", None, MetricType::Gauge)?;
+        let mut peers = to.encode_descriptor(
+            "peers",
+            "Other agents: reachable (live), unreachable (silent) or shut down (left).",
+            None,
+            MetricType::Gauge,
+        )?;
         for (word, presence) in [("live", Presence::Live), ("silent", Presence::Silent), ("left", Presence::Left)] {
             let count = self.members.iter().filter(|member| member.presence == presence).count();
             peers.encode_family(&[("presence", word)])?.encode_gauge(&(count as f64))?;
@@ -97,7 +118,7 @@ impl Scrape {
         gauge(
             to,
             "peer_staleness_seconds",
-            "Since when the live peer that was heard longest ago was heard.",
+            "Longest time since the last message from a live peer, in seconds.",
             seconds(stalest),
         )?;
         agent.counters.iter().try_for_each(|counter| {
@@ -105,49 +126,78 @@ impl Scrape {
                 Some(name) => (format!("agent_{name}_seconds"), Duration::from_micros(counter.count).as_secs_f64()),
                 None => (format!("agent_{}", counter.name), counter.count as f64),
             };
+            let help = counters::help(&counter.name).expect("invariant: every counter is declared with its help");
             if GAUGES.contains(&counter.name.as_str()) {
-                return gauge(to, &name, SEE_STATUS, value);
+                return gauge(to, &name, help, value);
             }
-            let mut encoder = to.encode_descriptor(&name, SEE_STATUS, None, MetricType::Counter)?;
+            let mut encoder = to.encode_descriptor(&name, help, None, MetricType::Counter)?;
             encoder.encode_counter::<NoLabelSet, _, f64>(&value, None)
         })
     }
 
+    /// What the agent knows about calls that no breaker guards.
+    fn encode_unguarded(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let agent = &self.agent.agent;
+        let help = "Calls, connections and proxy queries that got no decision from a breaker, by cause.";
+        let mut unguarded = to.encode_descriptor("unguarded", help, None, MetricType::Counter)?;
+        for (cause, names) in UNGUARDED {
+            let counters = agent.counters.iter().filter(|counter| names.contains(&counter.name.as_str()));
+            count(&mut unguarded, &[("cause", cause)], counters.map(|counter| counter.count).sum::<u64>() as f64)?;
+        }
+        let help = "1 for the current state of each proxy that the agent has observed on this host.";
+        let mut proxies = to.encode_descriptor("proxy_state", help, None, MetricType::Gauge)?;
+        for HostProxy { proxy, state, .. } in self.proxies.iter().filter(|proxy| proxy.node == agent.node) {
+            let proxy = proxy.as_str().to_lowercase();
+            let state = match state {
+                ProxyState::Obeys => "obeys",
+                ProxyState::OutOfTouch => "out_of_touch",
+                ProxyState::Disobeys => "disobeys",
+            };
+            proxies.encode_family(&[("proxy", proxy.as_str()), ("state", state)])?.encode_gauge(&1.0)?;
+        }
+        Ok(())
+    }
+
     fn encode_services(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let mut states =
-            to.encode_descriptor("state", "1 for the state the breaker is in.", None, MetricType::Gauge)?;
+        let mut states = to.encode_descriptor(
+            "state",
+            "1 for the breaker's current state, 0 for the others.",
+            None,
+            MetricType::Gauge,
+        )?;
         for (name, service) in self.named() {
             for state in STATES {
                 let labels = [("service", name), ("state", state.as_str())];
                 states.encode_family(&labels)?.encode_gauge(&truth(service.state == state))?;
             }
         }
-        let help = "The share of the calls that go, while the service comes back.";
+        let help = "Share of calls allowed during recovery or overload, from 0 to 1.";
         self.encode_gauges(to, "ramp_share", help, |service| service.share_ppm.map(ratio))?;
         let help = "1 while many calls fail but are allowed; absent otherwise.";
         self.encode_gauges(to, "degraded", help, |service| service.is_degraded.then_some(1.0))?;
-        let help =
-            "1 while the breaker is open or half-open and nothing has asked for the service lately; absent otherwise.";
+        let help = "1 while the breaker is open or half-open and has had no calls recently; absent otherwise.";
         self.encode_gauges(to, "unused", help, |service| service.is_unused.then_some(1.0))?;
-        let help = "Failed calls in the breaker's window, of all; undefined below the minimum throughput.";
+        let help = "1 while the policy is in shadow mode (enforce: 0%); absent otherwise.";
+        self.encode_gauges(to, "shadow_mode", help, |service| service.is_shadow.then_some(1.0))?;
+        let help = "Share of failed calls in the breaker's window; absent below the minimum throughput.";
         self.encode_gauges(to, "failure_rate", help, |service| service.failed_ppm.map(ratio))?;
-        let help = "Slow calls in the breaker's window, of all; undefined below the minimum throughput.";
+        let help = "Share of slow calls in the breaker's window; absent below the minimum throughput.";
         self.encode_gauges(to, "slow_call_rate", help, |service| service.slow_ppm.map(ratio))?;
         self.encode_latency(to)?;
-        self.encode_gauges(to, "calls_in_flight", "Calls under way.", |service| Some(service.in_flight as f64))?;
-        let help = "1 for services whose policy wants no alerts.";
+        self.encode_gauges(to, "calls_in_flight", "Calls in flight.", |service| Some(service.in_flight as f64))?;
+        let help = "1 if the service's policy disables alerts; absent otherwise.";
         self.encode_gauges(to, "alerts_muted", help, |service| (!service.monitoring.alerts_enabled).then_some(1.0))?;
 
-        self.encode_counters(to, "calls", "Calls that ended, by how.", "outcome", |service| {
+        self.encode_counters(to, "calls", "Completed calls, by outcome.", "outcome", |service| {
             let ended = service.totals.ended;
             let all = [ended.succeeded, ended.failed, ended.timed_out, ended.throttled, ended.ignored];
             OUTCOMES.into_iter().zip(all).collect()
         })?;
-        let help = "Refused calls, by whose evidence they were refused on.";
+        let help = "Rejected calls, by the source of the evidence.";
         self.encode_counters(to, "not_permitted_calls", help, "evidence", |service| {
             CAUSES.into_iter().zip(service.outage_stats.refused).collect()
         })?;
-        self.encode_counters(to, "transitions", "Changes of the breaker's state, by the new one.", "to", |service| {
+        self.encode_counters(to, "transitions", "State changes of the breaker, by new state.", "to", |service| {
             let entered = STATES.into_iter().zip(service.outage_stats.entered);
             // The count for Open is always exported, even while it is zero.
             let reported = entered.filter(|(state, times)| *state == StateKind::Open || *times > 0);
@@ -159,22 +209,21 @@ impl Scrape {
         };
         let help = "Fallbacks that clients tried, by kind.";
         self.encode_counters(to, "fallbacks", help, "kind", |service| fallbacks(service, 0))?;
-        let help = "Fallbacks that had an answer, by kind.";
+        let help = "Fallbacks that returned a result, by kind.";
         self.encode_counters(to, "fallbacks_answered", help, "kind", |service| fallbacks(service, 1))?;
-        let help = "Calls let through that a fully enforced policy would have refused.";
+        let help = "Allowed calls that a fully enforced policy would have rejected.";
         self.encode_sums(to, "would_refuse_calls", help, |service| service.totals.would_refuse as f64)?;
-        let help = "How often the service came back by itself, from open to closed.";
+        let help = "Automatic recoveries, from open to closed.";
         self.encode_sums(to, "recoveries", help, |service| service.outage_stats.recovered as f64)?;
-        let help = "How long that took, all together.";
+        let help = "Total duration of the automatic recoveries, from the trip to closed, in seconds.";
         self.encode_sums(to, "recovery_seconds", help, |service| service.outage_stats.recovering.as_secs_f64())?;
-        let help =
-            "Failed calls that refusing has spared, estimated: refused calls times the failed share at the opening.";
+        let help = "Estimated number of rejected calls that would have failed.";
         self.encode_sums(to, "failed_calls_prevented", help, |service| service.outage_stats.prevented_ppm as f64 / 1e6)
     }
 
     fn encode_latency(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let help = "How long calls of the last minute or two took; half of them, 95 % and 99 % took no longer.";
-        let mut took = to.encode_descriptor("latency_seconds", help, None, MetricType::Gauge)?;
+        let help = "Call latency over the last one to two minutes, in seconds, by quantile.";
+        let mut took = to.encode_descriptor("latency_seconds", help, None, self.format.quantile_type())?;
         for (name, service) in self.named() {
             let Some(Quantiles { p50_us, p95_us, p99_us }) = service.latency else { continue };
             for (quantile, us) in [("0.5", p50_us), ("0.95", p95_us), ("0.99", p99_us)] {
@@ -182,7 +231,7 @@ impl Scrape {
                 took.encode_family(&[("service", name), ("quantile", quantile)])?.encode_gauge(&seconds)?;
             }
         }
-        let help = "1 for services that are slower than usual, or fail more, with the one that began it.";
+        let help = "1 while the service is slower or fails more than its baseline, or exceeds a latency limit.";
         let mut warnings = to.encode_descriptor("warning", help, None, MetricType::Gauge)?;
         for (name, service) in self.named() {
             if let Some(warning) = &service.warning {
@@ -291,12 +340,38 @@ const OUTCOMES: [&str; 5] = ["success", "failure", "timeout", "throttled", "igno
 /// Counters of the agent that also fall.
 const GAUGES: [&str; 2] = ["permits_out", "gossip_digest_bytes_max"];
 
-const SEE_STATUS: &str = "See the counters in `breakerctl --format json status`.";
-
-const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+/// Each cause of unguarded calls, and the counters that it sums.
+const UNGUARDED: [(&str, &[&str]); 5] = [
+    ("name", &["calls_unserved"]),
+    ("untracked", &["calls_untracked"]),
+    ("busy", &["server_answers_busy"]),
+    (
+        "connection",
+        &[
+            "connections_refused_full",
+            "connections_no_common_version",
+            "server_accept_errors",
+            "http_connections_refused",
+            "http_accept_errors",
+        ],
+    ),
+    ("proxy", &["envoy_unanswered", "nginx_unanswered", "haproxy_unanswered"]),
+];
 
 /// Bytes of a piece.
 const PIECE: usize = 64 * 1024;
 
 /// Pieces that may wait for the reader.
 const PIECES: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_that_are_named_here_exist() {
+        for name in UNGUARDED.into_iter().flat_map(|(_, names)| names).chain(&GAUGES) {
+            assert!(counters::help(name).is_some(), "{name}");
+        }
+    }
+}

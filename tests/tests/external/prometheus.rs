@@ -104,6 +104,22 @@ fn prometheus_reads_what_the_dashboard_and_the_alerts_ask_for() {
 
 #[test]
 #[ignore = "needs promtool"]
+fn promtool_accepts_the_metrics() {
+    let agent = Plan::new("web-07", CONFIG).flags(&["--gossip-listen", "off"]).start();
+    for service in ["pay", r#"a"b\c"#] {
+        (0..25).for_each(|_| assert_eq!(agent.ctl(&["run", service, "--", "true"]).code, 0));
+    }
+    let metrics = agent.http_socket().get("/metrics").send().body;
+    assert!(metrics.contains("breakerd_latency_seconds{"), "{metrics}");
+    let folder = Folder::new();
+    let file = std::fs::File::open(folder.write("metrics.txt", metrics)).unwrap();
+    let output = Command::new("promtool").args(["check", "metrics"]).stdin(file).output();
+    let output = output.expect("promtool is missing: `apt-get install prometheus`");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+#[ignore = "needs promtool"]
 fn the_alerts_pass_their_tests() {
     let mut promtool = Command::new("promtool");
     promtool.args(["test", "rules", "alerts.test.yaml"]).current_dir(root().join("agent/packaging/prometheus"));

@@ -25,8 +25,9 @@ impl Queries<'_> {
         let states = hosts.flat_map(|(node, states)| states.iter().map(move |(proxy, state)| (node, *proxy, *state)));
         let mut proxies: Vec<HostProxy> =
             states.map(|(node, proxy, state)| HostProxy { node: node.to_owned(), proxy, state }).collect();
-        proxies.sort_by(|a, b| (&a.node, a.proxy).cmp(&(&b.node, b.proxy)));
+        // This host's proxies come first and are never cut, because its metrics need them.
         proxies.truncate(SHOWN_MAX);
+        proxies.sort_by(|a, b| (&a.node, a.proxy).cmp(&(&b.node, b.proxy)));
         let checked: Vec<ServiceName> = match service {
             Some(service) => vec![answers::name(service)?],
             None => {

@@ -51,6 +51,7 @@ impl Queries<'_> {
             share_ppm: ramp.map(|ramp| ramp.allowed_share().ppm()),
             is_degraded: view.breaker.degradation(now).is_some(),
             is_unused: view.is_unused(now),
+            is_shadow: view.breaker.policy().enforce.ppm() == 0,
             failed_ppm: window.failure_rate_ppm,
             slow_ppm: window.slow_rate_ppm,
             latency: latency.as_ref().and_then(|latency| latency.quantiles),

@@ -9,6 +9,7 @@ use crate::core::digest::PeerReport;
 use crate::core::name::ServiceName;
 use crate::core::services::Unserved;
 use crate::core::time::MonoTime;
+use crate::counters::Sampled;
 use crate::driver::convert::encoding::{PAGE_RESERVE, encoded_len, millis};
 use crate::driver::convert::{answers, evidence};
 
@@ -124,13 +125,13 @@ impl Queries<'_> {
 
     /// All counters, in order of name.
     fn counted(&self) -> Vec<Counter> {
-        let mut counted = vec![
-            ("calls_untracked", self.engine.registry.untracked()),
-            ("permits_out", self.engine.registry.permits().len() as u64),
-            ("testimonies_dropped", self.engine.registry.peers().dropped()),
-            ("gossip_overflowed", self.datagrams.map_or(0, |socket| socket.overflowed())),
-        ];
-        counted.extend(self.engine.counters.iter());
+        let sampled = Sampled {
+            calls_untracked: self.engine.registry.untracked(),
+            permits_out: self.engine.registry.permits().len() as u64,
+            testimonies_dropped: self.engine.registry.peers().dropped(),
+            gossip_overflowed: self.datagrams.map_or(0, |socket| socket.overflowed()),
+        };
+        let mut counted: Vec<_> = sampled.iter().chain(self.engine.counters.iter()).collect();
         counted.sort_unstable();
         counted.into_iter().map(|(name, count)| Counter { name: name.to_owned(), count }).collect()
     }
