@@ -4,7 +4,7 @@
 # `monitoring: {alerts_enabled: false}` raise no Service* alerts.
 #
 # The runbook links point to the page that the Debian package installs. To use a copy that you publish, run:
-#   sed -i 's|"file:[^#]*|"https://YOUR-WIKI/runbooks|' alerts.yaml
+#   sed -i '/^ *runbook:/s|"file:[^#]*|"https://YOUR-WIKI/runbooks|' alerts.yaml
 #
 # If a target has its own `service` label, Prometheus renames the agent's to `exported_service`. Each label_replace
 # below undoes that.
