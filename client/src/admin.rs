@@ -275,11 +275,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn incidents(&self, service: Option<&str>, reach: Reach) -> Result<IncidentsPage, AskError> {
-        let request = Request::Incidents { service: service.map(str::to_owned), cluster: reach == Reach::Cluster };
-        match self.ask(request).await? {
-            Response::Incidents(page) => Ok(page),
-            _ => Err(AskError::not_an_answer()),
-        }
+        self.queries().incidents(service, reach == Reach::Cluster).await
     }
 
     /// Starts a drill, which fails calls on purpose. The new drill is first in the returned list. The configuration
@@ -304,7 +300,7 @@ impl Client {
     /// # Errors
     /// [`AskError`] if there is no answer; [`AskError::Protocol`] if the agent is too old for this request.
     pub async fn drills(&self) -> Result<Vec<DrillReport>, AskError> {
-        self.drills_page(Request::Drills).await
+        self.queries().drills().await
     }
 
     /// Streams all future events until the [`Watch`] is dropped. It uses a separate connection, so a slow reader delays

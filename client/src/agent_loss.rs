@@ -96,16 +96,16 @@ impl LossAlarm {
         self.knows.store(is_absent, Ordering::Relaxed);
         let advice = match why {
             _ if why.may_not_connect() => {
-                "a group in `socket.owner`, or `socket.mode`, in the agent's configuration lets this user in"
+                "grant access with a group in `socket.owner`, or `socket.mode`, in the agent's configuration"
             }
-            AskError::NoAgent(_) => "start `breakerd`, or name its socket by BREAKERD_SOCKET or in the program",
-            _ => "`breakerctl status` says how it is",
+            AskError::NoAgent(_) => "start `breakerd`, or set the socket path in BREAKERD_SOCKET or in the program",
+            _ => "check the agent with `breakerctl status`",
         };
         let effect = match self.policy {
-            OnAgentLoss::Open | OnAgentLoss::LastKnown(_) => "calls go on without it",
-            OnAgentLoss::Closed => "calls are refused until it does",
+            OnAgentLoss::Open | OnAgentLoss::LastKnown(_) => "calls are allowed unguarded",
+            OnAgentLoss::Closed => "calls are rejected until it is back",
         };
-        tracing::warn!(%why, advice, "the breaker's agent does not answer; {effect}");
+        tracing::warn!(%why, advice, "the breakerd agent is unavailable; {effect}");
     }
 
     /// An agent was found.

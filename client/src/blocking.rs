@@ -197,7 +197,7 @@ impl Service {
     }
 }
 
-const FORKED: &str = "a forked process needs a client of its own";
+const FORKED: &str = "a forked process must create its own client";
 
 #[cfg(test)]
 mod tests {

@@ -4,3 +4,5 @@ pub mod accounts;
 pub mod documents;
 pub mod duration;
 pub mod explain;
+mod incidents;
+pub mod summary;

@@ -92,7 +92,7 @@ impl ByteOrder {
             Self::Little => u16::from_le_bytes(*pair),
             Self::Big => u16::from_be_bytes(*pair),
         });
-        let problem = || "half a character of UTF-16; save the file as UTF-8".to_owned();
+        let problem = || "incomplete UTF-16 character; save the file as UTF-8".to_owned();
         let mut text = String::with_capacity(pairs.len());
         for character in char::decode_utf16(units) {
             match character {

@@ -17,22 +17,22 @@ use crate::wire::{DRILL, Evidence, Failure, Rejection, State, Word, page_nanos};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
     /// No agent is listening, or the connection ended before the answer.
-    #[error("no agent answers: {0}")]
+    #[error("cannot reach the agent: {0}")]
     NoAgent(Arc<str>),
     /// No answer within the deadline, connecting included.
-    #[error("the agent did not answer within {}", humantime::format_duration(*.0))]
+    #[error("the agent did not respond within {}", humantime::format_duration(*.0))]
     Late(Duration),
     /// This client's request queue is full.
-    #[error("too many questions of this process wait for the agent already")]
+    #[error("too many requests to the agent are pending in this process")]
     QueueFull,
     /// The agent has as many connections as it allows.
-    #[error("the agent has as many connections as it allows")]
+    #[error("the agent has reached its connection limit")]
     AgentFull,
     /// The agent's response is malformed or does not match the request.
-    #[error("the agent does not speak this protocol: {0}")]
+    #[error("protocol error: {0}")]
     Protocol(Arc<str>),
     /// The request does not fit in a frame.
-    #[error("cannot be asked: {0}")]
+    #[error("cannot complete the request: {0}")]
     TooLarge(Arc<str>),
     /// The agent did not carry out the request.
     #[error("{}", .0.text)]
@@ -76,7 +76,7 @@ impl<E: std::fmt::Display> std::fmt::Display for CallError<E> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Rejected(rejected) => rejected.fmt(f),
-            Self::Timeout(limit) => write!(f, "no answer within {}", humantime::format_duration(*limit)),
+            Self::Timeout(limit) => write!(f, "the call timed out after {}", humantime::format_duration(*limit)),
             Self::Failed(error) => write!(f, "{error}"),
         }
     }
@@ -111,7 +111,7 @@ impl AskError {
     }
 
     pub(crate) fn not_an_answer() -> Self {
-        Self::protocol("its answer is of another kind than the question")
+        Self::protocol("the response does not match the request")
     }
 
     /// Returns whether the agent's release does not support the request. The request was not sent.
@@ -219,13 +219,15 @@ impl std::fmt::Display for Rejected {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.by.get() {
             Some(RejectedBy::Agent(rejection)) => return write!(f, "{rejection}"),
-            Some(RejectedBy::NoAgent(why)) => return write!(f, "the call is refused for want of an agent: {why}"),
+            Some(RejectedBy::NoAgent(why)) => {
+                return write!(f, "the call is rejected because the agent is unavailable: {why}");
+            }
             Some(RejectedBy::Saturated(most)) => {
-                return write!(f, "the call is refused: {most} are under way, no more may be");
+                return write!(f, "the call is rejected: the limit on calls in flight ({most}) is reached");
             }
             None if self.is_saturated() => {
                 return f
-                    .write_str("the call is refused: the agent did not confirm a slot under max_concurrent in time");
+                    .write_str("the call is rejected: the agent did not confirm a slot under max_concurrent in time");
             }
             None => {
                 if let Some(why) = reasons::of(self.word) {
@@ -237,23 +239,23 @@ impl std::fmt::Display for Rejected {
             State::Open => "open",
             State::ForcedOpen => "forced open",
             State::HalfOpen => "half-open",
-            State::Ramping => "coming back, and only a share of its calls goes",
-            State::Closed | State::Disabled | State::MetricsOnly => "not to be called",
+            State::Ramping => "ramping up, and only a share of calls is allowed",
+            State::Closed | State::Disabled | State::MetricsOnly => "not accepting calls",
         };
         let whose = match self.evidence() {
-            Evidence::Own => "by calls of this host",
-            Evidence::Operator => "by an operator",
-            Evidence::Cluster => "by calls of this host and its peers",
-            Evidence::Hearsay => "by calls of its peers",
+            Evidence::Own => "calls on this host",
+            Evidence::Operator => "an operator",
+            Evidence::Cluster => "calls on this host and its peers",
+            Evidence::Hearsay => "calls on other hosts",
         };
-        write!(f, "the call is refused: its service is {state}, {whose}")
+        write!(f, "the call is rejected: the breaker is {state} (source: {whose})")
     }
 }
 
 impl std::error::Error for Rejected {}
 
 /// The message prefix for a denied connection. It is not a variant, so that applications' matches keep working.
-const MAY_NOT_CONNECT: &str = "this process may not open its socket: ";
+const MAY_NOT_CONNECT: &str = "this process cannot open the socket: ";
 
 /// Marks an [`AskError::Protocol`] for a request that the agent does not support. The enum cannot gain a variant.
-const TOO_OLD: &str = "this agent is too old to be asked that, it speaks version ";
+const TOO_OLD: &str = "the agent is too old for this request; its protocol version is ";

@@ -83,7 +83,7 @@ pub use connection::watch::Watch;
 pub use counters::Counters;
 pub use display::documents::Applied;
 #[doc(hidden)]
-pub use display::{accounts, documents, duration, explain};
+pub use display::{accounts, documents, duration, explain, summary};
 pub use error::{AskError, CallError, Rejected};
 pub use options::{AcquireOptions, DEADLINE_MAX, MeasuredBy, Options};
 pub use wire::{CallReport, Outcome, State};

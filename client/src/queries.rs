@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use crate::error::AskError;
 use crate::wire::{
-    DetailsPage, EventsPage, Member, Mesh, PeerDigest, Reason, Request, Response, ServiceBaseline, ServiceLatency,
-    StatusPage, Verdict, WithPeers,
+    DetailsPage, DrillReport, EventsPage, IncidentsPage, Member, Mesh, PeerDigest, Reason, Request, Response,
+    ServiceBaseline, ServiceLatency, StatusPage, Verdict, WithPeers,
 };
 
 pub use status::{Explanation, FullStatus};
@@ -166,6 +166,22 @@ impl<S: Source> Queries<S> {
         Err(endless("events"))
     }
 
+    /// The latest incidents of one service or of all, on this host or in the cluster.
+    pub async fn incidents(&self, service: Option<&str>, cluster: bool) -> Result<IncidentsPage, AskError> {
+        match self.0.send(Request::Incidents { service: service.map(str::to_owned), cluster }).await? {
+            Response::Incidents(page) => Ok(page),
+            _ => Err(AskError::not_an_answer()),
+        }
+    }
+
+    /// The recent drills, newest first.
+    pub async fn drills(&self) -> Result<Vec<DrillReport>, AskError> {
+        match self.0.send(Request::Drills).await? {
+            Response::Drills(drills) => Ok(drills),
+            _ => Err(AskError::not_an_answer()),
+        }
+    }
+
     /// The cluster members that the agent knows.
     pub async fn members(&self) -> Result<Vec<Member>, AskError> {
         match self.0.send(Request::Members).await? {
@@ -214,7 +230,7 @@ pub fn empty_if_too_old<T: Default>(answer: Result<T, AskError>) -> Result<T, As
 }
 
 fn endless(subject: &str) -> AskError {
-    AskError::protocol(format!("its pages of {subject} have no end"))
+    AskError::protocol(format!("the pagination of {subject} does not end"))
 }
 
 /// Services asked for at a time; with the longest names and reasons some 130 fit in a frame.

@@ -1,4 +1,4 @@
-//! Makes untrusted text safe to display.
+//! Makes untrusted text safe to display, and formats durations, shares and counts.
 //!
 //! Names, reasons and kinds of failures come from other processes and other hosts. An escape sequence in them would drive the
 //! terminal of whoever looks, a direction mark would turn the line around, and an invisible character makes one name look like
@@ -7,6 +7,7 @@
 //! Which characters are invisible is Unicode's property `Default_Ignorable_Code_Point`, and the line separators.
 
 use std::borrow::Cow;
+use std::time::{Duration, SystemTime};
 
 /// Replaces each invisible or control character with `?`.
 ///
@@ -50,17 +51,24 @@ pub fn visible_json(document: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// A time in at most five columns, rounded down: `250ms`, `1.5s`, `12s`, `90m`, `36h`, `12d`.
+/// A duration in at most seven columns: `250ms`, `1.5s`, `99s`, `1m 59s`, `1h 59m`, `4d 3h`. With two units, the smaller
+/// one is rounded to the nearest.
 #[must_use]
 pub fn brief(ms: u64) -> String {
+    let rounded = |unit_ms: u64| ms.saturating_add(unit_ms / 2) / unit_ms;
+    let pair = |small: u64, per_large: u64, [large_unit, small_unit]: [char; 2]| match small % per_large {
+        0 => format!("{}{large_unit}", small / per_large),
+        rest => format!("{}{large_unit} {rest}{small_unit}", small / per_large),
+    };
     let seconds = ms / 1_000;
     match seconds {
         0 => format!("{ms}ms"),
         1..60 if ms % 1_000 >= 100 => format!("{seconds}.{}s", ms % 1_000 / 100),
         1..100 => format!("{seconds}s"),
-        100..6_000 => format!("{}m", seconds / 60),
-        6_000..360_000 => format!("{}h", seconds / 3_600),
-        360_000..86_400_000 => format!("{}d", seconds / 86_400),
+        100..3_600 => pair(rounded(1_000), 60, ['m', 's']),
+        3_600..172_800 => pair(rounded(60_000), 60, ['h', 'm']),
+        172_800..8_640_000 => pair(rounded(3_600_000), 24, ['d', 'h']),
+        8_640_000..86_400_000 => format!("{}d", seconds / 86_400),
         _ => ">999d".to_owned(),
     }
 }
@@ -68,7 +76,36 @@ pub fn brief(ms: u64) -> String {
 /// Like [`brief`], for microseconds.
 #[must_use]
 pub fn brief_us(us: u64) -> String {
-    if us < 1_000 { format!("{us}us") } else { brief(us / 1_000) }
+    match us {
+        0..1_000 => format!("{us}us"),
+        1_000..10_000 if us % 1_000 >= 100 => format!("{}.{}ms", us / 1_000, us % 1_000 / 100),
+        _ => brief(us / 1_000),
+    }
+}
+
+/// A share in at most five columns, rounded down so that only the whole is `100%`; `-` where it is undefined.
+#[must_use]
+pub fn percent(ppm: Option<u32>) -> String {
+    match ppm {
+        None => "-".to_owned(),
+        Some(0) => "0%".to_owned(),
+        Some(1..1_000) => "<0.1%".to_owned(),
+        Some(ppm @ 1_000..100_000) if ppm / 1_000 % 10 != 0 => format!("{}.{}%", ppm / 10_000, ppm / 1_000 % 10),
+        Some(ppm) => format!("{}%", ppm / 10_000),
+    }
+}
+
+/// A count with its noun: `1 host`, `2 hosts`.
+#[must_use]
+pub fn plural(count: u64, noun: &str) -> String {
+    if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
+}
+
+/// The time `ago_ms` before `now` in RFC 3339, to the second.
+#[must_use]
+pub fn time_ago(now: SystemTime, ago_ms: u64) -> String {
+    let at = now.checked_sub(Duration::from_millis(ago_ms)).unwrap_or(SystemTime::UNIX_EPOCH);
+    humantime::format_rfc3339_seconds(at.max(SystemTime::UNIX_EPOCH)).to_string()
 }
 
 fn is_hidden(c: char) -> bool {

@@ -2,9 +2,10 @@
 
 use axum::response::Response as Answer;
 use breaker_client::documents::{
-    AnswerDocument, AppliedDocument, ChangedKeysDocument, EventsDocument, ExplainedDocument, StatusDocument,
+    AnswerDocument, AppliedDocument, ChangedKeysDocument, EventsDocument, ExplainedDocument, HistoryDocument,
+    IncidentsDocument, StatusDocument,
 };
-use breaker_client::wire::{HistoryPage, IncidentsPage, KeysPage, Receipt, Reloaded};
+use breaker_client::wire::{KeysPage, Receipt, Reloaded};
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
@@ -55,12 +56,12 @@ pub(super) fn openapi() -> Value {
     });
     path("/v1/history", "get", {
         let parameters = parameters::<PastOf>(all);
-        reads::<HistoryPage>(all, "history", "The history of services over the last five weeks.", &parameters)
+        reads::<HistoryDocument<'_>>(all, "history", "The history of services over the last five weeks.", &parameters)
     });
     path("/v1/incidents", "get", {
         let parameters = parameters::<PastOf>(all);
         let what = "Periods in which calls were rejected, with their cause and cost.";
-        reads::<IncidentsPage>(all, "incidents", what, &parameters)
+        reads::<IncidentsDocument<'_>>(all, "incidents", what, &parameters)
     });
     path("/v1/config", "get", {
         let parameters = parameters::<Settings>(all);

@@ -13,7 +13,8 @@ use axum::response::Response as Answer;
 use axum::routing::{any, get, post};
 use axum::{Json, Router};
 use breaker_client::documents::{
-    AnswerDocument, Applied, AppliedDocument, ChangedKeysDocument, NameDocument, OperatedDocument, unsaved,
+    AnswerDocument, Applied, AppliedDocument, ChangedKeysDocument, HistoryDocument, IncidentsDocument, NameDocument,
+    OperatedDocument, unsaved,
 };
 use breaker_client::queries::Selection;
 use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, WithPeers};
@@ -85,7 +86,8 @@ async fn service(
     service: Result<Path<String>, PathRejection>,
 ) -> Result<Answer, Problem> {
     let Path(service) = service.map_err(|wrong| Problem::invalid(wrong.body_text()))?;
-    let explanation = context.queries(asker).explanation(&service).await?;
+    // HTTP clients are not told the names of local accounts.
+    let explanation = context.queries(asker).explanation(&service, "").await?;
     json(&explanation.document(wall_clock()).ok_or_else(Problem::bug)?)
 }
 
@@ -203,7 +205,7 @@ async fn history(
 ) -> Result<Answer, Problem> {
     let PastOf { service, cluster } = query(of)?;
     match context.ask(asker, Request::Past { service, cluster }).await? {
-        Response::Past(page) => json(&page),
+        Response::Past(page) => json(&HistoryDocument::new(&page, wall_clock())),
         _ => Err(Problem::bug()),
     }
 }
@@ -215,7 +217,7 @@ async fn incidents(
 ) -> Result<Answer, Problem> {
     let PastOf { service, cluster } = query(of)?;
     match context.ask(asker, Request::Incidents { service, cluster }).await? {
-        Response::Incidents(page) => json(&page),
+        Response::Incidents(page) => json(&IncidentsDocument::new(&page, wall_clock())),
         _ => Err(Problem::bug()),
     }
 }

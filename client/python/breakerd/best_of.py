@@ -23,7 +23,7 @@ class BestOf:
     def __init__(self, *functions: Callable[..., Any], seed: int | None = None) -> None:
         """Takes equivalent functions with the same arguments. If they return awaitables, so does this object."""
         if not functions:
-            raise ValueError("there is nothing to choose from")
+            raise ValueError("at least one candidate is required")
         self._known = [_Known(function) for function in functions]
         self._chance = random.Random(seed)
         self._lock = Lock()

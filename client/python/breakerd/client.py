@@ -54,7 +54,7 @@ class Client:
         self, path: str | os.PathLike[str] | None = None, deadline: float = 0.005, service_name: str | None = None
     ) -> None:
         if not 0 < deadline <= DEADLINE_MAX:
-            raise ValueError(f"a deadline is above 0 and at most {DEADLINE_MAX} seconds, not {deadline}")
+            raise ValueError(f"the deadline must be above 0 and at most {DEADLINE_MAX} seconds, not {deadline}")
         named = os.environ.get("BREAKERD_SOCKET") if path is None else os.fspath(path)
         self._places = [(named, False)] if named else _default_places()
         self._is_named = bool(named)
@@ -98,7 +98,7 @@ class Client:
         Returns False if that takes longer than `timeout` seconds, or the agent is unavailable.
         """
         if not 0 <= timeout <= DEADLINE_MAX:
-            raise ValueError(f"a timeout is between 0 and {DEADLINE_MAX} seconds, not {timeout}")
+            raise ValueError(f"the timeout must be between 0 and {DEADLINE_MAX} seconds, not {timeout}")
         session = self._session
         return not self._backlog if session is None else session.flush(timeout)
 
@@ -133,7 +133,7 @@ class Client:
                 path, state, _, reason, evidence, retry_ms, _, _ = fields
                 rejected = Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_ms and retry_ms / 1e3)
             elif kind != GRANTED:
-                raise ValueError(f"the agent does not say whether it may go: {fields}")
+                raise ValueError(f"unexpected response to an acquire request: {fields}")
         except TROUBLE as trouble:
             return self._without_answer(service, trouble)
         self._unguarded_in_a_row = 0
@@ -203,7 +203,7 @@ class Client:
                 self._is_silent = self._session.was_silent
             self._session = None
             if monotonic() < self._not_before:
-                raise ConnectionError("there was no agent a moment ago")
+                raise ConnectionError("the last attempt to connect failed; waiting to retry")
             # Back off until a connection works, with jitter so that processes do not reconnect together.
             pause = min(PAUSE_MIN * 2 ** min(self._attempts, DOUBLINGS_MAX), PAUSE_MAX)
             self._not_before = monotonic() + pause * random.uniform(0.5, 1)
@@ -220,7 +220,7 @@ class Client:
 
     def _go_unguarded(self, service: Service, trouble: Exception) -> None:
         """Counts the call and warns once per outage: at once if an agent is expected, otherwise after several calls."""
-        _log.debug("a call to %s goes unguarded: %s", service.path, trouble)
+        _log.debug("a call to %s is allowed unguarded: %s", service.path, trouble)
         self._count(unguarded=1, late=isinstance(trouble, TimeoutError))
         self._unguarded_in_a_row += 1
         is_barred = isinstance(trouble, PermissionError)
@@ -231,15 +231,15 @@ class Client:
             return
         _warned.add(place)
         if is_barred:
-            advice = "a group in `socket.owner`, or `socket.mode`, in the agent's configuration lets this user in"
+            advice = "grant access with a group in `socket.owner`, or `socket.mode`, in the agent's configuration"
         elif is_full:
-            advice = "it is full: use one client for each process, and look for a program that leaks connections"
+            advice = "use one client per process, and look for a program that leaks connections"
         elif isinstance(trouble, TimeoutError):
-            advice = "`breakerctl status` says how it is"
+            advice = "check the agent with `breakerctl status`"
         else:
-            advice = "start `breakerd`, or name its socket by BREAKERD_SOCKET or in the program"
+            advice = "start `breakerd`, or set the socket path in BREAKERD_SOCKET or in the program"
         why = trouble.__context__ if isinstance(trouble.__context__, ConnectionError) else trouble
-        _log.warning("calls go unguarded, the breaker's agent does not answer: %s; %s", why, advice)
+        _log.warning("the breakerd agent is unavailable, so calls are allowed unguarded: %s; %s", why, advice)
 
 
 def _report(session: Session, service: Service, permit: int, call: Call) -> None:
@@ -275,7 +275,7 @@ def _connect(places: list[tuple[str, bool]]) -> socket.socket:
             line.connect(path)
             _, owner, _ = struct.unpack("3i", line.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
             if is_shared and owner not in (0, os.geteuid()):
-                raise ConnectionError(f"its agent is run by uid {owner}, neither this user nor root")
+                raise ConnectionError(f"its agent runs as uid {owner}, which is neither this user nor root")
             if is_shared and owner and not _is_ours(os.path.dirname(path)):
                 raise ConnectionError("its directory belongs to another user")
             return line

@@ -15,10 +15,15 @@ class Rejected(Exception):
         self.retry_after = retry_after  # Seconds from now; None if unknown.
 
     def __str__(self) -> str:
-        return f"calls to {self.service} are refused: {self.reason}"
+        return f"calls to {self.service} are rejected: {self.reason}"
 
 
 # Indexed as in the protocol and on the page. The last entry treats a newer agent's unknown state as open.
 STATES = ("closed", "open", "half_open", "forced_open", "disabled", "metrics_only", "ramping", "open")
 EVIDENCE = ("own", "operator", "cluster", "hearsay")
-WHOSE = {"own": "this host", "operator": "an operator", "cluster": "this host and its peers", "hearsay": "its peers"}
+WHOSE = {
+    "own": "calls on this host",
+    "operator": "an operator",
+    "cluster": "calls on this host and its peers",
+    "hearsay": "calls on other hosts",
+}

@@ -53,8 +53,8 @@ class Service:
 
     def __init__(self, client: AgentClient, path: str) -> None:
         if len(path.encode()) > NAME_MAX or not NAME.fullmatch(path):
-            expected = f"1 to 4 words with / between them, without spaces or *, {NAME_MAX} bytes in all"
-            raise ValueError(f"{path[:NAME_MAX]!r} is no service's name: expected {expected}")
+            expected = f"1 to 4 segments separated by /, without spaces or *, at most {NAME_MAX} bytes"
+            raise ValueError(f"{path[:NAME_MAX]!r} is not a valid service name: expected {expected}")
         self.path = path
         self._client = client
         # The page's last decision that allowed all calls, or `NO_TURN`.
@@ -234,7 +234,7 @@ class Service:
             tally.refused.append(None)
         state, evidence = STATES[word >> STATE_AT & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
         if purpose_of(words, word) == PROBE:
-            return Rejected(self.path, "half_open", "half-open, and another call may take the next probe", evidence, None)
+            return Rejected(self.path, "half_open", "the breaker is half-open; only probes are allowed", evidence, None)
         return Rejected(self.path, state, "the agent did not confirm a slot for the call in time", evidence, None)
 
     def _acquire_to_hold(self) -> Permit:
@@ -322,7 +322,8 @@ class Service:
             path, state, _, reason, evidence, _, _, _ = told
             return Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_after)
         state, evidence = STATES[decision & 7], EVIDENCE[word >> EVIDENCE_AT & 3]
-        return Rejected(self.path, state, f"{state}, by the evidence of {WHOSE[evidence]}", evidence, retry_after)
+        reason = f"the breaker is {state.replace('_', '-')} (source: {WHOSE[evidence]})"
+        return Rejected(self.path, state, reason, evidence, retry_after)
 
     def _take_reason(self, decision: int, rejection: Answer) -> None:
         if self._reason[0] == decision:

@@ -240,10 +240,10 @@ class Session:
     def _speaking(self, wait: float) -> Iterator[None]:
         """Locks the connection for this thread. Any `TROUBLE` other than a time-out closes it."""
         if not self._lock.acquire(timeout=wait):
-            raise TimeoutError("others wait for the agent already")
+            raise TimeoutError("timed out behind other requests to the agent")
         try:
             if self.is_over:
-                raise ConnectionError("the connection has ended")
+                raise ConnectionError("the connection was closed")
             yield
         except TimeoutError:
             raise
@@ -268,7 +268,7 @@ class Session:
                         send()
                     self._hear(wait)
                     if monotonic() > until + QUEUEING_MAX and not is_answered():
-                        raise TimeoutError("the agent does not answer in time")
+                        raise TimeoutError("the agent did not respond in time")
             except TimeoutError:
                 # The reporting thread reads the late answer if no other request does.
                 self.wake()
@@ -343,10 +343,10 @@ class Session:
                 return self._hear(0)
             if silence > PATIENCE:
                 self.was_silent = True
-                raise ConnectionError("the agent has stopped answering") from None
-            raise TimeoutError("the agent does not answer in time") from None
+                raise ConnectionError("the agent has stopped responding") from None
+            raise TimeoutError("the agent did not respond in time") from None
         if not heard:
-            raise ConnectionError("the agent has hung up")
+            raise ConnectionError("the agent closed the connection")
         self._heard += heard
         self._silent_since = None
         if self._version:
@@ -375,7 +375,7 @@ class Session:
             question, answer = decode(bytes(self._heard[4:end]))
             del self._heard[:end]
             if question not in self._owed:
-                raise ValueError(f"the agent answers question {question}, which was not asked")
+                raise ValueError(f"response to unknown request {question}")
             self.has_served = True
             self._owed.pop(question)(answer)
             if self._backlog:
@@ -432,7 +432,7 @@ class Session:
                     pause = None
         with self._lock:
             for then in self._owed.values():
-                then((FAILED, None, "the connection has ended"))
+                then((FAILED, None, "the connection was closed"))
         self.count(reports_lost=len(self._reports) + sum(tally.lost() for tally in self._all_tallies()))
 
     def _all_tallies(self) -> list[Tally]:
@@ -527,7 +527,7 @@ class Session:
             self._beat = (beat, now)
         elif now - self._beat[1] > BEAT_MAX:
             self.was_silent = True
-            raise ConnectionError("the agent's page stands still")
+            raise ConnectionError("the agent's heartbeat has stopped")
 
 
 # Errors in talking to the agent: a failed connection, a malformed message, or no thread available.

@@ -58,7 +58,7 @@ def _unpack_one(kind: str, rest: io.BytesIO) -> Any:
 def _exactly(count: int, rest: io.BytesIO) -> bytes:
     taken = rest.read(min(count, FRAME_MAX))
     if len(taken) < count:
-        raise ValueError("the message ends too soon")
+        raise ValueError("the message is truncated")
     return taken
 
 
@@ -66,11 +66,11 @@ def version_of(welcome: bytes) -> int:
     """Returns the version that the agent chose. Raises `ConnectionError` if the handshake failed."""
     magic, version, code = struct.unpack("<4sHH", welcome)
     if magic == MAGIC and code == FULL:
-        raise AgentFullError("the agent has as many connections as it allows")
+        raise AgentFullError("the agent has reached its connection limit")
     if magic == MAGIC and code == NO_COMMON_VERSION:
-        raise ConnectionError(f"the agent speaks the protocol up to version {version}, this client from {VERSION_MIN}")
+        raise ConnectionError(f"the agent supports protocol versions up to {version}; {VERSION_MIN} is required")
     if magic != MAGIC or code != 0 or not VERSION_MIN <= version <= VERSION_MAX:
-        raise ConnectionError(f"expected a welcome to version {VERSION_MIN} to {VERSION_MAX}, got {welcome!r}")
+        raise ConnectionError(f"expected a handshake for version {VERSION_MIN} to {VERSION_MAX}, got {welcome!r}")
     return int(version)
 
 

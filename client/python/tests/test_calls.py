@@ -74,7 +74,7 @@ class Calls(Stage):
         for rejected in (by_page, by_agent):
             self.assertEqual((rejected.service, rejected.state, rejected.evidence), ("payments", "open", "own"))
             self.assertTrue(rejected.retry_after and 25 < rejected.retry_after <= 60, rejected.retry_after)
-            self.assertEqual(str(rejected), "calls to payments are refused: 3 failures in a row (limit 3)")
+            self.assertEqual(str(rejected), "calls to payments are rejected: 3 failures in a row (limit 3)")
         wait_for("refusals to be told", lambda: agent.service("payments")["rejected"] >= 2)
         self.assertEqual(agent.service("payments")["window"]["consecutive_failures"], 3)
 

@@ -164,4 +164,4 @@ class Load(Stage):
                 with listener.accept()[0] as line:
                     line.sendall(b"BRKD\0\0\2\0")
                     self.assertFalse(permit.result().guarded)
-        self.assertRegex(logs.output[0], "as many connections as it allows; it is full")
+        self.assertRegex(logs.output[0], "reached its connection limit; use one client")

@@ -24,7 +24,7 @@ use crate::wire::{Pick, Purpose};
 /// # Errors
 /// [`Rejected`] if the call is refused. If no agent answers, the call goes ahead by default, and the permit is
 /// [`crate::Standing::Unguarded`].
-#[must_use = "nothing is asked before it is awaited"]
+#[must_use = "it does nothing unless awaited"]
 pub struct Acquire<'s> {
     client: &'s Client,
     entry: &'s Arc<ServiceEntry>,

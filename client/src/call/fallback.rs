@@ -135,7 +135,7 @@ impl Service {
         let plain = self.with_fallback();
         let rule = match self.client().ask(Request::Fallback { service: self.path().to_owned() }).await? {
             Response::Fallback(rule) => rule,
-            _ => return Err(AskError::protocol("a question for a fallback was answered by something else")),
+            _ => return Err(AskError::protocol("unexpected response to a fallback request")),
         };
         Ok(match rule {
             FallbackRule::Off | FallbackRule::DegradedFunction => plain,
@@ -148,7 +148,7 @@ impl Service {
                 let value = serde_json::from_str(&json);
                 plain.or_default(value.map_err(|why| {
                     AskError::TooLarge(
-                        format!("the configured default_value of {} does not fit: {why}", self.path()).into(),
+                        format!("the configured default_value of {} has the wrong type: {why}", self.path()).into(),
                     )
                 })?)
             }

@@ -28,7 +28,7 @@ use crate::wire::{self, CallReport, Outcome, Receipt, Request, Response, Retry};
 ///
 /// It borrows the handle that issued it, because reference counting would cost more than the rest of the call.
 /// [`Permit::into_owned`] removes the borrow.
-#[must_use = "a permit dropped without a word says that the caller has given up"]
+#[must_use = "a permit that is dropped without a report counts as an abandoned call"]
 #[derive(Debug)]
 pub struct Permit<'s>(PermitKind<'s>);
 
@@ -408,7 +408,7 @@ impl<'s> Permit<'s> {
         let Some(request) = request else { return Ok(None) };
         match boxed.client.exchange(request, connection, boxed.client.deadline()).await?.response {
             Response::Reported(receipt) => Ok(Some(receipt)),
-            _ => Err(AskError::protocol("a report was not answered by a receipt")),
+            _ => Err(AskError::protocol("unexpected response to a report")),
         }
     }
 

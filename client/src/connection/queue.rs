@@ -90,7 +90,7 @@ impl QueueReceiver {
 }
 
 pub(crate) fn task_gone() -> AskError {
-    AskError::NoAgent("this client's background task has ended".into())
+    AskError::NoAgent("this client's background task has stopped".into())
 }
 
 /// More tasks than a process starts at once. Their requests take about 20 MB.

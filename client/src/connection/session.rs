@@ -134,7 +134,7 @@ impl Session {
                     let due = self.quiet_since + self.silence_timeout;
                     if Instant::now() >= due {
                         self.liveness.found_silent();
-                        return Err(AskError::NoAgent("it has stopped answering".into()));
+                        return Err(AskError::NoAgent("it has stopped responding".into()));
                     }
                     silence.as_mut().reset(due);
                 }
@@ -274,7 +274,7 @@ impl Session {
             None => return Err(connection_ended()),
         };
         let Some(reply) = self.pending.remove(&frame.id) else {
-            return Err(AskError::protocol(format!("it answers question {}, which was not asked", frame.id)));
+            return Err(AskError::protocol(format!("response to unknown request {}", frame.id)));
         };
         self.quiet_since = Instant::now();
         self.is_unwritten = !self.out.is_empty();
@@ -367,7 +367,7 @@ fn note_written(written: std::io::Result<usize>) -> Result<(), AskError> {
 }
 
 pub(crate) fn connection_ended() -> AskError {
-    AskError::NoAgent("the connection has ended".into())
+    AskError::NoAgent("the connection was closed".into())
 }
 
 /// The most pending requests per connection: the default queue length, and a reasonable amount for an agent to hold for

@@ -93,7 +93,7 @@ impl ConnectionTask {
         let opened = timeout(self.silence_timeout, self.connector.open()).await;
         opened.unwrap_or_else(|_| {
             self.liveness.found_silent();
-            Err(AskError::NoAgent("it does not say hello".into()))
+            Err(AskError::NoAgent("the handshake timed out".into()))
         })
     }
 

@@ -109,7 +109,7 @@ impl Connector {
         let left = Arc::new(Mutex::new(Some(stream)));
         Self::new(move || {
             let taken = left.lock().unwrap_or_else(PoisonError::into_inner).take();
-            async move { taken.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the one stream has ended")) }
+            async move { taken.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the supplied stream is closed")) }
         })
     }
 
@@ -135,7 +135,7 @@ impl Connector {
                 Err(AskError::protocol(format!("the agent chose version {version}, which was not offered")))
             }
             Ok(Greeting::NoCommonVersion { agent_max }) => Err(AskError::protocol(format!(
-                "the agent speaks the protocol up to version {agent_max}, this client from version {}",
+                "the agent supports protocol versions up to {agent_max}, but this client needs at least {}",
                 VERSIONS.min
             ))),
             Ok(Greeting::Full) => Err(AskError::AgentFull),
@@ -231,7 +231,7 @@ async fn connect(location: &SocketLocation, uid: u32) -> io::Result<UnixStream> 
     if let SocketLocation::Shared(path) = location {
         let owner = stream.peer_cred()?.uid();
         if owner != uid && owner != ROOT {
-            let stranger = format!("its agent is run by uid {owner}, neither this user nor root");
+            let stranger = format!("its agent runs as uid {owner}, which is neither this user nor root");
             return Err(io::Error::other(stranger));
         }
         if owner != ROOT && !path.parent().is_some_and(is_ours) {

@@ -29,7 +29,7 @@ impl Watch {
         match read(frames.next().await)? {
             Response::Watching => Ok(Self { frames, has_ended: false }),
             Response::Failed(failure) => Err(AskError::Failed(failure)),
-            _ => Err(AskError::protocol("a watch did not begin by saying so")),
+            _ => Err(AskError::protocol("unexpected response to a watch request")),
         }
     }
 }
@@ -44,7 +44,7 @@ impl EventStream for Watch {
         let event = match read(ready!(self.frames.poll_next_unpin(context))) {
             Ok(Response::Event(event)) => Ok(event),
             Ok(Response::Failed(failure)) => Err(AskError::Failed(failure)),
-            Ok(_) => Err(AskError::protocol("a watch was told something that is no event")),
+            Ok(_) => Err(AskError::protocol("unexpected message in the event stream")),
             Err(error) => Err(error),
         };
         self.has_ended = event.is_err();
@@ -61,9 +61,7 @@ impl std::fmt::Debug for Watch {
 fn read(frame: Option<Result<ResponseFrame, WireError>>) -> Result<Response, AskError> {
     match frame {
         Some(Ok(ResponseFrame { id: WATCH_ID, response })) => Ok(response),
-        Some(Ok(ResponseFrame { id, .. })) => {
-            Err(AskError::protocol(format!("it answers question {id}, which was not asked")))
-        }
+        Some(Ok(ResponseFrame { id, .. })) => Err(AskError::protocol(format!("response to unknown request {id}"))),
         Some(Err(error)) => Err(broken(error)),
         None => Err(connection_ended()),
     }

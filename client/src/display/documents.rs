@@ -7,12 +7,15 @@ use std::time::SystemTime;
 
 use serde::Serialize;
 
+use super::summary::drill_of;
 use crate::wire::{
-    Action, AgentStatus, CheckedService, Deploy, DetailsPage, Event, EventsPage, FirstFailure, HostProxy, KeysPage,
-    KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason, RecordedEvent,
-    Rejection, Retry, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, Standing, StatusPage,
-    WarningStatus,
+    Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
+    KeysPage, KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason,
+    RecordedEvent, Rejection, Retry, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, Standing,
+    StatusPage, WarningStatus,
 };
+
+pub use super::incidents::{HistoryDocument, IncidentsDocument};
 
 // The name of earlier releases.
 pub use self::baseline_of as usual_of;
@@ -27,11 +30,11 @@ pub struct StatusDocument<'a> {
     pub services: Vec<ServiceDocument<'a>>,
     /// What to ask for `after` to get the next page; `null` on the last.
     pub next: Option<&'a str>,
-    /// What is amiss with the agent itself.
+    /// Problems of the agent itself.
     pub notices: &'a [Reason],
     /// The proxies of all hosts.
     pub proxies: &'a [HostProxy],
-    /// Health checks: of the one service asked for, or of those in trouble.
+    /// Health checks: of the one service asked for, or of the unhealthy ones.
     pub checks: &'a [CheckedService],
 }
 
@@ -53,7 +56,9 @@ pub struct ServiceDocument<'a> {
     exceeded: Option<LimitExceeded>,
     /// Whether it is being deployed.
     deploy: Option<&'a Deploy>,
-    /// The refusal that a call would meet now, where that was asked for.
+    /// The running drill that affects it.
+    drill: Option<&'a DrillReport>,
+    /// The rejection that a call would get now; only for a single service.
     #[serde(skip_serializing_if = "Option::is_none")]
     refusal: Option<&'a Rejection>,
 }
@@ -70,28 +75,28 @@ struct BesideDocument<'a> {
     unseen: &'a [String],
 }
 
-/// One service with all that is known of it, and why it is as it is.
+/// The full status of one service, with an explanation.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ExplainedDocument<'a> {
     #[serde(flatten)]
     service: ServiceDocument<'a>,
-    /// Why it is as it is, and what happens next, in sentences.
+    /// Sentences that explain its state and what happens next.
     explanation: &'a [String],
-    /// What each host says that has had trouble with it, this one included.
+    /// The report of each host that has seen it fail, including this one.
     hosts: &'a [PeerDigest],
     /// The last things that happened to it, the oldest first.
     events: Vec<EventDocument<'a>>,
 }
 
-/// Whether a call may go ahead.
+/// Whether a call is allowed.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(untagged)]
 pub enum AnswerDocument<'a> {
-    /// It may.
+    /// The call is allowed.
     Granted(GrantedDocument<'a>),
-    /// It may not.
+    /// The call is rejected.
     Refused(RefusedDocument<'a>),
 }
 
@@ -201,7 +206,7 @@ pub struct OperatedDocument<'a> {
     pub action: Action,
     /// For how long it holds, in milliseconds; `null` until another action.
     pub for_ms: Option<u64>,
-    /// What the operator said.
+    /// The operator's reason.
     pub reason: Option<&'a str>,
     /// How the name is known.
     #[serde(flatten)]
@@ -235,7 +240,7 @@ pub struct EventDocument<'a> {
     /// Its id, where it has one: what to read on from.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<String>,
-    /// When it happened, by the clock of who tells it.
+    /// When it happened, by the clock of the host that reports it.
     at: String,
     #[serde(flatten)]
     event: &'a Event,
@@ -253,6 +258,7 @@ impl<'a> StatusDocument<'a> {
             usually_failing_ppm: None,
             exceeded: None,
             deploy: None,
+            drill: None,
             refusal,
         };
         Self {
@@ -276,6 +282,15 @@ impl<'a> StatusDocument<'a> {
     pub fn with_latency(self, latency: &'a [ServiceLatency]) -> Self {
         let services = self.services.into_iter().map(|service| service.with_latency(latency)).collect();
         Self { services, ..self }
+    }
+
+    /// Adds running drills.
+    #[must_use]
+    pub fn with_drills(mut self, drills: &'a [DrillReport]) -> Self {
+        for service in &mut self.services {
+            service.drill = drill_of(drills, &service.status.service);
+        }
+        self
     }
 
     /// Adds baselines.

@@ -12,7 +12,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     let digit_before_month = |(at, _): (usize, &str)| text[..at].trim_end().ends_with(|c: char| c.is_ascii_digit());
     let is_unit = |(at, _): &(usize, &str)| !text[at + 1..].starts_with(char::is_alphabetic);
     if text.match_indices('M').filter(is_unit).any(digit_before_month) {
-        return Err("M could be minutes or months: write m for minutes, or days as d".to_owned());
+        return Err("M could mean minutes or months: use m for minutes, or d for days".to_owned());
     }
     humantime::parse_duration(text.trim()).map_err(|error| error.to_string())
 }

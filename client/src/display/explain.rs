@@ -3,14 +3,14 @@
 //!
 //! The cause comes from past events, because a half-open breaker's status no longer says why it opened.
 
-use crate::text::brief;
+use super::accounts::user;
+use super::summary::{Health, Summary, drill_notice, kind};
+use crate::text::{brief, percent, plural};
 use crate::wire::{
-    Event, Evidence, OpeningStep, PeerDigest, Phase, Reason, RecordedEvent, Recovery, Rejection, ServiceDetails,
-    ServiceStatus, ShareChange, State,
+    Event, OpeningStep, Reason, RecordedEvent, Recovery, Rejection, ServiceDetails, ServiceStatus, ShareChange, State,
 };
 
-/// Returns the sentences, most important first. `events` are the service's recent events, oldest first; `refusal` is
-/// the rejection that a call would get now.
+/// Like [`Summary::explain`], without drills, incidents and user names. Earlier releases have this function.
 #[must_use]
 pub fn explain(
     service: &ServiceStatus,
@@ -18,206 +18,249 @@ pub fn explain(
     refusal: Option<&Rejection>,
     events: &[RecordedEvent],
 ) -> Vec<String> {
-    let above = refusal.filter(|refusal| refusal.service != service.service);
-    let sentences = [
-        Some(what(service, details)),
-        above.map(|refusal| format!("But {} above it refuses them: {}.", refusal.service, plain(&refusal.reason))),
-        why(service, events),
-        warning(service, events),
-        deployed(events),
-        refused_elsewhere(service),
-        evidence(service),
-        first(details),
-        held_back(service, events),
-        next(service),
-    ];
-    sentences.into_iter().flatten().collect()
+    Summary { details, ..Summary::of(service) }.explain(refusal, events)
 }
 
-/// What is done with its calls.
-fn what(service: &ServiceStatus, details: Option<&ServiceDetails>) -> String {
-    let name = &service.service;
-    let shadow = details.is_some_and(|details| details.enforced_ppm == 0);
-    match (service.state, service.recovery) {
-        (State::Open | State::HalfOpen, _) if shadow => {
-            format!("Calls to {name} go, though its breaker is open: its policy is in shadow mode (enforce: 0%).")
-        }
-        (State::Closed, _) => format!("Calls to {name} go."),
-        (State::Open, _) => format!("Calls to {name} are refused."),
-        (State::HalfOpen, _) => format!("Calls to {name} are refused, but for a few that probe it."),
-        (State::Ramping, Some(Recovery::Ramping { share_ppm: 1_000_000, .. })) => {
-            format!("All calls to {name} go again, and are watched.")
-        }
-        (State::Ramping, Some(Recovery::Ramping { share_ppm, .. })) => {
-            format!("{name} comes back: {} of its calls go.", share(share_ppm))
-        }
-        (State::Ramping, _) => format!("{name} comes back: a share of its calls goes."),
-        (State::ForcedOpen, _) => format!("An operator has all calls to {name} refused."),
-        (State::Disabled, _) => format!("An operator has turned the breaker of {name} off: all calls go."),
-        (State::MetricsOnly, _) => format!("An operator lets the breaker of {name} only count: all calls go."),
+impl Summary<'_> {
+    /// Returns the sentences, most important first. `events` are the service's recent events, oldest first; `refusal`
+    /// is the rejection that a call would get now.
+    #[must_use]
+    pub fn explain(&self, refusal: Option<&Rejection>, events: &[RecordedEvent]) -> Vec<String> {
+        let service = self.status;
+        let ancestor = refusal.filter(|refusal| refusal.service != service.service);
+        let sentences = [
+            self.verdict()
+                .filter(|_| self.health() != Health::Overridden)
+                .map(|verdict| format!("{}: {verdict}.", service.service)),
+            Some(ancestor.map_or_else(|| calls(self), |refusal| rejected_by_parent(service, refusal))),
+            self.drill.map(|drill| drill_notice(drill, self.passwd)),
+            enforcement(self),
+            why(self, events),
+            warning(service, events),
+            deployed(events, self.passwd),
+            source(self),
+            first_failure(self),
+            last_step(service, events),
+            self.still_failing().map(|ms| format!("It is still failing: the last failure here was {} ago.", brief(ms))),
+            next(service),
+        ];
+        sentences.into_iter().flatten().collect()
     }
 }
 
-/// Whether its calls are unusual, and which service began it.
+/// What happens to its calls.
+fn calls(summary: &Summary<'_>) -> String {
+    let ServiceStatus { service: name, state, recovery, .. } = summary.status;
+    match (state, recovery) {
+        (State::ForcedOpen, _) => format!("{name} is forced open: all calls are rejected."),
+        (State::Disabled, _) => {
+            format!("The breaker of {name} is disabled: all calls are allowed and none is recorded.")
+        }
+        (State::MetricsOnly, _) => format!("{name} is in metrics-only mode: all calls are allowed and recorded."),
+        (State::Closed, _) if summary.drill.is_some() => {
+            format!("Calls to {name} are allowed, except those that a drill rejects.")
+        }
+        _ if summary.is_shadow() => format!("Calls to {name} are allowed."),
+        (State::Closed, _) if summary.health() == Health::DownElsewhere => {
+            "This host has not called it recently, and may reject the next call.".to_owned()
+        }
+        (State::Closed | State::Ramping, None | Some(Recovery::Ramping { share_ppm: 1_000_000, .. })) => {
+            format!("Calls to {name} are allowed.")
+        }
+        (State::Closed | State::Ramping, Some(Recovery::Ramping { share_ppm, .. })) => {
+            format!("{} of calls to {name} are allowed.", percent(Some(*share_ppm)))
+        }
+        (State::Open, _) => format!("Calls to {name} are rejected."),
+        (State::HalfOpen, _) | (_, Some(Recovery::Waiting { .. } | Recovery::Probing { .. })) => {
+            format!("Calls to {name} are rejected, except for probes.")
+        }
+    }
+}
+
+fn rejected_by_parent(service: &ServiceStatus, refusal: &Rejection) -> String {
+    format!("Calls to {} are rejected by its parent {}: {}.", service.service, refusal.service, plain(&refusal.reason))
+}
+
+/// What a fully enforced policy would have done.
+fn enforcement(summary: &Summary<'_>) -> Option<String> {
+    let calls = summary.status.would_refuse;
+    match summary.details?.enforced_ppm {
+        0 => Some(format!("Shadow mode (enforce: 0%): this host would have rejected {}.", plural(calls, "call"))),
+        1_000_000.. => None,
+        ppm => Some(format!(
+            "The policy is enforced for {} of calls: at 100%, this host would have rejected {}.",
+            percent(Some(ppm)),
+            plural(calls, "more call")
+        )),
+    }
+}
+
+/// Whether its calls deviate from the baseline, and which service is the cause.
 fn warning(service: &ServiceStatus, events: &[RecordedEvent]) -> Option<String> {
     let last =
         events.iter().rev().find(|recorded| matches!(recorded.event, Event::Warning { .. } | Event::TooSlow { .. }))?;
     let ago = brief(last.ago_ms);
     let (what, first_cause) = match &last.event {
         Event::Warning { first_cause, failing: true, over: false, .. } => {
-            (format!("It has failed more than usual for {ago}"), first_cause)
+            (format!("Its failure rate has been above the baseline for {ago}"), first_cause)
         }
         Event::Warning { first_cause, over: false, .. } => {
-            (format!("It has been slower than usual for {ago}"), first_cause)
+            (format!("Its latency has been above the baseline for {ago}"), first_cause)
         }
         Event::TooSlow { first_cause, exceeded, .. } => {
-            (format!("It has been slower than its policy says for {ago} ({exceeded})"), first_cause)
+            (format!("Its latency has been above the policy's limit for {ago} ({exceeded})"), first_cause)
         }
         _ => return None,
     };
-    let because = if *first_cause == service.service { String::new() } else { format!(", because {first_cause} is") };
-    Some(format!("{what}{because}."))
+    let cause = if *first_cause == service.service { String::new() } else { format!(", caused by {first_cause}") };
+    Some(format!("{what}{cause}."))
 }
 
 /// Whether it is being deployed.
-fn deployed(events: &[RecordedEvent]) -> Option<String> {
+fn deployed(events: &[RecordedEvent], passwd: &str) -> Option<String> {
     let deploys = events.iter().rev().filter_map(|recorded| match &recorded.event {
         Event::Deploy { deploy, .. } => Some((recorded.ago_ms, deploy)),
         _ => None,
     });
     let (ago, deploy) = deploys.take(1).find(|(ago, deploy)| *ago < deploy.ends_in_ms)?;
-    let said = deploy.reason.as_ref().map(|said| format!(": {said}")).unwrap_or_default();
-    Some(format!("User {} said {} ago that it is being deployed{said}.", deploy.uid, brief(ago)))
+    let reason = deploy.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+    Some(format!("A deploy was announced by {} {} ago{reason}.", user(passwd, deploy.uid), brief(ago)))
 }
 
-/// Since when, and why.
-fn why(service: &ServiceStatus, events: &[RecordedEvent]) -> Option<String> {
+/// Why the breaker is in its state.
+fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
+    let service = summary.status;
     if let Some(operator) = &service.operator {
-        let said = operator.reason.as_ref().map(|said| format!(", who said: {said}")).unwrap_or_default();
-        return Some(format!("That was user {}, {} ago{said}.", operator.uid, brief(service.since_ms)));
+        let reason = operator.reason.as_ref().map_or("; no reason given".to_owned(), |reason| format!(": {reason}"));
+        return Some(format!("Set by {} {} ago{reason}.", user(summary.passwd, operator.uid), brief(service.since_ms)));
     }
-    if service.state == State::Closed {
-        let window = &service.window;
-        let calls = match window.total {
-            0 => "It had no calls lately".to_owned(),
-            calls => format!("Of its last {} {} failed", many(calls), window.failed),
-        };
-        let since = |reason: &Reason| format!("; it closed {} ago: {}", brief(service.since_ms), plain(reason));
-        let closed = service.reason.as_ref().map(since).unwrap_or_default();
-        return Some(format!("{calls}{closed}."));
+    let window = &service.window;
+    let recent = match window.total {
+        0 => "There were no recent calls".to_owned(),
+        calls => format!("{} of the last {} failed", window.failed, plural(calls, "call")),
+    };
+    match summary.health() {
+        Health::DownElsewhere => None,
+        Health::Degraded if service.is_degraded() => {
+            Some(format!("{recent}. Rejecting calls did not help, so only retries are stopped."))
+        }
+        Health::Degraded => Some(format!("{recent}, which is below the trip threshold.")),
+        Health::Healthy | Health::Overridden => {
+            let closed = |reason| format!(". The breaker closed {} ago: {}", brief(service.since_ms), plain(reason));
+            Some(format!("{recent}{}.", service.reason.as_ref().map(closed).unwrap_or_default()))
+        }
+        Health::Down | Health::Recovering => {
+            let current = || service.reason.as_ref().map(|reason| format!("Reason: {}.", plain(reason)));
+            last_trip(events).or_else(current)
+        }
     }
-    // Find the latest trip, ignoring failed probes.
-    let opened = events.iter().rev().find_map(|recorded| match &recorded.event {
+}
+
+/// Describes the latest trip, ignoring failed probes.
+fn last_trip(events: &[RecordedEvent]) -> Option<String> {
+    events.iter().rev().find_map(|recorded| match &recorded.event {
         Event::Transition {
             from: State::Closed | State::Ramping | State::MetricsOnly,
             to: State::Open,
             reason,
             ..
-        } => Some((recorded.ago_ms, reason)),
+        } => Some(format!("The breaker opened {} ago: {}.", brief(recorded.ago_ms), plain(reason))),
         _ => None,
-    });
-    let now = || service.reason.as_ref().map(|reason| (service.since_ms, reason));
-    opened.or_else(now).map(|(ago, reason)| format!("It opened {} ago: {}.", brief(ago), plain(reason)))
-}
-
-/// Warns that other hosts refuse a service that this host has not called yet.
-fn refused_elsewhere(service: &ServiceStatus) -> Option<String> {
-    let refuses = |peer: &&PeerDigest| matches!(peer.state, State::Open | State::HalfOpen);
-    let others = service.peers.iter().filter(refuses).count();
-    let is_unused = service.state == State::Closed && service.window.total == 0;
-    let (hosts, refuse) = if others == 1 { ("host", "refuses") } else { ("hosts", "refuse") };
-    (is_unused && others > 0)
-        .then(|| format!("But {others} other {hosts} {refuse} them, and this one may do so from the next call on."))
-}
-
-/// On whose evidence.
-fn evidence(service: &ServiceStatus) -> Option<String> {
-    if service.operator.is_some() || !matches!(service.state, State::Open | State::HalfOpen) {
-        return None;
-    }
-    let opening = service.cluster.as_ref().and_then(|cluster| cluster.opening.as_ref());
-    let opening = opening.filter(|opening| opening.phase != Phase::Closed);
-    Some(match opening.map(|opening| opening.evidence) {
-        Some(Evidence::Hearsay) => "The calls of other hosts say so; this host's own did not fail.".to_owned(),
-        Some(_) => "The calls of this host and of its peers say so.".to_owned(),
-        None if service.is_refused_for_its_checks() => "No call says so, but its health checks.".to_owned(),
-        None => "This host's own calls say so.".to_owned(),
     })
 }
 
-/// Names the first known failure.
-fn first(details: Option<&ServiceDetails>) -> Option<String> {
-    let first = details?.first_failure.as_ref()?;
-    let kind = first.kind.as_ref().map(|kind| format!(" ({kind})")).unwrap_or_default();
-    Some(format!("The first failure that this host knows of was {} ago on {}{kind}.", brief(first.ago_ms), first.node))
+/// On whose evidence the breaker is open.
+fn source(summary: &Summary<'_>) -> Option<String> {
+    let source = match summary.opening() {
+        _ if summary.health() != Health::Down => return None,
+        Some(_) if summary.is_hearsay() => "failed calls on other hosts. This host's own calls did not fail",
+        Some(_) => "failed calls on this host and its peers",
+        None if summary.status.is_refused_for_its_checks() => "health checks. No real call has failed",
+        None => "calls on this host",
+    };
+    Some(format!("Source: {source}."))
+}
+
+/// Names the first known failure, unless the outage is known to be older.
+fn first_failure(summary: &Summary<'_>) -> Option<String> {
+    let first = summary.details?.first_failure.as_ref()?;
+    if summary.health() == Health::DownElsewhere && first.ago_ms < summary.lasted_ms() {
+        return None;
+    }
+    let kind = first.kind.as_deref().map(|name| format!(" ({})", kind(name))).unwrap_or_default();
+    Some(format!("The first known failure was {} ago on {}{kind}.", brief(first.ago_ms), first.node))
 }
 
 /// Describes the latest step or setback of the recovery.
-fn held_back(service: &ServiceStatus, events: &[RecordedEvent]) -> Option<String> {
+fn last_step(service: &ServiceStatus, events: &[RecordedEvent]) -> Option<String> {
     if !matches!(service.state, State::Open | State::HalfOpen | State::Ramping) {
         return None;
     }
-    events
-        .iter()
-        .rev()
-        .find_map(|recorded| {
-            let ago = brief(recorded.ago_ms);
-            match &recorded.event {
-                Event::Share { share_ppm, why, .. } if service.state == State::Ramping => Some(match why {
-                    ShareChange::Borne => format!("It got its share {ago} ago, because its calls went well."),
-                    ShareChange::Delay => {
-                        format!("It was cut to {} {ago} ago, because calls were delayed.", share(*share_ppm))
-                    }
-                    ShareChange::Failures => {
-                        format!("It was cut to {} {ago} ago, because calls failed.", share(*share_ppm))
-                    }
-                }),
-                Event::Transition { from: State::HalfOpen, to: State::Open, reason, .. } => {
-                    Some(format!("It was probed {ago} ago, and stays open: {}.", plain(reason)))
-                }
-                Event::Opening { step: OpeningStep::Entered { .. }, .. }
-                | Event::Transition { from: State::Closed, to: State::Open, .. } => Some(String::new()),
-                _ => None,
+    let is_trip = |event: &Event| {
+        matches!(
+            event,
+            Event::Opening { step: OpeningStep::Entered { .. }, .. }
+                | Event::Transition { from: State::Closed, to: State::Open, .. }
+        )
+    };
+    events.iter().rev().take_while(|recorded| !is_trip(&recorded.event)).find_map(|recorded| {
+        let ago = brief(recorded.ago_ms);
+        match (&recorded.event, service.recovery) {
+            (Event::Share { share_ppm, why, .. }, Some(Recovery::Ramping { share_ppm: allowed_ppm, .. })) => {
+                Some(ramp_step(*share_ppm, allowed_ppm, *why, &ago))
             }
-        })
-        // Nothing has happened since it opened.
-        .filter(|sentence| !sentence.is_empty())
+            (Event::Transition { from: State::HalfOpen, to: State::Open, reason, .. }, _) => {
+                Some(format!("The breaker reopened {ago} ago: {}.", plain(reason)))
+            }
+            _ => None,
+        }
+    })
+}
+
+/// A ramp has a target share and a limit on calls in flight. `allowed_ppm` is the part of the calls that passes both.
+fn ramp_step(target_ppm: u32, allowed_ppm: u32, why: ShareChange, ago: &str) -> String {
+    let target = percent(Some(target_ppm));
+    let step = match why {
+        ShareChange::Borne => format!("rose to {target} {ago} ago"),
+        ShareChange::Delay => format!("was cut to {target} {ago} ago, because latency rose"),
+        ShareChange::Failures => format!("was cut to {target} {ago} ago, because calls failed"),
+    };
+    let is_limited = allowed_ppm / 10_000 < target_ppm / 10_000;
+    let limit = if is_limited { " The limit on calls in flight allows fewer." } else { "" };
+    format!("The ramp's target share {step}.{limit}")
 }
 
 /// What happens next, and when.
 fn next(service: &ServiceStatus) -> Option<String> {
     if let Some(operator) = &service.operator {
         return Some(match operator.ends_in_ms {
-            Some(ms) => format!("That ends in {}.", brief(ms)),
-            None => format!("That holds until `breakerctl force-close {}`.", service.service),
+            Some(ms) => format!("The override expires in {}.", brief(ms)),
+            None => format!(
+                "The override does not expire. `breakerctl force-close {}` removes it; add --cluster for all hosts.",
+                service.service
+            ),
         });
     }
     Some(match service.recovery? {
-        Recovery::Waiting { ms } if ms > 0 && service.is_refused_for_its_checks() => {
-            format!("It is probed once a health check is good, or {} after the next call at the latest.", brief(ms))
+        Recovery::Waiting { ms: 0 } => "The next call will be a probe.".to_owned(),
+        Recovery::Waiting { ms } if service.is_refused_for_its_checks() => {
+            format!("Probing starts when a health check passes, or at most {} after the next call.", brief(ms))
         }
-        Recovery::Waiting { ms } => format!("In {} it is probed.", brief(ms)),
+        Recovery::Waiting { ms } => format!("The next probe is in {}.", brief(ms)),
         Recovery::Probing { good, needed } => {
-            format!("{good} of {needed} probes that it needs have succeeded; then its calls come back step by step.")
+            format!("Traffic returns after {} ({good} so far).", plural(needed, "successful probe"))
         }
         Recovery::Ramping { share_ppm: 1_000_000, next_ms } => {
-            format!("It is closed in {} if they go well.", brief(next_ms))
+            format!("The breaker closes in {} if the service keeps up.", brief(next_ms))
         }
-        Recovery::Ramping { next_ms, .. } => format!("More go in {} if these go well.", brief(next_ms)),
+        Recovery::Ramping { next_ms: 0, .. } => "The next increase comes when enough calls have completed.".to_owned(),
+        Recovery::Ramping { next_ms, .. } => format!("The next increase is in {} if calls succeed.", brief(next_ms)),
     })
 }
 
 /// A reason as a part of a sentence.
 fn plain(reason: &Reason) -> &str {
     reason.text.trim_end_matches('.')
-}
-
-fn many(calls: u64) -> String {
-    if calls == 1 { "call".to_owned() } else { format!("{calls} calls") }
-}
-
-fn share(ppm: u32) -> String {
-    format!("{} %", ppm.div_ceil(10_000))
 }
 
 #[cfg(test)]

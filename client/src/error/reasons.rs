@@ -53,7 +53,7 @@ mod tests {
         assert_eq!(of(word(1)), None);
         learn(word(1), &why("first"));
         learn(word(1), &why("10 failures in a row"));
-        assert_eq!(of(Word(1 << 27)).as_deref(), Some("calls to payments are refused: 10 failures in a row"));
+        assert_eq!(of(Word(1 << 27)).as_deref(), Some("calls to payments are rejected: 10 failures in a row"));
         (2..KNOWN_MAX as u64 + 1).for_each(|stay| learn(word(stay), &why("another")));
         assert!(of(word(1)).is_some());
         learn(word(KNOWN_MAX as u64 + 1), &why("one more"));

@@ -70,7 +70,9 @@ impl MappedPage {
         let len = usize::try_from(rustix::fs::fstat(memory)?.st_size).unwrap_or_default();
         let seals = rustix::fs::fcntl_get_seals(memory)?;
         if !seals.contains(SealFlags::SHRINK) || len < PAGE_HEADER * size_of::<u64>() || len > PAGE_MAX {
-            return Err(io::Error::other("the agent's page can shrink, or has a size that none has"));
+            return Err(io::Error::other(
+                "the agent's shared memory is not sealed against shrinking, or has an invalid size",
+            ));
         }
         // SAFETY: it replaces a part of our own mapping, which is at least `len` bytes long.
         unsafe {
@@ -80,7 +82,7 @@ impl MappedPage {
             return Ok(());
         }
         self.clear()?;
-        Err(io::Error::other("the agent's page has a layout that this client does not know"))
+        Err(io::Error::other("the agent's shared memory has an unsupported layout"))
     }
 
     /// Whether an agent has handed over a page.

@@ -3,15 +3,15 @@
 use std::time::SystemTime;
 
 use super::{Queries, Selection, Source, empty_if_too_old};
-use crate::display::documents::{ExplainedDocument, StatusDocument};
-use crate::display::explain::explain;
+use crate::display::documents::{ExplainedDocument, StatusDocument, details_of};
+use crate::display::summary::{Summary, drill_of};
 use crate::error::AskError;
 use crate::wire::{
-    DetailsPage, Mesh, PeerDigest, Reason, RecordedEvent, Rejection, ServiceBaseline, ServiceLatency, StatusPage,
-    Verdict, WithPeers,
+    DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
+    ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
 };
 
-/// The status of some services. Each list is in order of name.
+/// The status of some services. Each list of services is in order of name.
 #[derive(Clone, Debug)]
 pub struct FullStatus {
     /// The agent and the states of the services.
@@ -24,6 +24,10 @@ pub struct FullStatus {
     pub latency: Vec<ServiceLatency>,
     /// Their baselines.
     pub baselines: Vec<ServiceBaseline>,
+    /// The running drills.
+    pub drills: Vec<DrillReport>,
+    /// The ongoing incidents of this host.
+    pub incidents: Vec<Incident>,
     /// For a single service, the rejection that a call would get now.
     pub refusal: Option<Rejection>,
 }
@@ -57,12 +61,12 @@ impl<S: Source> Queries<S> {
         Ok(FullStatus { refusal, ..self.complete(page, Selection::One(service)).await? })
     }
 
-    /// Explains the state of one service.
-    pub async fn explanation(&self, service: &str) -> Result<Explanation, AskError> {
+    /// Explains the state of one service. `passwd` names its operators.
+    pub async fn explanation(&self, service: &str, passwd: &str) -> Result<Explanation, AskError> {
         let status = self.full_status_of(service, WithPeers::Yes).await?;
         let events = empty_if_too_old(self.events(Some(service), None).await)?.events;
         let hosts = empty_if_too_old(self.hosts(service).await)?;
-        let explained = |found| explain(found, status.details.services.first(), status.refusal.as_ref(), &events);
+        let explained = |found| status.summary(found, passwd).explain(status.refusal.as_ref(), &events);
         let sentences = status.page.services.first().map(explained).unwrap_or_default();
         Ok(Explanation { status, sentences, hosts, events })
     }
@@ -77,7 +81,11 @@ impl<S: Source> Queries<S> {
     }
 
     async fn complete(&self, page: StatusPage, which: Selection<'_>) -> Result<FullStatus, AskError> {
+        let mut drills = empty_if_too_old(self.drills().await)?;
+        drills.retain(|drill| matches!(drill.state, DrillState::Failing | DrillState::Recovering));
         Ok(FullStatus {
+            drills,
+            incidents: self.ongoing_incidents(&page, which).await?,
             page,
             details: empty_if_too_old(self.details(which).await)?,
             mesh: empty_if_too_old(self.mesh(which.service().as_deref()).await)?,
@@ -86,9 +94,31 @@ impl<S: Source> Queries<S> {
             refusal: None,
         })
     }
+
+    /// Sends no request while all breakers are closed.
+    async fn ongoing_incidents(&self, page: &StatusPage, which: Selection<'_>) -> Result<Vec<Incident>, AskError> {
+        if page.services.iter().all(|service| service.state == State::Closed) {
+            return Ok(Vec::new());
+        }
+        let reports = empty_if_too_old(self.incidents(which.service().as_deref(), false).await)?.incidents;
+        Ok(reports.into_iter().map(|report| report.incident).filter(|incident| incident.lasted_ms.is_none()).collect())
+    }
 }
 
 impl FullStatus {
+    /// Summarizes one of its services. `passwd` names the operators.
+    #[must_use]
+    pub fn summary<'a>(&'a self, status: &'a ServiceStatus, passwd: &'a str) -> Summary<'a> {
+        let incident = self.incidents.iter().find(|incident| incident.service == status.service);
+        Summary {
+            status,
+            details: details_of(&self.details, &status.service),
+            incident_ms: incident.map(|incident| incident.ago_ms),
+            drill: drill_of(&self.drills, &status.service),
+            passwd,
+        }
+    }
+
     /// The JSON form.
     #[must_use]
     pub fn document(&self) -> StatusDocument<'_> {
@@ -96,6 +126,7 @@ impl FullStatus {
             .beside(&self.mesh)
             .with_latency(&self.latency)
             .with_baselines(&self.baselines)
+            .with_drills(&self.drills)
     }
 }
 

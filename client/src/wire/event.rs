@@ -228,7 +228,7 @@ impl FromStr for EventId {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parts = text.split_once('-').and_then(|(life, number)| Some((life.parse().ok()?, number.parse().ok()?)));
-        let (life, number) = parts.ok_or_else(|| format!("{text:?} is no event's id, such as 1766491200000-17"))?;
+        let (life, number) = parts.ok_or_else(|| format!("{text:?} is not an event ID, such as 1766491200000-17"))?;
         Ok(Self { life, number })
     }
 }

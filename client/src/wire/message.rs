@@ -431,7 +431,7 @@ pub struct Rejection {
 
 impl std::fmt::Display for Rejection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "calls to {} are refused: {}", self.service, self.reason.text)
+        write!(f, "calls to {} are rejected: {}", self.service, self.reason.text)
     }
 }
 

@@ -99,7 +99,7 @@ async fn a_socket_on_which_nobody_listens_is_said_to_be_one() {
     let ended = breakerctl(&left, &["status"]).await;
     std::fs::remove_file(&left).unwrap();
     assert_eq!(code(&ended), 12);
-    assert!(err(&ended).contains(&format!("nobody listens on {}", left.display())), "{}", err(&ended));
+    assert!(err(&ended).contains(&format!("{} is a stale socket", left.display())), "{}", err(&ended));
 }
 
 #[tokio::test]
@@ -126,7 +126,7 @@ async fn a_name_that_nobody_knows_is_said_to_be_one_and_the_status_stays() {
         let ended = breakerctl(&agent.path, words).await;
         let said = out(&ended) + &err(&ended);
         assert_eq!(code(&ended), 0, "{said}");
-        assert!(said.contains("no policy names it; did you mean payments?"), "{said}");
+        assert!(said.contains("not in the configuration; did you mean payments?"), "{said}");
         let ended = breakerctl(&agent.path, &[words, &["--format", "json"]].concat()).await;
         let document = document(&ended);
         let shown = if words[0] == "status" { &document["services"][0] } else { &document };
@@ -173,7 +173,7 @@ async fn wrong_arguments_return_2_and_help_returns_0() {
     }
     let help = breakerctl(&nowhere, &["--help"]).await;
     assert_eq!(code(&help), 0);
-    assert!(out(&help).contains("75   run: refused"));
+    assert!(out(&help).contains("75   run: rejected"));
 }
 
 #[tokio::test]
@@ -202,7 +202,7 @@ async fn check_returns_10_when_refused_and_11_for_an_unknown_service() {
     });
     let refused = breakerctl(&agent.path, &["check", "payments"]).await;
     assert_eq!(code(&refused), 10);
-    let text = "refused: payments is open: failure rate 60 % >= 50 % (12 of 20 calls); retry after 12.5s\n";
+    let text = "rejected: payments is open: failure rate 60 % >= 50 % (12 of 20 calls); retry after 12.5s\n";
     assert_eq!(out(&refused), text);
     let refused = breakerctl(&agent.path, &["check", "payments", "--format", "json"]).await;
     assert_eq!(document(&refused)["rejection"]["retry_after_ms"], 12_500);
@@ -226,7 +226,7 @@ async fn the_agents_failures_have_their_own_status() {
 #[tokio::test]
 async fn report_says_what_became_of_it() {
     for (receipt, start) in [
-        (Receipt { dropped: 1, ..Receipt::default() }, "not counted: it came late"),
+        (Receipt { dropped: 1, ..Receipt::default() }, "not counted: the report is late"),
         (Receipt { untracked: 1, ..Receipt::default() }, "not counted: the agent does not track"),
     ] {
         let agent = OnSocket::start(move |_: &Request| Reaction::Answer(Response::Reported(receipt)));
@@ -257,7 +257,7 @@ async fn pages_that_never_end_are_an_error() {
     let agent = OnSocket::start(|_: &Request| Reaction::Answer(page(&["a"], Some("a"))));
     let shown = breakerctl(&agent.path, &["status"]).await;
     assert_eq!(code(&shown), 1);
-    assert!(err(&shown).contains("have no end"), "{}", err(&shown));
+    assert!(err(&shown).contains("does not end"), "{}", err(&shown));
 }
 
 #[tokio::test]
@@ -274,7 +274,10 @@ async fn an_operators_action_reaches_the_agent_whole() {
     let mut agent = OnSocket::start(|_: &Request| Reaction::Answer(Response::Done));
     let words = ["force-open", "payments", "--for", "10m", "--reason", "deploying"];
     let done = breakerctl(&agent.path, &words).await;
-    assert_eq!((code(&done), out(&done)), (0, "payments refuses every call on this host for 10m\n".to_owned()));
+    assert_eq!(
+        (code(&done), out(&done)),
+        (0, "payments is forced open on this host for 10m: all calls are rejected.\n".to_owned())
+    );
     let expected = Request::Operate {
         service: "payments".into(),
         action: Action::ForceOpen,
@@ -296,7 +299,7 @@ async fn watch_prints_a_line_for_each_event_and_ends_with_its_agent() {
     assert_eq!(code(&watched), 12);
     let text = out(&watched);
     let lines: Vec<_> = text.lines().map(|line| line.split_once("  ").unwrap().1).collect();
-    assert_eq!(lines, ["a: closed -> open: why", "2 events were missed: this reader is too slow"]);
+    assert_eq!(lines, ["a: closed -> open: why", "2 events were dropped: the output is not read fast enough"]);
     let watched = breakerctl(&agent.path, &["watch", "--format", "json"]).await;
     let documents: Vec<Value> = out(&watched).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(documents[0]["transition"]["to"], "open");

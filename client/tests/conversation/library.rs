@@ -125,7 +125,7 @@ async fn a_rejection_reaches_the_caller_with_its_reason() {
     let (client, _ear) = in_memory(&patient(), WELCOME, |_| Reaction::Answer(rejected("payments")));
     let refused = client.acquire("payments").await.unwrap_err();
     assert_eq!(refused.retry_after(), Some(Duration::from_millis(12_500)));
-    assert_eq!(refused.to_string(), "calls to payments are refused: failure rate 60 % >= 50 % (12 of 20 calls)");
+    assert_eq!(refused.to_string(), "calls to payments are rejected: failure rate 60 % >= 50 % (12 of 20 calls)");
     assert_eq!(client.counters().rejected, 1);
 }
 

@@ -45,7 +45,7 @@ async fn refused_returns_75_and_runs_nothing() {
     let agent = OnSocket::start(|_: &Request| Reaction::Answer(rejected("payments")));
     let ended = breakerctl(&agent.path, &["run", "payments", "--", "echo", "ran"]).await;
     assert_eq!((code(&ended), out(&ended)), (75, String::new()));
-    assert!(err(&ended).contains("refused: payments is open: failure rate 60 %"), "{}", err(&ended));
+    assert!(err(&ended).contains("rejected: payments is open: failure rate 60 %"), "{}", err(&ended));
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn without_an_agent_the_command_runs_with_a_warning() {
         breakerctl(&nowhere, &["run", "a", "--fallback", "echo no", "--", "sh", "-c", "echo ran; exit 4"]).await;
     assert_eq!((code(&ended), out(&ended)), (4, "ran\n".to_owned()));
     let text = err(&ended);
-    assert!(text.contains("warning: no agent answers") && text.contains("unguarded"), "{text}");
+    assert!(text.contains("warning: cannot reach the agent") && text.contains("unguarded"), "{text}");
     assert_eq!(text.lines().count(), 1, "{text}");
 }
 

@@ -3,8 +3,9 @@
 use std::mem::discriminant;
 
 use breaker_client::wire::{
-    BaselinePage, DetailsPage, EventsPage, Failure, FailureCode, Greeting, LatencyPage, Mesh, Request, Response,
-    Standing, Verdict, WithPeers,
+    BaselinePage, Cost, DetailsPage, DrillReport, DrillState, EventsPage, Failure, FailureCode, Faults, Greeting,
+    Incident, IncidentReport, IncidentsPage, LatencyPage, Mesh, Request, Response, ServiceBaseline, Standing, State,
+    Verdict, WithPeers,
 };
 use breaker_client::{AskError, Options};
 
@@ -22,6 +23,8 @@ pub(crate) fn healthy(request: &Request) -> Reaction {
         Request::Usual { .. } => Response::Usual(BaselinePage::default()),
         Request::Events { .. } => Response::Events(EventsPage::default()),
         Request::Hosts { .. } => Response::Hosts(Vec::new()),
+        Request::Drills => Response::Drills(Vec::new()),
+        Request::Incidents { .. } => Response::Incidents(IncidentsPage::default()),
         Request::Members => Response::Members(Vec::new()),
         Request::Operate { .. } => Response::Done,
         other => return friendly(other),
@@ -46,7 +49,7 @@ async fn requests_of(command: &[&str]) -> Vec<Request> {
 
 #[tokio::test]
 async fn view_fails_when_any_of_its_requests_fails() {
-    for (command, parts) in [(&["status"][..], 5), (&["status", "a"], 6), (&["explain", "a"], 8), (&["members"], 2)] {
+    for (command, parts) in [(&["status"][..], 6), (&["status", "a"], 7), (&["explain", "a"], 9), (&["members"], 3)] {
         let requests = requests_of(command).await;
         assert_eq!(requests.len(), parts, "{command:?}: {requests:?}");
         for failing in requests {
@@ -93,4 +96,83 @@ async fn status_reports_a_part_that_times_out() {
     let (client, _requests) = in_memory(&Options::default(), WELCOME, answer);
     let status = client.queries().full_status(None, u32::MAX, WithPeers::No).await;
     assert!(matches!(status, Err(AskError::Late(_))), "{status:?}");
+}
+
+#[tokio::test]
+async fn views_name_a_running_drill_and_no_finished_one() {
+    for (state, is_named) in [(DrillState::Failing, true), (DrillState::Recovering, true), (DrillState::Over, false)] {
+        let drill = DrillReport {
+            number: 1,
+            service: "a".into(),
+            started_on: "web-2".into(),
+            uid: Some(0),
+            faults: Faults { fail_ppm: 300_000, delay_ms: 0, hosts_ppm: 100_000, for_ms: 20_000 },
+            ago_ms: 5_000,
+            state,
+            drilled: 2,
+            hosts: Vec::new(),
+        };
+        let agent = OnSocket::start(move |request: &Request| match request {
+            Request::Drills => Reaction::Answer(Response::Drills(vec![drill.clone()])),
+            other => healthy(other),
+        });
+        for (command, expected) in [
+            (&["status"][..], "A drill is running on a: 30% of calls fail on 2 hosts for 20s."),
+            (&["status", "a"], "Started by root on web-2 5s ago"),
+            (&["explain", "a"], "A drill is running on a"),
+            (&["top"], "drill running"),
+            (&["status", "--format", "json"], "\"drill\":{"),
+        ] {
+            let shown = out(&breakerctl(&agent.path, command).await);
+            assert_eq!(shown.contains(expected), is_named, "{command:?}: {shown}");
+        }
+    }
+}
+
+/// Each failed probe resets the time in the state, but not the outage.
+#[tokio::test]
+async fn outage_is_as_old_as_its_ongoing_incident() {
+    let agent = OnSocket::start(|request: &Request| match (request, page(&["a"], None)) {
+        (Request::Status { .. }, Response::Status(mut page)) => {
+            page.services[0].state = State::Open;
+            Reaction::Answer(Response::Status(page))
+        }
+        (Request::Incidents { .. }, _) => {
+            let incident = Incident {
+                service: "a".into(),
+                ago_ms: 119_000,
+                noticed_by: None,
+                noticed_ms: None,
+                lasted_ms: None,
+                recovered: false,
+                hosts: 1,
+            };
+            let incidents = vec![IncidentReport { incident, first_cause: None, cost: Cost::default() }];
+            Reaction::Answer(Response::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents }))
+        }
+        (other, _) => healthy(other),
+    });
+    for command in [&["status"][..], &["status", "a"], &["explain", "a"], &["top"]] {
+        let shown = out(&breakerctl(&agent.path, command).await);
+        assert!(shown.contains("down for 1m 59s"), "{command:?}: {shown}");
+    }
+}
+
+#[tokio::test]
+async fn deploy_warns_unless_the_service_has_a_baseline() {
+    for failing_ppm in [None, Some(1_000)] {
+        let agent = OnSocket::start(move |request: &Request| match request {
+            Request::Usual { .. } => {
+                let services = vec![ServiceBaseline { service: "a".into(), failing_ppm, exceeded: None, deploy: None }];
+                Reaction::Answer(Response::Usual(BaselinePage { services, next: None }))
+            }
+            other => healthy(other),
+        });
+        let ended = breakerctl(&agent.path, &["deploy", "a", "--here"]).await;
+        assert_eq!(
+            (code(&ended), err(&ended).contains("detection: adaptive")),
+            (0, failing_ppm.is_none()),
+            "{ended:?}"
+        );
+    }
 }

@@ -34,11 +34,11 @@ fn two_rotations_lose_nothing_and_a_restart_keeps_them() {
         let old = wait_for("all to say what they seal with", || Some(sealing(agent)).filter(|id| !id.is_empty()));
         let (new, file) = new_key(agent, name);
         let installed = agent.ctl(&["keys", "install", &file]).well();
-        assert!(installed.out.contains(&format!("{new}  3 of 3   0 of 3")), "{}", installed.out);
+        assert!(installed.out.contains(&format!("{new}  3 of 3     0 of 3")), "{}", installed.out);
         let refused = agent.ctl(&["keys", "remove", &old]);
         assert!(refused.code == 2 && refused.err.contains("use another key first"), "{refused:?}");
         let used = cluster.agents[2 - round].ctl(&["keys", "use", &new]).well();
-        assert!(used.out.contains(&format!("{new}  3 of 3   3 of 3")), "{}", used.out);
+        assert!(used.out.contains(&format!("{new}  3 of 3     3 of 3")), "{}", used.out);
         let removed = agent.ctl(&["keys", "remove", &old]).well();
         assert!(!removed.out.contains(&old), "{}", removed.out);
     }

@@ -70,8 +70,9 @@ fn services_only_peers_speak_of_are_listed_with_peers() {
     assert_eq!(cluster.agents[1].ctl(&["run", "shop", "--", "false"]).code, 1);
     let listed = wait_for("the trip to be told", || {
         let shown = cluster.agents[0].ctl(&["status", "--peers"]).well().out;
-        shown.contains("shop by its peers").then_some(shown)
+        shown.contains("shop on peers").then_some(shown)
     });
     assert!(listed.contains("open"), "{listed}");
-    assert!(!cluster.agents[0].ctl(&["status"]).well().out.contains("shop"));
+    let shown = cluster.agents[0].ctl(&["status"]).well().out;
+    assert!(shown.contains("on 1 other host") && !shown.contains("PEER"), "{shown}");
 }

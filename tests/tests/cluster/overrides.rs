@@ -12,7 +12,11 @@ fn is(agent: &Agent, service: &str, state: State) -> Option<ServiceStatus> {
 fn a_word_for_all_reaches_who_starts_later_and_outlives_the_host_where_it_was_said() {
     let mut cluster = Cluster::start(3, &policy("failure_threshold: 5"));
     let said = cluster.agents[0].ctl(&["force-open", "pay", "--cluster", "--for", "1h", "--reason", "deploy"]).well();
-    assert!(said.out.starts_with("pay refuses every call in the cluster for 1h\napplied on "), "{}", said.out);
+    assert!(
+        said.out.starts_with("pay is forced open cluster-wide for 1h: all calls are rejected.\nApplied on "),
+        "{}",
+        said.out
+    );
     for agent in &cluster.agents {
         let held =
             wait_for("all to refuse it", || is(agent, "pay", State::ForcedOpen)).operator.expect("it is an operator's");

@@ -27,13 +27,13 @@ async fn the_first_cause_is_known_on_hosts_that_never_call_it() {
     let shown = eventually("the warning", || async {
         call(500);
         let shown = ctl(&["status", "cart"]);
-        shown.contains("because stock is").then_some(shown)
+        shown.contains("caused by stock").then_some(shown)
     });
     let shown = shown.await;
-    assert!(shown.contains("slower than usual, because stock is") && shown.contains("p99"), "{shown}");
+    assert!(shown.contains("latency above baseline, caused by stock") && shown.contains("p99"), "{shown}");
     let service = shop.service("cart");
     eventually("no retries", || async { (!service.acquire().await.ok()?.may_retry()).then_some(()) }).await;
-    assert!(ctl(&["status"]).contains("because stock is"));
-    assert!(ctl(&["explain", "cart"]).contains("It has been slower than usual"));
-    assert!(ctl(&["events"]).contains("cart: slower than usual"));
+    assert!(ctl(&["status"]).contains("caused by stock"));
+    assert!(ctl(&["explain", "cart"]).contains("Its latency has been above the baseline"));
+    assert!(ctl(&["events"]).contains("cart: latency above baseline"));
 }

@@ -71,7 +71,7 @@ fn a_name_stays_text_and_an_override_asks_for_a_token() {
     wait_for("what is known of it", || {
         let said = browser
             .run("return document.querySelector('#detail').open && document.querySelector('#explanation').innerText");
-        said.as_str().filter(|said| said.contains("go.")).map(str::to_owned)
+        said.as_str().filter(|said| said.contains("are allowed")).map(str::to_owned)
     });
     click("[data-action=force_open]");
     assert_eq!(agent.service(name).state, State::Closed, "it asks first");

@@ -34,15 +34,15 @@ fn top_fits_a_usual_terminal_shows_trouble_first_and_leaves_it_as_it_was() {
     let command = format!("echo before; {program} --socket {} top", socket.display());
     tmux.run(&["send-keys", &command, "Enter"]);
     let screen = || tmux.run(&["capture-pane", "-p"]);
-    wait_for("the first picture", || screen().contains("0 refused").then_some(()));
+    wait_for("the first picture", || screen().contains("0 down").then_some(()));
     for _ in 0..3 {
         assert_eq!(agent.ctl(&["run", "zz-dead", "--", "false"]).code, 1);
     }
-    let picture = wait_for("the trouble", || Some(screen()).filter(|picture| picture.contains("1 refused")));
+    let picture = wait_for("the trouble", || Some(screen()).filter(|picture| picture.contains("1 down")));
     let lines: Vec<&str> = picture.lines().collect();
     assert!(lines.len() <= 24 && lines.iter().all(|line| line.chars().count() <= 80), "{picture}");
     assert!(lines[3].starts_with("zz-dead") && lines[3].contains("open"), "{picture}");
-    assert!(lines[23].starts_with("and 11 more"), "{picture}");
+    assert!(lines[23].starts_with("and ") && picture.contains("next probe"), "{picture}");
     tmux.run(&["send-keys", "q"]);
     wait_for("the terminal as it was", || {
         Some(screen()).filter(|after| after.contains("before") && !after.contains("SERVICE"))

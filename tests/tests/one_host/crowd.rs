@@ -46,7 +46,7 @@ async fn as_many_as_it_takes_are_answered_and_one_more_is_told_so() {
     assert_eq!(permit.standing(), &Standing::Unguarded(AskError::AgentFull));
     let refused = agent.ctl(&["status"]);
     assert_eq!(refused.code, 12, "{refused:?}");
-    assert!(refused.err.contains("as many connections as it allows"), "{refused:?}");
+    assert!(refused.err.contains("reached its connection limit"), "{refused:?}");
     let counted = crowd[0].counter("connections_refused_full");
     assert_eq!(counted, 3);
 

@@ -35,7 +35,7 @@ fn a_program_without_a_library_is_guarded_like_one_with() {
     for path in ["/v1/services/pay/a", "/v1/services/pay%2Fa"] {
         let (status, service) = ask(&agent, path, None);
         assert_eq!((status, &service["state"]), (200, &json!("open")), "{path}");
-        assert_eq!(service["explanation"][0], "Calls to pay/a are refused.");
+        assert_eq!(service["explanation"][1], "Calls to pay/a are rejected.");
         assert_eq!(service["events"][0]["transition"]["to"], "open");
     }
 }

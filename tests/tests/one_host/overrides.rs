@@ -15,7 +15,7 @@ fn forced_open_refuses_says_why_and_ends_in_half_open() {
     let refused = agent.ctl(&["check", "demo"]);
     assert_eq!(refused.code, 10);
     let why = format!("set by an operator (uid {}: deploy of shop)", operator.uid);
-    assert!(refused.out.starts_with(&format!("refused: demo is forced-open: {why}; retry after")), "{refused:?}");
+    assert!(refused.out.starts_with(&format!("rejected: demo is forced-open: {why}; retry after")), "{refused:?}");
     assert_eq!(agent.ctl(&["run", "demo", "--", "true"]).code, 75);
     assert!(agent.ctl(&["status", "demo"]).well().out.contains("deploy of shop"));
 
@@ -53,7 +53,7 @@ fn a_disabled_path_lets_all_through_though_its_parent_is_open() {
         assert_eq!(agent.ctl(&["run", "shop", "--", "false"]).code, 1);
     }
     let sibling = agent.ctl(&["run", "shop/orders", "--", "true"]);
-    assert!(sibling.code == 75 && sibling.err.contains("refused: shop (above it) is open"), "{sibling:?}");
+    assert!(sibling.code == 75 && sibling.err.contains("rejected: parent shop is open"), "{sibling:?}");
     assert_eq!(agent.ctl(&["check", "shop/refunds"]).code, 0);
     assert_eq!(agent.ctl(&["run", "shop/refunds", "--", "false"]).code, 1);
     agent.ctl(&["force-open", "shop"]).well();

@@ -118,7 +118,7 @@ async fn failures_open_it_for_every_client_of_the_host_at_once() {
     // The page has no room for a reason, so the client has asked once.
     eventually("the reason", || async {
         let refused = watched.acquire().await.expect_err("it is open");
-        refused.to_string().contains("payments are refused: 3 failures in a row").then_some(())
+        refused.to_string().contains("payments are rejected: 3 failures in a row").then_some(())
     })
     .await;
     let rejected = agent.service("payments").rejected;

@@ -24,17 +24,14 @@ fn a_new_limit_holds_at_once_and_counts_what_was_before() {
     let said = agent.ctl(&["reload"]).well().out;
     assert_eq!(
         said,
-        "holds from now on:\n  circuit_breaker.failure_threshold: 5 -> 4\nholds after a restart of the agent:\n  node.zone: not set -> \"eu-1\"\n"
+        "Applied:\n  circuit_breaker.failure_threshold: 5 -> 4\nNeeds a restart:\n  node.zone: not set -> \"eu-1\"\n"
     );
     assert_eq!(agent.service("pay").window.failed, 3, "its window is as it was");
     assert_eq!(agent.service("held").state, State::ForcedOpen);
     assert_eq!(agent.ctl(&["run", "pay", "--", "false"]).code, 1);
     assert_eq!(agent.service("pay").state, State::Open, "the fourth failure is enough");
     let again = agent.ctl(&["reload"]).well().out;
-    assert_eq!(
-        again, "holds after a restart of the agent:\n  node.zone: not set -> \"eu-1\"\n",
-        "until then it is said each time"
-    );
+    assert_eq!(again, "Needs a restart:\n  node.zone: not set -> \"eu-1\"\n", "until then it is said each time");
 }
 
 #[test]

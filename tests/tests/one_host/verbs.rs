@@ -119,7 +119,7 @@ fn without_an_agent_run_warns_and_runs_and_everything_else_says_so() {
     ] {
         let ended = agent.ctl(words);
         assert_eq!(ended.code, 12, "{words:?}: {ended:?}");
-        assert!(ended.err.contains("no agent answers") && ended.err.contains("breakerd"), "{ended:?}");
+        assert!(ended.err.contains("cannot reach the agent") && ended.err.contains("breakerd"), "{ended:?}");
         let ended = agent.ctl(&[&["--format", "json"], words].concat());
         assert_eq!((ended.code, ended.json()["exit"].as_i64()), (12, Some(12)), "{words:?}: {ended:?}");
     }
@@ -138,7 +138,7 @@ fn a_stopped_agent_costs_the_command_line_its_deadline_and_no_more() {
     let took = began.elapsed();
     agent.signal(rustix::process::Signal::CONT);
     assert_eq!((ended.code, ended.out.as_str()), (0, "ran\n"), "{ended:?}");
-    assert!(ended.err.contains("did not answer within 200ms"), "{ended:?}");
+    assert!(ended.err.contains("did not respond within 200ms"), "{ended:?}");
     assert!(took < Duration::from_secs(5), "{took:?}");
 }
 
@@ -182,7 +182,7 @@ fn status_says_how_a_service_fails_since_when_and_what_was_misspelt() {
         agent.ctl(&["report", "shop/refunds", "failure", "--kind", "connect"]).well();
     }
     let table = agent.ctl(&["status"]).well().out;
-    assert!(table.contains("enforce: 0%") && table.contains("http_999"), "{table}");
+    assert!(table.contains("shadow mode") && table.contains("http_999"), "{table}");
     for service in ["shop/refunds", "shop"] {
         let shown = agent.ctl(&["status", service]).well().out;
         assert!(shown.contains("  failures 3 connect, last "), "{shown}");
@@ -223,9 +223,9 @@ fn a_refusal_names_the_level_that_refuses() {
         let ended = agent.ctl(words);
         assert_eq!(ended.code, code, "{ended:?}");
         let said = ended.out + &ended.err;
-        assert!(said.contains("shop (above it) is forced-open: ") && said.contains("stocktaking"), "{said}");
+        assert!(said.contains("parent shop is forced-open: ") && said.contains("stocktaking"), "{said}");
     }
-    assert!(agent.ctl(&["status"]).well().out.contains("shop (above it) is forced-open"));
+    assert!(agent.ctl(&["status"]).well().out.contains("parent shop is forced-open"));
 }
 
 #[test]
@@ -244,9 +244,10 @@ fn months_are_not_minutes() {
 fn a_deploy_is_told_and_ends() {
     let agent = Agent::alone("");
     let said = agent.ctl(&["deploy", "payments", "--for", "1h", "--reason", "release 1.2"]).well();
-    assert_eq!(said.out, "payments is being deployed in the cluster for 1h\napplied on 1 of 1 hosts\n");
+    assert_eq!(said.out, "Deploy of payments announced cluster-wide for 1h.\nApplied on 1 of 1 host.\n");
+    assert!(said.err.contains("detection: adaptive"), "{said:?}");
     assert!(agent.ctl(&["status", "payments"]).well().out.contains("release 1.2"));
-    assert!(agent.ctl(&["events", "payments"]).well().out.contains("is being deployed, for 60m, by uid "));
+    assert!(agent.ctl(&["events", "payments"]).well().out.contains("deploy announced by "));
     let document = agent.ctl(&["--format", "json", "status", "payments"]).json();
     assert!(document["services"][0]["deploy"]["ends_in_ms"].as_u64().is_some_and(|ms| ms <= 3_600_000), "{document}");
     assert_eq!(agent.ctl(&["deploy", "payments", "--for", "2d"]).code, 2);

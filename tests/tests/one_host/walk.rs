@@ -11,21 +11,21 @@ const RECOVERY: Duration = Duration::from_secs(2);
 #[test]
 fn ten_failures_in_a_row_open_the_breaker_and_three_successes_close_it_again() {
     let agent = Agent::alone(&policy("recovery_timeout: 2s, ramp: off"));
-    assert!(agent.ctl(&["status"]).well().out.contains("No service has been asked for yet"));
+    assert!(agent.ctl(&["status"]).well().out.contains("No service has been called"));
     for _ in 0..10 {
         assert_eq!(agent.ctl(&["run", "demo", "--", "false"]).code, 1, "the command's own status");
     }
 
     let refused = agent.ctl(&["check", "demo"]);
     assert_eq!(refused.code, 10, "{refused:?}");
-    assert!(refused.out.starts_with("refused: demo is open: 10 failures in a row"), "{refused:?}");
+    assert!(refused.out.starts_with("rejected: demo is open: 10 failures in a row"), "{refused:?}");
     assert!(refused.out.contains("retry after"), "{refused:?}");
     let refused = agent.ctl(&["run", "demo", "--", "echo", "ran"]);
     assert_eq!((refused.code, refused.out.as_str()), (75, ""), "{refused:?}");
     let fallback = agent.ctl(&["run", "demo", "--fallback", "echo cached; exit 4", "--", "echo", "ran"]);
     assert_eq!((fallback.code, fallback.out.as_str()), (4, "cached\n"), "{fallback:?}");
     let shown = agent.ctl(&["status"]).well().out;
-    assert!(shown.contains("demo") && shown.contains("open") && shown.contains("recovering in"), "{shown}");
+    assert!(shown.contains("demo") && shown.contains("open") && shown.contains("next probe in"), "{shown}");
 
     wait_for("the probes", || (agent.service("demo").state == State::HalfOpen).then_some(()));
     for _ in 0..3 {
@@ -88,6 +88,6 @@ fn a_path_counts_for_itself_and_for_what_is_above_it() {
     }
     let refused = agent.ctl(&["check", "shop/10.0.0.8:80"]);
     assert_eq!(refused.code, 10, "{refused:?}");
-    assert!(refused.out.starts_with("refused: shop (above it) is open"), "{refused:?}");
+    assert!(refused.out.starts_with("rejected: parent shop is open"), "{refused:?}");
     assert_eq!(agent.service("shop/10.0.0.5:80").state, State::Closed);
 }

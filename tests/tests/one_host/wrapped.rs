@@ -108,7 +108,7 @@ async fn the_configuration_names_the_fallback_of_a_service() {
     );
     assert_eq!(of("other").await.unwrap().call("", fails, classify).await, Err(CallError::Failed("connect")));
     let misfit = client.service("a").configured::<String>(String::len).await;
-    assert!(misfit.is_err_and(|error| error.to_string().contains("default_value of a does not fit")));
+    assert!(misfit.is_err_and(|error| error.to_string().contains("default_value of a has the wrong type")));
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Diagnoses a socket on which no agent answers: missing permissions, or no listener.
+//! Reads the host's accounts, and diagnoses a socket on which no agent answers: missing permissions, or no listener.
 //!
 //! The agent is unreachable, so the diagnosis comes from the socket file. Group names come from `/etc/group`.
 
@@ -55,6 +55,11 @@ pub(crate) fn explained(trouble: CliError, socket: Option<&Path>) -> CliError {
     CliError { text: format!("{}; {diagnosis}", trouble.text), ..trouble }
 }
 
+/// The contents of `/etc/passwd`. If it cannot be read, users are shown by their uid.
+pub(crate) fn passwd() -> String {
+    String::from_utf8_lossy(&std::fs::read("/etc/passwd").unwrap_or_default()).into_owned()
+}
+
 fn look_at(path: &Path) -> SocketDiagnosis {
     let file = match std::fs::metadata(path) {
         Ok(file) => file,
@@ -93,20 +98,20 @@ impl SocketDiagnosis {
             Self::Closed(folder) => {
                 let folder = folder.display();
                 format!(
-                    "this user may not enter {folder}: have it opened, or `socket.path` moved, in the agent's configuration"
+                    "this user cannot access {folder}: change its permissions, or `socket.path` in the agent's configuration"
                 )
             }
             // Never advise joining the root group.
             Self::Denied { mode, group } if mode & GROUP_MAY == GROUP_MAY && group != "root" => {
-                format!("members of the group {group} may: join it")
+                format!("add this user to the group {group}")
             }
             Self::Denied { mode, group } => format!(
-                "its mode is {:04o} and its group {group}: `socket: {{owner: \":GROUP\", mode: \"0660\"}}` in the agent's \
-                 configuration lets a group in",
+                "the socket has mode {:04o} and group {group}: set `socket: {{owner: \":GROUP\", mode: \"0660\"}}` in the agent's \
+                 configuration to give a group access",
                 mode & 0o7777
             ),
-            Self::Deserted => format!("nobody listens on {path}: an agent that has ended left it behind"),
-            Self::NoSocket => format!("{path} is no socket"),
+            Self::Deserted => format!("{path} is a stale socket: its agent has stopped"),
+            Self::NoSocket => format!("{path} is not a socket"),
             Self::Nothing => return None,
         })
     }
@@ -124,11 +129,14 @@ mod tests {
         let diagnosis = |mode, group: &str| {
             SocketDiagnosis::Denied { mode, group: group.into() }.diagnosis(Path::new("/a.sock")).unwrap()
         };
-        assert!(diagnosis(0o140_660, "breakerd").starts_with("members of the group breakerd may"));
+        assert!(diagnosis(0o140_660, "breakerd").starts_with("add this user to the group breakerd"));
         assert!(
-            diagnosis(0o140_600, "breakerd").starts_with("its mode is 0600 and its group breakerd: `socket: {owner")
+            diagnosis(0o140_600, "breakerd")
+                .starts_with("the socket has mode 0600 and group breakerd: set `socket: {owner")
         );
-        assert!(diagnosis(0o140_660, "root").starts_with("its mode is 0660 and its group root: `socket: {owner"));
+        assert!(
+            diagnosis(0o140_660, "root").starts_with("the socket has mode 0660 and group root: set `socket: {owner")
+        );
     }
 
     #[test]

@@ -9,21 +9,30 @@ use std::time::Duration;
 
 use breaker_client::wire::{Action, CallReport, Faults, Outcome, WithPeers};
 use breaker_client::{DEADLINE_MAX, Operation, Reach};
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
-/// Ask this host's breakerd, tell it how calls went, and look into it.
+use super::help;
+
+/// Inspect and control this host's breakerd agent, and guard calls with it
 #[derive(Clone, Debug, PartialEq, Eq, Parser)]
 #[command(name = "breakerctl", version, after_help = EXIT_HELP)]
 pub(crate) struct Cli {
-    /// The agent's socket [default: $BREAKERD_SOCKET, else the first of /run/breakerd/agent.sock,
-    /// $XDG_RUNTIME_DIR/breakerd/agent.sock and breakerd-UID/agent.sock in the temporary directory that answers]
-    #[arg(long, global = true, value_name = "PATH")]
+    /// Path of the agent's socket
+    ///
+    /// The default is $BREAKERD_SOCKET, or else the first of these that
+    /// responds: /run/breakerd/agent.sock,
+    /// $XDG_RUNTIME_DIR/breakerd/agent.sock, and breakerd-UID/agent.sock in
+    /// the temporary directory.
+    #[arg(long, global = true, value_name = "PATH", verbatim_doc_comment)]
     pub(crate) socket: Option<PathBuf>,
-    /// For people, or one JSON document (`watch`: one a line; `run`: on standard error)
-    #[arg(long, global = true, value_enum, default_value_t = Format::Text)]
+    /// Output format
+    ///
+    /// JSON is one document. `watch` prints one per line, and `run` prints
+    /// its document to standard error.
+    #[arg(long, global = true, verbatim_doc_comment, value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
-    /// How long to wait for each answer, such as 500ms, 1h at most
+    /// Timeout for each request, up to 1h
     #[arg(long, global = true, default_value = "1s", value_parser = deadline)]
     pub(crate) deadline: Duration,
     #[command(subcommand)]
@@ -38,104 +47,115 @@ pub(crate) enum Format {
 
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub(crate) enum Verb {
-    /// Show the agent and its services, or all about one service
+    /// Show the agent and its services, or one service in detail
     Status {
         service: Option<String>,
-        /// Add what the other agents say of it
+        /// Include the other agents' reports
         #[arg(long)]
         peers: bool,
     },
-    /// Watch the services as they fare, those in trouble first; q ends it
+    /// Live view of services, unhealthy first (q to quit)
     Top,
-    /// Say why a service is as it is, on whose evidence, and what happens next
+    /// Explain a service's state, its cause, and what happens next
     Explain { service: String },
-    /// May a call go ahead? Prints a permit for `report --permit`; a call that is never reported counts as one that hangs
+    /// Ask whether a call is allowed, and print its permit
+    ///
+    /// Pass the permit to `report --permit`. A call that is never reported counts as hung.
     Check { service: String },
-    /// Say how a call went; or, without an outcome, show what breakers were worth
+    /// Summarize the impact of breakers, or record a call's outcome
+    ///
+    /// With an OUTCOME, records the outcome of one call. Without it, prints the summary.
+    #[command(
+        override_usage = "breakerctl report [OPTIONS] [SERVICE]\n       breakerctl report [OPTIONS] <SERVICE> <OUTCOME>"
+    )]
     Report(Report),
-    /// Ask, run a command, and report how it went by its exit status
+    /// Run a command if it is allowed, and record its outcome
     Run(Run),
-    /// Show the agents of the cluster
+    /// List the agents in the cluster
     Members,
-    /// Show what has happened to one service or to all, the last event at the end
+    /// Show recent events, oldest first
     Events {
         service: Option<String>,
-        /// Only in the last while, such as 10m; without it, all that the agent remembers
+        /// Show only events newer than this, such as 10m
         #[arg(long, value_name = "DURATION", value_parser = positive)]
         since: Option<Duration>,
     },
-    /// Show what a service, or all, have been through in the last hour, day and week, on all hosts together
+    /// Show cluster-wide totals for the last hour, day and week
     History {
         service: Option<String>,
         /// Only on this host
         #[arg(long)]
         here: bool,
     },
-    /// Show when calls were refused, who noticed, what began it, and what it cost, on all hosts together
+    /// List recent incidents with their cause and cost
     Incidents {
         service: Option<String>,
         /// Only on this host
         #[arg(long)]
         here: bool,
     },
-    /// Show which policy would have served a service best in its last incidents; --write puts it into the configuration
+    /// Suggest a policy from recent incidents (--write saves it)
     Advise {
         service: String,
-        /// Flags of `breakerd advise`, which does it
+        /// Flags to pass to `breakerd advise`
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "FLAGS")]
         flags: Vec<OsString>,
     },
-    /// Have calls to a service fail on purpose, to see what its breakers do; it ends when calls really fail
+    /// Inject failures to test a service's breakers
+    ///
+    /// The drill stops early if real calls fail.
     Drill(Drill),
-    /// Show the last drills, and what came of them
+    /// List recent drills and their results
     Drills,
-    /// Print every change of a breaker, and every step of an opening, as it happens
+    /// Print events as they happen
     Watch,
-    /// Have the agent read its configuration again, and show what that changed
+    /// Reload the configuration and show what changed
     Reload,
-    /// Show or change the keys that gossip is sealed with, on all hosts
+    /// List or rotate the gossip encryption keys on all hosts
     #[command(subcommand)]
     Keys(Keys),
-    /// Say how much the agent logs from now on, such as debug
+    /// Set the agent's log level or filter, such as debug
     Log { filter: String },
-    /// Print what a shell needs to complete words
+    /// Print a shell completion script
     Completions { shell: Shell },
-    /// Write manual pages into a folder
+    /// Write man pages to a directory
     Man { folder: PathBuf },
-    /// Refuse every call
+    /// Reject all calls to a service
     ForceOpen(OverrideArgs),
-    /// Close now; automatic from then on
+    /// Close the breaker and remove any override
     ForceClose(Done),
-    /// Let every call through and record nothing
+    /// Allow all calls and record nothing
     Disable(OverrideArgs),
-    /// Record and report, never refuse
+    /// Allow all calls and keep recording them
     MetricsOnly(OverrideArgs),
-    /// Close now and forget the backoff
+    /// Like force-close, and also clear the backoff
     Reset(Done),
-    /// Say that a service is being deployed, on all hosts of the cluster: it trips sooner where detection is adaptive
+    /// Announce a deploy, so that adaptive detection trips sooner
+    ///
+    /// Applies to all hosts. It has no effect on tripping unless the policy has `detection: adaptive`.
     Deploy(Deploying),
 }
 
-/// What to do with the keys. To change a key: install the new one, use it, remove the old one.
+/// To rotate a key: install the new one, use it, remove the old one.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub(crate) enum Keys {
     /// Show which hosts have which keys
     List,
-    /// Give all hosts the keys in a file, as `breakerd keygen` prints them; - is standard input
+    /// Install the keys from a `breakerd keygen` file (- for stdin)
     Install { file: PathBuf },
-    /// Have all hosts seal gossip with a key that they have
+    /// Make an installed key the primary key, which encrypts gossip
     Use {
-        /// As `list` shows it
+        /// The key ID, as shown by `keys list`
         id: String,
-        /// Also if that locks out hosts that do not have it
+        /// Proceed even if hosts without the key are locked out
         #[arg(long)]
         force: bool,
     },
-    /// Take a key away from all hosts, once none seals with it
+    /// Remove a key that is no longer primary on any host
     Remove {
-        /// As `list` shows it
+        /// The key ID, as shown by `keys list`
         id: String,
-        /// Also if that locks out hosts that have no other
+        /// Proceed even if hosts with no other key are locked out
         #[arg(long)]
         force: bool,
     },
@@ -143,16 +163,16 @@ pub(crate) enum Keys {
 
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Report {
-    /// Which service was called
-    #[arg(requires = "outcome")]
+    /// The service that was called, or the one to summarize
+    #[arg(conflicts_with = "only")]
     pub(crate) service: Option<String>,
-    /// How the call went
+    /// The outcome of the call
     #[arg(value_enum)]
     pub(crate) outcome: Option<Ended>,
     /// How long the call took, such as 250ms
     #[arg(long, value_parser = breaker_client::duration::parse, requires = "outcome")]
     pub(crate) duration: Option<Duration>,
-    /// The kind of failure in a word, such as connect or http_503
+    /// The kind of failure, such as connect or http_503
     #[arg(long, requires = "outcome")]
     pub(crate) kind: Option<String>,
     /// How long the service asked its callers to wait (Retry-After), such as 2s
@@ -168,16 +188,16 @@ pub(crate) struct Report {
 /// What to sum up where no outcome is reported.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Worth {
-    /// Sum up this service alone
+    /// Summarize only this service
     #[arg(long = "service", value_name = "SERVICE", conflicts_with = "outcome")]
     pub(crate) only: Option<String>,
-    /// Sum up so long, five weeks at most; a week without it
+    /// The period to summarize, up to 35d [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = summed_up, conflicts_with = "outcome")]
     pub(crate) since: Option<Duration>,
-    /// What a failed call costs you, such as 0.02
+    /// The cost of one failed call, such as 0.02
     #[arg(long, value_name = "MONEY", value_parser = money, conflicts_with = "outcome")]
     pub(crate) cost_per_failed_call: Option<Money>,
-    /// Write a page to print, in HTML
+    /// Also write the summary as a printable HTML page
     #[arg(long, value_name = "FILE", conflicts_with = "outcome")]
     pub(crate) page: Option<PathBuf>,
     /// Only this host
@@ -202,7 +222,7 @@ pub(crate) enum Ended {
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) service: String,
-    /// What `sh -c` runs instead, if the call is refused
+    /// A shell command to run instead if the call is rejected
     #[arg(long, value_name = "CMD")]
     pub(crate) fallback: Option<OsString>,
     /// The command and its arguments
@@ -215,19 +235,19 @@ pub(crate) struct Run {
 pub(crate) struct Drill {
     #[arg(required_unless_present = "end")]
     pub(crate) service: Option<String>,
-    /// The part of its calls that fails, such as 30%; all, unless calls take longer instead
+    /// The share of calls to fail [default: 100%, or none with --delay]
     #[arg(long, value_name = "PERCENT", value_parser = part)]
     pub(crate) fail: Option<Part>,
-    /// How much longer its calls take, 30s at most
+    /// Latency to add to each call, up to 30s
     #[arg(long, value_name = "DURATION", value_parser = positive)]
     pub(crate) delay: Option<Duration>,
-    /// The part of the hosts that take part, of those that call the service; one at least
+    /// The share of the calling hosts that take part; at least one does
     #[arg(long, value_name = "PERCENT", value_parser = part, default_value = "10%")]
     pub(crate) hosts: Part,
-    /// How long it lasts, 10m at most
+    /// How long to inject faults, up to 10m
     #[arg(long = "for", value_name = "DURATION", value_parser = lasting, default_value = "30s")]
     pub(crate) lasting: Duration,
-    /// End the drill that is going on
+    /// Stop the running drill
     #[arg(long, conflicts_with_all = ["service", "fail", "delay"])]
     pub(crate) end: bool,
 }
@@ -240,13 +260,13 @@ pub(crate) struct Part(pub(crate) u32);
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OverrideArgs {
     pub(crate) service: String,
-    /// How long it holds, such as 10m; without it, until another action
+    /// How long the override lasts, such as 10m [default: no expiry]
     #[arg(long = "for", value_name = "DURATION", value_parser = lasting)]
     pub(crate) lasting: Option<Duration>,
-    /// Why, for whoever looks later
+    /// The reason, shown in status and events
     #[arg(long)]
     pub(crate) reason: Option<String>,
-    /// On every host of the cluster, also on those that start later
+    /// Apply to all hosts, including those that start later
     #[arg(long)]
     pub(crate) cluster: bool,
 }
@@ -255,10 +275,10 @@ pub(crate) struct OverrideArgs {
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Deploying {
     pub(crate) service: String,
-    /// How long it takes, a day at most
+    /// How long the deploy lasts, up to 1d
     #[arg(long = "for", value_name = "DURATION", value_parser = lasting, default_value = "10m")]
     pub(crate) lasting: Duration,
-    /// What is deployed, for whoever looks later
+    /// What is being deployed, shown in status and events
     #[arg(long)]
     pub(crate) reason: Option<String>,
     /// Only on this host
@@ -270,10 +290,10 @@ pub(crate) struct Deploying {
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Done {
     pub(crate) service: String,
-    /// Why, for whoever looks later
+    /// The reason, shown in status and events
     #[arg(long)]
     pub(crate) reason: Option<String>,
-    /// On every host of the cluster, also on those that start later
+    /// Apply to all hosts, including those that start later
     #[arg(long)]
     pub(crate) cluster: bool,
 }
@@ -292,7 +312,7 @@ pub(crate) fn man(folder: &Path) -> std::io::Result<()> {
 
 /// Parses the arguments, which begin with the program's name.
 pub(crate) fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
-    Cli::try_parse_from(words)
+    Cli::from_arg_matches(&help::grouped(Cli::command()).try_get_matches_from(words)?)
 }
 
 impl Verb {
@@ -380,33 +400,35 @@ pub(crate) fn with_peers(flag: bool) -> WithPeers {
 
 fn deadline(text: &str) -> Result<Duration, String> {
     let deadline = positive(text)?;
-    if deadline > DEADLINE_MAX { Err("1h at most".to_owned()) } else { Ok(deadline) }
+    if deadline > DEADLINE_MAX { Err("must be at most 1h".to_owned()) } else { Ok(deadline) }
 }
 
 fn lasting(text: &str) -> Result<Duration, String> {
     let lasting = positive(text)?;
-    if lasting < Duration::from_millis(1) { Err("1ms at least".to_owned()) } else { Ok(lasting) }
+    if lasting < Duration::from_millis(1) { Err("must be at least 1ms".to_owned()) } else { Ok(lasting) }
 }
 
 fn positive(text: &str) -> Result<Duration, String> {
     let duration = breaker_client::duration::parse(text)?;
-    if duration.is_zero() { Err("more than nothing".to_owned()) } else { Ok(duration) }
+    if duration.is_zero() { Err("must be greater than zero".to_owned()) } else { Ok(duration) }
 }
 
 /// A percentage, with a point or a comma, with or without a space before its sign.
 fn part(text: &str) -> Result<Part, String> {
-    let Some(number) = text.trim().strip_suffix('%') else { return Err("it needs its sign, as in 30%".to_owned()) };
+    let Some(number) = text.trim().strip_suffix('%') else {
+        return Err("expected a percentage, such as 30%".to_owned());
+    };
     let percent: Option<f64> = number.trim_end().replace(',', ".").parse().ok();
     let percent = percent.filter(|percent| (0.0..=100.0).contains(percent) && *percent > 0.0);
     percent
         .map(|percent| Part((percent * 1e4).round() as u32))
-        .ok_or_else(|| "more than 0% and 100% at most".to_owned())
+        .ok_or_else(|| "must be greater than 0% and at most 100%".to_owned())
 }
 
 /// Parses the period that a report covers.
 fn summed_up(text: &str) -> Result<Duration, String> {
     let since = positive(text)?;
-    if since > SUMMED_UP_MAX { Err("35d at most".to_owned()) } else { Ok(since) }
+    if since > SUMMED_UP_MAX { Err("must be at most 35d".to_owned()) } else { Ok(since) }
 }
 
 /// An amount, with a point or a comma.
@@ -418,7 +440,7 @@ fn money(text: &str) -> Result<Money, String> {
         return Err("a comma before three digits could mean thousands: write 1000 or 1.0".to_owned());
     }
     let millionths = amount.ok().map(|amount| amount * 1e6).filter(|amount| (0.0..1e15).contains(amount));
-    millionths.map(|amount| Money(amount.round() as u64)).ok_or_else(|| "an amount such as 0.02".to_owned())
+    millionths.map(|amount| Money(amount.round() as u64)).ok_or_else(|| "expected an amount, such as 0.02".to_owned())
 }
 
 /// Agents keep the figures of five weeks.
@@ -430,23 +452,23 @@ fn permit(text: &str) -> Result<u64, String> {
         Some(digits) => u64::from_str_radix(digits, 16),
         None => text.parse(),
     };
-    parsed.map_err(|error| format!("{error}; a permit is a number as `check` prints it, such as 4711 or 0x1267"))
+    parsed.map_err(|error| format!("{error}; expected a permit as printed by `check`, such as 4711 or 0x1267"))
 }
 
 const EXIT_HELP: &str = "\
 Exit status:
-  0    done; for check: the call may go ahead
-  1    something else went wrong
-  2    wrong arguments
-  10   check: the call may not go ahead
-  11   the agent knows no such service
-  12   no agent answers in time
-  13   not permitted
-  14   no such permit
-  75   run: refused, the command was not run
+  0    success; check: the call is allowed
+  1    any other error
+  2    invalid arguments
+  10   check: the call is rejected
+  11   unknown service
+  12   the agent is unreachable or did not respond in time
+  13   permission denied
+  14   unknown permit
+  75   run: rejected, the command was not run
   126  run: the command cannot be started
-  127  run: there is no such command
-  run otherwise returns the command's status, or 128 + N if signal N ended it";
+  127  run: command not found
+  Otherwise run returns the command's status, or 128 + N if signal N ended it.";
 
 #[cfg(test)]
 mod tests;

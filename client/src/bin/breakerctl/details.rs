@@ -1,4 +1,4 @@
-//! Formats a status's details: unknown names, shadow mode, failures by kind and the first failure. Pure.
+//! Formats a status's details: unknown names, ancestors, failures by kind and the first failure. Pure.
 //!
 //! An agent that is too old to send details leaves them empty, and only the plain status is shown.
 
@@ -6,29 +6,45 @@ use std::collections::BTreeMap;
 
 use breaker_client::documents::{baseline_of, details_of, latency_of};
 use breaker_client::queries::FullStatus;
+use breaker_client::summary::{Health, Summary};
 use breaker_client::wire::{Known, ServiceBaseline, ServiceDetails, ServiceLatency, ServiceStatus, State};
 
-use super::text::{brief, count, percent, state};
+use super::text::{brief, count, state};
 use super::view;
 
 /// A status, with lookups for its text.
 #[derive(Debug)]
-pub(crate) struct StatusView(pub(crate) FullStatus);
+pub(crate) struct StatusView {
+    pub(crate) status: FullStatus,
+    /// The contents of `/etc/passwd`.
+    pub(crate) passwd: String,
+}
 
 impl StatusView {
+    pub(crate) fn summary<'a>(&'a self, service: &'a ServiceStatus) -> Summary<'a> {
+        self.status.summary(service, &self.passwd)
+    }
+
+    /// The services to list: this host's own, and those that are down on other hosts.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &ServiceStatus> {
+        let is_listed =
+            |service: &&ServiceStatus| !is_untracked(service) || Summary::of(service).health() == Health::DownElsewhere;
+        self.status.page.services.iter().filter(is_listed)
+    }
+
     /// Returns a service's details.
     pub(crate) fn beside(&self, service: &str) -> Option<&ServiceDetails> {
-        details_of(&self.0.details, service)
+        details_of(&self.status.details, service)
     }
 
     /// How long the calls to a service take.
     pub(crate) fn latency(&self, service: &str) -> Option<&ServiceLatency> {
-        latency_of(&self.0.latency, service)
+        latency_of(&self.status.latency, service)
     }
 
     /// Returns a service's baseline.
     pub(crate) fn baseline(&self, service: &str) -> Option<&ServiceBaseline> {
-        baseline_of(&self.0.baselines, service)
+        baseline_of(&self.status.baselines, service)
     }
 
     /// Returns a service's warning, if any.
@@ -48,8 +64,9 @@ impl StatusView {
         }
         std::iter::successors(parent(&service.service), |path| parent(path))
             .filter_map(|name| {
-                let index = self.0.page.services.binary_search_by(|service| service.service.as_str().cmp(name)).ok()?;
-                self.0.page.services.get(index)
+                let index =
+                    self.status.page.services.binary_search_by(|service| service.service.as_str().cmp(name)).ok()?;
+                self.status.page.services.get(index)
             })
             .find(|above| {
                 let refuses = matches!(above.state, State::Open | State::ForcedOpen | State::HalfOpen);
@@ -60,7 +77,7 @@ impl StatusView {
     /// Describes the failure kinds that policies name but that never occurred while others did, one sentence per list.
     pub(crate) fn unseen(&self) -> Vec<String> {
         let mut by_kinds: BTreeMap<&[String], Vec<&str>> = BTreeMap::new();
-        for details in self.0.details.services.iter().filter(|details| !details.unseen.is_empty()) {
+        for details in self.status.details.services.iter().filter(|details| !details.unseen.is_empty()) {
             by_kinds.entry(&details.unseen).or_default().push(&details.service);
         }
         let sentence = |(kinds, services): (&[String], Vec<&str>)| {
@@ -77,8 +94,8 @@ impl StatusView {
 
 /// Describes an unknown name and suggests similar ones; `None` if the name is known.
 pub(crate) fn unknown(details: &ServiceDetails) -> Option<String> {
-    let nobody = "nobody has called it through this agent, and no policy names it";
-    (details.known == Known::Unknown).then(|| format!("{nobody}{}", meant(details)))
+    let text = "never called through this agent, and not in the configuration";
+    (details.known == Known::Unknown).then(|| format!("{text}{}", meant(details)))
 }
 
 /// The names that may have been meant, as the end of a sentence.
@@ -90,13 +107,9 @@ pub(crate) fn meant(details: &ServiceDetails) -> String {
     }
 }
 
-/// Describes partial enforcement or shadow mode; `None` if fully enforced.
-pub(crate) fn enforcement(details: &ServiceDetails) -> Option<String> {
-    match details.enforced_ppm {
-        0 => Some("shadow mode, refuses nothing (enforce: 0%)".to_owned()),
-        1_000_000.. => None,
-        ppm => Some(format!("refuses only a part (enforce: {})", percent(Some(ppm)))),
-    }
+/// Whether the agent does not track the service, and made up an empty status for it.
+pub(crate) fn is_untracked(service: &ServiceStatus) -> bool {
+    service.state == State::Closed && service.since_ms == 0 && service.granted == 0 && service.window.total == 0
 }
 
 /// Returns the details as titled facts.
@@ -115,13 +128,13 @@ pub(crate) fn facts(details: &ServiceDetails) -> Vec<(&'static str, String)> {
     });
     let kinds = (!kinds.is_empty()).then(|| kinds.join("; "));
     let unseen = (!details.unseen.is_empty()).then(|| never_came(&details.unseen));
-    let facts = [("failures", kinds), ("first", first), ("unseen", unseen), ("enforced", enforcement(details))];
+    let facts = [("failures", kinds), ("first", first), ("unseen", unseen)];
     facts.into_iter().filter_map(|(title, fact)| Some((title, fact?))).collect()
 }
 
-/// What the service above does with calls.
+/// Names an ancestor and its state.
 pub(crate) fn above(service: &ServiceStatus) -> String {
-    format!("{} (above it) is {}", service.service, state(service.state))
+    format!("parent {} is {}", service.service, state(service.state))
 }
 
 fn parent(path: &str) -> Option<&str> {
@@ -129,7 +142,7 @@ fn parent(path: &str) -> Option<&str> {
 }
 
 fn never_came(kinds: &[String]) -> String {
-    format!("the policy names {}, and no failure was of that kind; misspelt?", kinds.join(", "))
+    format!("the policy lists {}, but no such failure has occurred; check the spelling", kinds.join(", "))
 }
 
 /// Most services named in a sentence about all of them.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use breaker_client::Client;
-use breaker_client::wire::{DrillHost, DrillReport, DrillState, Faults};
+use breaker_client::summary::drill_faults;
+use breaker_client::wire::{DrillHost, DrillReport, DrillState};
 use tokio::time::sleep;
 
 use super::args::Drill;
@@ -14,19 +15,19 @@ use super::output::Output;
 use super::screen::Screen;
 use super::signals::{Signals, asks_to_end};
 use super::table::{Cell, Column, Table};
-use super::text::{brief, count, percent, time_ago};
+use super::text::{brief, count, time_ago};
 
 /// Starts a drill and follows it to its end. Interrupting the program ends the drill.
 pub(crate) async fn drill(client: &Client, wanted: &Drill, output: &Output) -> Result<Exit, CliError> {
     let Some(service) = &wanted.service else {
         client.end_drill().await?;
-        output.note("no drill is going on any more");
+        output.note("no drill is running now");
         return Ok(Exit::Ok);
     };
     let started = client.drill(service, wanted.faults()).await?;
     let mut report = started.into_iter().next().ok_or_else(gone)?;
     let number = report.number;
-    output.note(&format!("{}; Ctrl-C ends it", what(&report)));
+    output.note(&format!("{}; press Ctrl-C to stop", what(&report)));
     let listening = |error| CliError::new(Exit::Other, format!("cannot listen for signals: {error}"));
     let mut signals = Signals::listen().map_err(listening)?;
     let (mut told, mut left) = (BTreeSet::new(), LATE_LOOKS);
@@ -60,7 +61,7 @@ pub(crate) async fn drill(client: &Client, wanted: &Drill, output: &Output) -> R
 pub(crate) async fn drills(client: &Client, output: &Output) -> Result<Exit, CliError> {
     let drills = client.drills().await?;
     let text = |screen: Screen| {
-        let none = "There was no drill yet, as far as this agent knows. `breakerctl drill SERVICE` starts one.";
+        let none = "No drills recorded. Start one with `breakerctl drill SERVICE`.";
         if drills.is_empty() { screen.sentence(none) } else { table(&drills, screen) }
     };
     output.answer(text, &drills)?;
@@ -68,24 +69,19 @@ pub(crate) async fn drills(client: &Client, output: &Output) -> Result<Exit, Cli
 }
 
 fn gone() -> CliError {
-    CliError::new(Exit::Other, "the agent does not know of the drill any more: it was started again")
+    CliError::new(Exit::Other, "the drill was lost because the agent restarted")
 }
 
 /// What a drill does.
-fn what(DrillReport { service, faults, drilled, .. }: &DrillReport) -> String {
-    let Faults { fail_ppm, delay_ms, for_ms, .. } = faults;
-    let fail = (*fail_ppm > 0).then(|| format!("{} of the calls fail", percent(Some(*fail_ppm))));
-    let delay = (*delay_ms > 0).then(|| format!("calls take {} longer", brief(*delay_ms)));
-    let what: Vec<String> = [fail, delay].into_iter().flatten().collect();
-    let hosts = if *drilled == 1 { "1 host".to_owned() } else { format!("{drilled} hosts") };
-    format!("{service}: {}, on {hosts}, for {}", what.join(", "), brief(*for_ms))
+fn what(report: &DrillReport) -> String {
+    format!("{}: {}", report.service, drill_faults(report))
 }
 
 fn news(host: &DrillHost) -> impl Iterator<Item = String> {
     let DrillHost { node, is_drilled, opened_ms, back_ms, .. } = host;
-    let would = if *is_drilled { "refuses calls" } else { "would refuse calls" };
+    let would = if *is_drilled { "started rejecting calls" } else { "would have rejected calls" };
     let opened = opened_ms.map(|after| format!("{node} {would} after {}", brief(after)));
-    let back = back_ms.map(|after| format!("{node} lets all calls in again, {} after the faults ended", brief(after)));
+    let back = back_ms.map(|after| format!("{node} recovered {} after the faults ended", brief(after)));
     opened.into_iter().chain(back)
 }
 
@@ -98,15 +94,14 @@ fn verdict(report: &DrillReport) -> String {
     let service = &report.service;
     match (&report.state, report.has_passed()) {
         (DrillState::Broken { why }, _) => format!("Ended early: {why}."),
-        (DrillState::Failing | DrillState::Recovering, _) => "It is going on.".to_owned(),
-        (DrillState::Over, Some(true)) => "Passed: calls were refused, and all go again.".to_owned(),
-        (DrillState::Over, None) => "Nothing was learned: nobody called the service on the drilled hosts.".to_owned(),
-        (DrillState::Over, Some(false)) if drilled(report).all(|host| host.opened_ms.is_none()) => format!(
-            "Not passed: no breaker opened. `breakerctl status {service}` shows the limits, `breakerctl advise {service}` \
-             better ones."
-        ),
+        (DrillState::Failing | DrillState::Recovering, _) => "The drill is still running.".to_owned(),
+        (DrillState::Over, Some(true)) => "Passed: the breakers opened and recovered.".to_owned(),
+        (DrillState::Over, None) => "Inconclusive: the participating hosts did not call the service.".to_owned(),
+        (DrillState::Over, Some(false)) if drilled(report).all(|host| host.opened_ms.is_none()) => {
+            format!("Failed: no breaker opened. `breakerctl advise {service}` suggests better thresholds.")
+        }
         (DrillState::Over, Some(false)) => {
-            "Not passed: on some host no breaker opened, or it did not close again.".to_owned()
+            "Failed: on at least one host the breaker did not open, or did not recover.".to_owned()
         }
     }
 }
@@ -115,11 +110,11 @@ fn table(drills: &[DrillReport], screen: Screen) -> String {
     let columns = vec![
         Column::left("WHEN", 20),
         Column::left("HOST", 7),
-        Column::right("CALLS", 5),
-        Column::right("FAILED", 6),
-        Column::right("REFUSED", 7),
-        Column::right("OPENED", 6),
-        Column::right("BACK", 5),
+        Column::right("CALLS"),
+        Column::right("FAILED"),
+        Column::right("REJECTED"),
+        Column::right("OPENED"),
+        Column::right("RECOVERED"),
     ];
     let mut table = Table::new(columns, "DRILL");
     drills.iter().flat_map(rows).for_each(|row| table.push(row));
@@ -136,7 +131,7 @@ fn rows(report: &DrillReport) -> Vec<Vec<Cell>> {
         let what = match &report.state {
             DrillState::Broken { why } => format!("{}; ended early: {why}", what(report)),
             _ if host.is_drilled => what(report),
-            _ => format!("{}: would have refused calls, too", report.service),
+            _ => format!("{}: would also have rejected calls", report.service),
         };
         vec![
             at.as_str().into(),
@@ -160,6 +155,8 @@ const LATE_LOOKS: u32 = 12;
 
 #[cfg(test)]
 mod tests {
+    use breaker_client::wire::Faults;
+
     use super::*;
 
     fn report(state: DrillState, hosts: Vec<DrillHost>) -> DrillReport {
@@ -188,9 +185,9 @@ mod tests {
         };
         let over = |hosts| verdict(&report(DrillState::Over, hosts));
         assert!(over(vec![host(Some(1), Some(2))]).starts_with("Passed"));
-        assert!(over(vec![host(None, None)]).starts_with("Not passed: no breaker opened"));
-        assert!(over(vec![host(Some(1), None)]).starts_with("Not passed: on some host"));
-        assert!(over(vec![DrillHost { calls: 0, ..host(None, None) }]).starts_with("Nothing was learned"));
+        assert!(over(vec![host(None, None)]).starts_with("Failed: no breaker opened"));
+        assert!(over(vec![host(Some(1), None)]).starts_with("Failed: on at least one host"));
+        assert!(over(vec![DrillHost { calls: 0, ..host(None, None) }]).starts_with("Inconclusive"));
         let broken = DrillState::Broken { why: "web-3 is not heard any more".into() };
         assert_eq!(verdict(&report(broken, vec![])), "Ended early: web-3 is not heard any more.");
     }
@@ -198,6 +195,6 @@ mod tests {
     #[test]
     fn a_drill_is_told_in_words() {
         let told = what(&report(DrillState::Failing, vec![]));
-        assert_eq!(told, "cart: 30% of the calls fail, calls take 2s longer, on 1 host, for 60s");
+        assert_eq!(told, "cart: 30% of calls fail and calls are delayed by 2s on 1 host for 60s");
     }
 }

@@ -4,6 +4,7 @@
 //! reported by whom. The sentences answer the first two, with observed and required values side by side. The table
 //! answers the third over the judged span, so its figures add up to the sentence's, except for silent callers.
 
+use breaker_client::summary::{Health, Summary};
 use breaker_client::wire::{
     DigestFlags, Entry, Evidence, JudgementStatus, OpeningStatus, OpeningStep, PeerDigest, Phase, Rejection, SPANS_MS,
     Scope, ServiceStatus,
@@ -13,54 +14,45 @@ use super::screen::{Ink, Screen};
 use super::table::{Cell, Column, Table};
 use super::text::{brief, count, state};
 
-/// Names the opening, as in `cluster, opening 3`; `None` if the state is not the cluster's decision.
-pub(crate) fn opening_summary(service: &ServiceStatus) -> Option<String> {
-    let opening = service.cluster.as_ref()?.opening.as_ref()?;
-    if opening.phase == Phase::Closed {
-        return None;
-    }
-    let hearsay = if opening.evidence == Evidence::Hearsay { ", hearsay" } else { "" };
-    Some(format!("cluster{hearsay}, opening {}", opening.number))
-}
-
-/// Returns the cluster's other knowledge of the service as titled facts.
-pub(crate) fn facts(service: &ServiceStatus) -> Vec<(&'static str, String)> {
-    let Some(cluster) = &service.cluster else { return Vec::new() };
-    let mut facts = Vec::new();
-    if let Some(opening) = &cluster.opening {
-        facts.push(("opening", stay(opening)));
-    }
-    let trips = if cluster.judged.trips { "would trip" } else { "would not trip" };
-    facts.push(("judged", format!("{trips}: {}", judgement(&cluster.judged))));
-    facts
+/// Returns the cluster's opening and judgement as titled facts.
+pub(crate) fn facts(service: &Summary<'_>) -> Vec<(&'static str, String)> {
+    let Some(cluster) = &service.status.cluster else { return Vec::new() };
+    let opening = cluster.opening.as_ref().map(|opening| ("opening", stay(opening)));
+    // The judgement is about a new trip, so it would mislead for a service that is down or overridden.
+    let can_trip = matches!(service.health(), Health::Healthy | Health::Degraded | Health::Recovering);
+    let judged = Some(&cluster.judged).filter(|judged| can_trip && (judged.trips || judged.calls > 0)).map(|judged| {
+        let side = if judged.trips { "above" } else { "below" };
+        ("cluster", format!("{side} the trip threshold: {}", judgement(judged)))
+    });
+    opening.into_iter().chain(judged).collect()
 }
 
 /// The evidence of a refusal by the cluster: whose it is, and what was judged. Nothing where the reason says it all.
 pub(crate) fn of_refusal(rejection: &Rejection) -> Option<String> {
     let whose = match rejection.evidence {
         Evidence::Own | Evidence::Operator => return None,
-        Evidence::Cluster => "calls of this host and its peers",
-        Evidence::Hearsay => "calls of its peers alone",
+        Evidence::Cluster => "calls on this host and its peers",
+        Evidence::Hearsay => "calls on other hosts",
     };
     let number = rejection.number.map(|number| format!(", opening {number}")).unwrap_or_default();
     let judged = rejection.judged.as_ref().map(|judged| format!(": {}", judgement(judged))).unwrap_or_default();
     Some(format!("{whose}{number}{judged}"))
 }
 
-/// A step in an opening, as it happens: `opening 3 started: 27 of 40 calls of 256ms failed …`.
+/// A step in an opening, as it happens: `opening 3 started: 27 of 40 calls failed in 256ms …`.
 pub(crate) fn step(number: u64, step: &OpeningStep) -> String {
     let what = match step {
         OpeningStep::Entered { how, from, evidence, judged } => {
-            let hearsay = if *evidence == Evidence::Hearsay { " on hearsay" } else { "" };
+            let hearsay = if *evidence == Evidence::Hearsay { " on peer reports" } else { "" };
             let from = from.map(|from| format!(", from opening {from}")).unwrap_or_default();
             format!(" {}{hearsay}{from}: {}", entry(*how), judgement(judged))
         }
         OpeningStep::Capped { refused, used } => {
-            format!(" not joined: {refused} of {used} services are refused on hearsay already")
+            format!(" not joined: {refused} of {used} services are already open on peer reports alone")
         }
         OpeningStep::HalfOpen => ", probing".to_owned(),
         OpeningStep::ProbeClaimed { probe } => format!(", probe {probe} claimed"),
-        OpeningStep::ProbeOver { probe, good: true } => format!(", probe {probe} good"),
+        OpeningStep::ProbeOver { probe, good: true } => format!(", probe {probe} succeeded"),
         OpeningStep::ProbeOver { probe, good: false } => format!(", probe {probe} failed"),
         OpeningStep::Left { reason } => format!(" closed: {}", reason.text),
     };
@@ -74,9 +66,9 @@ pub(crate) fn peers(service: &ServiceStatus, screen: Screen) -> String {
         Column::left("PEER", 18),
         Column::left("ZONE", 8),
         Column::left("STATE", 16),
-        Column::right("CALLS", 5),
-        Column::right("FAILED", 6),
-        Column::right("AGE", 5),
+        Column::right("CALLS"),
+        Column::right("FAILED"),
+        Column::right("AGE"),
     ];
     let mut table = Table::new(columns, "FLAGS");
     for digest in &service.peers {
@@ -106,7 +98,7 @@ fn stay(opening: &OpeningStatus) -> String {
         Phase::Closed => "closed",
     };
     let since = brief(opening.since_ms);
-    format!("{}, {phase} for {since}; {}", opening.number, judgement(&opening.entered_by))
+    format!("#{}, {phase} for {since}; cause: {}", opening.number, judgement(&opening.entered_by))
 }
 
 fn entry(how: Entry) -> &'static str {
@@ -120,32 +112,20 @@ fn entry(how: Entry) -> &'static str {
 /// Describes the observed and the required values.
 fn judgement(judged: &JudgementStatus) -> String {
     let over = match judged.scope {
-        Scope::Zone => "this zone",
-        Scope::All => "all zones",
+        Scope::Zone => " in this zone",
+        Scope::All => "",
     };
-    let good = if judged.first_hand_good { "; few own calls fail" } else { "" };
-    if judged.trips && judged.failed < judged.failed_needed {
-        return format!(
-            "on {} of {} hosts of {over} the own breaker is open ({} needed), and {} of {} calls of {} failed{good}",
-            judged.standing_hosts,
-            judged.callers,
-            judged.hosts_needed,
-            judged.failed,
-            judged.calls,
-            span_text(judged.span_ms),
-        );
+    let JudgementStatus { failed, calls, failed_needed, failing_hosts, standing_hosts, callers, hosts_needed, .. } =
+        judged;
+    let calls = format!("{failed} of {calls} calls failed in {}", span_text(judged.span_ms));
+    let hosts = |hosts| format!("{hosts} of {callers} hosts{over} (threshold {hosts_needed})");
+    let good = if judged.first_hand_good { "; few calls fail on this host" } else { "" };
+    if judged.trips && failed < failed_needed {
+        return format!("local breakers open on {}; {calls}{good}", hosts(standing_hosts));
     }
-    format!(
-        "{} of {} calls of {} failed ({} needed), on {} of {} hosts ({} needed, {} by its own breaker) of {over}{good}",
-        judged.failed,
-        judged.calls,
-        span_text(judged.span_ms),
-        judged.failed_needed,
-        judged.failing_hosts,
-        judged.callers,
-        judged.hosts_needed,
-        judged.standing_hosts,
-    )
+    let open =
+        if *standing_hosts == 0 { String::new() } else { format!(", {standing_hosts} with an open local breaker") };
+    format!("{calls} (threshold {failed_needed}) on {}{open}{good}", hosts(failing_hosts))
 }
 
 /// The span that was judged, the longest where nothing was.
@@ -167,7 +147,7 @@ fn peer_state(digest: &PeerDigest) -> Cell {
 
 fn flags(flags: DigestFlags) -> Cell {
     let DigestFlags { standing, sick, deaf, advisory, wanted: _ } = flags;
-    let said = [(sick, "sick"), (deaf, "deaf"), (standing, "standing"), (advisory, "advisory")];
+    let said = [(sick, "unhealthy"), (deaf, "isolated"), (standing, "tripped"), (advisory, "advisory")];
     let said: Vec<&str> = said.into_iter().filter(|(is_said, _)| *is_said).map(|(_, word)| word).collect();
     let ink = if sick || deaf { Ink::Bad } else { Ink::Normal };
     Cell::inked(&said.join(" "), ink)

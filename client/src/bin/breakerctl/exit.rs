@@ -100,13 +100,13 @@ impl From<AskError> for CliError {
             AskError::NoAgent(why) if error.may_not_connect() => {
                 return Self {
                     is_about_socket: true,
-                    ..Self::new(Exit::NotPermitted, format!("not permitted: {why}"))
+                    ..Self::new(Exit::NotPermitted, format!("permission denied: {why}"))
                 };
             }
-            AskError::NoAgent(_) => (Exit::NoAgent, "; start one with `breakerd`, or name its socket with --socket"),
-            AskError::Late(_) => (Exit::NoAgent, "; give it longer with --deadline"),
+            AskError::NoAgent(_) => (Exit::NoAgent, "; start one with `breakerd`, or set the path with --socket"),
+            AskError::Late(_) => (Exit::NoAgent, "; try a longer --deadline"),
             AskError::QueueFull | AskError::AgentFull => (Exit::NoAgent, "; try again later"),
-            AskError::Protocol(_) => (Exit::Other, "; are breakerctl and breakerd of one version?"),
+            AskError::Protocol(_) => (Exit::Other, "; check that breakerctl and breakerd have the same version"),
             AskError::TooLarge(_) => (Exit::Usage, ""),
             AskError::Failed(failure) => match failure.code {
                 FailureCode::InvalidName | FailureCode::InvalidArgument => (Exit::Usage, ""),
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn a_missing_agent_says_where_it_was_looked_for_and_what_to_do() {
         let trouble = CliError::from(AskError::NoAgent("/x/agent.sock (not found)".into()));
-        let text = "no agent answers: /x/agent.sock (not found); start one with `breakerd`, or name its socket with \
+        let text = "cannot reach the agent: /x/agent.sock (not found); start one with `breakerd`, or set the path with \
                     --socket";
         assert_eq!((trouble.text.as_str(), trouble.exit.code()), (text, 12));
     }

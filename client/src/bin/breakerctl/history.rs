@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use breaker_client::documents::HistoryDocument;
 use breaker_client::text::visible;
 use breaker_client::wire::{Figures, HistoryPage, Incident, STRETCHES};
 use breaker_client::{Client, Reach};
@@ -10,7 +11,7 @@ use super::exit::{CliError, Exit};
 use super::output::Output;
 use super::screen::Screen;
 use super::table::{Column, Table};
-use super::text::{brief, brief_us, count, percent, time_ago};
+use super::text::{brief, brief_us, count, percent, plural, time_ago};
 
 pub(crate) async fn history(
     client: &Client,
@@ -20,28 +21,28 @@ pub(crate) async fn history(
 ) -> Result<Exit, CliError> {
     let page = client.history(service, if here { Reach::Host } else { Reach::Cluster }).await?;
     let now = SystemTime::now();
-    output.answer(|screen| render(service, &page, now, screen), &page)?;
+    output.answer(|screen| render(service, &page, now, screen), &HistoryDocument::new(&page, now))?;
     Ok(Exit::Ok)
 }
 
 fn render(service: Option<&str>, page: &HistoryPage, now: SystemTime, screen: Screen) -> String {
     let of = service.map_or("all services".to_owned(), |service| visible(service).into_owned());
     if page.stretches.is_empty() && page.incidents.is_empty() {
-        return screen.sentence(&format!("No calls to {of} in the last five weeks, as far as is known."));
+        return screen.sentence(&format!("No calls recorded for {of} in the last five weeks."));
     }
     let title = match page.hosts {
         1 => format!("{of}, on this host:"),
         hosts => format!("{of}, on {} of {hosts} hosts:", page.answered),
     };
     let columns = vec![
-        Column::left("LAST", 4),
-        Column::right("CALLS", 5),
-        Column::right("FAILED", 6),
-        Column::right("REFUSED", 7),
-        Column::right("SPARED", 6),
-        Column::right("MEAN", 5),
-        Column::right("TRIPS", 5),
-        Column::right("CLOSED IN", 9),
+        Column::whole("LAST"),
+        Column::right("CALLS"),
+        Column::right("FAILED"),
+        Column::right("REJECTED"),
+        Column::right("AVOIDED"),
+        Column::right("LATENCY"),
+        Column::right("TRIPS"),
+        Column::right("RECOVERY"),
     ];
     let mut table = Table::new(columns, "FALLBACKS");
     for (name, (lasting_ms, _)) in ROWS.into_iter().zip(STRETCHES) {
@@ -81,13 +82,13 @@ fn incident(of: &Incident, now: SystemTime) -> String {
         _ => String::new(),
     };
     let back = match of.lasted_ms {
-        None => "not over yet".to_owned(),
-        Some(ms) if of.recovered => format!("closed again {} later", brief(ms)),
-        Some(ms) => format!("ended by an operator {} later", brief(ms)),
+        None => "ongoing".to_owned(),
+        Some(ms) if of.recovered => format!("recovered after {}", brief(ms)),
+        Some(ms) => format!("ended by an operator after {}", brief(ms)),
     };
-    let hosts = if of.hosts == 1 { "1 host".to_owned() } else { format!("{} hosts", of.hosts) };
+    let hosts = plural(of.hosts, "host");
     let at = time_ago(now, of.ago_ms);
-    format!("{at}  {} refused on {hosts}{noticed}; {back}", visible(&of.service))
+    format!("{at}  {} tripped on {hosts}{noticed}; {back}", visible(&of.service))
 }
 
 /// What the rows of [`STRETCHES`] cover.

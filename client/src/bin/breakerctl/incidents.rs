@@ -1,9 +1,11 @@
-//! `breakerctl incidents`: when calls were refused, who noticed, what began it, and what it cost.
+//! `breakerctl incidents`: when breakers were open, where the first failure was, the root cause, and what it cost.
 
 use std::time::SystemTime;
 
+use breaker_client::documents::{IncidentsDocument, details_of};
+use breaker_client::queries::empty_if_too_old;
 use breaker_client::text::visible;
-use breaker_client::wire::{Cost, Incident, IncidentReport, IncidentsPage};
+use breaker_client::wire::{Cost, DetailsPage, Incident, IncidentReport, IncidentsPage};
 use breaker_client::{Client, Reach};
 
 use super::exit::{CliError, Exit};
@@ -19,34 +21,54 @@ pub(crate) async fn incidents(
     output: &Output,
 ) -> Result<Exit, CliError> {
     let page = client.incidents(service, if here { Reach::Host } else { Reach::Cluster }).await?;
+    // The details say which services are in shadow mode. That matters only for an incident without rejections.
+    let details = if page.incidents.iter().any(|report| report.cost.refused == 0) {
+        empty_if_too_old(client.details(service).await)?
+    } else {
+        DetailsPage::default()
+    };
     let now = SystemTime::now();
-    output.answer(|screen| render(service, &page, now, screen), &page)?;
+    output.answer(|screen| render(service, &page, &details, now, screen), &IncidentsDocument::new(&page, now))?;
     Ok(Exit::Ok)
 }
 
-fn render(service: Option<&str>, page: &IncidentsPage, now: SystemTime, screen: Screen) -> String {
+fn render(
+    service: Option<&str>,
+    page: &IncidentsPage,
+    details: &DetailsPage,
+    now: SystemTime,
+    screen: Screen,
+) -> String {
     if page.incidents.is_empty() {
-        let what = service.map_or("anything".to_owned(), |service| visible(service).into_owned());
-        return screen.sentence(&format!("No calls to {what} were refused, as far as is known."));
+        let what = service.map(|service| format!(" for {}", visible(service))).unwrap_or_default();
+        return screen.sentence(&format!("No incidents recorded{what}."));
     }
     let columns = vec![
         Column::left("WHEN", 20),
         Column::left("SERVICE", 7),
-        Column::right("HOSTS", 5),
-        Column::right("FAILED", 6),
-        Column::right("REFUSED", 7),
-        Column::right("SPARED", 6),
-        Column::right("LASTED", 6),
+        Column::right("HOSTS"),
+        Column::right("FAILED"),
+        Column::right("REJECTED"),
+        Column::right("AVOIDED"),
+        Column::right("DURATION"),
     ];
-    let mut table = Table::new(columns, "WHAT HAPPENED");
-    page.incidents.iter().for_each(|report| table.push(row(report, now)));
+    let mut table = Table::new(columns, "DETAILS");
+    page.incidents.iter().for_each(|report| table.push(row(report, details, now)));
     let missing = page.hosts - page.answered.min(page.hosts);
-    let missing = (missing > 0).then(|| screen.sentence(&format!("{missing} of {} hosts did not answer.", page.hosts)));
+    let missing =
+        (missing > 0).then(|| screen.sentence(&format!("{missing} of {} hosts did not respond.", page.hosts)));
     std::iter::once(table.render(screen)).chain(missing).collect()
 }
 
-fn row(IncidentReport { incident, first_cause, cost }: &IncidentReport, now: SystemTime) -> Vec<Cell> {
+fn row(
+    IncidentReport { incident, first_cause, cost }: &IncidentReport,
+    details: &DetailsPage,
+    now: SystemTime,
+) -> Vec<Cell> {
     let Cost { failed, refused, spared_ppm } = *cost;
+    let is_shadow = refused == 0 && details_of(details, &incident.service).is_some_and(|of| of.enforced_ppm == 0);
+    let shadow = is_shadow.then(|| "shadow mode: would have rejected calls".to_owned());
+    let story: Vec<String> = shadow.into_iter().chain(story(incident, first_cause.as_deref())).collect();
     vec![
         time_ago(now, incident.ago_ms).into(),
         incident.service.as_str().into(),
@@ -55,32 +77,34 @@ fn row(IncidentReport { incident, first_cause, cost }: &IncidentReport, now: Sys
         count(refused).into(),
         count(spared_ppm / 1_000_000).into(),
         incident.lasted_ms.map_or("-".to_owned(), brief).into(),
-        story(incident, first_cause.as_deref()).into(),
+        story.join("; ").into(),
     ]
 }
 
-/// Who noticed it, what began it, and how it ended.
-fn story(incident: &Incident, first_cause: Option<&str>) -> String {
+/// Where it was detected, its root cause, and how it ended.
+fn story(incident: &Incident, first_cause: Option<&str>) -> Vec<String> {
     let noticed = match (&incident.noticed_by, incident.noticed_ms) {
-        (Some(by), Some(ms)) => Some(format!("refused {} after {by} noticed", brief(ms))),
+        (Some(by), Some(ms)) => Some(format!("tripped {} after the first failure on {by}", brief(ms))),
         _ => None,
     };
-    let began = first_cause.map(|cause| format!("{cause} began it"));
+    let began = first_cause.map(|cause| format!("caused by {cause}"));
     let ended = match incident.lasted_ms {
-        None => Some("not over yet".to_owned()),
+        None => Some("ongoing".to_owned()),
         Some(_) if incident.recovered => None,
-        Some(_) => Some("an operator ended it".to_owned()),
+        Some(_) => Some("ended by an operator".to_owned()),
     };
-    let said: Vec<String> = [noticed, began, ended].into_iter().flatten().collect();
-    if said.is_empty() { "-".to_owned() } else { said.join("; ") }
+    [noticed, began, ended].into_iter().flatten().collect()
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
+    use breaker_client::wire::ServiceDetails;
+
     use super::*;
     use crate::screen::Palette;
+    use crate::status::tests::known;
 
     #[test]
     fn an_incident_is_a_row_with_its_story() {
@@ -99,17 +123,32 @@ mod tests {
             cost: Cost { failed: 12, refused: 400, spared_ppm: 399_900_000 },
         };
         let incidents = vec![report(incident(None, false), Some("stock")), report(incident(Some(5_000), true), None)];
-        let page = IncidentsPage { hosts: 3, answered: 2, incidents };
+        let mut page = IncidentsPage { hosts: 3, answered: 2, incidents };
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_776_852_060);
-        let screen = Screen { palette: Palette::Plain, width: None };
+        let screen = Screen { palette: Palette::Plain, width: Some(80) };
         let expected = "\
-WHEN                  SERVICE  HOSTS  FAILED  REFUSED  SPARED  LASTED  WHAT HAPPENED
-2026-04-22T10:00:00Z  cart         3      12      400     399       -  refused 40ms after web-2 noticed; stock began it; not over yet
-2026-04-22T10:00:00Z  cart         3      12      400     399      5s  refused 40ms after web-2 noticed
-1 of 3 hosts did not answer.
+WHEN                  SERVICE  HOSTS  FAILED  REJECTED  AVOIDED  DURATION
+2026-04-22T10:00:00Z  cart         3      12       400      399         -
+  DETAILS: tripped 40ms after the first failure on web-2; caused by stock;
+  ongoing
+2026-04-22T10:00:00Z  cart         3      12       400      399        5s
+  DETAILS: tripped 40ms after the first failure on web-2
+1 of 3 hosts did not respond.
 ";
-        assert_eq!(render(None, &page, now, screen), expected);
-        let none = render(Some("cart"), &IncidentsPage::default(), now, screen);
-        assert_eq!(none, "No calls to cart were refused, as far as is known.\n");
+        let mut details = DetailsPage::default();
+        assert_eq!(render(None, &page, &details, now, screen), expected);
+        let document = serde_json::to_value(IncidentsDocument::new(&page, now)).unwrap();
+        let mut released = serde_json::to_value(&page).unwrap();
+        for report in released["incidents"].as_array_mut().unwrap() {
+            report["incident"]["started_at"] = "2026-04-22T10:00:00Z".into();
+        }
+        assert_eq!(document, released);
+
+        details.services.push(ServiceDetails { enforced_ppm: 0, ..known("cart") });
+        page.incidents[0].cost.refused = 0;
+        let text = render(None, &page, &details, now, screen);
+        assert_eq!(text.matches("shadow mode: would have rejected").count(), 1, "{text}");
+        let none = render(Some("cart"), &IncidentsPage::default(), &details, now, screen);
+        assert_eq!(none, "No incidents recorded for cart.\n");
     }
 }

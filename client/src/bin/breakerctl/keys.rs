@@ -64,13 +64,13 @@ pub(crate) async fn keys(client: &Client, keys: &Keys, output: &Output) -> Resul
         output.note(&format!("warning: {why}"));
     }
     if !keys.is_done(&page, &given) {
-        output.note("not all hosts have followed yet: look again with `breakerctl keys list`");
+        output.note("not all hosts have applied the change yet: check with `breakerctl keys list`");
     }
     Ok(Exit::Ok)
 }
 
 fn table(page: &KeysPage, screen: Screen) -> String {
-    let columns = vec![Column::left("KEY", 8), Column::left("HELD BY", 8), Column::left("SEALS ON", 8)];
+    let columns = vec![Column::left("KEY", 8), Column::whole("INSTALLED"), Column::whole("PRIMARY")];
     let mut table = Table::new(columns, "MISSING ON");
     for key in &page.keys {
         let of_all = |hosts: u64| format!("{hosts} of {}", page.hosts);

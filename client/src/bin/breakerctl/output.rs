@@ -32,6 +32,10 @@ impl Output {
         Self { format, screen: screen() }
     }
 
+    pub(crate) fn format(&self) -> Format {
+        self.format
+    }
+
     /// Where text goes.
     pub(crate) fn screen(&self) -> Screen {
         self.screen
@@ -99,5 +103,5 @@ fn screen() -> Screen {
 fn one_line(document: &impl Serialize) -> Result<String, CliError> {
     let json = serde_json::to_string(document);
     json.map(|line| visible_json(&line).into_owned() + "\n")
-        .map_err(|error| CliError::new(Exit::Other, format!("no JSON for this: {error}")))
+        .map_err(|error| CliError::new(Exit::Other, format!("cannot encode the output as JSON: {error}")))
 }

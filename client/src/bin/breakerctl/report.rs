@@ -5,6 +5,7 @@
 
 mod page;
 
+use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use breaker_client::queries::empty_if_too_old;
@@ -20,7 +21,7 @@ use super::history::answered;
 use super::output::Output;
 use super::screen::Screen;
 use super::table::{Cell, Column, Table};
-use super::text::{brief, count};
+use super::text::{brief, count, plural};
 
 /// What is printed, and what programs read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -64,8 +65,13 @@ struct Row {
 }
 
 /// Sums up what agents know, prints it, and writes the page if one is wanted.
-pub(crate) async fn worth(client: &Client, wanted: &Worth, output: &Output) -> Result<Exit, CliError> {
-    let service = wanted.only.as_deref();
+pub(crate) async fn worth(
+    client: &Client,
+    service: Option<&str>,
+    wanted: &Worth,
+    output: &Output,
+) -> Result<Exit, CliError> {
+    let service = service.or(wanted.only.as_deref());
     let reach = if wanted.here { Reach::Host } else { Reach::Cluster };
     let all = client.history(service, reach).await?;
     let mut names: Vec<&str> = all.incidents.iter().map(|incident| incident.service.as_str()).collect();
@@ -154,14 +160,15 @@ impl Row {
     }
 
     /// What the columns say, in their order.
-    fn cells(&self) -> [String; 9] {
+    fn cells(&self) -> [String; TITLES.len()] {
         let name = self.service.as_deref().map_or("all".to_owned(), |name| visible(name).into_owned());
         [
             name,
             count(self.calls),
+            count(self.failed),
+            count(self.refused),
             nines(self.well_ppm),
             nines(self.well_without_ppm),
-            count(self.failed),
             count(self.spared),
             count(self.trips),
             self.recovered_in_ms.map_or("-".to_owned(), brief),
@@ -174,16 +181,14 @@ impl Document {
     /// What it comes to, in sentences.
     fn sentences(&self) -> Vec<String> {
         let Some(all) = self.services.first().filter(|all| all.calls > 0) else {
-            return vec![format!("No calls since {}, as far as is known.", self.since)];
+            return vec![format!("No calls recorded since {}.", self.since)];
         };
-        let cost = all.cost_spared_millionths.map(|cost| format!(", which would have cost {},", money(cost)));
+        let cost = all.cost_spared_millionths.map(|cost| format!(" (worth {})", money(cost))).unwrap_or_default();
         let spared = match all.spared {
-            0 => "No failed call was spared.".to_owned(),
+            0 => "No failed calls were avoided.".to_owned(),
             spared => format!(
-                "Breakers spared {} failed call{}{} and {} of waiting.",
-                count(spared),
-                if spared == 1 { "" } else { "s" },
-                cost.unwrap_or_default(),
+                "Breakers avoided {}{cost} and {} of waiting.",
+                plural(spared, "failed call"),
                 brief(all.waiting_spared_ms)
             ),
         };
@@ -198,15 +203,20 @@ fn render(document: &Document, screen: Screen) -> String {
     if sentences.len() == 1 {
         return sentences.collect();
     }
-    let columns = TITLES[..8].iter().enumerate();
-    let columns = columns.map(|(place, title)| match place {
-        0 => Column::left(title, 7),
-        _ => Column::right(title, title.len()),
-    });
-    let mut table = Table::new(columns.collect(), TITLES[8]);
-    document.services.iter().for_each(|row| table.push(row.cells().into_iter().map(Cell::from).collect()));
     let first = sentences.next().unwrap_or_default();
-    [first, table.render(screen)].into_iter().chain(sentences).collect()
+    let tables = [table(document, 1..6, screen), "\n".to_owned(), table(document, 6..TITLES.len(), screen)];
+    std::iter::once(first).chain(tables).chain(sentences).collect()
+}
+
+/// The services with some of the columns: all of them do not fit in 80 columns.
+fn table(document: &Document, columns: Range<usize>, screen: Screen) -> String {
+    let last = columns.end - 1;
+    let numbers = TITLES[columns.start..last].iter().map(|title| Column::right(title));
+    let mut table = Table::new(std::iter::once(Column::whole(TITLES[0])).chain(numbers).collect(), TITLES[last]);
+    for cells in document.services.iter().map(Row::cells) {
+        table.push(cells[..1].iter().chain(&cells[columns.clone()]).map(|cell| Cell::from(cell.as_str())).collect());
+    }
+    table.render(screen)
 }
 
 /// A share with two decimals, rounded down.
@@ -218,11 +228,21 @@ fn money(millionths: u64) -> String {
     format!("{}.{:02}", millionths / 1_000_000, millionths % 1_000_000 / 10_000)
 }
 
-const TITLES: [&str; 9] =
-    ["SERVICE", "CALLS", "WELL", "WITHOUT", "FAILED", "SPARED", "TRIPS", "CLOSED IN", "FALLBACKS"];
+const TITLES: [&str; 10] = [
+    "SERVICE",
+    "CALLS",
+    "FAILED",
+    "REJECTED",
+    "SUCCESS",
+    "WITHOUT BREAKERS",
+    "AVOIDED",
+    "TRIPS",
+    "MEAN RECOVERY",
+    "FALLBACKS",
+];
 
-const METHOD: &str = "WITHOUT and SPARED are estimates: refused calls would have failed like those that went then. \
-                      In simulated outages their sum is within 10 % of the truth. An overload that breakers prevent is not in them.";
+const METHOD: &str = "AVOIDED and WITHOUT BREAKERS are estimates. They assume that rejected calls would have failed as \
+                      often as allowed ones, and exclude prevented overloads.";
 
 /// Concurrent requests.
 const AT_ONCE: usize = 8;

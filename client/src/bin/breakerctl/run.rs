@@ -57,11 +57,11 @@ async fn refused(client: &Client, run: &Run, rejected: &Rejected, output: &Outpu
         .map_or_else(|| rejected.to_string(), |rejection| view::rejection_sentence(&run.service, rejection));
     let exit = match &run.fallback {
         None => {
-            output.note(&format!("refused: {why}"));
+            output.note(&format!("rejected: {why}"));
             Exit::RunRefused
         }
         Some(fallback) => {
-            output.note(&format!("refused: {why}; running the fallback"));
+            output.note(&format!("rejected: {why}; running the fallback"));
             let words = [OsString::from("sh"), OsString::from("-c"), fallback.clone()];
             let exit = match supervise(&words).await {
                 Ok(ended) => ended.exit(),

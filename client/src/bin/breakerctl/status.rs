@@ -4,29 +4,31 @@
 //! column people came for, so it wraps and the others are cut. What peers say follows the table rather than widening
 //! it, for a service may have a hundred of them.
 
+use breaker_client::summary::{Health, drill_notice};
 use breaker_client::wire::{
-    AgentStatus, Authority, GossipHealth, HostProxy, ProxyKind, ProxyState, Reason, Recovery, ServiceStatus,
+    AgentStatus, Authority, GossipHealth, HostProxy, ProxyKind, ProxyState, Reason, ServiceStatus, WithPeers,
 };
 
 use super::details::{self, StatusView};
 use super::evidence;
 use super::screen::{Ink, Screen};
 use super::table::{Cell, Column, Table};
-use super::text::{brief, count, percent};
+use super::text::{brief, count, percent, plural};
 
-/// The whole status; what peers say follows the table, for services that have any.
-pub(crate) fn render(seen: &StatusView, screen: Screen) -> String {
-    let page = &seen.0.page;
+/// The whole status. With `peers`, it lists every service that a peer reports, and the reports follow the table.
+pub(crate) fn render(seen: &StatusView, peers: WithPeers, screen: Screen) -> String {
+    let listed: Vec<&ServiceStatus> = match peers {
+        WithPeers::Yes => seen.status.page.services.iter().collect(),
+        WithPeers::No => seen.listed().collect(),
+    };
     let mut text = agent(seen, screen);
-    if page.services.is_empty() {
-        text.push_str("No service has been asked for yet.\n");
-        return text;
+    if listed.is_empty() {
+        return text + &screen.sentence("No service has been called through this agent yet.");
     }
-    text.push_str(&services(seen).render(screen));
+    text.push_str(&services(seen, &listed).render(screen));
     text.extend(seen.unseen().iter().map(|sentence| screen.inked(sentence, Ink::Warning)));
-    for service in page.services.iter().filter(|service| !service.peers.is_empty()) {
-        let span = evidence::span_shown(service);
-        let title = format!("{} by its peers, calls of the last {span}:", service.service);
+    for service in listed.iter().filter(|service| peers == WithPeers::Yes && !service.peers.is_empty()) {
+        let title = format!("{} on peers, last {}:", service.service, evidence::span_shown(service));
         text.extend(["\n", &screen.sentence(&title), &evidence::peers(service, screen)]);
     }
     text
@@ -34,7 +36,7 @@ pub(crate) fn render(seen: &StatusView, screen: Screen) -> String {
 
 /// The agent in a line, in two where its names are long; and a line for each thing that is wrong with it.
 pub(crate) fn agent(seen: &StatusView, screen: Screen) -> String {
-    let agent = &seen.0.page.agent;
+    let agent = &seen.status.page.agent;
     let zone = agent.zone.as_ref().map(|zone| format!(" ({zone})")).unwrap_or_default();
     let authority = match agent.authority {
         _ if agent.gossip == GossipHealth::Off => "",
@@ -55,16 +57,18 @@ pub(crate) fn agent(seen: &StatusView, screen: Screen) -> String {
         plural(agent.services, "service"),
         plural(agent.connections, "connection"),
     ));
-    line + &alarms(agent, &seen.0.details.notices, screen) + &proxies(&seen.0.mesh.proxies, screen)
+    let drills = seen.status.drills.iter().map(|drill| screen.inked(&drill_notice(drill, &seen.passwd), Ink::Special));
+    let alarms = alarms(agent, &seen.status.details.notices, screen);
+    [line, alarms, proxies(&seen.status.mesh.proxies, screen)].into_iter().chain(drills).collect()
 }
 
-/// Which proxies obey on how many hosts; those that do not, by name.
+/// Which proxies enforce the agents' decisions, and on which hosts.
 fn proxies(proxies: &[HostProxy], screen: Screen) -> String {
     let mut text = String::new();
     for (state, said, ink) in [
-        (ProxyState::Obeys, "obeys", None),
-        (ProxyState::OutOfTouch, "is out of touch", Some(Ink::Warning)),
-        (ProxyState::Disobeys, "sends calls that are refused", Some(Ink::Bad)),
+        (ProxyState::Obeys, "is enforcing", None),
+        (ProxyState::OutOfTouch, "has stopped contacting the agent", Some(Ink::Warning)),
+        (ProxyState::Disobeys, "forwards calls that should be rejected", Some(Ink::Bad)),
     ] {
         for kind in [ProxyKind::HaProxy, ProxyKind::Envoy, ProxyKind::Nginx] {
             let hosts = proxies.iter().filter(|proxy| (proxy.proxy, proxy.state) == (kind, state));
@@ -73,7 +77,7 @@ fn proxies(proxies: &[HostProxy], screen: Screen) -> String {
                 [] => continue,
                 [host] => (*host).to_owned(),
                 hosts if hosts.len() <= HOSTS_NAMED => hosts.join(", "),
-                [first, ..] => format!("{} hosts, {first} among them", hosts.len()),
+                [first, ..] => format!("{} hosts, including {first}", hosts.len()),
             };
             let line = format!("{} {said} on {where_it_is}", kind.as_str());
             text.push_str(&match ink {
@@ -88,90 +92,80 @@ fn proxies(proxies: &[HostProxy], screen: Screen) -> String {
 /// Highlights problems of the agent that make its answers less reliable.
 fn alarms(agent: &AgentStatus, notices: &[Reason], screen: Screen) -> String {
     let alarms = [
-        (agent.gossip == GossipHealth::Degraded, "DEGRADED: gossip has died and is being started again"),
-        (agent.deaf, "DEAF: it hears too few of its peers"),
-        (agent.sick, "SICK: services fail here that its peers find well; it counts nowhere. Is its network well?"),
+        (agent.gossip == GossipHealth::Degraded, "DEGRADED: gossip has failed and is restarting."),
+        (agent.deaf, "ISOLATED: fewer than half of the peers are reachable. See `breakerctl members`."),
+        (
+            agent.sick,
+            "HOST UNHEALTHY: calls fail here but succeed elsewhere. The cluster ignores this host. Check its network.",
+        ),
     ];
     let said = alarms.into_iter().filter(|(is_so, _)| *is_so).map(|(_, text)| text.to_owned());
-    let notices =
-        notices.iter().map(|notice| format!("{}: {}", notice.code.replace('_', " ").to_uppercase(), notice.text));
+    let notices = notices.iter().map(|notice| format!("{}: {}", notice_title(&notice.code), notice.text));
     said.chain(notices).map(|text| screen.inked(&text, Ink::Bad)).collect()
 }
 
-fn services(seen: &StatusView) -> Table {
+/// A notice's code as a title. Codes are stable, so the titles of some differ from them.
+fn notice_title(code: &str) -> String {
+    match code {
+        "seeds_unreached" => "SEEDS UNREACHABLE".to_owned(),
+        "state_unsaved" => "STATE NOT SAVED".to_owned(),
+        code => code.replace('_', " ").to_uppercase(),
+    }
+}
+
+fn services(seen: &StatusView, listed: &[&ServiceStatus]) -> Table {
     let columns = vec![
         Column::left("SERVICE", 24),
         Column::left("STATE", 12),
-        Column::right("FAILED", 6),
-        Column::right("SLOW", 5),
-        Column::right("CALLS", 5),
-        Column::right("RETRY", 5),
+        Column::right("FAILED"),
+        Column::right("SLOW"),
+        Column::right("CALLS"),
+        Column::right("RETRY"),
     ];
     let mut table = Table::new(columns, "WHY");
-    for service in &seen.0.page.services {
+    for service in listed {
         let above = seen.refusing_above(service);
         let retry = service.retry_after_ms.or_else(|| above?.retry_after_ms);
         table.push(vec![
             service.service.as_str().into(),
-            Cell::of_service(service),
+            Cell::of_service(&seen.summary(service)),
             percent(service.window.failure_rate_ppm).into(),
             percent(service.window.slow_rate_ppm).into(),
             count(service.window.total).into(),
             retry.map_or("-".to_owned(), brief).into(),
-            why(seen, service, above).into(),
+            why(seen, service).into(),
         ]);
     }
     table
 }
 
-/// Builds the reason column: enforcement or a refusing ancestor, recovery, the cluster's opening, and the reason.
-fn why(seen: &StatusView, service: &ServiceStatus, above: Option<&ServiceStatus>) -> String {
-    let reason = service.reason.as_ref().map(|reason| reason.text.clone());
-    let because: Vec<String> = evidence::opening_summary(service).into_iter().chain(reason).collect();
-    let said = [
-        seen.beside(&service.service).and_then(details::enforcement),
-        above.map(details::above),
+/// The verdict and its progress, then whatever else affects the service's calls, then the agent's reason.
+pub(crate) fn why(seen: &StatusView, service: &ServiceStatus) -> String {
+    let summary = seen.summary(service);
+    let reason = match (&service.operator, summary.reason_code()) {
+        (Some(operator), _) => operator.reason.clone(),
+        (None, Some("operator")) => Some("closed by an operator".to_owned()),
+        // The verdict and the progress say these already.
+        (None, Some("recovery_timeout_over" | "probing_early" | "probe_failed")) => None,
+        _ if matches!(summary.health(), Health::Degraded | Health::Recovering | Health::DownElsewhere) => None,
+        _ => service.reason.as_ref().map(|reason| reason.text.clone()),
+    };
+    let parts = [
+        summary.is_shadow().then(|| summary.enforcement()).flatten(),
+        summary.verdict(),
+        summary.progress(),
+        (!summary.is_shadow()).then(|| summary.enforcement()).flatten(),
+        summary.drill.map(|_| "drill running".to_owned()),
+        seen.refusing_above(service).map(details::above),
         seen.warning(&service.service),
-        comeback(service),
-        Some(because.join(": ")),
+        summary.is_hearsay().then(|| "reported by peers".to_owned()),
+        reason,
     ];
-    said.into_iter().flatten().filter(|said| !said.is_empty()).collect::<Vec<_>>().join("; ")
-}
-
-/// How a service comes back, if it does.
-pub(crate) fn comeback(service: &ServiceStatus) -> Option<String> {
-    match service.recovery? {
-        Recovery::Waiting { ms: 1.. } if service.is_refused_for_its_checks() => {
-            Some("recovering once a health check is good".to_owned())
-        }
-        other => Some(recovery(other)),
-    }
-}
-
-/// How it comes back, in plain words: `recovering in 12s`, `probing: 2 of 3 good`, `ramping: 35%, next step in 400ms`.
-pub(crate) fn recovery(recovery: Recovery) -> String {
-    match recovery {
-        Recovery::Waiting { ms: 0 } => "recovering with the next call".to_owned(),
-        Recovery::Waiting { ms } => format!("recovering in {}", brief(ms)),
-        Recovery::Probing { good, needed } => format!("probing: {good} of {needed} good"),
-        Recovery::Ramping { share_ppm: 1_000_000, next_ms } => {
-            format!("ramping: all calls go, on probation for {}", brief(next_ms))
-        }
-        Recovery::Ramping { share_ppm, next_ms: 0 } => {
-            format!("ramping: {}, next step when calls have shown how it fares", percent(Some(share_ppm)))
-        }
-        Recovery::Ramping { share_ppm, next_ms } => {
-            format!("ramping: {}, next step in {}", percent(Some(share_ppm)), brief(next_ms))
-        }
-    }
+    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
 /// Most hosts whose names are given in one line.
 const HOSTS_NAMED: usize = 3;
 
-fn plural(n: u64, word: &str) -> String {
-    if n == 1 { format!("1 {word}") } else { format!("{n} {word}s") }
-}
-
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -4,39 +4,46 @@
 //! own, in sentences that wrap where the terminal ends. Pure, like everything that prints: it turns the wire's
 //! values into text, and everything that comes from elsewhere is made visible before it is shown.
 
-use breaker_client::wire::{CheckedService, Quantiles, Rejection, ServiceBaseline, ServiceStatus};
+use breaker_client::accounts::user;
+use breaker_client::summary::{Health, Summary};
+use breaker_client::wire::{
+    CheckedService, Quantiles, Rejection, ServiceBaseline, ServiceStatus, WindowStatus, WithPeers,
+};
 
 use super::details::{self, StatusView};
 use super::evidence;
 use super::screen::Screen;
-use super::status::{agent, comeback};
-use super::text::{brief, brief_us, percent, state};
+use super::status::agent;
+use super::text::{brief, brief_us, percent, plural, state};
 use super::view::{self, rejection_sentence};
 
-/// The agent, then everything it knows of the one service of the page; with the refusal that a call would meet now.
-pub(crate) fn render(
-    seen: &StatusView,
-    service: &ServiceStatus,
-    refusal: Option<&Rejection>,
-    screen: Screen,
-) -> String {
+/// The agent, then everything that it knows of one service.
+pub(crate) fn render(seen: &StatusView, service: &ServiceStatus, peers: WithPeers, screen: Screen) -> String {
+    let summary = seen.summary(service);
     let mut text = agent(seen, screen);
-    text.push_str(&screen.sentence(&headline(service)));
-    let beside = seen.beside(&service.service);
-    let unknown = beside.and_then(details::unknown).map(|unknown| ("unknown", unknown));
+    text.push_str(&screen.sentence(&headline(&summary)));
+    let unknown = summary.details.and_then(details::unknown).map(|unknown| ("unknown", unknown));
     let says_more =
         |refusal: &&Rejection| refusal.service != service.service || Some(&refusal.reason) != service.reason.as_ref();
-    let refused = refusal.filter(says_more).map(|refusal| ("refused", rejection_sentence(&service.service, refusal)));
+    let refusal = seen.status.refusal.as_ref().filter(says_more);
+    let rejected = refusal.map(|refusal| ("rejected", rejection_sentence(&service.service, refusal)));
+    let enforcement = summary.enforcement().map(|enforcement| ("enforce", enforcement));
     let warning = seen.warning(&service.service).map(|warning| ("warning", warning));
     let latency = seen.latency(&service.service).and_then(|latency| latency.quantiles).map(latency);
-    let baseline = seen.baseline(&service.service).map(baseline).unwrap_or_default();
-    let kinds = beside.map(details::facts).unwrap_or_default();
-    let checks = seen.0.mesh.checks.iter().find(|check| check.service == service.service).map(check);
+    let baseline = seen.baseline(&service.service).map(|found| baseline(found, &seen.passwd)).unwrap_or_default();
+    // Peers' reports understate the age of the first failure once their breakers are open.
+    let kinds =
+        summary.details.filter(|_| summary.health() != Health::DownElsewhere).map(details::facts).unwrap_or_default();
+    let checks = seen.status.mesh.checks.iter().find(|check| check.service == service.service).map(check);
     for (title, content) in unknown
         .into_iter()
-        .chain(refused)
+        .chain(enforcement)
+        .chain(breaker(&summary))
+        .chain(rejected)
         .chain(warning)
-        .chain(facts(service))
+        .chain(evidence::facts(&summary))
+        .chain(window(&service.window))
+        .chain([totals(service)])
         .chain(latency)
         .chain(baseline)
         .chain(checks)
@@ -44,79 +51,84 @@ pub(crate) fn render(
     {
         text.push_str(&screen.fact(title, &content));
     }
-    if !service.peers.is_empty() {
-        let title = format!("its peers say, of calls of the last {}:", evidence::span_shown(service));
+    // The peers' reports are all that a host without calls knows.
+    if !service.peers.is_empty() && (peers == WithPeers::Yes || summary.health() == Health::DownElsewhere) {
+        let title = format!("Peers, last {}:", evidence::span_shown(service));
         text.extend([screen.sentence(&title), evidence::peers(service, screen)]);
     }
     text
 }
 
-/// How long its calls take.
+fn headline(summary: &Summary<'_>) -> String {
+    let service = summary.status;
+    let verdict = summary.verdict().unwrap_or_else(|| {
+        if details::is_untracked(service) {
+            "no calls from this host".to_owned()
+        } else {
+            format!("closed for {}", brief(service.since_ms))
+        }
+    });
+    let progress = summary.progress().map(|progress| format!("; {progress}")).unwrap_or_default();
+    format!("{}: {verdict}{progress}", service.service)
+}
+
+/// The breaker's state, unless the headline has it, and the reason or the override.
+fn breaker(summary: &Summary<'_>) -> impl Iterator<Item = (&'static str, String)> {
+    let service = summary.status;
+    let is_told = !matches!(summary.health(), Health::Healthy | Health::DownElsewhere);
+    let source = if summary.is_hearsay() { ", on peer reports alone" } else { "" };
+    let state =
+        is_told.then(|| ("breaker", format!("{} for {}{source}", state(service.state), brief(service.since_ms))));
+    let reason = match &service.operator {
+        Some(operator) => Some(operator.reason.clone().unwrap_or_else(|| "no reason given".to_owned())),
+        None => service.reason.as_ref().map(|reason| reason.text.clone()),
+    };
+    state.into_iter().chain(reason.map(|reason| ("why", reason)))
+}
+
+/// The rates and counts of the window; nothing if it is empty.
+fn window(window: &WindowStatus) -> Vec<(&'static str, String)> {
+    let WindowStatus { total, failed, slow, timeouts, consecutive_failures, .. } = *window;
+    if total == 0 {
+        return Vec::new();
+    }
+    let rates = format!(
+        "failed {}, slow {}, mean latency {}",
+        percent(window.failure_rate_ppm),
+        percent(window.slow_rate_ppm),
+        window.average_us.map_or("-".to_owned(), brief_us)
+    );
+    let (calls, timeouts) = (plural(total, "call"), plural(timeouts, "timeout"));
+    let counts = format!("{calls}, {failed} failed ({timeouts}, {consecutive_failures} in a row), {slow} slow");
+    vec![("rates", rates), ("window", counts)]
+}
+
+fn totals(service: &ServiceStatus) -> (&'static str, String) {
+    let ServiceStatus { granted, rejected, would_refuse, dropped, in_flight, .. } = *service;
+    let would = if would_refuse == 0 { String::new() } else { format!(" ({would_refuse} would have been rejected)") };
+    ("totals", format!("{granted} allowed{would}, {rejected} rejected, {in_flight} in flight, {dropped} dropped"))
+}
+
 fn latency(quantiles: Quantiles) -> (&'static str, String) {
     let Quantiles { p50_us, p95_us, p99_us } = quantiles;
-    let [half, most, nearly_all] = [p50_us, p95_us, p99_us].map(brief_us);
-    ("latency", format!("p50 {half}, p95 {most}, p99 {nearly_all}, of the last minute or two"))
+    let [p50, p95, p99] = [p50_us, p95_us, p99_us].map(brief_us);
+    ("latency", format!("p50 {p50}, p95 {p95}, p99 {p99} (last 1 to 2 minutes)"))
 }
 
 /// Describes the baseline and any deploy.
-fn baseline(baseline: &ServiceBaseline) -> Vec<(&'static str, String)> {
-    let failing =
-        baseline.failing_ppm.map(|ppm| ("usual", format!("{} of the calls fail, at most", percent(Some(ppm)))));
-    let deploy = baseline.deploy.as_ref().map(|deploy| ("deployed", view::deploy(deploy)));
+fn baseline(baseline: &ServiceBaseline, passwd: &str) -> Vec<(&'static str, String)> {
+    let failing = baseline.failing_ppm.map(|ppm| ("baseline", format!("up to {} of calls fail", percent(Some(ppm)))));
+    let deploy = baseline.deploy.as_ref().map(|deploy| ("deploy", view::deploy(deploy, &user(passwd, deploy.uid))));
     failing.into_iter().chain(deploy).collect()
 }
 
-/// What its health checks say.
+/// The results of its health checks.
 fn check(check: &CheckedService) -> (&'static str, String) {
-    let CheckedService { hosts, failing, wrong, .. } = check;
-    let pinged = format!("pinged by {hosts} host{}", if *hosts == 1 { "" } else { "s" });
-    let failing = if *failing == 0 { String::new() } else { format!(", failing from {failing}") };
-    let why = wrong.as_ref().map(|wrong| format!("; on this host: {wrong}")).unwrap_or_default();
-    ("checks", format!("{pinged}{failing}{why}"))
-}
-
-fn headline(service: &ServiceStatus) -> String {
-    let opening_summary = evidence::opening_summary(service);
-    let retry = service.retry_after_ms.map(|ms| format!("calls may be tried in {}", brief(ms)));
-    let then = comeback(service).or(retry).map(|then| format!(", {then}")).unwrap_or_default();
-    let opening_summary = opening_summary.map(|opening_summary| format!(" ({opening_summary})")).unwrap_or_default();
-    format!("{}: {}{opening_summary} for {}{then}", service.service, state(service.state), brief(service.since_ms))
-}
-
-fn facts(service: &ServiceStatus) -> Vec<(&'static str, String)> {
-    let window = &service.window;
-    let mut facts = Vec::new();
-    if let Some(reason) = &service.reason {
-        facts.push(("why", reason.text.clone()));
-    }
-    facts.extend(evidence::facts(service));
-    if let Some(operator) = &service.operator {
-        let said = operator.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        let until = operator.ends_in_ms.map_or("until another action".to_owned(), |ms| format!("for {}", brief(ms)));
-        facts.push(("operator", format!("uid {}, {until}{said}", operator.uid)));
-    }
-    facts.push((
-        "rates",
-        format!(
-            "failed {}, slow {}, mean {}",
-            percent(window.failure_rate_ppm),
-            percent(window.slow_rate_ppm),
-            window.average_us.map_or("-".to_owned(), brief_us)
-        ),
-    ));
-    facts.push((
-        "window",
-        format!(
-            "{} calls, {} failed ({} of them timeouts, {} in a row), {} slow",
-            window.total, window.failed, window.timeouts, window.consecutive_failures, window.slow
-        ),
-    ));
-    facts.push((
-        "so far",
-        format!(
-            "{} granted, {} refused, {} would have been refused, {} dropped, {} in flight",
-            service.granted, service.rejected, service.would_refuse, service.dropped, service.in_flight
-        ),
-    ));
-    facts
+    let hosts = plural(check.hosts.into(), "host");
+    let result = match check.failing {
+        0 => format!("health check runs on {hosts}, none failing"),
+        failing => format!("health check failing from {failing} of {hosts}"),
+    };
+    let why = check.wrong.as_ref().map(|wrong| format!("; on this host: {wrong}")).unwrap_or_default();
+    ("checks", format!("{result}{why}"))
 }

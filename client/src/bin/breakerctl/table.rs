@@ -1,11 +1,12 @@
 //! Tables that fit the terminal, and take all they need in a pipe. Pure.
 //!
-//! Every column is as wide as its widest cell where there is room. Where there is not, columns of names give way first, down
-//! to a least width, and their cells lose the middle; the last column takes what is left and wraps. Where not even that
-//! fits, each row becomes a paragraph with the titles in it.
+//! Every column is as wide as its widest cell if there is room. Otherwise columns of names shrink to their minimum, and
+//! their cells lose the middle; numbers are never cut. The last column takes the rest and wraps, or moves below its row
+//! if too little is left. If the other columns do not fit either, each row becomes a paragraph with the titles in it.
 
+use breaker_client::summary::{Health, Summary};
 use breaker_client::text::visible;
-use breaker_client::wire::{ServiceStatus, State};
+use breaker_client::wire::State;
 
 use super::screen::{Ink, Screen};
 use super::text::{cut, elide, state, width, wrap};
@@ -37,6 +38,13 @@ pub(crate) struct Table {
     rows: Vec<Vec<Cell>>,
 }
 
+/// Where the last column goes, with the widths of the others.
+enum Layout {
+    Beside(Vec<usize>),
+    Below(Vec<usize>),
+    Paragraphs,
+}
+
 impl Cell {
     pub(crate) fn inked(text: &str, ink: Ink) -> Self {
         Self { text: visible(text).into_owned(), ink }
@@ -53,11 +61,12 @@ impl Cell {
         Self::inked(state(of), ink)
     }
 
-    /// A service's state. A closed one shows as degraded while it is.
-    pub(crate) fn of_service(service: &ServiceStatus) -> Self {
-        match service.state {
-            State::Closed if service.is_degraded() => Self::inked("degraded", Ink::Warning),
-            other => Self::of_state(other),
+    /// A service's state. A closed one shows its health instead, unless it is healthy.
+    pub(crate) fn of_service(service: &Summary<'_>) -> Self {
+        match (service.status.state, service.health()) {
+            (State::Closed, Health::Degraded) => Self::inked("degraded", Ink::Warning),
+            (State::Closed, Health::DownElsewhere) => Self::inked("down", Ink::Bad),
+            (other, _) => Self::of_state(other),
         }
     }
 
@@ -84,8 +93,14 @@ impl Column {
         Self { title, align: Align::Left, least }
     }
 
-    pub(crate) fn right(title: &'static str, least: usize) -> Self {
-        Self { title, align: Align::Right, least }
+    /// A column of names that are never cut.
+    pub(crate) fn whole(title: &'static str) -> Self {
+        Self::left(title, usize::MAX)
+    }
+
+    /// A column of numbers, which are never cut.
+    pub(crate) fn right(title: &'static str) -> Self {
+        Self { title, align: Align::Right, least: usize::MAX }
     }
 }
 
@@ -103,42 +118,61 @@ impl Table {
 
     /// The table as lines, each with its end.
     pub(crate) fn render(&self, screen: Screen) -> String {
-        let Some(widths) = self.widths(screen) else {
-            return self.rows.iter().map(|row| self.render_paragraph(row, screen)).collect();
-        };
+        let (header, rows) = self.render_parts(screen);
+        header + &rows.concat()
+    }
+
+    /// The header, which may be empty, and the lines of each row.
+    pub(crate) fn render_parts(&self, screen: Screen) -> (String, Vec<String>) {
         let titles: Vec<Cell> = self.titles().map(Cell::from).collect();
-        let lines = std::iter::once(&titles).chain(&self.rows);
-        lines.map(|row| self.render_row(row, &widths, screen)).collect()
+        let rows = self.rows.iter();
+        match self.layout(screen) {
+            Layout::Beside(widths) => {
+                let render = |row: &Vec<Cell>| self.render_beside(row, &widths, screen);
+                (render(&titles), rows.map(render).collect())
+            }
+            Layout::Below(widths) => {
+                let line = |row: &[Cell]| self.render_columns(row, &widths, screen).trim_end().to_owned() + "\n";
+                (line(&titles), rows.map(|row| line(row) + &self.render_below(row, screen)).collect())
+            }
+            Layout::Paragraphs => (String::new(), rows.map(|row| self.render_paragraph(row, screen)).collect()),
+        }
     }
 
     fn titles(&self) -> impl Iterator<Item = &'static str> {
         self.columns.iter().map(|column| column.title).chain([self.last])
     }
 
-    /// How wide each column is but the last; `None` if they do not fit beside each other.
-    fn widths(&self, screen: Screen) -> Option<Vec<usize>> {
+    fn layout(&self, screen: Screen) -> Layout {
         let wanted: Vec<usize> = self.titles().enumerate().map(|(place, title)| self.widest(place, title)).collect();
         let (last, wanted) = wanted.split_last().expect("invariant: there is a last column");
-        let mut widths: Vec<usize> =
+        let least: Vec<usize> =
             wanted.iter().zip(&self.columns).map(|(wanted, column)| (*wanted).min(column.least)).collect();
-        let used = taken(&widths);
-        if screen.room(used) < LAST_LEAST.min(*last) {
-            return None;
+        let used = taken(&least);
+        let widened = |mut spare: usize| {
+            let widen = |(least, wanted): (&usize, &usize)| {
+                let more = spare.min(wanted - least);
+                spare -= more;
+                least + more
+            };
+            least.iter().zip(wanted).map(widen).collect()
+        };
+        let without_last = used.saturating_sub(GAP.len());
+        if screen.room(used) >= LAST_LEAST.min(*last) {
+            Layout::Beside(widened(screen.room(used + LAST_WANTED.min(*last))))
+        } else if screen.room(0) >= without_last {
+            Layout::Below(widened(screen.room(without_last)))
+        } else {
+            Layout::Paragraphs
         }
-        let mut spare = screen.room(used + LAST_WANTED.min(*last));
-        for (width, wanted) in widths.iter_mut().zip(wanted) {
-            let more = spare.min(wanted - *width);
-            *width += more;
-            spare -= more;
-        }
-        Some(widths)
     }
 
     fn widest(&self, place: usize, title: &str) -> usize {
         self.rows.iter().map(|row| width(&row[place].text)).max().unwrap_or(0).max(width(title))
     }
 
-    fn render_row(&self, row: &[Cell], widths: &[usize], screen: Screen) -> String {
+    /// All cells but the last, each followed by a gap.
+    fn render_columns(&self, row: &[Cell], widths: &[usize], screen: Screen) -> String {
         let mut line = String::new();
         for ((cell, column), &columns) in row.iter().zip(&self.columns).zip(widths) {
             let text = elide(&cell.text, columns);
@@ -150,6 +184,22 @@ impl Table {
             }
             line.push_str(GAP);
         }
+        line
+    }
+
+    /// The last cell on lines of its own, after its title; nothing if it is empty.
+    fn render_below(&self, row: &[Cell], screen: Screen) -> String {
+        let last = &row[row.len() - 1];
+        if matches!(last.text.as_str(), "" | "-") {
+            return String::new();
+        }
+        let room = screen.room(GAP.len());
+        let lines = limited(wrap(&format!("{}: {}", self.last, last.text), room), room);
+        lines.iter().map(|line| format!("{GAP}{}\n", screen.paint(line, last.ink))).collect()
+    }
+
+    fn render_beside(&self, row: &[Cell], widths: &[usize], screen: Screen) -> String {
+        let mut line = self.render_columns(row, widths, screen);
         let indent = " ".repeat(taken(widths));
         let room = screen.room(taken(widths));
         let last = &row[row.len() - 1];
@@ -209,13 +259,13 @@ fn limited(mut lines: Vec<String>, room: usize) -> Vec<String> {
 const GAP: &str = "  ";
 
 /// Fewest columns in which the last one can be read.
-const LAST_LEAST: usize = 10;
+const LAST_LEAST: usize = 24;
 
 /// What the last column gets before names get more than their least: two lines for most reasons.
 const LAST_WANTED: usize = 40;
 
-/// Most lines of one row: the longest reason of our own takes three in a narrow table; four leave room for a word.
-const WRAP_MAX: usize = 4;
+/// Most lines of one cell: a verdict, its progress and the longest reason fit in [`LAST_LEAST`] columns.
+const WRAP_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {
@@ -223,8 +273,8 @@ mod tests {
     use crate::screen::Palette;
 
     fn shown(width: Option<usize>) -> String {
-        let mut table = Table::new(vec![Column::left("SERVICE", 8), Column::right("CALLS", 5)], "WHY");
-        table.push(vec!["payments/eu/10.0.0.5:8080".into(), "20".into(), "10 failures in a row".into()]);
+        let mut table = Table::new(vec![Column::left("SERVICE", 8), Column::right("CALLS")], "WHY");
+        table.push(vec!["payments/eu/10.0.0.5:8080".into(), "20".into(), "10 failures in a row (limit 10)".into()]);
         table.push(vec!["한국결제".into(), "-".into(), "".into()]);
         table.render(Screen { palette: Palette::Plain, width })
     }
@@ -233,7 +283,7 @@ mod tests {
     fn a_pipe_gets_every_cell_whole() {
         let expected = "\
 SERVICE                    CALLS  WHY
-payments/eu/10.0.0.5:8080     20  10 failures in a row
+payments/eu/10.0.0.5:8080     20  10 failures in a row (limit 10)
 한국결제                       -
 ";
         assert_eq!(shown(None), expected);
@@ -244,21 +294,34 @@ payments/eu/10.0.0.5:8080     20  10 failures in a row
     fn names_give_way_and_the_last_column_wraps() {
         let expected = "\
 SERVICE   CALLS  WHY
-paym…080     20  10 failures
-                 in a row
+paym…080     20  10 failures in a row
+                 (limit 10)
 한국결제      -
 ";
-        assert_eq!(shown(Some(30)), expected);
+        assert_eq!(shown(Some(41)), expected);
+    }
+
+    #[test]
+    fn last_column_moves_below_when_too_little_is_left() {
+        let expected = "\
+SERVICE                    CALLS
+payments/eu/10.0.0.5:8080     20
+  WHY: 10 failures in a row (limit 10)
+한국결제                       -
+";
+        assert_eq!(shown(Some(40)), expected);
     }
 
     #[test]
     fn a_narrow_terminal_gets_a_paragraph_for_each_row() {
         let expected = "\
-payments/e….0.5:8080
-  CALLS 20 WHY 10
-  failures in a row
+payment…5:8080
+  CALLS 20 WHY
+  10 failures
+  in a row
+  (limit 10)
 한국결제
 ";
-        assert_eq!(shown(Some(20)), expected);
+        assert_eq!(shown(Some(14)), expected);
     }
 }

@@ -3,9 +3,7 @@
 //! Widths are what terminals take for each character by itself, as Unicode's tables have them: combining marks nothing, most
 //! of East Asia and the emojis two columns.
 
-use std::time::{Duration, SystemTime};
-
-pub(crate) use breaker_client::text::{brief, brief_us};
+pub(crate) use breaker_client::text::{brief, brief_us, percent, plural, time_ago};
 use breaker_client::wire::State;
 use unicode_width::UnicodeWidthChar;
 
@@ -94,24 +92,7 @@ fn push_broken(lines: &mut Vec<String>, word: &str, room: usize) {
     }
 }
 
-/// A share in at most five columns, rounded down so that only the whole is `100%`; `-` where it is undefined.
-pub(crate) fn percent(ppm: Option<u32>) -> String {
-    match ppm {
-        None => "-".to_owned(),
-        Some(0) => "0%".to_owned(),
-        Some(1..1_000) => "<0.1%".to_owned(),
-        Some(ppm @ 1_000..100_000) if ppm / 1_000 % 10 != 0 => format!("{}.{}%", ppm / 10_000, ppm / 1_000 % 10),
-        Some(ppm) => format!("{}%", ppm / 10_000),
-    }
-}
-
-/// Formats the time `ago_ms` before `now`, to the second.
-pub(crate) fn time_ago(now: SystemTime, ago_ms: u64) -> String {
-    let at = now.checked_sub(Duration::from_millis(ago_ms)).unwrap_or(SystemTime::UNIX_EPOCH);
-    humantime::format_rfc3339_seconds(at).to_string()
-}
-
-/// A count in at most five columns, rounded down: `99999`, `123k`, `45M`.
+/// A count in at most five columns, rounded down: `99999`, `123k`, `45.6M`.
 pub(crate) fn count(n: u64) -> String {
     const UNITS: [(u64, char); 6] = [
         (1_000_000_000_000_000_000, 'E'),
@@ -122,7 +103,11 @@ pub(crate) fn count(n: u64) -> String {
         (1_000, 'k'),
     ];
     let unit = UNITS.into_iter().find(|&(size, _)| n >= 100_000 && n >= size);
-    unit.map_or(n.to_string(), |(size, letter)| format!("{}{letter}", n / size))
+    let Some((size, letter)) = unit else { return n.to_string() };
+    match (n / size, n % size / (size / 10)) {
+        (whole @ ..100, tenths @ 1..) => format!("{whole}.{tenths}{letter}"),
+        (whole, _) => format!("{whole}{letter}"),
+    }
 }
 
 #[cfg(test)]

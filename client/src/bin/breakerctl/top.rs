@@ -7,17 +7,20 @@ use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
 use breaker_client::Client;
-use breaker_client::wire::{Member, Presence, ServiceStatus, State, StatusPage, WithPeers};
+use breaker_client::summary::{Health, Summary};
+use breaker_client::wire::{Member, Presence, ServiceStatus, StatusPage, WithPeers};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::access;
+use super::details::StatusView;
 use super::exit::{CliError, Exit};
 use super::screen::Screen;
-use super::status::comeback;
+use super::status::why;
 use super::table::{Cell, Column, Table};
-use super::text::{brief, cut, percent};
+use super::text::{cut, percent};
 
 /// Calls and refusals of each service so far, and when that was.
 pub(crate) struct CountSnapshot {
@@ -62,86 +65,96 @@ pub(crate) async fn top(client: &Client, screen: Screen) -> Result<Exit, CliErro
         if drawn.and_then(|()| stdout().flush()).is_err() {
             return Ok(Exit::Ok);
         }
-        before = Some(CountSnapshot::of(&seen.0));
+        before = Some(CountSnapshot::of(&seen.0.status.page));
     }
 }
 
-async fn read(client: &Client) -> Result<(StatusPage, Vec<Member>), CliError> {
-    Ok((client.status(WithPeers::No).await?, client.members().await?))
+async fn read(client: &Client) -> Result<(StatusView, Vec<Member>), CliError> {
+    let status = client.queries().full_status(None, u32::MAX, WithPeers::Yes).await?;
+    Ok((StatusView { status, passwd: access::passwd() }, client.members().await?))
 }
 
-/// The lines of one picture, as many as there is room for.
+/// The lines of one frame, at most `rows`.
 pub(crate) fn frame(
-    page: &StatusPage,
+    seen: &StatusView,
     members: &[Member],
     before: Option<&CountSnapshot>,
     screen: Screen,
     rows: usize,
 ) -> Vec<String> {
-    let live = members.iter().filter(|member| member.presence == Presence::Live).count();
-    let is = |states: &[State]| page.services.iter().filter(|service| states.contains(&service.state)).count();
-    let (refused, back) = (is(&[State::Open, State::HalfOpen]), is(&[State::Ramping]));
-    let held = is(&[State::ForcedOpen, State::Disabled, State::MetricsOnly]);
-    let alarm = match (page.agent.sick, page.agent.deaf) {
-        (true, _) => ", SICK",
-        (_, true) => ", DEAF",
-        _ => "",
-    };
-    let summary = format!(
-        "{} and {live} other agents{alarm}: {refused} refused, {back} coming back, {held} overridden, {} well",
-        page.agent.node,
-        is(&[State::Closed]),
-    );
-    let mut services: Vec<&ServiceStatus> = page.services.iter().collect();
-    services.sort_by_key(|service| (rank(service), &service.service));
-    // The summary, a line between, the titles, and how many more there are.
-    let shown = rows.saturating_sub(4).min(services.len());
-    let mut table = Table::new(
-        vec![
-            Column::left("SERVICE", 20),
-            Column::left("STATE", 12),
-            Column::right("FAILED", 6),
-            Column::right("CALLS/S", 7),
-            Column::right("REFUSED/S", 9),
-        ],
-        "NEXT",
-    );
-    for service in &services[..shown] {
-        let (calls, refusals) = before.map_or((0.0, 0.0), |before| before.rates(service));
+    let mut services: Vec<(Health, &ServiceStatus)> =
+        seen.listed().map(|service| (health(seen, service), service)).collect();
+    services.sort_by_key(|(health, service)| (*health, service.window.failed == 0, &service.service));
+    let mut lines = vec![cut(&headline(seen, members), screen.room(0)), cut(&totals(&services), screen.room(0))];
+    let columns = vec![
+        Column::left("SERVICE", 20),
+        Column::left("STATE", 12),
+        Column::right("FAILED"),
+        Column::right("CALLS/S"),
+        Column::right("REJECTED/S"),
+    ];
+    let mut table = Table::new(columns, "WHY");
+    for (health, service) in services.iter().take(rows) {
+        let rates = before.map(|before| before.rates(service));
+        let summary = seen.summary(service);
+        // Why a healthy breaker closed is history, and would take the room of other services.
+        let is_quiet = *health == Health::Healthy && summary.drill.is_none() && seen.refusing_above(service).is_none();
         table.push(vec![
             service.service.as_str().into(),
-            Cell::of_service(service),
+            Cell::of_service(&summary),
             percent(service.window.failure_rate_ppm).into(),
-            rate(calls).into(),
-            rate(refusals).into(),
-            // One line for each service: what does not fit is in `explain`.
-            cut(&next(service), screen.room(0).saturating_sub(68).max(10)).into(),
+            rates.map_or("-".to_owned(), |(calls, _)| rate(calls)).into(),
+            rates.map_or("-".to_owned(), |(_, rejections)| rate(rejections)).into(),
+            if is_quiet { summary.enforcement().unwrap_or_default() } else { why(seen, service) }.into(),
         ]);
     }
-    let mut lines = vec![cut(&summary, screen.room(0)), String::new()];
-    lines.extend(table.render(screen).lines().map(str::to_owned));
-    lines.truncate(rows.saturating_sub(1));
-    if shown < services.len() {
-        lines.push(format!("and {} more", services.len() - shown));
+    let (header, rendered) = table.render_parts(screen);
+    lines.extend(header.lines().map(str::to_owned));
+    let mut hidden = services.len();
+    for row in rendered {
+        // The last line counts the services that do not fit.
+        if lines.len() + row.lines().count() >= rows {
+            break;
+        }
+        lines.extend(row.lines().map(str::to_owned));
+        hidden -= 1;
     }
+    lines.extend((hidden > 0).then(|| format!("and {hidden} more")));
     lines
 }
 
-fn rank(service: &ServiceStatus) -> u8 {
-    match service.state {
-        State::Open | State::HalfOpen => 0,
-        State::Ramping => 1,
-        State::ForcedOpen | State::Disabled | State::MetricsOnly => 2,
-        State::Closed if service.window.failed > 0 => 3,
-        State::Closed => 4,
+/// A service with a warning counts as degraded.
+fn health(seen: &StatusView, service: &ServiceStatus) -> Health {
+    match Summary::of(service).health() {
+        Health::Healthy if seen.warning(&service.service).is_some() => Health::Degraded,
+        health => health,
     }
 }
 
-fn next(service: &ServiceStatus) -> String {
-    match &service.operator {
-        Some(operator) => operator.ends_in_ms.map_or("by hand".to_owned(), |ms| format!("ends in {}", brief(ms))),
-        None => comeback(service).unwrap_or_default(),
-    }
+/// This host, its problems, and how many agents it reaches.
+fn headline(seen: &StatusView, members: &[Member]) -> String {
+    let agent = &seen.status.page.agent;
+    let with = |presence| members.iter().filter(|member| member.presence == presence).count();
+    let (online, silent) = (with(Presence::Live) + 1, with(Presence::Silent));
+    let alarms = [
+        (agent.sick, ", HOST UNHEALTHY"),
+        (agent.deaf, ", ISOLATED"),
+        (!seen.status.drills.is_empty(), ", drill running"),
+    ];
+    let alarms: String = alarms.into_iter().filter(|(is_raised, _)| *is_raised).map(|(_, text)| text).collect();
+    format!("{}: {online} of {} agents online{alarms}", agent.node, online + silent)
+}
+
+fn totals(services: &[(Health, &ServiceStatus)]) -> String {
+    let with = |wanted| services.iter().filter(|(health, _)| *health == wanted).count();
+    format!(
+        "{} down, {} degraded, {} recovering, {} overridden, {} healthy",
+        with(Health::Down) + with(Health::DownElsewhere),
+        with(Health::Degraded),
+        with(Health::Recovering),
+        with(Health::Overridden),
+        with(Health::Healthy),
+    )
 }
 
 fn rate(a_second: f64) -> String {
@@ -205,30 +218,13 @@ const EVERY: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
-    use breaker_client::wire::{AgentStatus, Authority, GossipHealth, Recovery};
+    use breaker_client::wire::{Recovery, State};
 
     use super::*;
+    use crate::status::tests::{known, page};
 
     fn service(name: &str, state: State, recovery: Option<Recovery>) -> ServiceStatus {
-        ServiceStatus { state, recovery, ..ServiceStatus::uncalled(name) }
-    }
-
-    fn page(services: Vec<ServiceStatus>) -> StatusPage {
-        let agent = AgentStatus {
-            node: "web-07".into(),
-            zone: None,
-            version: "0".into(),
-            incarnation: 1,
-            up_ms: 0,
-            gossip: GossipHealth::Running,
-            deaf: false,
-            sick: false,
-            authority: Authority::Authoritative,
-            services: 0,
-            connections: 0,
-            counters: Vec::new(),
-        };
-        StatusPage { agent, services, next: None }
+        ServiceStatus { state, recovery, since_ms: 5_000, ..ServiceStatus::uncalled(name) }
     }
 
     #[test]
@@ -244,8 +240,20 @@ mod tests {
             assert!(lines.iter().all(|line| super::super::text::width(line) <= columns), "{lines:#?}");
         }
         let lines = frame(&page(services), &[], None, Screen { width: Some(80), ..Screen::PIPE }, 24);
-        assert!(lines[0].starts_with("web-07 and 0 other agents: 1 refused, 1 coming back"), "{lines:#?}");
+        assert_eq!(
+            lines[..2],
+            ["web-1: 1 of 1 agents online", "1 down, 0 degraded, 1 recovering, 0 overridden, 100 healthy"]
+        );
         assert!(lines[3].starts_with("pay") && lines[3].contains("open"), "{lines:#?}");
-        assert!(lines[4].starts_with("cart") && lines[23].starts_with("and 82 more"), "{lines:#?}");
+        assert_eq!(lines[4], "  WHY: down for 5s; next probe in 12s");
+        assert!(lines[5].starts_with("cart") && lines[23] == "and 84 more", "{lines:#?}");
+    }
+
+    #[test]
+    fn shadow_mode_says_what_would_have_been_rejected() {
+        let mut seen = page(vec![ServiceStatus { would_refuse: 175, ..service("pay", State::Open, None) }]);
+        seen.status.details.services.push(breaker_client::wire::ServiceDetails { enforced_ppm: 0, ..known("pay") });
+        let lines = frame(&seen, &[], None, Screen::PIPE, usize::MAX);
+        assert!(lines[3].ends_with("shadow mode: would have rejected 175 calls; down for 5s"), "{lines:#?}");
     }
 }

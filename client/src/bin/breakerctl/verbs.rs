@@ -12,7 +12,7 @@ use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, 
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
-use breaker_client::wire::{DetailsPage, Failure, FailureCode};
+use breaker_client::wire::{Action, DetailsPage, Failure, FailureCode, WithPeers};
 use breaker_client::{AskError, Client, Connector, Options};
 use futures_util::StreamExt;
 use futures_util::future::join;
@@ -22,7 +22,7 @@ use super::args::{self, Cli, Format, Report, Verb};
 use super::details::StatusView;
 use super::exit::{CliError, Exit};
 use super::output::{Output, Reader};
-use super::{details, drill, history, incidents, keys, report, status, status_detail, top, view};
+use super::{access, details, drill, history, incidents, keys, members, report, status, status_detail, top, view};
 
 /// Creates a client from the flags.
 pub(crate) fn client(cli: &Cli) -> Client {
@@ -39,8 +39,10 @@ pub(crate) fn client(cli: &Cli) -> Client {
 pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let client = client(cli);
     match verb {
-        Verb::Status { service: None, peers } => show_all(&client, *peers, output).await,
-        Verb::Status { service: Some(service), peers } => show_one(&client, service, *peers, output).await,
+        Verb::Status { service: None, peers } => show_all(&client, args::with_peers(*peers), output).await,
+        Verb::Status { service: Some(service), peers } => {
+            show_one(&client, service, args::with_peers(*peers), output).await
+        }
         Verb::Top => top::top(&client, output.screen()).await,
         Verb::Explain { service } => explain(&client, service, output).await,
         Verb::Events { service, since } => events(&client, service.as_deref(), *since, output).await,
@@ -55,7 +57,7 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
         Verb::Drills => drill::drills(&client, output).await,
         Verb::Check { service } => check(&client, service, output).await,
         Verb::Report(args) => report(&client, args, output).await,
-        Verb::Members => show_members(&client, output).await,
+        Verb::Members => members::members(&client, output).await,
         Verb::Watch => watch(&client, output).await,
         Verb::Reload => reload(&client, output).await,
         Verb::Keys(what) => keys::keys(&client, what, output).await,
@@ -71,32 +73,39 @@ pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result
         }
         Verb::Log { filter } => {
             client.log(filter).await?;
-            output.answer(
-                |_| format!("the agent logs {} from now on\n", visible(filter)),
-                &json!({ "filter": filter }),
-            )?;
+            output.answer(|_| format!("Log filter set to {}.\n", visible(filter)), &json!({ "filter": filter }))?;
             Ok(Exit::Ok)
         }
         operation => operate(&client, operation, output).await,
     }
 }
 
-async fn show_all(client: &Client, peers: bool, output: &Output) -> Result<Exit, CliError> {
-    let seen = StatusView(client.queries().full_status(None, u32::MAX, args::with_peers(peers)).await?);
-    output.answer(|screen| status::render(&seen, screen), &seen.0.document())?;
+async fn show_all(client: &Client, peers: WithPeers, output: &Output) -> Result<Exit, CliError> {
+    let status = client.queries().full_status(None, u32::MAX, peers_needed(peers, output)).await?;
+    let seen = StatusView { status, passwd: access::passwd() };
+    output.answer(|screen| status::render(&seen, peers, screen), &seen.status.document())?;
     Ok(Exit::Ok)
 }
 
-async fn show_one(client: &Client, service: &str, peers: bool, output: &Output) -> Result<Exit, CliError> {
-    let status = client.queries().full_status_of(service, args::with_peers(peers)).await;
-    let seen = StatusView(or_suggestions(client, service, status).await?);
-    let found = seen.0.page.services.first().ok_or_else(|| never_asked(service))?;
-    output.answer(|screen| status_detail::render(&seen, found, seen.0.refusal.as_ref(), screen), &seen.0.document())?;
+async fn show_one(client: &Client, service: &str, peers: WithPeers, output: &Output) -> Result<Exit, CliError> {
+    let status = client.queries().full_status_of(service, peers_needed(peers, output)).await;
+    let seen = StatusView { status: or_suggestions(client, service, status).await?, passwd: access::passwd() };
+    let found = seen.status.page.services.first().ok_or_else(|| never_asked(service))?;
+    output.answer(|screen| status_detail::render(&seen, found, peers, screen), &seen.status.document())?;
     Ok(Exit::Ok)
+}
+
+/// The text always counts the hosts on which a service is down. JSON has the peers' reports only on request.
+fn peers_needed(requested: WithPeers, output: &Output) -> WithPeers {
+    match output.format() {
+        Format::Text => WithPeers::Yes,
+        Format::Json => requested,
+    }
 }
 
 async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
-    let explanation = or_suggestions(client, service, client.queries().explanation(service).await).await?;
+    let explanation = client.queries().explanation(service, &access::passwd()).await;
+    let explanation = or_suggestions(client, service, explanation).await?;
     let document = explanation.document(SystemTime::now()).ok_or_else(|| never_asked(service))?;
     output.answer(|screen| explanation.sentences.iter().map(|text| screen.sentence(text)).collect(), &document)?;
     note_unknown(service, &explanation.status.details, output);
@@ -114,7 +123,7 @@ async fn or_suggestions<T>(client: &Client, service: &str, answer: Result<T, Ask
 }
 
 fn never_asked(service: &str) -> CliError {
-    CliError::new(Exit::UnknownService, format!("the agent has not been asked for {service} yet"))
+    CliError::new(Exit::UnknownService, format!("{service} has not been called through this agent yet"))
 }
 
 async fn events(
@@ -125,7 +134,7 @@ async fn events(
 ) -> Result<Exit, CliError> {
     let page = client.events(service, since).await?;
     let now = SystemTime::now();
-    output.answer(|_| view::events(now, &page), &EventsDocument::new(&page, now))?;
+    output.answer(|_| view::events(now, &page, &access::passwd()), &EventsDocument::new(&page, now))?;
     Ok(Exit::Ok)
 }
 
@@ -142,7 +151,7 @@ fn advise(cli: &Cli, service: &str, flags: &[OsString]) -> CliError {
     if cli.format == Format::Json {
         command.args(["--format", "json"]);
     }
-    CliError::new(Exit::Other, format!("cannot run breakerd, which has the advice: {}", command.exec()))
+    CliError::new(Exit::Other, format!("cannot run `breakerd advise`: {}", command.exec()))
 }
 
 async fn check(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
@@ -202,7 +211,7 @@ fn unserved(error: AskError, details: &DetailsPage) -> CliError {
 
 async fn report(client: &Client, args: &Report, output: &Output) -> Result<Exit, CliError> {
     let (Some(service), Some(ended)) = (&args.service, args.outcome) else {
-        return report::worth(client, &args.worth, output).await;
+        return report::worth(client, args.service.as_deref(), &args.worth, output).await;
     };
     let receipt = match args.permit {
         Some(permit) => client.report_detached(permit, args.call(ended)).await?,
@@ -212,30 +221,39 @@ async fn report(client: &Client, args: &Report, output: &Output) -> Result<Exit,
     Ok(Exit::Ok)
 }
 
-async fn show_members(client: &Client, output: &Output) -> Result<Exit, CliError> {
-    let members = client.members().await?;
-    let notices = client.queries().notices().await?;
-    output.answer(|screen| view::members(&members, &notices, screen), &members)?;
-    Ok(Exit::Ok)
-}
-
 async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let operation = verb.operation().expect("invariant: the verbs that are left are operations");
     let request = client.apply(operation.clone(), verb.reach());
     let (details, applied) = with_details(client, &operation.service, request, output).await?;
     let operated = view::operated_document(&operation, details.services.first());
-    let text = |_| view::operated(&operation, verb.reach(), &applied);
+    let text = |screen| view::operated(&operation, verb.reach(), &applied, screen);
     output.answer(text, &AppliedDocument { operated, applied: &applied })?;
     if let Some(why) = &applied.isolated {
         output.note(&format!(
-            "warning: this agent knows no other host, so they apply this only when it reaches them: {why}"
+            "warning: this agent has no peers, so other hosts will apply this only when it reaches them: {why}"
         ));
     }
     if let Some(why) = &applied.unsaved {
         output.note(&format!("warning: {why}"));
     }
     note_unknown(&operation.service, &details, output);
+    if operation.action == Action::Deploy {
+        note_missing_baseline(client, &operation.service, output).await;
+    }
     Ok(Exit::Ok)
+}
+
+/// Warns that a deploy may change nothing. The protocol does not carry the policy, but only adaptive detection learns a
+/// baseline failure rate.
+async fn note_missing_baseline(client: &Client, service: &str, output: &Output) {
+    let missing = match client.baseline(Some(service)).await {
+        Ok(baselines) if baselines.iter().any(|baseline| baseline.failing_ppm.is_some()) => return,
+        Ok(_) => format!("this host has no baseline failure rate for {service}"),
+        Err(error) => format!("cannot read the baseline of {service}: {error}"),
+    };
+    output.note(&format!(
+        "warning: {missing}; a deploy has no effect on tripping unless the policy has `detection: adaptive`"
+    ));
 }
 
 async fn reload(client: &Client, output: &Output) -> Result<Exit, CliError> {
@@ -247,9 +265,10 @@ async fn reload(client: &Client, output: &Output) -> Result<Exit, CliError> {
 /// Until the agent or the reader has gone.
 async fn watch(client: &Client, output: &Output) -> Result<Exit, CliError> {
     let mut events = client.watch().await?;
+    let passwd = access::passwd();
     while let Some(event) = events.next().await {
         let (at, event) = (SystemTime::now(), event?);
-        if output.answer(|_| view::event(at, &event), &EventDocument::now(&event, at))? == Reader::Gone {
+        if output.answer(|_| view::event(at, &event, &passwd), &EventDocument::now(&event, at))? == Reader::Gone {
             break;
         }
     }

@@ -2,24 +2,24 @@
 
 use std::time::SystemTime;
 
+use breaker_client::accounts::user;
 use breaker_client::documents::{Applied, NameDocument, OperatedDocument};
 use breaker_client::text::visible;
 use breaker_client::wire::{
-    Action, Deploy, Event, EventsPage, LimitExceeded, Member, Permit, Presence, Reason, Receipt, Rejection, Reloaded,
-    ServiceDetails, ShareChange, Standing,
+    Action, Deploy, Event, EventsPage, LimitExceeded, Permit, Receipt, Rejection, Reloaded, ServiceDetails,
+    ShareChange, Standing,
 };
 use breaker_client::{Operation, Reach};
 
 use super::evidence;
-use super::screen::{Ink, Screen};
-use super::table::{Cell, Column, Table};
-use super::text::{brief, count, percent, state};
+use super::screen::Screen;
+use super::text::{brief, percent, plural, state};
 
 /// The answer to `check` when the call may go ahead.
 pub(crate) fn granted(service: &str, permit: &Permit) -> String {
     let standing = match permit.standing {
         Standing::Allowed => "",
-        Standing::WouldRefuse => " (would be refused if the policy were fully enforced)",
+        Standing::WouldRefuse => " (would be rejected if the policy were fully enforced)",
         Standing::Untracked => " (the agent is at a limit and does not track this call)",
     };
     match permit.id {
@@ -34,16 +34,16 @@ pub(crate) fn granted(service: &str, permit: &Permit) -> String {
 
 /// The answer to `check` when the call may not go ahead: why, and where the cluster says so, on what evidence.
 pub(crate) fn refused(service: &str, rejection: &Rejection, screen: Screen) -> String {
-    let why = screen.sentence(&format!("refused: {}", rejection_sentence(service, rejection)));
+    let why = screen.sentence(&format!("rejected: {}", rejection_sentence(service, rejection)));
     let evidence = evidence::of_refusal(rejection);
     why + &evidence.map(|evidence| screen.fact("evidence", &evidence)).unwrap_or_default()
 }
 
 /// Which breaker refuses, why, and when to ask again.
 pub(crate) fn rejection_sentence(service: &str, rejection: &Rejection) -> String {
-    let ancestor = if rejection.service == service { "" } else { " (above it)" };
+    let ancestor = if rejection.service == service { "" } else { "parent " };
     let retry = rejection.retry_after_ms.map(|ms| format!("; retry after {}", brief(ms))).unwrap_or_default();
-    format!("{}{ancestor} is {}: {}{retry}", rejection.service, state(rejection.state), rejection.reason.text)
+    format!("{ancestor}{} is {}: {}{retry}", rejection.service, state(rejection.state), rejection.reason.text)
 }
 
 /// What became of a report.
@@ -51,42 +51,51 @@ pub(crate) fn receipt(receipt: &Receipt) -> &'static str {
     match receipt {
         Receipt { counted: 1.., .. } => "counted\n",
         Receipt { untracked: 1.., .. } => "not counted: the agent does not track this service\n",
-        Receipt { .. } => "not counted: it came late, or the breaker takes no such report in its state\n",
+        Receipt { .. } => "not counted: the report is late, or the breaker ignores it in its current state\n",
     }
 }
 
 /// What an operator's action did.
-pub(crate) fn operated(operation: &Operation, reach: Reach, applied: &Applied) -> String {
+pub(crate) fn operated(operation: &Operation, reach: Reach, applied: &Applied, screen: Screen) -> String {
+    let service = visible(&operation.service);
     let what = match operation.action {
-        Action::ForceOpen => "refuses every call",
-        Action::Disable => "lets every call through and records nothing",
-        Action::MetricsOnly => "records and never refuses",
-        Action::ForceClose => "is closed, and automatic from now on",
-        Action::Reset => "is closed, its backoff forgotten, and automatic from now on",
-        Action::Deploy => "is being deployed",
+        Action::ForceOpen => format!("{service} is forced open"),
+        Action::Disable => format!("The breaker of {service} is disabled"),
+        Action::MetricsOnly => format!("{service} is in metrics-only mode"),
+        Action::ForceClose => format!("The breaker of {service} is closed"),
+        Action::Reset => format!("The breaker of {service} is reset"),
+        Action::Deploy => format!("Deploy of {service} announced"),
     };
-    let holds = operation.action.holds();
+    let effect = match operation.action {
+        Action::ForceOpen => ": all calls are rejected",
+        Action::Disable => ": all calls are allowed and none is recorded",
+        Action::MetricsOnly => ": all calls are allowed and recorded",
+        Action::ForceClose => "; any override is removed",
+        Action::Reset => "; any override and backoff are removed",
+        Action::Deploy => "",
+    };
     let until = match operation.lasting {
         Some(lasting) => format!(" for {}", humantime::format_duration(lasting)),
-        None if holds => " until another action".to_owned(),
+        None if operation.action.holds() => " with no expiry".to_owned(),
         None => String::new(),
     };
-    let service = visible(&operation.service);
     match reach {
-        Reach::Host => format!("{service} {what} on this host{until}\n"),
-        Reach::Cluster => format!("{service} {what} in the cluster{until}\n{}", confirmations(applied)),
+        Reach::Host => screen.sentence(&format!("{what} on this host{until}{effect}.")),
+        Reach::Cluster => {
+            screen.sentence(&format!("{what} cluster-wide{until}{effect}.")) + &screen.sentence(&confirmations(applied))
+        }
     }
 }
 
 /// On how many hosts an action is applied, and which have not confirmed it.
 fn confirmations(Applied { hosts, applied, unconfirmed, .. }: &Applied) -> String {
-    let counted = format!("applied on {applied} of {hosts} hosts");
+    let counted = format!("Applied on {applied} of {}", plural(*hosts, "host"));
     if unconfirmed.is_empty() {
-        return counted + "\n";
+        return counted + ".";
     }
     let mut names: Vec<String> = unconfirmed.iter().take(NAMED_MAX).map(|name| visible(name).to_string()).collect();
     names.extend((unconfirmed.len() > NAMED_MAX).then(|| format!("{} more", unconfirmed.len() - NAMED_MAX)));
-    format!("{counted}; not confirmed by {}\n", names.join(", "))
+    format!("{counted}; not confirmed by {}.", names.join(", "))
 }
 
 pub(crate) fn operated_document<'a>(
@@ -108,102 +117,71 @@ pub(crate) fn reloaded(reloaded: &Reloaded) -> String {
         let changes: String = changes.iter().map(|change| format!("  {}\n", visible(change))).collect();
         if changes.is_empty() { changes } else { format!("{title}\n{changes}") }
     };
-    let changed = lines("holds from now on:", &reloaded.changed);
-    let restart = lines("holds after a restart of the agent:", &reloaded.restart);
-    if changed.is_empty() && restart.is_empty() { "nothing has changed\n".to_owned() } else { changed + &restart }
-}
-
-/// The cluster as a table.
-pub(crate) fn members(members: &[Member], notices: &[Reason], screen: Screen) -> String {
-    if members.is_empty() {
-        return screen.sentence("The agent knows no cluster: gossip is off.");
-    }
-    let columns = vec![
-        Column::left("NODE", 24),
-        Column::left("ZONE", 12),
-        Column::left("PRESENCE", 8),
-        Column::right("HEARD", 5),
-        Column::right("DIGESTS", 7),
-    ];
-    let mut table = Table::new(columns, "ADDRESS");
-    for member in members {
-        table.push(vec![
-            member.node.as_str().into(),
-            member.zone.as_deref().unwrap_or("-").into(),
-            presence(member.presence),
-            member.heard_ms.map_or("-".to_owned(), brief).into(),
-            count(member.digests).into(),
-            member.address.as_str().into(),
-        ]);
-    }
-    let notices = notices.iter().map(|notice| screen.inked(&notice.text, Ink::Warning));
-    std::iter::once(table.render(screen)).chain(notices).collect()
+    let changed = lines("Applied:", &reloaded.changed);
+    let restart = lines("Needs a restart:", &reloaded.restart);
+    if changed.is_empty() && restart.is_empty() { "No changes.\n".to_owned() } else { changed + &restart }
 }
 
 /// An event and when it was heard.
-pub(crate) fn event(at: SystemTime, event: &Event) -> String {
+pub(crate) fn event(at: SystemTime, event: &Event, passwd: &str) -> String {
     let what = match event {
         Event::Transition { service, from, to, reason, retry_after_ms } => {
             let retry = retry_after_ms.map(|ms| format!("; retry after {}", brief(ms))).unwrap_or_default();
             format!("{service}: {} -> {}: {}{retry}", state(*from), state(*to), reason.text)
         }
         Event::Share { service, share_ppm, why } => {
-            let why = match why {
-                ShareChange::Borne => "its calls go well",
-                ShareChange::Delay => "its calls are delayed",
-                ShareChange::Failures => "its calls fail",
-            };
-            format!("{service}: {} of the calls go: {why}", percent(Some(*share_ppm)))
+            let share = percent(Some(*share_ppm));
+            match why {
+                ShareChange::Borne if *share_ppm >= 1_000_000 => {
+                    format!("{service}: ramping up: target share {share}; calls in flight may still be limited")
+                }
+                ShareChange::Borne => format!("{service}: ramping up: target share {share}"),
+                ShareChange::Delay => format!("{service}: ramping down: target share {share}, because latency rose"),
+                ShareChange::Failures => format!("{service}: ramping down: target share {share}, because calls failed"),
+            }
         }
         Event::Exceeded { service, reason } => format!("{service}: would have tripped: {}", reason.text),
         Event::Opening { service, number, step } => format!("{service}: {}", evidence::step(*number, step)),
-        Event::Warning { service, over: true, .. } => format!("{service}: as usual again"),
+        Event::Warning { service, over: true, .. } => format!("{service}: back to baseline"),
         Event::Warning { service, first_cause, failing, .. } => {
             format!("{service}: {}", warning(service, first_cause, *failing))
         }
         Event::TooSlow { service, first_cause, exceeded } => {
             format!("{service}: {}", too_slow(service, first_cause, exceeded))
         }
-        Event::Deploy { service, deploy } => format!("{service}: is being deployed, {}", self::deploy(deploy)),
-        Event::Missed { events } => format!("{events} events were missed: this reader is too slow"),
+        Event::Deploy { service, deploy } => {
+            format!("{service}: deploy {}", self::deploy(deploy, &user(passwd, deploy.uid)))
+        }
+        Event::Missed { events } => format!("{events} events were dropped: the output is not read fast enough"),
     };
     format!("{}  {}\n", humantime::format_rfc3339_millis(at), visible(&what))
 }
 
 /// What has happened, a line each.
-pub(crate) fn events(now: SystemTime, page: &EventsPage) -> String {
+pub(crate) fn events(now: SystemTime, page: &EventsPage, passwd: &str) -> String {
     let missed = match page.missed {
         0 => String::new(),
         missed => format!("{missed} earlier events are no longer kept\n"),
     };
-    let lines = page.events.iter().map(|recorded| event(recorded.at(now), &recorded.event));
+    let lines = page.events.iter().map(|recorded| event(recorded.at(now), &recorded.event, passwd));
     std::iter::once(missed).chain(lines).collect()
 }
 
 /// What is unusual of a service, and why.
 pub(crate) fn warning(service: &str, first_cause: &str, failing: bool) -> String {
-    let what = if failing { "fails more than usual" } else { "slower than usual" };
-    if first_cause == service { what.to_owned() } else { format!("{what}, because {first_cause} is") }
+    let what = if failing { "failure rate above baseline" } else { "latency above baseline" };
+    if first_cause == service { what.to_owned() } else { format!("{what}, caused by {first_cause}") }
 }
 
 /// How slow a service is, and why.
 pub(crate) fn too_slow(service: &str, first_cause: &str, exceeded: &LimitExceeded) -> String {
-    if first_cause == service { exceeded.to_string() } else { format!("{exceeded}, because {first_cause} is slow") }
+    if first_cause == service { exceeded.to_string() } else { format!("{exceeded}, caused by {first_cause}") }
 }
 
 /// Who deploys a service, and for how long.
-pub(crate) fn deploy(deploy: &Deploy) -> String {
+pub(crate) fn deploy(deploy: &Deploy, user: &str) -> String {
     let said = deploy.reason.as_ref().map(|said| format!(": {said}")).unwrap_or_default();
-    format!("for {}, by uid {}{said}", brief(deploy.ends_in_ms), deploy.uid)
-}
-
-fn presence(presence: Presence) -> Cell {
-    match presence {
-        Presence::Myself => Cell::inked("this", Ink::Good),
-        Presence::Live => Cell::inked("live", Ink::Good),
-        Presence::Silent => Cell::inked("silent", Ink::Bad),
-        Presence::Left => Cell::inked("left", Ink::Special),
-    }
+    format!("announced by {user}, ends in {}{said}", brief(deploy.ends_in_ms))
 }
 
 /// Most hosts named in one line.

@@ -130,7 +130,7 @@ async fn exchange<'s>(
             sleep(wait).await;
             Ok(granted.map_err(Rejected::by_agent))
         }
-        _ => Err(AskError::protocol("an acquire was answered by neither a grant nor a rejection")),
+        _ => Err(AskError::protocol("unexpected response to an acquire request")),
     }
 }
 

@@ -1,7 +1,7 @@
 //! What people read, word for word.
 
 use super::*;
-use crate::wire::{EventId, FirstFailure, Known, Operator, WindowStatus};
+use crate::wire::{EventId, Evidence, FirstFailure, Known, Operator, WindowStatus};
 
 fn service(state: State, recovery: Option<Recovery>) -> ServiceStatus {
     ServiceStatus {
@@ -54,15 +54,16 @@ fn a_service_that_is_probed_still_says_why_it_was_opened() {
     assert_eq!(
         explain(&probed, Some(&details(1_000_000)), None, &events),
         [
-            "Calls to payments are refused, but for a few that probe it.",
-            "It opened 8s ago: 10 failures in a row (limit 10).",
-            "This host's own calls say so.",
-            "The first failure that this host knows of was 9s ago on web-02 (http_503).",
-            "It was probed 4s ago, and stays open: a probe failed.",
-            "1 of 3 probes that it needs have succeeded; then its calls come back step by step.",
+            "payments: down for 2s.",
+            "Calls to payments are rejected, except for probes.",
+            "The breaker opened 8s ago: 10 failures in a row (limit 10).",
+            "Source: calls on this host.",
+            "The first known failure was 9s ago on web-02 (HTTP 503).",
+            "The breaker reopened 4s ago: a probe failed.",
+            "Traffic returns after 3 successful probes (1 so far).",
         ]
     );
-    assert!(!explain(&probed, None, None, &events[..3]).iter().any(|sentence| sentence.contains("stays open")));
+    assert!(!explain(&probed, None, None, &events[..3]).iter().any(|sentence| sentence.contains("reopened")));
 }
 
 #[test]
@@ -70,9 +71,15 @@ fn a_share_that_was_cut_says_what_cut_it() {
     let ramping = service(State::Ramping, Some(Recovery::Ramping { share_ppm: 250_000, next_ms: 600 }));
     let share = |why| history(300, Event::Share { service: "payments".into(), share_ppm: 250_000, why });
     let said = |why| explain(&ramping, None, None, &[share(why)]).join(" ");
-    assert!(said(ShareChange::Delay).contains("It was cut to 25 % 300ms ago, because calls were delayed."));
+    assert!(said(ShareChange::Delay).contains("target share was cut to 25% 300ms ago, because latency rose."));
     assert!(said(ShareChange::Failures).contains("because calls failed."));
-    assert!(said(ShareChange::Borne).ends_with("More go in 600ms if these go well."));
+    assert!(
+        said(ShareChange::Borne).ends_with("rose to 25% 300ms ago. The next increase is in 600ms if calls succeed.")
+    );
+    let all = history(300, Event::Share { service: "payments".into(), share_ppm: 1_000_000, why: ShareChange::Borne });
+    let limited = explain(&ramping, None, None, &[all]).join(" ");
+    assert!(limited.contains("25% of calls to payments are allowed."), "{limited}");
+    assert!(limited.contains("rose to 100% 300ms ago. The limit on calls in flight allows fewer."), "{limited}");
 }
 
 #[test]
@@ -80,7 +87,7 @@ fn an_operator_is_named_with_what_ends_the_word() {
     let operator = |ends_in_ms| Some(Operator { uid: 7, reason: Some("deploy".into()), ends_in_ms });
     let forced = ServiceStatus { operator: operator(Some(60_000)), ..service(State::ForcedOpen, None) };
     let said = explain(&forced, None, None, &[]);
-    assert_eq!(said[1..], ["That was user 7, 2s ago, who said: deploy.", "That ends in 60s."]);
+    assert_eq!(said[1..], ["Set by uid 7 2s ago: deploy.", "The override expires in 60s."]);
     let forced = ServiceStatus { operator: operator(None), ..forced };
     assert!(explain(&forced, None, None, &[])[2].contains("breakerctl force-close payments"));
 }
@@ -98,6 +105,10 @@ fn a_service_above_that_refuses_and_shadow_mode_are_said() {
     };
     let closed = service(State::Closed, None);
     let said = explain(&closed, None, Some(&refusal), &[]);
-    assert_eq!(said[1], "But shop above it refuses them: a probe failed.");
-    assert!(explain(&service(State::Open, None), Some(&details(0)), None, &[])[0].contains("shadow mode"));
+    assert_eq!(said[0], "Calls to payments are rejected by its parent shop: a probe failed.");
+    let shadow =
+        explain(&ServiceStatus { would_refuse: 175, ..service(State::Open, None) }, Some(&details(0)), None, &[]);
+    let expected =
+        ["Calls to payments are allowed.", "Shadow mode (enforce: 0%): this host would have rejected 175 calls."];
+    assert_eq!(shadow[1..3], expected);
 }

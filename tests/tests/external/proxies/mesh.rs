@@ -150,7 +150,7 @@ fn proxies_leave_a_dead_service_alone_that_they_never_called_and_let_it_come_bac
             hosts.agents.iter().take(2).all(is_closed).then_some(())
         });
         // Each host knows of the proxies of all.
-        let said = ["HAProxy obeys on c", "nginx obeys on d"];
+        let said = ["HAProxy is enforcing on c", "nginx is enforcing on d"];
         wait_for("the proxies to be known", || {
             let status = hosts.agents[0].ctl(&["status"]).well().out;
             said.iter().all(|said| status.contains(said)).then_some(())

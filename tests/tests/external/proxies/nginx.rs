@@ -64,7 +64,7 @@ fn nginx_ejects_an_instance_that_answers_500() {
 fn nginx_is_shown_as_obeying_once_it_has_refused_a_call() {
     let ground = Ground::start(nginx);
     ground.wait_told();
-    let obeys = || ground.agent.ctl(&["status"]).well().out.contains("nginx obeys");
+    let obeys = || ground.agent.ctl(&["status"]).well().out.contains("nginx is enforcing");
     assert!(!obeys());
     ground.agent.ctl(&["force-open", "payments"]).well();
     wait_for("a refusal to be logged", || (ground.call().status == REFUSED && obeys()).then_some(()));

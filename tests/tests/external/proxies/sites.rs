@@ -215,7 +215,9 @@ impl Application {
         };
         // HAProxy's calls count once it has asked for the service, and the agent has read its counters.
         if guarded.contains("agent-check") {
-            wait_for("HAProxy to obey", || with.agent.ctl(&["status"]).out.contains("HAProxy obeys").then_some(()));
+            wait_for("HAProxy to obey", || {
+                with.agent.ctl(&["status"]).out.contains("HAProxy is enforcing").then_some(())
+            });
         }
         let (expected, found) = (responses(without.address), responses(with.address));
         for (expected, found) in expected.iter().zip(&found) {

@@ -54,6 +54,7 @@ fn report_without_an_outcome_sums_up() {
     assert_eq!(report.worth.since, Some(Duration::from_secs(30 * 86_400)));
     assert_eq!(report.worth.cost_per_failed_call, Some(Money(20_000)));
     assert!(parsed("report --service payments --page report.html").is_ok());
+    assert!(parsed("report payments --since 1d").is_ok());
     let wrong = [
         "--since 36d",
         "--since 0s",
@@ -61,7 +62,7 @@ fn report_without_an_outcome_sums_up() {
         "--kind connect",
         "a success --since 7d",
         "a --permit 1",
-        "payments",
+        "payments --service cart",
         "--cost-per-failed-call 1,000",
     ];
     for words in wrong {
@@ -162,4 +163,19 @@ fn a_drill_takes_parts_with_their_sign_and_fails_all_calls_unless_they_take_long
         assert!(parsed(&format!("drill {wrong}")).is_err(), "{wrong}");
     }
     assert!(parsed("drill --end").is_ok());
+}
+
+#[test]
+fn help_lists_every_command_once_in_80_columns() {
+    let help = parsed("--help").unwrap_err().render().to_string();
+    let mut command = Cli::command();
+    command.build();
+    for verb in command.get_subcommands() {
+        assert!(!verb.is_hide_set(), "man pages and completions omit hidden commands");
+        assert_eq!(help.matches(&format!("\n  {} ", verb.get_name())).count(), 1, "{}: {help}", verb.get_name());
+    }
+    let grouped: usize = help::GROUPS.iter().map(|(_, names)| names.len()).sum();
+    assert_eq!(grouped, command.get_subcommands().count());
+    assert!(help.contains("\nOverride breakers:\n  force-open"), "{help}");
+    assert!(help.lines().all(|line| line.len() <= 80), "{help}");
 }

@@ -8,14 +8,14 @@ pub(super) fn page(document: &Document) -> String {
     let rows: String =
         std::iter::once(line("th", &TITLES.map(str::to_owned))).chain(rows.map(|row| line("td", &row))).collect();
     let sentences = document.sentences().into_iter().map(|sentence| format!("<p>{}</p>\n", escaped(&sentence)));
-    let (sentences, title) = (sentences.collect::<String>(), "What breakers were worth");
+    let (sentences, title) = (sentences.collect::<String>(), "Circuit breaker impact");
     format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>{title}</title>\n<style>{STYLE}</style>\n\
          <h1>{title}</h1>\n<table>\n{rows}</table>\n{sentences}</html>\n"
     )
 }
 
-fn line(cell: &str, cells: &[String; 9]) -> String {
+fn line(cell: &str, cells: &[String]) -> String {
     let cells: String = cells.iter().map(|text| format!("<{cell}>{}</{cell}>", escaped(text))).collect();
     format!("<tr>{cells}</tr>\n")
 }

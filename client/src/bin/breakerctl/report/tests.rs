@@ -62,10 +62,14 @@ fn it_reads_as_a_table_with_sentences_and_prints_as_a_page() {
     };
     let expected = "\
 Since 2026-12-17T00:00:00Z, on 2 of 3 hosts.
-SERVICE     CALLS    WELL  WITHOUT  FAILED  SPARED  TRIPS  CLOSED IN  FALLBACKS
-all          1000  89.10%   90.10%       9      90      2        25s  -
-<b>pay</b>   1000  89.10%   90.10%       9      90      2        25s  -
-Breakers spared 90 failed calls, which would have cost 1.80, and 1.8s of waiting.
+SERVICE     CALLS  FAILED  REJECTED  SUCCESS  WITHOUT BREAKERS
+all          1000       9       100   89.10%  90.10%
+<b>pay</b>   1000       9       100   89.10%  90.10%
+
+SERVICE     AVOIDED  TRIPS  MEAN RECOVERY  FALLBACKS
+all              90      2            25s  -
+<b>pay</b>       90      2            25s  -
+Breakers avoided 90 failed calls (worth 1.80) and 1.8s of waiting.
 Drills passed: 2 of 3.
 ";
     let text = render(&document, Screen { palette: Palette::Plain, width: None });
@@ -74,5 +78,18 @@ Drills passed: 2 of 3.
     assert!(page.contains("<td>&lt;b&gt;pay&lt;/b&gt;</td>") && !page.contains("<b>"), "{page}");
     let none = Document { services: vec![Row::of(None, &HistoryPage::default(), Span::of(WEEK), None)], ..document };
     let text = render(&none, Screen { palette: Palette::Plain, width: None });
-    assert_eq!(text, "No calls since 2026-12-17T00:00:00Z, as far as is known.\n");
+    assert_eq!(text, "No calls recorded since 2026-12-17T00:00:00Z.\n");
+}
+
+#[test]
+fn names_and_numbers_are_whole_in_80_columns() {
+    for name in ["payments", "payments/eu-west/10.0.0.5:8080", &"long".repeat(15)] {
+        let row = Row::of(Some(name), &page(), Span::of(WEEK), None);
+        let row = Row { fallbacks: 31_800, fallbacks_answered: 30_000, well_ppm: Some(1_000_000), ..row };
+        let services = vec![row];
+        let document = Document { drills: 0, drills_passed: 0, since: String::new(), hosts: 1, answered: 1, services };
+        let text = render(&document, Screen { palette: Palette::Plain, width: Some(80) });
+        assert!(text.contains(name) && text.contains("100.00%") && !text.contains('…'), "{text}");
+        assert!(text.lines().all(|line| line.len() <= 80), "{text}");
+    }
 }

@@ -7,7 +7,7 @@ use breaker_client::queries::FullStatus;
 use breaker_client::wire::{
     ClusterStatus, DetailsPage, DigestFlags, Evidence, FirstFailure, HostProxy, JudgementStatus, KindCount, Known,
     Mesh, OpeningStatus, Operator, PeerDigest, PeerOpening, Phase, ProxyKind, ProxyState, Reason, Recovery, Rejection,
-    Scope, ServiceDetails, SpanCounts, State, StatusPage, WindowStatus,
+    Scope, ServiceDetails, SpanCounts, State, StatusPage, WindowStatus, WithPeers,
 };
 use proptest::prelude::*;
 
@@ -76,7 +76,7 @@ fn failing() -> ServiceStatus {
     }
 }
 
-fn peer(node: &str, flags: DigestFlags) -> PeerDigest {
+pub(crate) fn peer(node: &str, flags: DigestFlags) -> PeerDigest {
     PeerDigest {
         node: node.into(),
         zone: None,
@@ -132,41 +132,44 @@ fn in_opening(phase: Phase, evidence: Evidence) -> ServiceStatus {
     }
 }
 
-fn page(services: Vec<ServiceStatus>) -> StatusView {
-    StatusView(FullStatus {
+pub(crate) fn page(services: Vec<ServiceStatus>) -> StatusView {
+    let status = FullStatus {
         page: StatusPage { agent: web(), services, next: None },
         details: DetailsPage::default(),
         mesh: Mesh::default(),
         latency: Vec::new(),
         baselines: Vec::new(),
+        drills: Vec::new(),
+        incidents: Vec::new(),
         refusal: None,
-    })
+    };
+    StatusView { status, passwd: "alice:x:1000:1000::/:/bin/sh\n".to_owned() }
 }
 
 /// A terminal's default width.
-const PLAIN: Screen = Screen { palette: Palette::Plain, width: Some(80) };
+pub(crate) const PLAIN: Screen = Screen { palette: Palette::Plain, width: Some(80) };
 
 const ANSI: Screen = Screen { palette: Palette::Ansi, ..PLAIN };
 
 #[test]
 fn a_status_is_a_line_about_the_agent_and_a_table() {
     let quiet = ServiceStatus { peers: vec![], ..failing() };
-    let text = render(&page(vec![well("inventory"), quiet]), PLAIN);
+    let text = render(&page(vec![well("inventory"), quiet]), WithPeers::Yes, PLAIN);
     let expected = "\
-agent web-1 (eu-1a) 0.1.0, up 3h, gossip running, 2 services, 1 connection
+agent web-1 (eu-1a) 0.1.0, up 3h 12m, gossip running, 2 services, 1 connection
 SERVICE    STATE   FAILED  SLOW  CALLS  RETRY  WHY
 inventory  closed       -     -      7      -
-payments   open       60%  0.5%     20  12.5s  failure rate 60 % >= 50 % (12 of
-                                               20 calls)
+payments   open       60%  0.5%     20  12.5s  down for 17.5s; failure rate 60 %
+                                               >= 50 % (12 of 20 calls)
 ";
     assert_eq!(text, expected);
 }
 
 #[test]
 fn what_peers_say_follows_the_table() {
-    let text = render(&page(vec![failing()]), PLAIN);
+    let text = render(&page(vec![failing()]), WithPeers::Yes, PLAIN);
     let expected = "
-payments by its peers, calls of the last 65s:
+payments on peers, last 65s:
 PEER   ZONE  STATE      CALLS  FAILED    AGE  FLAGS
 web-2  -     half-open    150      90  400ms
 ";
@@ -175,24 +178,25 @@ web-2  -     half-open    150      90  400ms
 
 #[test]
 fn an_agent_without_services_says_so() {
-    assert!(render(&page(vec![]), PLAIN).ends_with("No service has been asked for yet.\n"));
+    assert!(
+        render(&page(vec![]), WithPeers::Yes, PLAIN).ends_with("No service has been called through this agent yet.\n")
+    );
 }
 
 #[test]
 fn one_service_is_shown_in_full() {
-    let operator = Operator { uid: 0, reason: Some("deploying".into()), ends_in_ms: Some(600_000) };
-    let service = ServiceStatus { operator: Some(operator), ..failing() };
-    let text = status_detail::render(&page(vec![]), &service, None, PLAIN);
+    let operator = Operator { uid: 1_000, reason: Some("deploying".into()), ends_in_ms: Some(600_000) };
+    let service = ServiceStatus { state: State::ForcedOpen, operator: Some(operator), ..failing() };
+    let text = status_detail::render(&page(vec![]), &service, WithPeers::Yes, PLAIN);
     let expected = "\
-agent web-1 (eu-1a) 0.1.0, up 3h, gossip running, 2 services, 1 connection
-payments: open for 17.5s, calls may be tried in 12.5s
-  why      failure rate 60 % >= 50 % (12 of 20 calls)
-  operator uid 0, for 10m: deploying
-  rates    failed 60%, slow 0.5%, mean 48ms
-  window   20 calls, 12 failed (3 of them timeouts, 4 in a row), 0 slow
-  so far   1200 granted, 31 refused, 0 would have been refused, 0 dropped, 1 in
-           flight
-its peers say, of calls of the last 65s:
+agent web-1 (eu-1a) 0.1.0, up 3h 12m, gossip running, 2 services, 1 connection
+payments: overridden by alice (uid 1000) 17.5s ago; expires in 10m
+  breaker  forced-open for 17.5s
+  why      deploying
+  rates    failed 60%, slow 0.5%, mean latency 48ms
+  window   20 calls, 12 failed (3 timeouts, 4 in a row), 0 slow
+  totals   1200 allowed, 31 rejected, 1 in flight, 0 dropped
+Peers, last 65s:
 PEER   ZONE  STATE      CALLS  FAILED    AGE  FLAGS
 web-2  -     half-open    150      90  400ms
 ";
@@ -205,15 +209,16 @@ fn the_cluster_s_place_comes_before_the_reason() {
     let open = in_opening(Phase::Open, Evidence::Hearsay);
     let probing = ServiceStatus { state: State::HalfOpen, ..in_opening(Phase::HalfOpen, Evidence::Cluster) };
     let quiet = [well, open, probing].map(|service| ServiceStatus { peers: vec![], ..service });
-    let text = render(&page(quiet.into()), PLAIN);
+    let text = render(&page(quiet.into()), WithPeers::Yes, PLAIN);
     let expected = "\
 SERVICE   STATE      FAILED  SLOW  CALLS  RETRY  WHY
-payments  closed        60%  0.5%     20      -  the cluster finds it failing
-payments  open          60%  0.5%     20   1.2s  recovering in 1.2s; cluster,
-                                                 hearsay, opening 3: the cluster
-                                                 finds it failing
-payments  half-open     60%  0.5%     20      -  probing: 2 of 3 good; cluster,
-                                                 opening 3: the cluster finds it
+payments  degraded      60%  0.5%     20      -  degraded; below the trip
+                                                 threshold
+payments  open          60%  0.5%     20   1.2s  down for 800ms; next probe in
+                                                 1.2s; reported by peers; the
+                                                 cluster finds it failing
+payments  half-open     60%  0.5%     20      -  down for 800ms; 2 of 3 probes
+                                                 succeeded; the cluster finds it
                                                  failing
 ";
     assert!(text.ends_with(expected), "{text}");
@@ -226,22 +231,21 @@ fn one_service_shows_the_evidence_and_who_gave_it_over_the_judged_span() {
     let testifying = PeerDigest { opening: Some(stay), zone: Some("eu-1b".into()), ..peer("web-3", all) };
     let peers = vec![peer("web-2", DigestFlags::default()), testifying];
     let service = ServiceStatus { peers, ..in_opening(Phase::Open, Evidence::Cluster) };
-    let text = status_detail::render(&page(vec![]), &service, None, PLAIN);
+    let text = status_detail::render(&page(vec![]), &service, WithPeers::Yes, PLAIN);
     let head = "
-payments: open (cluster, opening 3) for 800ms, recovering in 1.2s
+payments: down for 800ms on 2 hosts; next probe in 1.2s
+  breaker  open for 800ms
   why      the cluster finds it failing
-  opening  3, open for 800ms; 61 of 80 calls of 256ms failed (54 needed), on 9
-           of 20 hosts (6 needed, 2 by its own breaker) of all zones
-  judged   would not trip: 3 of 80 calls of 256ms failed (54 needed), on 1 of 10
-           hosts (6 needed, 0 by its own breaker) of this zone; few own calls
-           fail
-";
+  opening  #3, open for 800ms; cause: 61 of 80 calls failed in 256ms (threshold
+           54) on 9 of 20 hosts (threshold 6), 2 with an open local breaker
+  rates";
     assert!(text.contains(head), "{text}");
     let table = "
-its peers say, of calls of the last 256ms:
+Peers, last 256ms:
 PEER   ZONE   STATE         CALLS  FAILED    AGE  FLAGS
 web-2  -      half-open         4       2  400ms
-web-3  eu-1b  half-open #3      4       2  400ms  sick deaf standing advisory
+web-3  eu-1b  half-open #3      4       2  400ms  unhealthy isolated tripped
+                                                  advisory
 ";
     assert!(text.ends_with(table), "{text}");
 }
@@ -254,7 +258,7 @@ fn the_document_of_a_status_has_the_evidence_too() {
         ..peer("web-3", DigestFlags { deaf: true, ..DigestFlags::default() })
     };
     let service = ServiceStatus { peers: vec![peer], ..in_opening(Phase::Open, Evidence::Hearsay) };
-    let document = serde_json::to_value(page(vec![service]).0.document()).unwrap();
+    let document = serde_json::to_value(page(vec![service]).status.document()).unwrap();
     let agent = &document["agent"];
     assert_eq!((&agent["deaf"], &agent["authority"]), (&false.into(), &"authoritative".into()));
     let cluster = &document["services"][0]["cluster"];
@@ -267,7 +271,7 @@ fn the_document_of_a_status_has_the_evidence_too() {
     assert_eq!((&peer["flags"]["deaf"], &peer["opening"]["phase"]), (&true.into(), &"half_open".into()));
 }
 
-fn known(service: &str) -> ServiceDetails {
+pub(crate) fn known(service: &str) -> ServiceDetails {
     ServiceDetails {
         service: service.into(),
         known: Known::Called,
@@ -291,26 +295,26 @@ fn a_table_marks_shadow_mode_and_what_refuses_above_and_notices_come_first() {
         known("shop"),
         known("shop/refunds"),
     ];
-    seen.0.details = DetailsPage { notices, services, next: None };
+    seen.status.details = DetailsPage { notices, services, next: None };
     let expected = "\
 WRONG KEY: 2 peers have another key
 SERVICE       STATE   FAILED  SLOW  CALLS  RETRY  WHY
-a             closed       -     -      7      -  shadow mode, refuses nothing
-                                                  (enforce: 0%)
-b             closed       -     -      7      -  refuses only a part (enforce:
-                                                  25%)
-shop          open       60%  0.5%     20  12.5s
-shop/refunds  closed       -     -      7  12.5s  shop (above it) is open
-b: the policy names conect, and no failure was of that kind; misspelt?
+a             closed       -     -      7      -  shadow mode: would have
+                                                  rejected 0 calls
+b             closed       -     -      7      -  25% enforced: would have
+                                                  rejected 0 more calls
+shop          open       60%  0.5%     20  12.5s  down for 17.5s
+shop/refunds  closed       -     -      7  12.5s  parent shop is open
+b: the policy lists conect, but no such failure has occurred; check the spelling
 ";
-    let text = render(&seen, PLAIN);
+    let text = render(&seen, WithPeers::Yes, PLAIN);
     assert!(text.ends_with(expected), "{text}");
     // An override applies to its own path, and shadow mode refuses nothing below it either.
-    seen.0.page.services[3].state = State::Disabled;
-    assert!(!render(&seen, PLAIN).contains("(above it)"));
-    seen.0.page.services[3].state = State::Closed;
-    seen.0.details.services[2].enforced_ppm = 0;
-    assert!(!render(&seen, PLAIN).contains("(above it)"));
+    seen.status.page.services[3].state = State::Disabled;
+    assert!(!render(&seen, WithPeers::Yes, PLAIN).contains("parent shop"));
+    seen.status.page.services[3].state = State::Closed;
+    seen.status.details.services[2].enforced_ppm = 0;
+    assert!(!render(&seen, WithPeers::Yes, PLAIN).contains("parent shop"));
 }
 
 #[test]
@@ -326,7 +330,7 @@ fn one_service_shows_how_its_calls_fail_and_who_refuses_them() {
     };
     let service = well("shop/refunds");
     let mut seen = page(vec![]);
-    seen.0.details.services.push(details);
+    seen.status.details.services.push(details);
     let refusal = Rejection {
         service: "shop".into(),
         state: State::Open,
@@ -336,45 +340,89 @@ fn one_service_shows_how_its_calls_fail_and_who_refuses_them() {
         number: None,
         judged: None,
     };
-    let text = status_detail::render(&seen, &service, Some(&refusal), Screen::PIPE);
+    seen.status.refusal = Some(refusal);
+    let text = status_detail::render(&seen, &service, WithPeers::No, Screen::PIPE);
     for line in [
-        "  unknown  nobody has called it through this agent, and no policy names it; did you mean payment or repayments?",
-        "  refused  shop (above it) is open: 10 failures in a row; retry after 9s",
+        "  unknown  never called through this agent, and not in the configuration; did you mean payment or repayments?",
+        "  rejected parent shop is open: 10 failures in a row; retry after 9s",
         "  failures 12 connect, last 300ms ago; 2 http_404 (not counted), last 300ms ago",
         "  first    connect, 42s ago on web-2",
-        "  unseen   the policy names conect, and no failure was of that kind; misspelt?",
+        "  unseen   the policy lists conect, but no such failure has occurred; check the spelling",
     ] {
         assert!(text.lines().any(|shown| shown == line), "no {line:?} in\n{text}");
     }
-    let document = serde_json::to_value(page(vec![service.clone()]).0.document()).unwrap();
+    let document = serde_json::to_value(page(vec![service.clone()]).status.document()).unwrap();
     assert_eq!(document["services"][0]["failures"], serde_json::Value::Null, "an older agent says nothing of it");
-    seen.0.page.services.push(service);
-    seen.0.refusal = Some(refusal);
-    let document = serde_json::to_value(seen.0.document()).unwrap();
+    seen.status.page.services.push(service);
+    let document = serde_json::to_value(seen.status.document()).unwrap();
     let shown = &document["services"][0];
     assert_eq!((&shown["known"], &shown["failures"][0]["kind"]), (&"unknown".into(), &"connect".into()));
     assert_eq!((&shown["service"], &shown["refusal"]["service"]), (&"shop/refunds".into(), &"shop".into()));
 }
 
+/// The detail of the first service, in a pipe.
+fn detail(seen: &StatusView) -> String {
+    status_detail::render(seen, &seen.status.page.services[0], WithPeers::No, Screen::PIPE)
+}
+
 #[test]
-fn an_opening_whose_time_is_over_says_so() {
-    let mut service = in_opening(Phase::Open, Evidence::Hearsay);
-    service.cluster.as_mut().unwrap().opening.as_mut().unwrap().ends_in_ms = Some(0);
-    let text = status_detail::render(&page(vec![]), &service, None, PLAIN);
-    assert!(text.contains("open (cluster, hearsay, opening 3) for"), "{text}");
+fn dead_service_shows_its_cause_and_no_judgement() {
+    let recovery = Some(Recovery::Probing { good: 0, needed: 3 });
+    let probing = in_opening(Phase::HalfOpen, Evidence::Cluster);
+    let mut seen = page(vec![ServiceStatus { state: State::HalfOpen, since_ms: 19_000, recovery, ..probing }]);
+    let kind = |kind: &str, last_ms, counts| KindCount { kind: kind.into(), calls: 9, last_ms, counts };
+    let failures = vec![kind("connect", 900_000, true), kind("http_503", 300, true), kind("http_404", 5, false)];
+    seen.status.details.services.push(ServiceDetails { failures, ..known("payments") });
+    let verdict = "down for 19s on 2 hosts (HTTP 503); probes are failing";
+    assert!(render(&seen, WithPeers::No, Screen::PIPE).contains(verdict));
+    assert!(detail(&seen).contains(verdict) && !detail(&seen).contains("trip threshold"), "{}", detail(&seen));
+
+    seen.status.details.services[0].failures.truncate(1);
+    assert!(detail(&seen).contains("on 2 hosts; 0 of 3 probes succeeded"), "an old failure is not the cause");
+}
+
+#[test]
+fn degraded_service_is_degraded_in_table_and_headline() {
+    let reason = Some(Reason { code: "degraded".into(), text: "many calls fail".into() });
+    let seen = page(vec![ServiceStatus { reason, ..well("search") }]);
+    assert!(render(&seen, WithPeers::No, Screen::PIPE).contains("search   degraded"));
+    assert!(detail(&seen).contains("\nsearch: degraded; calls are allowed, retries are not\n"));
+
+    let failing = |ppm| WindowStatus { total: 100, failure_rate_ppm: Some(ppm), ..WindowStatus::default() };
+    let mut seen = page(vec![ServiceStatus { window: failing(100_000), ..well("search") }]);
+    let first_failure = Some(FirstFailure { node: "web-2".into(), kind: None, ago_ms: 9_000 });
+    seen.status.details.services.push(ServiceDetails { first_failure, ..known("search") });
+    assert!(detail(&seen).contains("\nsearch: degraded for 9s; below the trip threshold\n"));
+    seen.status.page.services[0].window = failing(99_999);
+    assert!(detail(&seen).contains("\nsearch: closed for 3h 12m\n"));
+}
+
+#[test]
+fn idle_host_lists_only_what_is_down_on_healthy_peers() {
+    let reported = |name, peer| ServiceStatus { peers: vec![peer], ..ServiceStatus::uncalled(name) };
+    let open = peer("web-2", DigestFlags::default());
+    let seen = page(vec![
+        reported("pay", open.clone()),
+        reported("search", PeerDigest { state: State::Closed, ..open }),
+        reported("stock", peer("web-3", DigestFlags { sick: true, ..DigestFlags::default() })),
+    ]);
+    let text = render(&seen, WithPeers::No, Screen::PIPE);
+    let verdict = "down for at least 900ms on 1 other host; no recent calls from this host\n";
+    assert!(text.ends_with(verdict) && text.contains("\npay      down"), "{text}");
+    assert!(detail(&seen).contains(verdict) && detail(&seen).contains("\nweb-2"), "{}", detail(&seen));
 }
 
 #[test]
 fn what_is_wrong_with_the_agent_is_said_loudly() {
     let text = |change: fn(&mut AgentStatus)| {
         let mut page = page(vec![]);
-        change(&mut page.0.page.agent);
-        render(&page, ANSI)
+        change(&mut page.status.page.agent);
+        render(&page, WithPeers::Yes, ANSI)
     };
     assert!(!text(|_| {}).contains("\x1b["));
-    assert!(text(|agent| agent.gossip = GossipHealth::Degraded).contains("\x1b[31mDEGRADED: gossip has died"));
-    assert!(text(|agent| agent.deaf = true).contains("\x1b[31mDEAF: it hears too few"));
-    assert!(text(|agent| agent.sick = true).contains("\x1b[31mSICK: services fail here"));
+    assert!(text(|agent| agent.gossip = GossipHealth::Degraded).contains("\x1b[31mDEGRADED: gossip has failed"));
+    assert!(text(|agent| agent.deaf = true).contains("\x1b[31mISOLATED: fewer than half"));
+    assert!(text(|agent| agent.sick = true).contains("\x1b[31mHOST UNHEALTHY: calls fail here"));
     assert!(text(|agent| agent.authority = Authority::Advisory).contains("gossip running (advisory),"));
     assert!(text(|agent| agent.authority = Authority::Accelerate).contains("gossip running (accelerate),"));
     let alone = text(|agent| (agent.gossip, agent.authority) = (GossipHealth::Off, Authority::Advisory));
@@ -383,8 +431,8 @@ fn what_is_wrong_with_the_agent_is_said_loudly() {
 
 #[test]
 fn a_terminal_gets_colours_in_the_same_places() {
-    let plain = render(&page(vec![failing(), well("a")]), PLAIN);
-    let painted = render(&page(vec![failing(), well("a")]), ANSI);
+    let plain = render(&page(vec![failing(), well("a")]), WithPeers::Yes, PLAIN);
+    let painted = render(&page(vec![failing(), well("a")]), WithPeers::Yes, ANSI);
     assert!(painted.contains("\x1b[31mopen\x1b[0m"));
     let codes = ["\x1b[0m", "\x1b[31m", "\x1b[32m", "\x1b[33m"];
     assert_eq!(codes.iter().fold(painted, |text, code| text.replace(code, "")), plain);
@@ -464,12 +512,13 @@ proptest! {
         let ill = AgentStatus { gossip: GossipHealth::Degraded, deaf: true, sick: true, ..web() };
         let details = services.iter().map(|service| any_details(&service.service, &node)).collect();
         let notices = vec![Reason { code: node.clone(), text: node.repeat(9) }];
-        let page = StatusPage { agent: AgentStatus { node, zone, ..ill }, services, next: None };
-        let seen = StatusView(FullStatus { page, details: DetailsPage { notices, services: details, next: None }, mesh: Mesh::default(), latency: Vec::new(), baselines: Vec::new(), refusal: None });
+        let mut seen = page(services);
+        seen.status.page.agent = AgentStatus { node, zone, ..ill };
+        seen.status.details = DetailsPage { notices, services: details, next: None };
         for columns in [20, 40, 80, 200] {
             let screen = Screen { width: Some(columns), ..PLAIN };
-            let detail = status_detail::render(&seen, &seen.0.page.services[0], None, screen);
-            for line in render(&seen, screen).lines().chain(detail.lines()) {
+            let detail = status_detail::render(&seen, &seen.status.page.services[0], WithPeers::Yes, screen);
+            for line in render(&seen, WithPeers::Yes, screen).lines().chain(detail.lines()) {
                 prop_assert!(width(line) <= columns, "{columns} columns: {line}");
             }
         }
@@ -481,14 +530,14 @@ fn proxies_are_named_by_what_they_do_and_those_that_do_not_obey_stand_out() {
     let proxy = |node: &str, proxy, state| HostProxy { node: node.to_owned(), proxy, state };
     let obeying = (1..=5).map(|host| proxy(&format!("web-{host}"), ProxyKind::HaProxy, ProxyState::Obeys));
     let mut seen = page(Vec::new());
-    seen.0.mesh.proxies = obeying.collect();
-    seen.0.mesh.proxies.push(proxy("db-1", ProxyKind::Nginx, ProxyState::OutOfTouch));
-    seen.0.mesh.proxies.push(proxy("db-2", ProxyKind::Envoy, ProxyState::Disobeys));
-    let text = render(&seen, Screen::PIPE);
+    seen.status.mesh.proxies = obeying.collect();
+    seen.status.mesh.proxies.push(proxy("db-1", ProxyKind::Nginx, ProxyState::OutOfTouch));
+    seen.status.mesh.proxies.push(proxy("db-2", ProxyKind::Envoy, ProxyState::Disobeys));
+    let text = render(&seen, WithPeers::Yes, Screen::PIPE);
     let said = [
-        "HAProxy obeys on 5 hosts, web-1 among them\n",
-        "nginx is out of touch on db-1\n",
-        "Envoy sends calls that are refused on db-2\n",
+        "HAProxy is enforcing on 5 hosts, including web-1\n",
+        "nginx has stopped contacting the agent on db-1\n",
+        "Envoy forwards calls that should be rejected on db-2\n",
     ];
     assert!(text.contains(&said.concat()), "{text}");
 }

@@ -18,11 +18,13 @@ fn times_are_brief_at_every_size() {
         (59_999, "59.9s"),
         (60_999, "60s"),
         (99_999, "99s"),
-        (100_000, "1m"),
-        (5_999_999, "99m"),
-        (6_000_000, "1h"),
-        (359_999_999, "99h"),
-        (360_000_000, "4d"),
+        (100_000, "1m 40s"),
+        (118_950, "1m 59s"),
+        (600_000, "10m"),
+        (3_599_999, "60m"),
+        (7_139_950, "1h 59m"),
+        (172_000_000, "47h 47m"),
+        (360_000_000, "4d 4h"),
         (86_399_999_999, "999d"),
         (86_400_000_000, ">999d"),
         (u64::MAX, ">999d"),
@@ -32,6 +34,7 @@ fn times_are_brief_at_every_size() {
     }
     assert_eq!(brief_us(999), "999us");
     assert_eq!(brief_us(1_000), "1ms");
+    assert_eq!(brief_us(1_999), "1.9ms");
 }
 
 #[test]
@@ -56,7 +59,8 @@ fn shares_are_rounded_down_and_undefined_is_not_nought() {
 
 #[test]
 fn counts_stay_within_five_columns() {
-    let expected = [(0, "0"), (99_999, "99999"), (100_000, "100k"), (1_000_000, "1M"), (u64::MAX, "18E")];
+    let expected =
+        [(0, "0"), (99_999, "99999"), (100_000, "100k"), (1_000_000, "1M"), (1_999_999, "1.9M"), (u64::MAX, "18.4E")];
     for (n, text) in expected {
         assert_eq!(count(n), text);
     }
@@ -120,8 +124,8 @@ proptest! {
     }
 
     #[test]
-    fn figures_take_five_columns_at_most(n in any::<u64>(), ppm in 0_u32..=1_000_000) {
-        prop_assert!(brief(n).len() <= 5 && brief_us(n).len() <= 5 && count(n).len() <= 5);
+    fn figures_stay_narrow(n in any::<u64>(), ppm in 0_u32..=1_000_000) {
+        prop_assert!(brief(n).len() <= 7 && brief_us(n).len() <= 7 && count(n).len() <= 5);
         prop_assert!(percent(Some(ppm)).len() <= 5);
     }
 }

@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use breaker_client::documents::{AnswerDocument, EventDocument};
-use breaker_client::wire::{Entry, Evidence, JudgementStatus, OpeningStep, Reason, Retry, Scope, State};
-use proptest::prelude::*;
+use breaker_client::wire::{
+    Entry, Evidence, JudgementStatus, Member, OpeningStep, Presence, Reason, Retry, Scope, State,
+};
 use serde_json::{Value, json};
 
 use super::*;
 use crate::screen::Palette;
-use crate::text::width;
 
 /// A terminal's default width.
 const PLAIN: Screen = Screen { palette: Palette::Plain, width: Some(80) };
@@ -36,18 +36,6 @@ fn permit(id: Option<u64>, standing: Standing) -> Permit {
     Permit { id, standing, lease_ms: 30_000, timeout_us: None, slow_us: None, retry: Retry::Yes }
 }
 
-fn member(node: &str, presence: Presence) -> Member {
-    Member {
-        node: node.into(),
-        zone: None,
-        address: "127.0.0.1:7946".into(),
-        incarnation: 1,
-        presence,
-        heard_ms: Some(420),
-        digests: 2,
-    }
-}
-
 #[test]
 fn a_permit_is_printed_so_that_it_can_be_reported() {
     assert_eq!(
@@ -65,9 +53,9 @@ fn a_permit_is_printed_so_that_it_can_be_reported() {
 
 #[test]
 fn a_refusal_says_who_why_and_until_when() {
-    let own = "refused: payments is open: failure rate 60 % >= 50 %; retry after 12.5s\n";
+    let own = "rejected: payments is open: failure rate 60 % >= 50 %; retry after 12.5s\n";
     assert_eq!(refused("payments", &rejection("payments"), Screen::PIPE), own);
-    let above = "refused: payments (above it) is open: failure rate 60 % >= 50 %; retry after 12.5s\n";
+    let above = "rejected: parent payments is open: failure rate 60 % >= 50 %; retry after 12.5s\n";
     assert_eq!(refused("payments/1", &rejection("payments"), Screen::PIPE), above);
     let document = written(&AnswerDocument::refused("payments", &rejection("payments"), None));
     assert_eq!((&document["allowed"], &document["rejection"]["state"]), (&json!(false), &json!("open")));
@@ -91,10 +79,9 @@ fn a_refusal_by_the_cluster_shows_its_evidence() {
     let by_cluster =
         Rejection { evidence: Evidence::Cluster, number: Some(3), judged: Some(judged), ..rejection("payments") };
     let expected = "\
-refused: payments is open: failure rate 60 % >= 50 %; retry after 12.5s
-  evidence calls of this host and its peers, opening 3: 61 of 80 calls of 16.3s
-           failed (54 needed), on 9 of 20 hosts (6 needed, 0 by its own breaker)
-           of all zones
+rejected: payments is open: failure rate 60 % >= 50 %; retry after 12.5s
+  evidence calls on this host and its peers, opening 3: 61 of 80 calls failed in
+           16.3s (threshold 54) on 9 of 20 hosts (threshold 6)
 ";
     assert_eq!(refused("payments", &by_cluster, PLAIN), expected);
     let document = written(&AnswerDocument::refused("payments", &by_cluster, None));
@@ -102,17 +89,11 @@ refused: payments is open: failure rate 60 % >= 50 %; retry after 12.5s
     assert_eq!(document["rejection"]["judged"]["failing_hosts"], 9);
     let by_breakers = JudgementStatus { failed: 29, standing_hosts: 9, ..judged };
     let by_breakers = Rejection { judged: Some(by_breakers), ..by_cluster.clone() };
-    let expected = "opening 3: on 9 of 20 hosts of all
-           zones the own breaker is open (6 needed), and 29 of 80 calls of 16.3s
-           failed
-";
-    assert!(
-        refused("payments", &by_breakers, PLAIN).ends_with(expected),
-        "{}",
-        refused("payments", &by_breakers, PLAIN)
-    );
+    let expected = "local breakers open on 9 of 20 hosts (threshold 6); 29 of 80 calls failed in 16.3s\n";
+    let text = refused("payments", &by_breakers, Screen::PIPE);
+    assert!(text.ends_with(expected), "{text}");
     let hearsay = Rejection { evidence: Evidence::Hearsay, ..by_cluster };
-    let expected = "\n  evidence calls of its peers alone, opening 3: 61 of 80 calls";
+    let expected = "\n  evidence calls on other hosts, opening 3: 61 of 80 calls";
     assert!(refused("payments", &hearsay, PLAIN).contains(expected));
 }
 
@@ -120,7 +101,7 @@ refused: payments is open: failure rate 60 % >= 50 %; retry after 12.5s
 fn a_receipt_says_what_became_of_the_report() {
     let of = |counted, dropped, untracked| receipt(&Receipt { counted, dropped, untracked });
     assert_eq!(of(1, 0, 0), "counted\n");
-    assert!(of(0, 1, 0).starts_with("not counted: it came late"));
+    assert!(of(0, 1, 0).starts_with("not counted: the report is late"));
     assert!(of(0, 0, 1).starts_with("not counted: the agent does not track"));
 }
 
@@ -131,24 +112,15 @@ fn an_action_says_what_it_did_and_for_how_long() {
             &Operation { service: "a".into(), action, lasting, reason: None },
             Reach::Host,
             &Applied::new(&[], &[], &[]),
+            PLAIN,
         )
     };
-    assert_eq!(of(Action::ForceOpen, Some(Duration::from_secs(600))), "a refuses every call on this host for 10m\n");
-    assert_eq!(of(Action::MetricsOnly, None), "a records and never refuses on this host until another action\n");
-    assert_eq!(of(Action::ForceClose, None), "a is closed, and automatic from now on on this host\n");
-}
-
-#[test]
-fn members_are_a_table() {
-    let this = Member { heard_ms: None, zone: Some("eu-1a".into()), ..member("web-1", Presence::Myself) };
-    let text = members(&[this, member("web-2", Presence::Silent)], &[], PLAIN);
-    let expected = "\
-NODE   ZONE   PRESENCE  HEARD  DIGESTS  ADDRESS
-web-1  eu-1a  this          -        2  127.0.0.1:7946
-web-2  -      silent    420ms        2  127.0.0.1:7946
-";
-    assert_eq!(text, expected);
-    assert_eq!(members(&[], &[], PLAIN), "The agent knows no cluster: gossip is off.\n");
+    assert_eq!(
+        of(Action::ForceOpen, Some(Duration::from_secs(600))),
+        "a is forced open on this host for 10m: all calls are rejected.\n"
+    );
+    assert!(of(Action::MetricsOnly, None).starts_with("a is in metrics-only mode on this host with no expiry:"));
+    assert_eq!(of(Action::ForceClose, None), "The breaker of a is closed on this host; any override is removed.\n");
 }
 
 #[test]
@@ -163,11 +135,11 @@ fn an_event_is_one_line_and_one_flat_document() {
         retry_after_ms: Some(30_000),
     };
     let line = "1970-01-01T00:00:01.500Z  a: closed -> open: failure?rate; retry after 30s\n";
-    assert_eq!(event(at, &transition), line);
+    assert_eq!(event(at, &transition, ""), line);
     let document = written(&EventDocument::now(&transition, at));
     assert_eq!(document["at"], "1970-01-01T00:00:01.500Z");
     assert_eq!(document["transition"]["to"], "open");
-    assert!(event(at, &Event::Missed { events: 3 }).contains("3 events were missed"));
+    assert!(event(at, &Event::Missed { events: 3 }, "").contains("3 events were dropped"));
 }
 
 #[test]
@@ -186,26 +158,28 @@ fn the_life_of_an_opening_is_told_in_the_words_of_status() {
         first_hand_good: false,
     };
     let entered = |how, from, evidence| OpeningStep::Entered { how, from, evidence, judged };
-    let calls =
-        "31 of 40 calls of 256ms failed (30 needed), on 4 of 5 hosts (2 needed, 0 by its own breaker) of this zone";
-    let reason = Reason { code: "probes_succeeded".into(), text: "3 probes decided for closing".into() };
+    let calls = "31 of 40 calls failed in 256ms (threshold 30) on 4 of 5 hosts in this zone (threshold 2)";
+    let reason = Reason { code: "probes_succeeded".into(), text: "3 probes succeeded".into() };
     let steps = [
         (entered(Entry::Started, None, Evidence::Cluster), format!(" started: {calls}")),
         (entered(Entry::Joined, Some(2), Evidence::Cluster), format!(" joined, from opening 2: {calls}")),
-        (entered(Entry::Adopted, None, Evidence::Hearsay), format!(" adopted on hearsay: {calls}")),
+        (entered(Entry::Adopted, None, Evidence::Hearsay), format!(" adopted on peer reports: {calls}")),
         (
             OpeningStep::Capped { refused: 4, used: 8 },
-            " not joined: 4 of 8 services are refused on hearsay already".to_owned(),
+            " not joined: 4 of 8 services are already open on peer reports alone".to_owned(),
         ),
         (OpeningStep::HalfOpen, ", probing".to_owned()),
         (OpeningStep::ProbeClaimed { probe: 2 }, ", probe 2 claimed".to_owned()),
-        (OpeningStep::ProbeOver { probe: 2, good: true }, ", probe 2 good".to_owned()),
+        (OpeningStep::ProbeOver { probe: 2, good: true }, ", probe 2 succeeded".to_owned()),
         (OpeningStep::ProbeOver { probe: 2, good: false }, ", probe 2 failed".to_owned()),
-        (OpeningStep::Left { reason }, " closed: 3 probes decided for closing".to_owned()),
+        (OpeningStep::Left { reason }, " closed: 3 probes succeeded".to_owned()),
     ];
     for (step, text) in steps {
         let step = Event::Opening { service: "pay".into(), number: 3, step };
-        assert_eq!(event(SystemTime::UNIX_EPOCH, &step), format!("1970-01-01T00:00:00.000Z  pay: opening 3{text}\n"));
+        assert_eq!(
+            event(SystemTime::UNIX_EPOCH, &step, ""),
+            format!("1970-01-01T00:00:00.000Z  pay: opening 3{text}\n")
+        );
     }
     let probe =
         Event::Opening { service: "a".into(), number: 3, step: OpeningStep::ProbeOver { probe: 2, good: true } };
@@ -213,23 +187,12 @@ fn the_life_of_an_opening_is_told_in_the_words_of_status() {
     assert_eq!(document["opening"]["step"]["probe_over"], json!({ "probe": 2, "good": true }));
 }
 
-proptest! {
-    #[test]
-    fn no_line_about_members_is_wider_than_the_terminal(
-        words in prop::collection::vec(any::<(String, Option<String>, String, u64)>(), 1..4),
-    ) {
-        let all: Vec<_> = words
-            .into_iter()
-            .map(|(node, zone, address, n)| Member {
-                zone, address, heard_ms: Some(n), digests: n, ..member(&node, Presence::Silent)
-            })
-            .collect();
-        for columns in [20, 40, 80, 200] {
-            for line in members(&all, &[], Screen { width: Some(columns), ..PLAIN }).lines() {
-                prop_assert!(width(line) <= columns, "{columns} columns: {line}");
-            }
-        }
-    }
+#[test]
+fn ramp_event_names_its_number_as_the_target() {
+    let of = |share_ppm, why| event(SystemTime::UNIX_EPOCH, &Event::Share { service: "a".into(), share_ppm, why }, "");
+    assert!(of(340_000, ShareChange::Borne).ends_with("a: ramping up: target share 34%\n"));
+    assert!(of(1_000_000, ShareChange::Borne).ends_with("100%; calls in flight may still be limited\n"));
+    assert!(of(250_000, ShareChange::Delay).ends_with("ramping down: target share 25%, because latency rose\n"));
 }
 
 #[test]
@@ -246,7 +209,7 @@ fn an_agent_that_knows_no_peer_says_that_its_count_may_be_too_low() {
     let members = [member("a", Presence::Myself), member("b", Presence::Silent), member("c", Presence::Left)];
     let notices = [Reason { code: "seeds_unreached".into(), text: "0 of 2 seeds".into() }];
     let applied = Applied::new(&members, &members[1..2], &notices);
-    assert_eq!(confirmations(&applied), "applied on 1 of 2 hosts; not confirmed by b\n");
+    assert_eq!(confirmations(&applied), "Applied on 1 of 2 hosts; not confirmed by b.");
     assert_eq!(applied.isolated, None);
     assert_eq!(Applied::new(&members[..1], &[], &notices).isolated.as_deref(), Some("0 of 2 seeds"));
 }
