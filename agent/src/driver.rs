@@ -185,6 +185,8 @@ struct Connection {
     version: u16,
     /// The calling service, if the client has named it.
     service: Option<Box<str>>,
+    /// Whether the client decides calls by the page.
+    reads_page: bool,
     /// `None` once an answer was lost. The rest stays until the session ends, so that its calls still have a user.
     outbox: Option<mpsc::Sender<Vec<ResponseFrame>>>,
     /// Set while the client watches events: the id of its request, and how many events it has missed.
@@ -303,7 +305,10 @@ impl Driver {
         match mail {
             Mail::Connected { connection, uid, version, outbox } => {
                 let outbox = Some(outbox);
-                self.connections.insert(connection, Connection { uid, version, service: None, outbox, watch: None });
+                self.connections.insert(
+                    connection,
+                    Connection { uid, version, service: None, reads_page: false, outbox, watch: None },
+                );
             }
             Mail::Asked { connection, frames } => {
                 self.engine.counters.requests.add(frames.len() as u64);

@@ -13,6 +13,7 @@ pub(crate) mod page;
 pub(crate) mod page_call;
 pub(crate) mod pass;
 pub(crate) mod report_batcher;
+pub(crate) mod samples;
 pub(crate) mod stripes;
 pub(crate) mod table;
 pub(crate) mod ticks;

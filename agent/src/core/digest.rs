@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::breaker::state::StateKind;
-use super::calls::spans::Spans;
+use super::calls::spans::{SPANS, Span, Spans};
 use super::name::{HostId, ServiceName};
 use super::policy::Rate;
 use super::recovery::probes::Probes;
@@ -36,7 +36,8 @@ pub struct FailureDigest {
     pub state: StateKind,
     /// How long it had been in that state when the digest was made.
     pub age: Duration,
-    /// Calls in the window of its own breaker.
+    /// Calls in the window of its own breaker. An opening has no window: there these are the calls of the longest span
+    /// that `spans` leaves out, such as probes. No release judges by them.
     pub total: u64,
     /// Failed ones of these, less those that were the host's own fault.
     pub failed: u64,
@@ -171,6 +172,16 @@ impl FailureDigest {
         };
         let aged = FailureDigest { age: before.age, sequence: before.sequence, stay: before.stay, ..self.clone() };
         stays && before.age <= self.age && *before == aged
+    }
+
+    /// Returns the spans to show. In an opening, the longest also has the calls that are not judged.
+    pub fn shown_spans(&self) -> Spans {
+        let mut spans = self.spans;
+        if self.stay.is_some_and(|stay| stay.is_in()) {
+            let [calls, failed] = [self.total, self.failed].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+            spans[SPANS - 1] = spans[SPANS - 1] + Span { calls, failed };
+        }
+        spans
     }
 
     /// Returns an empty digest with this state.

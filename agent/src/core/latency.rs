@@ -1,7 +1,8 @@
 //! How long the calls to a service took in the last minute or two.
 //!
-//! Clients time only some calls, because reading the clock costs more than all the rest, and they report batches by
-//! their mean. The first call of a batch is recorded with that mean, and the others with the next reported duration.
+//! Clients report a uniform sample of their successes, each with the number of calls that it stands for. A success
+//! without a duration is recorded with the next timed success, never with a failure: timeouts are always timed and
+//! successes are not, so a single timeout would otherwise stand for thousands of fast calls.
 
 use std::time::Duration;
 
@@ -23,25 +24,34 @@ pub struct Exceeded {
 pub struct Latency {
     minutes: [Durations; 2],
     since: MonoTime,
-    /// Calls that will be recorded with the next reported duration.
+    /// Successes that will be recorded with the duration of the next timed one.
     untimed: u32,
+    /// When the first of them was reported.
+    untimed_since: MonoTime,
 }
 
 impl Latency {
-    /// Records `calls` calls with their mean duration, if known.
-    pub fn note(&mut self, now: MonoTime, took: Option<Duration>, calls: u32) {
-        let Some(took) = took else {
-            self.untimed = self.untimed.saturating_add(calls);
-            return;
-        };
+    /// Records `calls` successes with their duration, if known.
+    pub fn note_successes(&mut self, now: MonoTime, took: Option<Duration>, calls: u32) {
+        if self.untimed == 0 || now.since(self.untimed_since) > UNTIMED_FOR {
+            (self.untimed, self.untimed_since) = (0, now);
+        }
+        self.untimed = self.untimed.saturating_add(calls);
+        if let Some(took) = took {
+            let calls = std::mem::take(&mut self.untimed);
+            self.note(now, took, calls);
+        }
+    }
+
+    /// Records `calls` calls that each took this long.
+    pub fn note(&mut self, now: MonoTime, took: Duration, calls: u32) {
         let age = now.since(self.since);
         if age >= MINUTE {
             let before = std::mem::take(&mut self.minutes[0]);
             self.minutes[1] = if age < MINUTE * 2 { before } else { Durations::default() };
             self.since = now;
         }
-        let untimed = std::mem::replace(&mut self.untimed, calls.saturating_sub(1));
-        self.minutes[0].note(took, untimed.saturating_add(calls.min(1)));
+        self.minutes[0].note(took, calls);
     }
 
     /// Returns the 33rd percentile of the faster minute, because the outage may have begun in the other. `None` if
@@ -73,6 +83,9 @@ impl LatencyLimit {
 
 /// Fewest calls for a reliable quantile.
 const LEAST_CALLS: u64 = 20;
+
+/// How long untimed successes wait for a timed one. The earlier Python library sends one sample a second.
+const UNTIMED_FOR: Duration = Duration::from_secs(5);
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -106,14 +119,44 @@ mod tests {
             sum.total()
         };
         let at = |seconds: u64| MonoTime::from_millis(seconds * 1_000);
-        latency.note(at(1), Some(MINUTE), 1);
+        latency.note(at(1), MINUTE, 1);
         assert_eq!((known(&latency, 1), known(&latency, 119), known(&latency, 120)), (1, 1, 0));
-        latency.note(at(70), Some(MINUTE), 1);
+        latency.note(at(70), MINUTE, 1);
         assert_eq!((known(&latency, 70), known(&latency, 129), known(&latency, 130)), (2, 2, 1));
-        latency.note(at(490), None, 7);
-        latency.note(at(495), Some(MINUTE), 5);
-        assert_eq!(known(&latency, 495), 8, "calls that nobody timed are like the next one");
-        latency.note(at(500), Some(MINUTE), 1);
-        assert_eq!(known(&latency, 500), 13, "and so are those of which only the mean is known");
+    }
+
+    fn recorded(latency: &Latency, now: MonoTime) -> Durations {
+        let mut sum = Durations::default();
+        latency.add_to(now, &mut sum);
+        sum
+    }
+
+    #[test]
+    fn untimed_successes_take_the_duration_of_a_success_and_not_of_a_timeout() {
+        let (mut latency, now) = (Latency::default(), MonoTime::from_millis(1));
+        latency.note_successes(now, None, 96);
+        latency.note(now, Duration::from_secs(3), 3);
+        latency.note_successes(now, Some(Duration::from_micros(10)), 1);
+        let calls = recorded(&latency, now);
+        assert_eq!((calls.total(), calls.quantile(970)), (100, Some(Duration::from_micros(10))));
+    }
+
+    #[test]
+    fn a_sample_counts_for_all_its_calls_whatever_follows() {
+        let (mut latency, now) = (Latency::default(), MonoTime::from_millis(1));
+        latency.note_successes(now, Some(Duration::from_micros(10)), 97);
+        latency.note_successes(now, Some(Duration::from_secs(3)), 3);
+        let calls = recorded(&latency, now);
+        assert_eq!((calls.total(), calls.quantile(970)), (100, Some(Duration::from_micros(10))));
+    }
+
+    #[test]
+    fn a_timed_success_does_not_stand_for_those_of_long_ago() {
+        for (ms, expected) in [(5_001, 1_001), (5_002, 1)] {
+            let (mut latency, now) = (Latency::default(), MonoTime::from_millis(ms));
+            latency.note_successes(MonoTime::from_millis(1), None, 1_000);
+            latency.note_successes(now, Some(MINUTE), 1);
+            assert_eq!(recorded(&latency, now).total(), expected);
+        }
     }
 }

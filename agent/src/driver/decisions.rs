@@ -8,8 +8,8 @@ use breaker_client::wire::{
     TENANT_MAX, Used,
 };
 
-use super::Driver;
 use super::convert::{answers, encoding, evidence};
+use super::{Asker, Driver};
 use crate::core::services::users::Caller;
 use crate::core::services::{Outlook, PermitPurpose, SlotId};
 use crate::core::time::MonoTime;
@@ -17,8 +17,8 @@ use crate::mail::ConnectionId;
 
 impl Driver {
     /// Returns the service's slot on the page.
-    pub(super) fn locate(&mut self, now: MonoTime, caller: Caller, service: &str) -> Result<Response, Failure> {
-        let (registry, mut context) = self.engine.context_for(now, caller);
+    pub(super) fn locate(&mut self, now: MonoTime, asker: Asker<'_>, service: &str) -> Result<Response, Failure> {
+        let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let located = registry.locate(&mut context, service).map_err(answers::failed)?;
         let none = || {
             let text = "the service has no slot in shared memory: acquire a permit for each call".to_owned();
@@ -27,6 +27,9 @@ impl Driver {
         let located = located.filter(|_| self.engine.outlets.page.is_some()).ok_or_else(none)?;
         self.write_decisions(now);
         let tenant = self.write_decision(now, located.slot).ok_or_else(none)?;
+        if let Some(connection) = asker.connection.and_then(|connection| self.connections.get_mut(&connection)) {
+            connection.reads_page = true;
+        }
         Ok(Response::Located(Located {
             place: located.slot.0,
             tenant,

@@ -11,7 +11,6 @@ use super::{Asker, Driver};
 use crate::config::Drills as Allowed;
 use crate::core::drill::{Drill, DrillCounts, DrillEffect, Injected, LocalHost, is_alias};
 use crate::core::name::ServiceName;
-use crate::core::outcome::{Call, Outcome};
 use crate::core::registry::Ask;
 use crate::core::services::Context;
 use crate::core::services::permits::{Holder, PermitId};
@@ -106,7 +105,8 @@ impl Driver {
             }
         };
         if answer.is_err() {
-            registry.report(&mut context, permit, &Call::of(Outcome::Cancelled)).ok();
+            registry.revoke(&mut context, permit);
+            self.ledger.record_drilled(registry.services(), service);
         }
         if wait.is_zero() || !can_wait {
             answer.map_or_else(Response::Rejected, Response::Granted)

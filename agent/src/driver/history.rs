@@ -11,9 +11,10 @@ use breaker_client::wire::{
 use super::Driver;
 use super::convert::{answers, encoding};
 use super::reload::ReplyTo;
+use crate::core::digest::Liveness;
 use crate::core::drill::RecentCalls;
 use crate::core::name::ServiceName;
-use crate::core::outage::OutageStats;
+use crate::core::outage::{IncidentsOf, OutageStats};
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
 use crate::history::incidents;
@@ -36,6 +37,8 @@ pub(super) struct PendingQuery {
     waiting: ReplyTo,
     since: MonoTime,
     own: HistoryAnswer,
+    /// The hosts that a complete answer covers.
+    hosts: u64,
 }
 
 impl Driver {
@@ -45,9 +48,7 @@ impl Driver {
             self.pending_queries.first_entry().filter(|first| now.since(first.get().since) > QUERY_TIMEOUT)
         {
             let number = *lost.key();
-            let silent =
-                HistoryAnswer::nothing(lost.get().own.what(), self.engine.registry.peers().live().count() as u64);
-            self.gathered(number, vec![silent]);
+            self.gathered(number, Vec::new());
         }
         let clock = self.engine.unix_ms(now);
         let Self { engine, ledger, histories, failures, .. } = self;
@@ -71,7 +72,7 @@ impl Driver {
         what: HistoryKind,
         service: Option<&ServiceName>,
     ) -> HistoryAnswer {
-        let reports = self.incidents(now, service);
+        let reports = self.incidents(now, service.map_or(IncidentsOf::All, IncidentsOf::ServiceAndInstances));
         if what == HistoryKind::Incidents {
             return HistoryAnswer::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents: reports });
         }
@@ -79,9 +80,9 @@ impl Driver {
         let clock = self.engine.unix_ms(now);
         let Self { engine, ledger, histories, .. } = self;
         // Sample these services now, so that the totals agree with a follow-up query for any of them.
-        let asked = service.map(ServiceName::as_str);
-        let opened = incidents.iter().map(|incident| incident.service.as_str());
-        for view in asked.into_iter().chain(opened).filter_map(|name| engine.services().view(name)) {
+        let asked = service.into_iter().flat_map(|name| engine.services().views_from(name.as_str()).take(SAMPLED_MAX));
+        let opened = incidents.iter().filter_map(|incident| engine.services().view(&incident.service));
+        for view in asked.chain(opened) {
             histories.note(clock, view, ledger.outage_stats_of(&view.name));
         }
         // Include the service's instances, where most of its calls are counted.
@@ -110,6 +111,9 @@ impl Driver {
         let own = self.history_of(now, what, service.as_ref());
         self.histories.asked += 1;
         let number = self.histories.asked;
+        // A silent member cannot be asked, but its calls are missing from the totals.
+        let peers = self.engine.members.peers().iter().filter(|peer| cluster && peer.liveness != Liveness::Left);
+        let hosts = 1 + peers.count() as u64;
         let is_asked = cluster
             && self.engine.registry.peers().live().next().is_some()
             && self.pending_queries.len() < PENDING_QUERIES_MAX
@@ -120,16 +124,16 @@ impl Driver {
                 .try_send(ToPeers::Question(PeerQuestion { number, what, service }))
                 .is_ok();
         if is_asked {
-            self.pending_queries.insert(number, PendingQuery { waiting, since: now, own });
+            self.pending_queries.insert(number, PendingQuery { waiting, since: now, own, hosts });
         } else {
-            self.reply(waiting, answer([own]));
+            self.reply(waiting, answer([own], hosts));
         }
     }
 
     /// Completes a query after the peers have answered or timed out.
     pub(super) fn gathered(&mut self, number: u64, pages: Vec<HistoryAnswer>) {
-        if let Some(PendingQuery { waiting, own, .. }) = self.pending_queries.remove(&number) {
-            self.reply(waiting, answer(std::iter::once(own).chain(pages)));
+        if let Some(PendingQuery { waiting, own, hosts, .. }) = self.pending_queries.remove(&number) {
+            self.reply(waiting, answer(std::iter::once(own).chain(pages), hosts));
         }
     }
 
@@ -182,8 +186,8 @@ impl Histories {
     }
 }
 
-/// Merges the answers of several hosts, which are all of the same kind.
-fn answer(reported: impl IntoIterator<Item = HistoryAnswer>) -> Response {
+/// Merges the answers of several hosts, which are all of the same kind. `hosts` should have answered.
+fn answer(reported: impl IntoIterator<Item = HistoryAnswer>, hosts: u64) -> Response {
     let (mut figures, mut reports) = (Vec::new(), Vec::new());
     for reported in reported {
         match reported {
@@ -192,9 +196,11 @@ fn answer(reported: impl IntoIterator<Item = HistoryAnswer>) -> Response {
         }
     }
     if reports.is_empty() {
-        Response::Past(series::together(figures))
+        let page = series::together(figures);
+        Response::Past(HistoryPage { hosts: hosts.max(page.hosts), ..page })
     } else {
-        Response::Incidents(incidents::together(reports))
+        let page = incidents::together(reports);
+        Response::Incidents(IncidentsPage { hosts: hosts.max(page.hosts), ..page })
     }
 }
 
@@ -205,7 +211,7 @@ fn figures(view: &Service, outage_stats: OutageStats) -> Figures {
         outage_stats.fallbacks.iter().fold([0; 2], |[a, b], [tried, answered]| [a + tried, b + answered]);
     Figures {
         calls: totals.ended.all(),
-        failed: totals.ended.failed + totals.ended.timed_out,
+        failed: totals.ended.unsuccessful(),
         refused: totals.rejected,
         spared_ppm: outage_stats.prevented_ppm,
         timed: totals.timed,

@@ -6,7 +6,7 @@ use super::Driver;
 use super::convert::outages as convert;
 use crate::core::breaker::notice::Notice;
 use crate::core::name::ServiceName;
-use crate::core::outage::HostState;
+use crate::core::outage::{HostState, IncidentsOf};
 use crate::core::time::MonoTime;
 use crate::history::incidents::INCIDENTS_MAX;
 
@@ -22,9 +22,9 @@ impl Driver {
         self.engine.counters.failures_spared_ppm.add(spared_ppm);
     }
 
-    /// The recent incidents of one service or of all, newest first.
-    pub(super) fn incidents(&self, now: MonoTime, service: Option<&ServiceName>) -> Vec<IncidentReport> {
-        let incidents = self.ledger.incidents(service, &self.failures, INCIDENTS_MAX);
+    /// The recent incidents of these services, newest first.
+    pub(super) fn incidents(&self, now: MonoTime, of: IncidentsOf<'_>) -> Vec<IncidentReport> {
+        let incidents = self.ledger.incidents(of, &self.failures, INCIDENTS_MAX);
         incidents.into_iter().map(|(service, incident)| convert::report(now, service, incident)).collect()
     }
 }

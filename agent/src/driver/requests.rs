@@ -47,7 +47,7 @@ impl Driver {
                 let reply_to = ReplyTo::Frame { connection: asker.connection?, id };
                 Ok(self.command(now, asker, request, reply_to)?.1)
             }
-            Request::Locate { service } => self.locate(now, asker.caller(), &service),
+            Request::Locate { service } => self.locate(now, asker, &service),
             Request::TellUsed { services } => {
                 asker.connection().and_then(|connection| self.take_used(now, connection, &services))
             }
@@ -189,6 +189,9 @@ impl Driver {
         self.watch_latency(now, asker, service.as_str(), &call, 1);
         if let Some(before) = before {
             self.failures.note(self.engine.services(), now, &before, &call, 1);
+            if fate == ReportFate::Dropped {
+                self.ledger.record_straggler(self.engine.services(), &service, &call, since);
+            }
         }
         Some(fate)
     }
@@ -221,11 +224,30 @@ impl Driver {
         // Validate all entries first, so that a batch is applied whole or not at all.
         let read: Result<Vec<Call>, Failure> = entries.iter().map(|entry| self.read_entry(now, entry)).collect();
         let mut receipt = Receipt::default();
+        let connection = asker.connection.and_then(|connection| self.connections.get(&connection));
+        let reads_page = connection.is_some_and(|connection| connection.reads_page);
         for (entry, call) in entries.iter().zip(read?) {
+            if reads_page && self.report_if_late(now, &entry.service, &call, entry.repeat) {
+                self.count(&mut receipt, ReportFate::Dropped, entry.repeat.into());
+                continue;
+            }
             self.report_entry(now, asker, &entry.service, &call, entry.repeat, &mut receipt)
                 .map_err(answers::failed)?;
         }
         Ok(Response::Reported(receipt))
+    }
+
+    /// Records identical calls of a client that reads the page, if they were in flight when the state changed. Returns
+    /// whether they were.
+    fn report_if_late(&mut self, now: MonoTime, service: &str, call: &Call, calls: u32) -> bool {
+        let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
+        let before = HealthBefore::of(self.engine.services(), now, service, &call);
+        let (registry, mut context) = self.engine.context(now);
+        let is_late = registry.report_if_late(&mut context, service, &call, calls);
+        if let Some(before) = before.filter(|_| is_late) {
+            self.failures.note(self.engine.services(), now, &before, &call, calls);
+        }
+        is_late
     }
 
     /// Records identical calls that had no permit, for the breakers, a drill and the counters.

@@ -11,6 +11,7 @@ use crate::core::breaker::snapshot::{Snapshot, SnapshotState};
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::overrides::{ClusterOverride, Command};
 use crate::core::name::ServiceName;
+use crate::core::outage::IncidentsOf;
 use crate::core::time::MonoTime;
 use crate::mail::{SavePart, SavedPage};
 use crate::notices::{Source, notice};
@@ -188,7 +189,7 @@ impl Driver {
         let name = &snapshot.service;
         let mut service = SavedService::of(snapshot, self.ledger.outage_stats_of(name));
         service.past = self.histories.saved(name).map(Box::new);
-        service.with_incidents(self.incidents(now, Some(name)))
+        service.with_incidents(self.incidents(now, IncidentsOf::Service(name)))
     }
 
     fn update_storage_notices(&self, now: MonoTime) {

@@ -25,6 +25,7 @@ mod overrides;
 mod proxies;
 mod reload;
 mod status;
+mod totals;
 mod waiting;
 mod watchers;
 

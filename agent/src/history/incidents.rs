@@ -15,12 +15,17 @@ pub fn together(pages: Vec<IncidentsPage>) -> IncidentsPage {
 pub fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
     // Each incident keeps the last host that reported it, so that one host's separate incidents stay separate.
     let mut incidents: BTreeMap<String, Vec<(usize, IncidentReport)>> = BTreeMap::new();
-    for (host, reports) in hosts.into_iter().enumerate() {
+    for (host, mut reports) in hosts.into_iter().enumerate() {
+        // An override can follow an outage within moments, so several may overlap. The closest pairs are merged first.
+        reports.sort_by_cached_key(|report| {
+            let known = incidents.get(&report.incident.service).into_iter().flatten();
+            known.map(|(_, known)| apart(known, report)).min()
+        });
         for report in reports {
             let of_service = incidents.entry(report.incident.service.clone()).or_default();
             let is_it =
                 |(by, known): &&mut (usize, IncidentReport)| *by != host && is_same(&known.incident, &report.incident);
-            match of_service.iter_mut().find(is_it) {
+            match of_service.iter_mut().filter(is_it).min_by_key(|(_, known)| apart(known, &report)) {
                 Some((by, known)) => {
                     *by = host;
                     merge(&mut known.incident, report.incident);
@@ -39,6 +44,16 @@ pub fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport>
     incidents
 }
 
+/// The milliseconds between the first failures of two incidents. Hosts agree on those better than on the trip.
+fn apart(one: &IncidentReport, other: &IncidentReport) -> u64 {
+    began(&one.incident).abs_diff(began(&other.incident))
+}
+
+/// How many milliseconds ago its first call failed, or else it was opened.
+fn began(incident: &Incident) -> u64 {
+    incident.ago_ms + incident.noticed_ms.unwrap_or_default()
+}
+
 /// Whether two incidents overlap in time, and so are the same outage.
 fn is_same(known: &Incident, other: &Incident) -> bool {
     let over = |incident: &Incident| incident.lasted_ms.map_or(0, |took| incident.ago_ms.saturating_sub(took));
@@ -47,7 +62,6 @@ fn is_same(known: &Incident, other: &Incident) -> bool {
 
 fn merge(known: &mut Incident, other: Incident) {
     known.hosts += other.hosts;
-    let began = |incident: &Incident| incident.ago_ms + incident.noticed_ms.unwrap_or_default();
     let (first, second) = (began(known).max(began(&other)), known.ago_ms.max(other.ago_ms));
     if began(&other) > began(known) {
         known.noticed_by = other.noticed_by;

@@ -49,6 +49,9 @@ impl Series {
         let since = |now: u64, before: u64| now.checked_sub(before).unwrap_or(now);
         new.iter_mut().zip(self.before).for_each(|(new, before)| *new = since(*new, before));
         self.before = counted;
+        // Earlier releases saved `failed` without throttled calls. The difference is not news of this period.
+        let new = Figures::of(new);
+        let new = Figures { failed: new.failed.min(new.calls), ..new }.numbers();
         if new != [0; FIGURES] {
             (0..ROWS).for_each(|row| self.add(row, now / STRETCHES[row].0, new));
         }

@@ -130,8 +130,9 @@ class Client:
                 wait_us, (kind, *fields) = fields
                 began -= 0 if _has_waited(wait_us / 1e6) else wait_us * 1000
             if kind == REJECTED:
-                path, state, _, reason, evidence, retry_ms, _, _ = fields
+                path, state, code, reason, evidence, retry_ms, _, _ = fields
                 rejected = Rejected(path, STATES[state], reason, EVIDENCE[evidence], retry_ms and retry_ms / 1e3)
+                rejected.is_drill = code == "drill"
             elif kind != GRANTED:
                 raise ValueError(f"unexpected response to an acquire request: {fields}")
         except TROUBLE as trouble:

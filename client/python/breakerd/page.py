@@ -14,11 +14,12 @@ import fcntl
 import itertools
 import mmap
 import os
+import random
 import sys
 import threading
 from collections.abc import Callable, Iterator
 from time import monotonic, monotonic_ns
-from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, cast
 
 from .outcomes import ABANDONED, CANCELLED, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from .permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
@@ -84,7 +85,6 @@ class Turn:
         "moment",
         "past",
         "resting",
-        "sample_us",
         "tally",
         "word",
         "words",
@@ -96,10 +96,10 @@ class Turn:
         self.index = index
         self.word = word
         self.begun: list[None] = []
-        # Outcomes in order of completion, because consecutive failures matter. None is an untimed success.
-        self.ended: list[Call | None] = []
-        self.is_attentive = True  # Whether successes must use `end`: to be timed, or because polling has stopped.
-        self.sample_us: int | None = None  # The latency of one successful call.
+        # Outcomes in order of completion, because consecutive failures matter. A success is its nanoseconds.
+        self.ended: list[Call | int] = []
+        # Whether successes must use `end`: to be checked against the timeout, or because polling has stopped.
+        self.is_attentive = tally.has_left or tally.call_timeout is not None
         self.moment = Moment()
         self.past: list[Moment] = []  # Earlier moments with calls still in flight.
         self.resting = Moment()  # For unfinished calls that are not waiting for the service.
@@ -139,11 +139,10 @@ class Turn:
         if tally.session.is_over:
             tally.session.count(reports_lost=1)
             return
-        if tally.slow_us is not None or outcome == ABANDONED:
+        if outcome == SUCCESS and took_us is not None:
+            self.ended.append(took_us * 1000)
+        elif tally.slow_us is not None or outcome == ABANDONED:
             self.ended.append(call)
-        elif outcome == SUCCESS:
-            self.sample_us, self.is_attentive = took_us, tally.has_left or tally.call_timeout is not None
-            self.ended.append(None)
         else:
             # Equal outcomes are reported as one entry, so only a timeout keeps its latency, to two digits.
             timeout_us = round(took_us, 2 - len(str(took_us))) if took_us and outcome == TIMEOUT else None
@@ -192,7 +191,7 @@ class PagePermit(Permit):
             Permit.__exit__(self, _kind, error, _trace)
         elif self._moment is not None:
             self._moment = None
-            turn.ended.append(None)
+            turn.ended.append(monotonic_ns() - self._began)
 
     def _service(self) -> Target:
         return self._turn.tally.service
@@ -235,7 +234,6 @@ class Tally:
         self.service = service
         self._turns: list[Turn] = []
         self._called_at = monotonic()
-        self._sampled_at = 0.0
         self._drawn = 0
         self._drawing = threading.Lock()
 
@@ -263,27 +261,25 @@ class Tally:
 
     def news(self, now: float) -> tuple[int, int, Iterator[tuple[Call, int]]]:
         """Returns the granted count, the refused count and the outcomes since the last report."""
-        ended: list[Call | None] = []
-        granted, sample_us, decided = 0, None, self.words[self.index]
+        ended: list[Call | int] = []
+        granted, decided = 0, self.words[self.index]
+        is_interrupted = decided >> TENANT_AT == self.tenant and (decided >> STATE_AT & 7) not in COUNTING_STATES
         for turn in tuple(self._turns):
             granted += len(taken(turn.begun))
             over = taken(turn.ended)
-            # An outcome counts only if the state is still the one that let the call go.
-            if not (decided ^ turn.word) >> GENERATION_AT:
+            # After a change of state the agent adds an outcome only to its totals, unless the breaker counts calls
+            # again: it would then take the outcome for that of a new call.
+            if is_interrupted or not (decided ^ turn.word) >> GENERATION_AT:
                 ended += over
-            if turn.sample_us is not None:
-                sample_us, turn.sample_us, self._sampled_at = turn.sample_us, None, now
-            if now - self._sampled_at > SAMPLING:
-                turn.is_attentive = True
             turn.pass_time()
-            if (self.has_left or decided != turn.word) and not (turn.under_way() or turn.begun):
+            if (self.has_left or decided != turn.word) and not (turn.under_way() or turn.begun or turn.ended):
                 self._turns.remove(turn)
         rejected = len(taken(self.refused))
         if granted or rejected:
             self._called_at = now
         elif now - self._called_at > IDLE_MAX and not self.has_left:
             self.leave()
-        return granted, rejected, self._alike(ended, sample_us)
+        return granted, rejected, self._alike(ended)
 
     def lost(self) -> int:
         """Discards the unreported outcomes and returns their number."""
@@ -298,29 +294,30 @@ class Tally:
         past = [each for turn in tuple(self._turns) for each in turn.past if each.until < moment]
         return calls_of(past), max((each.until for each in past), default=0)
 
-    def _alike(self, ended: list[Call | None], sample_us: int | None) -> Iterator[tuple[Call, int]]:
-        """Yields each run of equal outcomes with its length.
+    def _alike(self, ended: list[Call | int]) -> Iterator[tuple[Call, int]]:
+        """Yields each run of equal outcomes with its length, and each run of successes as a sample of its latencies.
 
-        Timed successes are split into fast and slow, each with its mean latency. One untimed success carries the
-        sampled latency, for the agent's baseline.
+        Fast and slow successes are sampled apart, so that their counts are exact.
         """
-        rows = itertools.groupby(ended, key=lambda call: call is None or call[0] == SUCCESS)
-        for is_success, row in rows if ended.count(None) < len(ended) else [(True, iter(ended))] * bool(ended):
-            if not is_success:
-                yield from ((call, len(list(alike))) for call, alike in itertools.groupby(row) if call)
+        for kind, row in itertools.groupby(ended, key=type):
+            if kind is not int:
+                yield from ((call, len(list(alike))) for call, alike in itertools.groupby(cast("Iterator[Call]", row)))
                 continue
-            took = [call and call[1] for call in row]
-            timed = [us for us in took if us is not None]
-            untimed = len(took) - len(timed)
-            if untimed and sample_us is not None:
-                yield (SUCCESS, sample_us, None, SERVICE, ()), 1
-                untimed, sample_us = untimed - 1, None
-            slow_us = self.slow_us or 0
-            for group in ([us for us in timed if us <= slow_us], [us for us in timed if us > slow_us]):
-                if group:
-                    yield (SUCCESS, sum(group) // len(group), None, SERVICE, ()), len(group)
-            if untimed:
-                yield (SUCCESS, None, None, SERVICE, ()), untimed
+            took = cast("list[int]", list(row))
+            if self.slow_us is None:
+                yield from sampled(took, SAMPLES_MAX)
+            else:
+                yield from sampled([ns for ns in took if ns // 1000 <= self.slow_us], JUDGED_SAMPLES_MAX)
+                yield from sampled([ns for ns in took if ns // 1000 > self.slow_us], JUDGED_SAMPLES_MAX)
+
+
+def sampled(took: list[int], most: int) -> Iterator[tuple[Call, int]]:
+    """Cuts latencies in nanoseconds into at most `most` parts, and yields a random one of each with the part's size."""
+    parts = min(len(took), most)
+    for part in range(parts):
+        start, end = len(took) * part // parts, len(took) * (part + 1) // parts
+        took_us = took[start + int(_random.random() * (end - start))] // 1000
+        yield (SUCCESS, min(took_us, CALL_US_MAX), None, SERVICE, ()), end - start
 
 
 def calls_of(moments: list[Moment]) -> int:
@@ -395,6 +392,10 @@ SHARE, PERMIT, NO_RETRY = (1 << 20) - 1, 1 << 20, 1 << 21
 STATE_AT, EVIDENCE_AT, GENERATION_AT, PURPOSE_AT, TENANT_AT = 22, 25, 27, 38, 40
 TRACKING, PROBE = 0, 2  # Purposes of a permit. Any other is a limit on calls in flight.
 ALL_PPM = 1_000_000
+COUNTING_STATES = (0, 5)  # Closed and metrics only: the breaker counts outcomes that have no permit.
+
+# Not the module's generator, whose sequence the application may have seeded.
+_random = random.Random()
 
 # Interpreters without reference counts report no calls in flight.
 getrefcount: Callable[[object], int] = getattr(sys, "getrefcount", lambda _: 0)
@@ -404,6 +405,7 @@ KEPT = _references([*_kept])
 
 MOMENT = 250_000_000  # Nanoseconds. A quarter of the time after which a waiting call is reported.
 CLOCKS_APART = 2_000_000_000  # Nanoseconds.
-SAMPLING = 1.0  # Seconds. Spreads out the last sixteen samples, which form the agent's latency baseline.
+# Latencies reported for a run of successes. Each costs microseconds, so there are many only if the policy judges them.
+SAMPLES_MAX, JUDGED_SAMPLES_MAX = 8, 32
 IDLE_MAX = 2.0  # Seconds. Services without calls leave the page, so that an idle process never wakes up.
 BEAT_MAX = 1.5  # Seconds. Three times the longest pause between two heartbeats.

@@ -13,6 +13,7 @@ class Rejected(Exception):
         self.reason = reason  # Human-readable.
         self.evidence = evidence  # One of EVIDENCE: the calls or the override behind the decision.
         self.retry_after = retry_after  # Seconds from now; None if unknown.
+        self.is_drill = False  # Whether a drill rejected the call, to test how this program reacts.
 
     def __str__(self) -> str:
         return f"calls to {self.service} are rejected: {self.reason}"

@@ -173,7 +173,7 @@ class Service:
             permit._leave()
             return followed(answer, permit)
         permit._moment = None
-        turn.ended.append(None)
+        turn.ended.append(monotonic_ns() - permit._began)
         return answer
 
     def _run_otherwise(
@@ -182,10 +182,10 @@ class Service:
         """Runs one call when the cached decision does not apply, or inside another guard."""
         try:
             permit = self._acquire(is_guard=True)
-        except Rejected:
+        except Rejected as rejected:
             if fallback is None:
                 raise
-            with self._falling_back():
+            with self._falling_back(rejected):
                 return fallback(*args, **kwargs)
         permit._enclose()
         try:
@@ -203,23 +203,24 @@ class Service:
         """Runs one call of an async function."""
         try:
             permit = self.acquire_for_guard()
-        except Rejected:
+        except Rejected as rejected:
             if fallback is None:
                 raise
-            with self._falling_back():
+            with self._falling_back(rejected):
                 instead = fallback(*args, **kwargs)
                 return await instead if inspect.isawaitable(instead) else instead
         return await awaited(function(*args, **kwargs), permit)
 
     @contextmanager
-    def _falling_back(self) -> Iterator[None]:
-        """Reports whether the fallback returned an answer."""
+    def _falling_back(self, rejected: Rejected) -> Iterator[None]:
+        """Reports whether the fallback returned an answer, unless a drill caused it."""
         answered = False
         try:
             yield
             answered = True
         finally:
-            self._client.fell_back(self, answered)
+            if not rejected.is_drill:
+                self._client.fell_back(self, answered)
 
     def permit_ended(self) -> None:
         """Notes the end of a call that had a permit. After a probe, the next call asks the agent, and so sees its effect."""

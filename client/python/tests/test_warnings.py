@@ -7,7 +7,6 @@ import time
 from unittest import mock
 
 import breakerd
-from breakerd import page
 
 from .stage import DEADLINE, Stage, wait_for
 
@@ -27,10 +26,6 @@ class Warnings(Stage):
             with shop.service("cart").acquire(), cart.service("stock").acquire():
                 time.sleep(takes)
 
-        # The agent need not hear only once a second how long a call took.
-        patch = mock.patch.object(page, "SAMPLING", 0)
-        patch.start()
-        self.addCleanup(patch.stop)
         for _ in range(30):
             call(0.01)
 

@@ -230,6 +230,7 @@ impl<T: Clone> WithFallback<T> {
             }
             return ended.map(Answer::Fresh);
         }
+        let is_drill = matches!(&ended, Err(CallError::Rejected(rejected)) if rejected.is_drill());
         for instead in &self.instead {
             let answer = match instead {
                 Strategy::Cached => self.cache.as_ref().and_then(|cache| cache.find(question)),
@@ -244,7 +245,11 @@ impl<T: Clone> WithFallback<T> {
                 }
                 Strategy::Off => Some(Answer::Off),
             };
-            self.counts.note(instead.kind(), answer.is_some());
+            if is_drill {
+                self.counts.note_unreported(instead.kind(), answer.is_some());
+            } else {
+                self.counts.note(instead.kind(), answer.is_some());
+            }
             if let Some(answer) = answer {
                 return Ok(answer);
             }

@@ -23,6 +23,7 @@ use super::lineage::Lineage;
 use super::owner::WeakClient;
 use super::page::MappedPage;
 use super::pass::{Began, Pass};
+use super::samples::Samples;
 use super::stripes::{Stripes, Sums};
 use super::ticks;
 use crate::agent_loss::LastRejection;
@@ -63,8 +64,8 @@ pub(crate) struct ServiceEntry {
     reported: Mutex<Sums>,
     budget: RetryBudget,
     answered: HedgeDetector,
-    /// The latency of a recent success in nanoseconds; 0 if none was timed.
-    sample: AtomicU64,
+    /// The latencies of the successes that were not slow, and of those that were.
+    samples: [Samples; 2],
     last_rejection: LastRejection,
     path: Box<str>,
     lineage: Lineage,
@@ -117,7 +118,7 @@ impl ServiceEntry {
             reported: Mutex::default(),
             budget: RetryBudget::default(),
             answered: HedgeDetector::default(),
-            sample: AtomicU64::new(0),
+            samples: Default::default(),
             last_rejection: LastRejection::default(),
             path: path.into(),
             lineage: Lineage::of(path),
@@ -276,7 +277,7 @@ impl ServiceEntry {
     #[inline(always)]
     pub(crate) fn succeeded(&self, pass: Pass, took: Option<u64>) {
         let here = self.stripes.here();
-        if !self.still_counts(pass) {
+        if !self.is_reportable(pass) {
             return here.add(&here.stripe.ended_otherwise, 1);
         }
         if !pass.began.is_known() && (took.is_none() || self.slow_nanos.load(Ordering::Relaxed) == 0) {
@@ -288,9 +289,11 @@ impl ServiceEntry {
         }
         let slow = self.slow_nanos.load(Ordering::Relaxed);
         if slow > 0 && took > slow {
+            self.samples[1].offer(here.stripe.slow.load(Ordering::Relaxed), took);
             here.add(&here.stripe.slow, 1);
             here.add(&here.stripe.slow_nanos, took);
         } else {
+            self.samples[0].offer(here.stripe.fast.load(Ordering::Relaxed), took);
             here.add(&here.stripe.fast, 1);
             here.add(&here.stripe.fast_nanos, took);
         }
@@ -302,13 +305,12 @@ impl ServiceEntry {
             // Such a call did not use up a sample when it began.
             self.spend_sample();
         }
-        self.sample.store(nanos, Ordering::Relaxed);
         self.answered(Duration::from_nanos(nanos));
     }
 
-    /// Takes the latency of one success since the last read.
-    pub(crate) fn sample(&self) -> Option<u64> {
-        Some(self.sample.swap(0, Ordering::Relaxed)).filter(|nanos| *nanos > 0)
+    /// Returns the sampled latencies of the successes that were not slow, and of those that were.
+    pub(crate) fn samples(&self) -> &[Samples; 2] {
+        &self.samples
     }
 
     /// Records a response for hedge detection.
@@ -335,10 +337,23 @@ impl ServiceEntry {
         here.add(&here.stripe.ended_otherwise, 1);
     }
 
-    /// Returns whether the breaker is still in the state that admitted the call. If not, the outcome is ignored.
+    /// Returns whether the breaker is still in the state that admitted the call.
     #[inline(always)]
     pub(crate) fn still_counts(&self, pass: Pass) -> bool {
         self.page.word(slot(self.ticket.load(Ordering::Acquire))).is_as(pass.word)
+    }
+
+    /// Returns whether to report the call's outcome. After a change of state the agent adds it only to its totals,
+    /// unless the breaker counts calls again: it would then take the outcome for that of a new call.
+    #[inline(always)]
+    pub(crate) fn is_reportable(&self, pass: Pass) -> bool {
+        self.still_counts(pass) || self.is_interrupted(pass)
+    }
+
+    #[cold]
+    fn is_interrupted(&self, pass: Pass) -> bool {
+        let now = self.page.word(slot(self.ticket.load(Ordering::Acquire))).decision();
+        now.is_some_and(|now| pass.word.is_of(now.tenant) && !matches!(now.state, State::Closed | State::MetricsOnly))
     }
 
     /// Returns the policy's call timeout, if any.

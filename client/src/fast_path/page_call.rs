@@ -83,7 +83,8 @@ impl Pass {
 
     /// Returns the report to send, or `None` if the outcome does not count.
     pub(crate) fn reportable(self, entry: &ServiceEntry, call: CallReport) -> Option<CallReport> {
-        let says_something = !matches!(call.outcome, Outcome::Ignored | Outcome::Cancelled) && entry.still_counts(self);
+        let says_something =
+            !matches!(call.outcome, Outcome::Ignored | Outcome::Cancelled) && entry.is_reportable(self);
         says_something.then(|| CallReport { duration_us: call.duration_us.or_else(|| self.took().map(micros)), ..call })
     }
 
@@ -93,7 +94,7 @@ impl Pass {
     pub(crate) fn leave(self, entry: &ServiceEntry) {
         entry.ended();
         let Some(took) = self.took() else { return };
-        if entry.was_abandoned(took) && entry.still_counts(self) {
+        if entry.was_abandoned(took) && entry.is_reportable(self) {
             entry.enqueue(CallReport::of(Outcome::Abandoned).took(took));
         }
     }

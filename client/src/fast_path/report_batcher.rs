@@ -5,7 +5,7 @@
 //! the agent sees consecutive failures only where there were some. A batch waits until the previous one is
 //! acknowledged, so batches grow when the agent is busy.
 //!
-//! The agent also gets latency samples for its baseline, and the number of long-running calls, so that it knows what a
+//! The agent also gets latency samples (see `samples`), and the number of long-running calls, so that it knows what a
 //! killed process was waiting for.
 //!
 //! An idle service leaves the page once its calls have ended, so that an idle process never wakes up. Its next call
@@ -148,7 +148,7 @@ impl ReportBatcher {
             let (others, rest) =
                 std::mem::take(&mut self.outcomes_queued).into_iter().partition(|entry| entry.service == path);
             self.outcomes_queued = rest;
-            outcomes.append(&mut weave(successes(&watched.entry, news).collect(), others));
+            outcomes.append(&mut weave(successes(&watched.entry, news), others));
             stays
         });
         // The rest belong to services that have left the page.
@@ -182,22 +182,31 @@ impl Drop for ReportBatcher {
     }
 }
 
-/// Returns the successes as up to four entries: untimed, fast, slow, and one latency sample for the baseline. Fast and
-/// slow calls carry their mean latency, so that the agent's counts and sums equal those of individual reports.
-fn successes(entry: &ServiceEntry, news: Sums) -> impl Iterator<Item = BatchEntry> + use<'_> {
-    let mean = |calls: u64, nanos: u64| Duration::from_nanos(nanos.checked_div(calls).unwrap_or_default());
-    let is_fast = |nanos: &u64| entry.slow_after().is_none_or(|limit| Duration::from_nanos(*nanos) <= limit);
-    let sample = entry.sample().filter(|nanos| news.fast > 0 && *nanos <= news.fast_nanos && is_fast(nanos));
-    let (others, nanos) = (news.fast - u64::from(sample.is_some()), news.fast_nanos - sample.unwrap_or_default());
-    let (untimed, fast) = if entry.is_judged_by_time() { (0, others) } else { (others, 0) };
-    let entries = [
-        (news.untimed + untimed, CallReport::success()),
-        (fast, CallReport::success().took(mean(others, nanos))),
-        (u64::from(sample.is_some()), CallReport::success().took(Duration::from_nanos(sample.unwrap_or_default()))),
-        (news.slow, CallReport::success().took(mean(news.slow, news.slow_nanos))),
-    ];
-    let entries = entries.into_iter().filter(|(calls, _)| *calls > 0);
-    entries.map(|(calls, call)| BatchEntry { service: entry.path().to_owned(), call, repeat: count(calls) })
+/// Returns the successes as sampled latencies, each with the calls that it stands for. Fast and slow calls are sampled
+/// apart, so that their counts are exact.
+fn successes(entry: &ServiceEntry, news: Sums) -> Vec<BatchEntry> {
+    let [fast, slow] = entry.samples();
+    let kinds = [(fast, news.untimed, news.fast, news.fast_nanos), (slow, 0, news.slow, news.slow_nanos)];
+    let mut entries = Vec::new();
+    for (samples, untimed, timed, nanos) in kinds {
+        let mut add = |nanos: Option<u64>, calls: u64| {
+            let call = CallReport { duration_us: nanos.map(|nanos| nanos / 1_000), ..CallReport::success() };
+            entries.extend((calls > 0).then(|| BatchEntry {
+                service: entry.path().to_owned(),
+                call,
+                repeat: count(calls),
+            }));
+        };
+        let dealt = samples.deal(untimed + timed);
+        if dealt.is_empty() {
+            // The sample of a call that ended during the previous read went with that report.
+            add(nanos.checked_div(timed), untimed + timed);
+        }
+        for (nanos, calls) in dealt {
+            add(Some(nanos), calls);
+        }
+    }
+    entries
 }
 
 fn count(calls: u64) -> u32 {

@@ -128,11 +128,11 @@ pub struct PeerDigest {
     pub state: State,
     /// Milliseconds it had been in that state when it spoke, and since.
     pub since_ms: u64,
-    /// Calls in the window of its own breaker.
+    /// Calls in the window of its own breaker. In an opening: its probes and late outcomes of the longest span.
     pub total: u64,
-    /// Failed calls in its window, less those that were its host's own fault.
+    /// Failed ones of these, less those that were its host's own fault.
     pub failed: u64,
-    /// Its calls of the seven spans ([`SPANS_MS`]), as it told them.
+    /// Its calls of the seven spans ([`SPANS_MS`]). In an opening, only the longest includes `total` and `failed`.
     pub spans: [SpanCounts; SPANS_MS.len()],
     /// What else it says.
     pub flags: DigestFlags,

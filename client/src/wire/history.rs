@@ -38,7 +38,7 @@ pub struct Stretch {
 pub struct Figures {
     /// Calls that ended.
     pub calls: u64,
-    /// Of these, failures and timeouts.
+    /// Of these, failures, timeouts and throttled calls.
     pub failed: u64,
     /// Calls that were refused.
     pub refused: u64,

@@ -53,9 +53,10 @@ async fn a_drill_opens_the_breaker_of_one_host_of_four_and_a_real_failure_ends_t
     let report = report.await;
     assert_eq!((report.has_passed(), report.hosts.len()), (Some(true), 1), "{report:?}");
     assert_eq!(refused.load(std::sync::atomic::Ordering::Relaxed), 0, "nobody was refused for real");
-    for agent in &cluster.agents {
-        assert_eq!((agent.service("pay").state, agent.service("pay").rejected), (State::Closed, 0));
-    }
+    let statuses = cluster.agents.iter().map(|agent| agent.service("pay"));
+    let (states, rejected): (Vec<State>, Vec<u64>) = statuses.map(|status| (status.state, status.rejected)).unzip();
+    assert!(states.iter().all(|state| *state == State::Closed), "{states:?}");
+    assert_eq!(rejected.iter().filter(|calls| **calls > 0).count(), 1, "only the drilled host rejects: {rejected:?}");
 
     let faults = Faults { for_ms: 600_000, ..faults };
     clients[1].drill("pay", faults).await.expect("nothing is in its way");

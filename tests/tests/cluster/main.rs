@@ -11,4 +11,5 @@ mod outage;
 mod overrides;
 mod recording;
 mod recovery;
+mod totals;
 mod warnings;

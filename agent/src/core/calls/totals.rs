@@ -35,6 +35,11 @@ impl OutcomeCounts {
         self.succeeded + self.failed + self.timed_out + self.throttled + self.ignored
     }
 
+    /// The calls that a breaker counts as failed.
+    pub fn unsuccessful(self) -> u64 {
+        self.failed + self.timed_out + self.throttled
+    }
+
     /// Adds `calls` calls with this outcome.
     pub fn count(&mut self, outcome: Outcome, calls: u32) {
         let count = match outcome {

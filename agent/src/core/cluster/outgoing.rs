@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::outlier::LOOK_EVERY;
 use super::{Authority, Cluster};
 use crate::core::breaker::state::StateKind;
-use crate::core::calls::spans::{SPANS, Spans, coarse};
+use crate::core::calls::spans::{SPANS, Span, Spans, coarse};
 use crate::core::digest::{Alert, FailureDigest, Flags, HostStatus, RampStatus, Urgency};
 use crate::core::reason::Reason;
 use crate::core::services::SlotId;
@@ -78,8 +78,13 @@ impl Cluster {
             StateKind::MetricsOnly | StateKind::Closed => StateKind::Closed,
             state @ (StateKind::Open | StateKind::HalfOpen | StateKind::Ramping) => state,
         };
-        let counts = *service.breaker.tally(now).counts();
-        let failed = counts.failed - counts.host_faults;
+        let (total, failed) = if service.opening().is_some() {
+            let Span { calls, failed } = service.evidence.unjudged(now);
+            (calls.into(), failed.into())
+        } else {
+            let counts = *service.breaker.tally(now).counts();
+            (counts.total, counts.failed - counts.host_faults)
+        };
         let since = service.breaker.since();
         let stay = service.reported_opening().map(|opening| opening.published(now, &service.breaker));
         // Peers learn of failed health checks from the pings, and no local call backs this state.
@@ -90,7 +95,7 @@ impl Cluster {
         }
         Some(FailureDigest {
             age: now.since(since),
-            total: counts.total,
+            total,
             failed,
             flags: Flags {
                 standing: service.evidence.is_standing(&service.breaker),

@@ -1,13 +1,16 @@
 //! The incidents of each service and their cost: how long calls were refused, how many, and how many failures that spared.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 use std::time::Duration;
 
 use super::first_failure::{Failures, FirstFailure};
 use super::stats::{OutageStats, RefusalCause, STATES};
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
 use crate::core::breaker::state::{State, StateKind};
+use crate::core::calls::counts::{Classified, Sample};
 use crate::core::name::{ServiceName, levels};
+use crate::core::outcome::Call;
 use crate::core::reason::Reason;
 use crate::core::registry::Registry;
 use crate::core::services::{Service, Services};
@@ -25,6 +28,13 @@ struct Account {
     outage_stats: OutageStats,
     /// The start of the current incident, if there is one.
     since: Option<Moment>,
+    /// When the breaker tripped in it. An incident that an override began may have no trip.
+    tripped: Option<Moment>,
+    /// How many calls had failed before it, or by the end of the previous one.
+    failed_before: u64,
+    /// Why calls were last refused, and when that ended.
+    cause: Option<RefusalCause>,
+    ended: Option<MonoTime>,
     /// The failure rate at the trip, if known.
     failed_ppm: u64,
     /// This host's counts of failed and ended calls when the outage began, or at the restart if that was later.
@@ -34,6 +44,14 @@ struct Account {
     /// The calls that its breaker has refused, including those to descendants.
     refused: Cost,
     unconfirmed: UnconfirmedSpared,
+}
+
+/// How an incident began.
+struct Origin {
+    first: Option<FirstFailure>,
+    first_cause: Option<String>,
+    /// How many calls had failed before its first failure.
+    failed_before: u64,
 }
 
 /// Calls refused since the last sign that the service is failing. It may have recovered at any time since, so half of
@@ -48,7 +66,7 @@ struct UnconfirmedSpared {
     since: Option<Moment>,
 }
 
-/// A period in which calls were refused, or would have been outside shadow mode.
+/// A period in which a trip or an override refused calls, or would have outside shadow mode.
 #[derive(Clone, Debug)]
 pub struct Incident {
     pub at: Moment,
@@ -72,6 +90,14 @@ pub struct Cost {
     pub spared_ppm: u64,
 }
 
+/// The services whose incidents are wanted.
+#[derive(Clone, Copy, Debug)]
+pub enum IncidentsOf<'a> {
+    All,
+    Service(&'a ServiceName),
+    ServiceAndInstances(&'a ServiceName),
+}
+
 /// The state from which the origin of an incident is determined.
 #[derive(Clone, Copy, Debug)]
 pub struct HostState<'a> {
@@ -91,16 +117,16 @@ impl Ledger {
         self.account(services, service).outage_stats = outage_stats;
     }
 
-    /// At most `limit` recent incidents of one service or of all, newest first.
-    pub fn incidents(
-        &self,
-        service: Option<&ServiceName>,
-        failures: &Failures,
-        limit: usize,
-    ) -> Vec<(&ServiceName, Incident)> {
-        let accounts: Vec<(&ServiceName, &Account)> = match service {
-            Some(service) => self.accounts.get_key_value(service).into_iter().collect(),
-            None => self.accounts.iter().collect(),
+    /// At most `limit` recent incidents, newest first.
+    pub fn incidents(&self, of: IncidentsOf<'_>, failures: &Failures, limit: usize) -> Vec<(&ServiceName, Incident)> {
+        let accounts: Vec<(&ServiceName, &Account)> = match of {
+            IncidentsOf::All => self.accounts.iter().collect(),
+            IncidentsOf::Service(service) => self.accounts.get_key_value(service).into_iter().collect(),
+            IncidentsOf::ServiceAndInstances(service) => {
+                let from = self.accounts.range::<ServiceName, _>((Bound::Included(service), Bound::Unbounded));
+                let alike = from.take_while(|(name, _)| name.as_str().starts_with(service.as_str()));
+                alike.filter(|(name, _)| *name == service || service.is_above(name)).collect()
+            }
         };
         let mut found = Vec::new();
         for (name, account) in accounts {
@@ -115,7 +141,7 @@ impl Ledger {
         let found = found.into_iter().map(|(service, account, incident)| {
             let cost = match incident.lasted {
                 Some(_) => incident.cost,
-                None => account.cost_since(incident.cost, failures.in_outage(service)),
+                None => account.cost_since(incident.cost, failures.ever(service)),
             };
             (service, Incident { cost, ..incident.clone() })
         });
@@ -133,6 +159,7 @@ impl Ledger {
         for mut incident in incidents {
             let account = self.account(services, service);
             account.since = incident.lasted.is_none().then_some(incident.at);
+            account.tripped = account.since;
             if incident.lasted.is_none() {
                 // An estimate until the next probe. If no call was refused yet, assume that all would fail.
                 let Cost { refused, spared_ppm, .. } = incident.cost;
@@ -166,26 +193,46 @@ impl Ledger {
         notice: &Notice,
     ) {
         let services = registry.services();
-        let origin =
-            |at| (failures.first(registry, at, node, service), warnings.cause(at, service.as_str()).map(str::to_owned));
+        let view = services.view(service.as_str());
+        let origin = |at| Origin {
+            first: failures.first(registry, at, node, service),
+            first_cause: warnings.cause(at, service.as_str()).map(str::to_owned),
+            failed_before: view.map_or(0, |view| failures.before_outage(view)),
+        };
+        let failed = failures.ever(service);
         match notice {
             Notice::Changed(change) => {
-                let (first, first_cause) = if change.to == StateKind::Open { origin(change.at) } else { (None, None) };
                 let account = self.account(services, service);
-                if change.to == StateKind::Open && account.since.is_none() {
-                    let ended = services.view(service.as_str()).map_or(0, |view| view.totals.ended.all());
-                    account.before = Some(failures.before_opening(change.at, service, ended));
+                if change.to == StateKind::Open {
+                    if account.tripped.is_none() {
+                        account.before = view.map(|view| failures.before_opening(change.at, view));
+                    }
+                    account.begin(change.at, origin(change.at), failed);
                 }
-                account.changed(change, first, first_cause, failures.in_outage(service));
+                account.changed(change, failed);
             }
             Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
                 self.account(services, service).failed_ppm = share(judged.failed, judged.calls);
             }
-            Notice::Exceeded(_) => {
-                let (first, first_cause) = origin(now);
-                self.account(services, service).begin(now, first, first_cause);
-            }
+            Notice::Exceeded(_) => self.account(services, service).begin(now, origin(now), failed),
             Notice::Cluster(_) | Notice::Share { .. } => {}
+        }
+    }
+
+    /// Adds a failed call that began at `began` to the incident that ended while it was in flight, if any.
+    pub fn record_straggler(&mut self, services: &Services, service: &ServiceName, call: &Call, began: MonoTime) {
+        let judged = services.view(service.as_str()).map(|view| Sample::judge(view.breaker.policy(), call));
+        if matches!(judged, Some(Classified::Counts(sample)) if sample.is_failure())
+            && let Some(incident) = self.accounts.get_mut(service).and_then(|account| account.ended_after(began))
+        {
+            incident.cost.failed += 1;
+        }
+    }
+
+    /// Records a call that a drill rejected. That is an operator's doing, spares nothing, and is no incident.
+    pub fn record_drilled(&mut self, services: &Services, service: &str) {
+        if let Some(view) = services.view(service) {
+            self.account(services, &view.name).outage_stats.refused[RefusalCause::Operator as usize] += 1;
         }
     }
 
@@ -194,7 +241,7 @@ impl Ledger {
         if matches!(view.breaker.state(), State::MetricsOnly { is_notified: false, .. })
             && let Some(account) = self.accounts.get_mut(&view.name)
         {
-            account.over(now, true, failures.in_outage(&view.name));
+            account.over(now, true, failures.ever(&view.name));
         }
     }
 
@@ -207,12 +254,17 @@ impl Ledger {
         service: &str,
         calls: u32,
     ) -> u64 {
-        let refuses = |view: &&Service| !matches!(view.state(), StateKind::Closed | StateKind::Disabled);
-        let by = levels(service).filter_map(|path| services.view(path)).find(refuses);
-        let (Some(asked), Some(by)) = (services.view(service), by) else { return 0 };
+        let path = || levels(service).filter_map(|path| services.view(path));
+        let refuses = |view: &&Service| view.state() != StateKind::Closed && !view.never_refuses();
+        let by = path().find(|view| view.state() == StateKind::ForcedOpen).or_else(|| path().find(refuses));
+        let Some(asked) = services.view(service) else { return 0 };
+        let Some(by) = by else {
+            self.record_refused_while_closed(services, now, asked, calls.into());
+            return 0;
+        };
         let opening = services.opening_view(now, by.name.as_str());
         let state = by.state();
-        let cause = RefusalCause::of(state, opening.as_ref()) as usize;
+        let cause = RefusalCause::of(state, opening.as_ref());
         let failed = failures.ever(&by.name);
         let failed_ppm = match state {
             StateKind::Open | StateKind::HalfOpen => {
@@ -226,12 +278,35 @@ impl Ledger {
         let since = self.accounts.get(&by.name).and_then(|by| by.since);
         let account = self.account(services, &asked.name);
         let spared_ppm = account.unconfirmed.spared(failed_ppm * calls, failed + probes_failed, since);
-        account.outage_stats.refused[cause] += calls;
+        account.outage_stats.refused[cause as usize] += calls;
         account.outage_stats.prevented_ppm += spared_ppm;
         let account = self.account(services, &by.name);
+        account.cause = Some(cause);
+        if state == StateKind::ForcedOpen {
+            // An override is an incident only on the hosts where it refuses calls.
+            account.tripped = None;
+            account.begin(by.breaker.since(), Origin { first: None, first_cause: None, failed_before: failed }, failed);
+        }
         account.refused.refused = account.refused.refused.saturating_add(calls);
         account.refused.spared_ppm = account.refused.spared_ppm.saturating_add(spared_ppm);
         spared_ppm
+    }
+
+    /// Records refusals that no current state explains. Either a client reports them just after their cause has ended,
+    /// or they exceeded this host's limit on calls in flight.
+    fn record_refused_while_closed(&mut self, services: &Services, now: MonoTime, asked: &Service, calls: u64) {
+        let (mut cause, earliest) = (RefusalCause::Own, now.before(REPORT_DELAY_MAX));
+        for view in levels(asked.name.as_str()).filter_map(|path| services.view(path)) {
+            let Some(account) = self.accounts.get_mut(&view.name) else { continue };
+            if account.ended.is_some_and(|ended| ended >= earliest) {
+                cause = account.cause.unwrap_or(cause);
+                if let Some(incident) = account.ended_after(earliest) {
+                    incident.cost.refused = incident.cost.refused.saturating_add(calls);
+                }
+                break;
+            }
+        }
+        self.account(services, &asked.name).outage_stats.refused[cause as usize] += calls;
     }
 }
 
@@ -260,34 +335,42 @@ impl Account {
         since.map_or(self.failed_ppm, |(failed, ended)| share(failed, ended))
     }
 
-    /// Ends the current incident, if any, on recovery or an override. Returns its duration.
-    fn over(&mut self, now: MonoTime, recovered: bool, failed: u64) -> Option<Duration> {
-        let lasted = self.since.take()?.age(now);
+    /// Ends the current incident, if any, on recovery or an override. `failed` calls have failed so far, here and below.
+    fn over(&mut self, now: MonoTime, recovered: bool, failed: u64) {
+        self.tripped = None;
+        let Some(since) = self.since.take() else { return };
         if let Some(mut opened) = self.incidents.pop_back() {
             opened.cost = self.cost_since(opened.cost, failed);
-            (opened.lasted, opened.recovered) = (Some(lasted), recovered);
+            (opened.lasted, opened.recovered) = (Some(since.age(now)), recovered);
             self.incidents.push_back(opened);
         }
-        Some(lasted)
+        self.failed_before = failed;
     }
 
-    /// The cost of an incident so far, given the totals at its start and the calls that failed in it.
+    /// The latest incident, if it has ended, and not before `time`.
+    fn ended_after(&mut self, time: MonoTime) -> Option<&mut Incident> {
+        self.incidents.back_mut().filter(|last| last.lasted.is_some_and(|lasted| last.at.after(lasted) >= time))
+    }
+
+    /// The cost of an incident so far, given the totals at its start.
     fn cost_since(&self, before: Cost, failed: u64) -> Cost {
         Cost {
             // `self.refused.failed` holds the failures from before a restart.
-            failed: failed + self.refused.failed,
+            failed: failed.saturating_sub(self.failed_before) + self.refused.failed,
             refused: self.refused.refused.saturating_sub(before.refused),
             spared_ppm: self.refused.spared_ppm.saturating_sub(before.spared_ppm),
         }
     }
 
     /// Starts an incident, unless one is in progress.
-    fn begin(&mut self, now: MonoTime, first: Option<FirstFailure>, first_cause: Option<String>) {
+    fn begin(&mut self, now: MonoTime, Origin { first, first_cause, failed_before }: Origin, failed: u64) {
         if self.since.is_some() {
             return;
         }
         let at = Moment::before(now, Duration::ZERO);
         self.since = Some(at);
+        // No failure belongs to two incidents. The count restarts if the service was evicted.
+        self.failed_before = failed_before.max(self.failed_before).min(failed);
         let noticed = first.map(|first| (first.node, first.ago));
         self.refused.failed = 0;
         self.open(Incident { at, noticed, lasted: None, recovered: false, first_cause, cost: self.refused });
@@ -300,14 +383,22 @@ impl Account {
         self.incidents.push_back(opened);
     }
 
-    fn changed(&mut self, change: &Transition, first: Option<FirstFailure>, first_cause: Option<String>, failed: u64) {
+    fn changed(&mut self, change: &Transition, failed: u64) {
         if let Some(index) = STATES.iter().position(|state| *state == change.to) {
             self.outage_stats.entered[index] += 1;
         }
+        self.cause = match change.to {
+            StateKind::ForcedOpen => Some(RefusalCause::Operator),
+            StateKind::Open => None,
+            _ => self.cause,
+        };
+        if matches!(change.to, StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly) {
+            self.ended = Some(change.at);
+        }
         match change.to {
             StateKind::Open => {
-                self.outage_stats.trips += u64::from(self.since.is_none());
-                self.begin(change.at, first, first_cause);
+                self.outage_stats.trips += u64::from(self.tripped.is_none());
+                self.tripped.get_or_insert(Moment::before(change.at, Duration::ZERO));
                 match &change.reason {
                     Reason::Rate { part, total, .. } => self.failed_ppm = share(*part, *total),
                     Reason::ConsecutiveFailures { .. } => self.failed_ppm = 1_000_000,
@@ -318,12 +409,11 @@ impl Account {
             StateKind::HalfOpen | StateKind::Ramping => {}
             StateKind::Closed => {
                 let by_itself = change.from != StateKind::MetricsOnly && !matches!(change.reason, Reason::Operator(_));
-                if let Some(lasted) = self.over(change.at, by_itself, failed)
-                    && by_itself
-                {
+                if let Some(tripped) = self.tripped.filter(|_| by_itself) {
                     self.outage_stats.recovered += 1;
-                    self.outage_stats.recovering += lasted;
+                    self.outage_stats.recovering += tripped.age(change.at);
                 }
+                self.over(change.at, by_itself, failed);
             }
             // An override does not count as a recovery.
             StateKind::ForcedOpen | StateKind::Disabled | StateKind::MetricsOnly => {
@@ -337,6 +427,9 @@ impl Account {
 fn share(part: u64, of: u64) -> u64 {
     (part.min(of) * 1_000_000).checked_div(of).unwrap_or_default()
 }
+
+/// Clients report the calls that the page refused within a tenth of a second. The rest allows for a busy host.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Most incidents kept for a service: 1 KB.
 const INCIDENTS_KEPT: usize = 8;

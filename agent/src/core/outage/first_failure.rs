@@ -7,6 +7,8 @@
 //! failed, and under a tenth of its window failed. A steady trickle of errors is therefore not one long outage. Peers
 //! send no kinds or times, only failure counts over trailing spans, which give a lower bound on how long they have been
 //! failing.
+//!
+//! A degraded service is never healthy. If it trips again, that outage began with the run of failures that tripped it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,12 +32,16 @@ pub struct Failures {
 #[derive(Clone, Debug, Default)]
 struct ServiceFailures {
     kinds: Vec<KindFailures>,
-    /// Failed calls of all kinds.
+    /// Calls of all kinds that the policy counts as failed.
     failed: u64,
     /// Indices of the policy's named kinds that have occurred.
     seen: BTreeSet<usize>,
     /// The first failure of the latest outage.
     first: Option<OutageStart>,
+    /// The first failure of the latest run since then that began in degraded mode.
+    relapse: Option<OutageStart>,
+    /// When the latest of those calls failed.
+    last: MonoTime,
 }
 
 /// The failed calls of one kind.
@@ -74,8 +80,17 @@ struct OutageStart {
 #[derive(Clone, Debug)]
 pub struct HealthBefore {
     service: ServiceName,
-    /// Whether each level of the path is healthy, deepest first.
-    healthy: [bool; SEGMENTS_MAX],
+    /// Of each level of the path, deepest first.
+    health: [Health; SEGMENTS_MAX],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Health {
+    /// A failure starts an outage.
+    Healthy,
+    /// Failures are tolerated, and this one starts a run.
+    Degraded,
+    Failing,
 }
 
 impl HealthBefore {
@@ -84,19 +99,20 @@ impl HealthBefore {
         kind_of(call)?;
         let name = services.view(service).map(|view| view.name.clone());
         let service = name.or_else(|| ServiceName::parse(service).ok())?;
-        let mut healthy = [true; SEGMENTS_MAX];
-        for (healthy, path) in healthy.iter_mut().zip(levels(service.as_str())) {
-            *healthy = services.view(path).is_none_or(|view| is_healthy(now, view));
+        let mut health = [Health::Healthy; SEGMENTS_MAX];
+        for (health, path) in health.iter_mut().zip(levels(service.as_str())) {
+            if let Some(view) = services.view(path).filter(|view| !is_healthy(now, view)) {
+                *health = if view.breaker.is_between_failures(now) { Health::Degraded } else { Health::Failing };
+            }
         }
-        Some(Self { service, healthy })
+        Some(Self { service, health })
     }
 }
 
 impl Failures {
-    /// How many calls to a service have failed since its latest outage began.
-    pub(super) fn in_outage(&self, name: &ServiceName) -> u64 {
-        let of = self.services.get(name);
-        of.and_then(|of| Some(of.failed - of.first.as_ref()?.before)).unwrap_or_default()
+    /// How many calls to a service had failed before its current outage began.
+    pub(super) fn before_outage(&self, view: &Service) -> u64 {
+        self.services.get(&view.name).map_or(0, |of| of.start(view).map_or(of.failed, |start| start.before))
     }
 
     /// How many calls to a service have ever failed.
@@ -105,9 +121,10 @@ impl Failures {
     }
 
     /// Returns the counts of failed and ended calls at the start of the outage that has just opened a service. That is
-    /// its first failure if it was recent, and otherwise now. `ended` is the current count.
-    pub(super) fn before_opening(&self, now: MonoTime, name: &ServiceName, ended: u64) -> (u64, u64) {
-        let first = self.services.get(name).and_then(|of| of.first.as_ref());
+    /// its first failure if it was recent, and otherwise now.
+    pub(super) fn before_opening(&self, now: MonoTime, view: &Service) -> (u64, u64) {
+        let (name, ended) = (&view.name, view.totals.ended.all());
+        let first = self.services.get(name).and_then(|of| of.start(view));
         let first = first.filter(|first| now.since(first.at) <= LATELY);
         first.map_or((self.ever(name), ended), |first| (first.before, first.ended_before))
     }
@@ -115,12 +132,11 @@ impl Failures {
     /// Records identical failed calls at every level of their path.
     pub fn note(&mut self, services: &Services, now: MonoTime, before: &HealthBefore, call: &Call, calls: u32) {
         services.prune(&mut self.services);
-        for (path, was_healthy) in levels(before.service.as_str()).zip(before.healthy) {
+        for (path, health) in levels(before.service.as_str()).zip(before.health) {
             // An untracked service has no status to show them in.
             let Some(view) = services.view(path) else { continue };
             let of_service = self.services.entry(view.name.clone()).or_default();
-            let ended_before = view.totals.ended.all().saturating_sub(calls.into());
-            of_service.note(now, view.breaker.policy(), was_healthy, ended_before, call, calls);
+            of_service.note(now, view, health, call, calls);
         }
     }
 
@@ -134,13 +150,20 @@ impl Failures {
     /// Where the service's current outage began: on `node`, which is this host, or on the peer that has been failing
     /// longest.
     pub fn first(&self, registry: &Registry, now: MonoTime, node: &str, name: &ServiceName) -> Option<FirstFailure> {
-        let is_unhealthy = registry.services().view(name.as_str()).is_some_and(|view| !is_healthy(now, view));
-        let own = self.services.get(name).filter(|_| is_unhealthy).and_then(|of| of.first.as_ref()).map(|first| {
-            FirstFailure { node: node.to_owned(), kind: Some(first.kind.clone()), ago: now.since(first.at) }
+        let unhealthy = registry.services().view(name.as_str()).filter(|view| !is_healthy(now, view));
+        let own = self.services.get(name).zip(unhealthy);
+        // Peers of a degraded service have been failing a part of their calls all along.
+        let is_relapse = own.is_some_and(|(of, view)| of.relapse(view).is_some());
+        let fails = if is_relapse { is_down } else { is_failing };
+        let own = own.and_then(|(of, view)| of.start(view)).map(|first| FirstFailure {
+            node: node.to_owned(),
+            kind: Some(first.kind.clone()),
+            ago: now.since(first.at),
         });
         let view = registry.peers().report_on(name).then(|| registry.cluster_view(now, name.as_str())).flatten();
-        let of_peer =
-            |peer: PeerReport| Some(FirstFailure { ago: failing_for(&peer)?, node: peer.host.to_string(), kind: None });
+        let of_peer = |peer: PeerReport| {
+            Some(FirstFailure { ago: failing_for(&peer, fails)?, node: peer.host.to_string(), kind: None })
+        };
         own.into_iter()
             .chain(view.into_iter().flat_map(|view| view.peers).filter_map(of_peer))
             .max_by_key(|first| first.ago)
@@ -156,16 +179,37 @@ impl Failures {
 }
 
 impl ServiceFailures {
-    fn note(&mut self, now: MonoTime, policy: &Policy, was_healthy: bool, ended_before: u64, call: &Call, calls: u32) {
+    /// The start of the current outage on this host. There is none if its calls had stopped failing well before the
+    /// cluster opened the service.
+    fn start(&self, view: &Service) -> Option<&OutageStart> {
+        let is_stale = is_tripped(view) && view.breaker.away_since().since(self.last) > LATELY;
+        self.relapse(view).or(self.first.as_ref()).filter(|_| !is_stale)
+    }
+
+    /// The start of the run of failures that has tripped a degraded service.
+    fn relapse(&self, view: &Service) -> Option<&OutageStart> {
+        self.relapse.as_ref().filter(|_| is_tripped(view))
+    }
+
+    fn note(&mut self, now: MonoTime, view: &Service, health: Health, call: &Call, calls: u32) {
         let Some(label) = kind_of(call) else { return };
-        if was_healthy || self.first.is_none() {
-            self.first = Some(OutageStart { at: now, kind: label.to_owned(), before: self.failed, ended_before });
+        let policy = view.breaker.policy();
+        let counts = matches!(policy.classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
+        if counts {
+            let ended_before = view.totals.ended.all().saturating_sub(calls.into());
+            let start = || Some(OutageStart { at: now, kind: label.to_owned(), before: self.failed, ended_before });
+            // The call that trips the breaker continues an outage, however long ago the previous one failed.
+            let has_tripped = view.breaker.away_since() == now;
+            if health == Health::Healthy || self.first.is_none() || !has_tripped && self.start(view).is_none() {
+                (self.first, self.relapse) = (start(), None);
+            } else if health == Health::Degraded {
+                self.relapse = start();
+            }
+            (self.failed, self.last) = (self.failed + u64::from(calls), now);
         }
-        self.failed += u64::from(calls);
         let met = call.cause();
         let seen = named(policy).enumerate().filter(|(_, kind)| call.is_of(kind));
         self.seen.extend(seen.map(|(index, _)| index));
-        let counts = matches!(policy.classify(call), Outcome::Failure | Outcome::Timeout | Outcome::Throttled);
         let is_same = |known: &&mut KindFailures| known.met == met && (met.is_some() || known.kind == label);
         if let Some(known) = self.kinds.iter_mut().find(is_same) {
             (known.calls, known.last, known.counts) = (known.calls + u64::from(calls), now, counts);
@@ -203,18 +247,27 @@ fn is_healthy(now: MonoTime, view: &Service) -> bool {
     !refuses && view.breaker.streak().failures == 0 && !is_failing(counts.failed, counts.total)
 }
 
+fn is_tripped(view: &Service) -> bool {
+    matches!(view.state(), StateKind::Open | StateKind::HalfOpen)
+}
+
 fn is_failing(failed: u64, calls: u64) -> bool {
     failed > 0 && failed * 10 >= calls
 }
 
+/// Whether more calls fail than degraded mode tolerates.
+fn is_down(failed: u64, calls: u64) -> bool {
+    failed > 0 && failed * 10 >= calls * 9
+}
+
 /// A lower bound on how long a peer's own calls have been failing; `None` if they succeed or the peer is an outlier.
-fn failing_for(peer: &PeerReport) -> Option<Duration> {
+fn failing_for(peer: &PeerReport, fails: fn(u64, u64) -> bool) -> Option<Duration> {
     let digest = &peer.digest;
     if digest.flags.outlier {
         return None;
     }
     let standing = digest.flags.standing.then_some(digest.age);
-    let fails = |index: &usize| is_failing(digest.spans[*index].failed.into(), digest.spans[*index].calls.into());
+    let fails = |index: &usize| fails(digest.spans[*index].failed.into(), digest.spans[*index].calls.into());
     // Take the longest failing span. Its first failure is older than the longest shorter span with fewer failures. Only
     // three quarters of that span are certain, because its oldest quarter is only partly counted.
     let reported = (0..SPANS).rev().find(fails).map(|longest| {

@@ -76,7 +76,9 @@ impl Registry {
         // Successes arrive by the million and are recorded in batches; other outcomes one by one.
         let is_good = call.outcome == Outcome::Success;
         let taken = if is_good { calls } else { calls.min(ONE_BY_ONE_MAX) };
-        service.totals.dropped += u64::from(calls - taken);
+        if calls > taken {
+            service.note_dropped(context.now, &call, calls - taken);
+        }
         let (mut left, mut counted) = (taken, 0);
         while left > 0 {
             let some = if is_good { path.at_once(&self.services, context.now, left) } else { 1 };
@@ -85,7 +87,7 @@ impl Registry {
                 ReportFate::Counted => counted += u32::from(some),
                 // If one success is dropped, the rest would be too.
                 ReportFate::Dropped | ReportFate::Untracked if is_good => {
-                    self.services.at_mut(slot).totals.dropped += u64::from(left - u32::from(some));
+                    self.services.at_mut(slot).note_dropped(context.now, &call, left - u32::from(some));
                     break;
                 }
                 ReportFate::Dropped | ReportFate::Untracked => {}
@@ -94,6 +96,41 @@ impl Registry {
         }
         self.services.touch(slot);
         Ok(Some(counted))
+    }
+
+    /// Records calls that the page allowed, if it allows none without a permit now. They were then in flight when the
+    /// state changed, so they count in the totals and no breaker learns of them. Returns whether they were late.
+    pub fn report_if_late(&mut self, context: &mut Context<'_>, name: &str, call: &Call, calls: u32) -> bool {
+        self.advance(context);
+        let now = context.now;
+        let Some(slot) = self.services.find(name) else { return false };
+        let path = self.services.path(slot);
+        let is_closed = |slot: &SlotId| self.services.at(*slot).state() == StateKind::Closed;
+        if path.slots().iter().all(is_closed) || !self.services.outlook(now, slot).is_some_and(|of| of.is_interrupted())
+        {
+            return false;
+        }
+        for (level, slot) in path.slots().iter().enumerate() {
+            let service = self.services.at_mut(*slot);
+            if level == 0 {
+                service.totals.unasked += u64::from(calls);
+                service.note_end(now, call, calls);
+            }
+            if level == 0 || service.state() != StateKind::Closed {
+                service.note_dropped(now, call, calls);
+            }
+        }
+        self.services.touch(slot);
+        true
+    }
+
+    /// Takes back the permit of a call that a drill rejects, and counts the call as rejected.
+    pub fn revoke(&mut self, context: &mut Context<'_>, permit: PermitId) {
+        let Some(slot) = self.permits.peek(permit).map(|permit| permit.service) else { return };
+        if self.report(context, permit, &Call::of(Outcome::Cancelled)).is_ok() {
+            let totals = &mut self.services.at_mut(slot).totals;
+            (totals.granted, totals.rejected) = (totals.granted.saturating_sub(1), totals.rejected + 1);
+        }
     }
 
     /// The lease of a probe is over. A caller that is still connected keeps its permit, and another probe may go.
@@ -132,7 +169,11 @@ impl Registry {
     /// Records what completed calls show in any state, even if no window counts them.
     #[inline]
     fn note_end(&mut self, context: &mut Context<'_>, path: Path, call: &Call, calls: u32) {
-        self.services.at_mut(path.slots()[0]).note_end(context.now, call, calls);
+        let called = self.services.at_mut(path.slots()[0]);
+        called.note_end(context.now, call, calls);
+        if let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) {
+            called.answer_times.note(took);
+        }
         for slot in path.slots() {
             let service = self.services.at_mut(*slot);
             service.answer_times.note_order(context.now, call.outcome, calls);
@@ -159,14 +200,17 @@ impl Registry {
         for level in 0..path.slots().len() {
             let (disposition, has_opened) = self.settle_at(context, path, level, ended);
             let service = self.services.at_mut(path.slots()[level]);
-            if has_opened || service.withholds(disposition) {
-                ended.result = CallResult::Withheld;
-            }
             if disposition == Disposition::Dropped {
-                service.totals.dropped += u64::from(ended.calls);
+                match ended.result {
+                    CallResult::Reported(call) => service.note_dropped(context.now, call, ended.calls.into()),
+                    CallResult::Vanished | CallResult::Withheld => service.totals.dropped += u64::from(ended.calls),
+                }
                 if level == 0 {
                     fate = ReportFate::Dropped;
                 }
+            }
+            if has_opened || service.withholds(disposition) {
+                ended.result = CallResult::Withheld;
             }
         }
         fate
@@ -186,6 +230,10 @@ impl Registry {
         let grant = ended.permit.map(|permit| permit.grants[level]);
         if let Some(Grant::Probe(serial)) = grant {
             let fate = self.take_part(context, slot, |part| part.settle_probe(serial, judged, level));
+            let service = self.services.at_mut(slot);
+            if let (Disposition::Probe(sample), Some(_)) = (fate, service.opening()) {
+                service.evidence.record_unjudged(context.now, sample, 1);
+            }
             return (fate, matches!(fate, Disposition::Probe(sample) if sample.is_failure()));
         }
         if matches!(self.services.at(slot).breaker.state(), State::HalfOpen { .. }) {

@@ -45,6 +45,17 @@ pub struct Located {
     pub slow: Option<Duration>,
 }
 
+impl Outlook {
+    /// Whether a trip or an override keeps clients from allowing any call by themselves.
+    pub fn is_interrupted(&self) -> bool {
+        let is_restricted = match self.state {
+            StateKind::Open | StateKind::HalfOpen | StateKind::Ramping | StateKind::ForcedOpen => true,
+            StateKind::Closed | StateKind::Disabled | StateKind::MetricsOnly => false,
+        };
+        is_restricted && (self.needs_permit || self.share == Rate::percent(0))
+    }
+}
+
 impl Services {
     /// Returns the outlook of the service at `slot`, or `None` if the slot is vacant.
     pub fn outlook(&self, now: MonoTime, slot: SlotId) -> Option<Outlook> {

@@ -16,6 +16,8 @@ use crate::core::time::MonoTime;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OwnEvidence {
     pub spans: OwnSpans,
+    /// The calls that are shown but never judged: the probes of an opening, and outcomes that the breaker dropped.
+    unjudged: Option<Box<OwnSpans>>,
     pub row: u32,
     /// Whether the breaker is open on failures of the service: not by an operator's doing, slowness, or the host's own fault.
     pub standing: bool,
@@ -40,6 +42,19 @@ impl OwnEvidence {
         Some(span)
     }
 
+    /// Records `calls` calls like `sample` for display only, unless they failed by the host's own fault.
+    pub fn record_unjudged(&mut self, now: MonoTime, sample: Sample, calls: u32) {
+        if !sample.is_host_fault() {
+            let failed = if sample.is_failure() { calls } else { 0 };
+            self.unjudged.get_or_insert_default().record(now, Span { calls, failed });
+        }
+    }
+
+    /// Returns the calls of the longest span that are not judged.
+    pub fn unjudged(&self, now: MonoTime) -> Span {
+        self.unjudged.as_ref().map(|spans| spans.counted(now)[SPANS - 1]).unwrap_or_default()
+    }
+
     /// Updates the evidence after a local transition of the breaker.
     pub fn follow(&mut self, now: MonoTime, breaker: &Breaker) {
         match breaker.state().kind() {
@@ -54,6 +69,7 @@ impl OwnEvidence {
     /// Clears the report.
     pub fn forget(&mut self) {
         self.spans = OwnSpans::default();
+        self.unjudged = None;
         self.row = 0;
         self.standing = false;
     }

@@ -15,7 +15,7 @@ use crate::core::breaker::state::{State, StateKind};
 use crate::core::breaker::{BeforeTrip, Breaker, Disposition};
 use crate::core::calls::answer_times::AnswerTimes;
 use crate::core::calls::contribution::Contribution;
-use crate::core::calls::counts::Sample;
+use crate::core::calls::counts::{Classified, Sample};
 use crate::core::calls::durations::Durations;
 use crate::core::calls::spans::index_of;
 use crate::core::calls::totals::Totals;
@@ -355,16 +355,25 @@ impl Service {
     pub fn note_end(&mut self, now: MonoTime, call: &Call, calls: u32) {
         let outcome = self.breaker.policy().classify(call);
         self.totals.ended.count(outcome, calls);
-        if !matches!(outcome, Outcome::Cancelled | Outcome::Abandoned) {
-            self.latency.note(now, call.duration, calls);
+        match (outcome, call.duration) {
+            (Outcome::Cancelled | Outcome::Abandoned, _) => return,
+            (Outcome::Success, took) => self.latency.note_successes(now, took, calls),
+            (_, Some(took)) => self.latency.note(now, took, calls),
+            (_, None) => {}
         }
         if let Some(took) = call.duration {
             let (calls, took) = (u64::from(calls), u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
             self.totals.timed += calls;
             self.totals.took_us = self.totals.took_us.saturating_add(calls.saturating_mul(took));
         }
-        if let (Outcome::Success | Outcome::Ignored, Some(took)) = (call.outcome, call.duration) {
-            self.answer_times.note(took);
+    }
+
+    /// Counts completed calls that the breaker's window did not take.
+    #[cold]
+    pub fn note_dropped(&mut self, now: MonoTime, call: &Call, calls: u32) {
+        self.totals.dropped += u64::from(calls);
+        if let Classified::Counts(sample) = Sample::judge(self.breaker.policy(), call) {
+            self.evidence.record_unjudged(now, sample, calls);
         }
     }
 

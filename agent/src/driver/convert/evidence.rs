@@ -1,7 +1,7 @@
 //! Converts the core's evidence to protocol types: judgements, openings and their steps, and peers' reports.
 //!
-//! The numbers shown are exactly those that the decision used. Only a service's list of peers is truncated to fit a
-//! frame, keeping the newest.
+//! The numbers shown are those that the decision used, plus the probes of a peer that is in an opening. Only a service's
+//! list of peers is truncated to fit a frame, keeping the newest.
 
 use breaker_client::wire::{
     Authority as WireAuthority, ClusterStatus, DigestFlags, Entry as WireEntry, Event, Evidence, JudgementStatus,
@@ -123,7 +123,7 @@ fn peer(peer_report: &PeerReport, zone: Option<&str>) -> PeerDigest {
         since_ms: millis(digest.age.saturating_add(age)),
         total: digest.total,
         failed: digest.failed,
-        spans: digest.spans.map(|Span { calls, failed }| SpanCounts { calls, failed }),
+        spans: digest.shown_spans().map(|Span { calls, failed }| SpanCounts { calls, failed }),
         flags: DigestFlags { standing, sick: outlier, deaf: isolated, advisory, wanted },
         opening: digest.stay.map(|Stay { number, phase: of, age: since, probes: _ }| PeerOpening {
             number,

@@ -82,9 +82,7 @@ fn a_million_calls_that_took_too_long_hold_up_nobody() {
     let mut stand = Stand::with("circuit_breaker: {latency: {critical: {p99: 500ms}}}");
     let mut client = stand.connect(Some(1));
     let call = CallReport::success().took(SECOND);
-    for _ in 0..2 {
-        stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call.clone(), 100)] });
-    }
+    stand.ask(&mut client, Request::ReportBatch { entries: vec![entry(S, call.clone(), 100)] });
     let entries = vec![entry(S, call, breaker_client::wire::SUCCESSES_MAX)];
     let Response::Reported(receipt) = stand.ask(&mut client, Request::ReportBatch { entries }) else { panic!() };
     assert_eq!(receipt.counted, 10, "{receipt:?}");

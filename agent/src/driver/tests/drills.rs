@@ -102,7 +102,10 @@ fn the_breaker_of_the_drill_opens_and_closes_and_the_real_one_learns_of_nothing(
     assert_eq!((report.state.clone(), report.has_passed()), (DrillState::Over, Some(true)), "{report:?}");
 
     let after = stand.service(&mut operator, S);
-    assert_eq!((after.state, after.window.failed, after.rejected), (State::Closed, 0, before.rejected));
+    assert_eq!((after.state, after.window.failed), (State::Closed, 0));
+    assert_eq!((after.granted, after.rejected), (before.granted + 3, 30), "the totals are those of the caller");
+    let outage_stats = stand.driver.queries().measures(stand.now, None).services[0].outage_stats;
+    assert_eq!((outage_stats.refused, outage_stats.prevented_ppm, outage_stats.trips), ([0, 0, 0, 30], 0, 0));
     assert_eq!(stand.published.borrow().host.rates.len(), 1);
     let Response::Incidents(page) = stand.ask(&mut operator, Request::Incidents { service: None, cluster: false })
     else {

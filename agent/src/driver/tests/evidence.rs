@@ -135,7 +135,9 @@ fn a_peer_s_digest_is_shown_whole_with_its_zone_and_all_ages_grown() {
         since_ms: 3_000,
         total: 5,
         failed: 4,
-        spans: [0, 1, 2, 3, 4, 5, 6].map(|i| SpanCounts { calls: 10 + i, failed: i }),
+        // The longest includes the probes of its opening.
+        spans: [(10, 0), (11, 1), (12, 2), (13, 3), (14, 4), (15, 5), (16 + 5, 6 + 4)]
+            .map(|(calls, failed)| SpanCounts { calls, failed }),
         flags: DigestFlags { standing: true, deaf: true, wanted: true, ..DigestFlags::default() },
         opening: Some(PeerOpening { number: 9, phase: WirePhase::Open, since_ms: 2_000 }),
         age_ms: 1_000,

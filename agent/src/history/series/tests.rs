@@ -72,3 +72,14 @@ fn a_service_that_is_tracked_anew_counts_from_nothing() {
     history.note(2, calls(3));
     assert_eq!(sum(&history, 2, 0), 13);
 }
+
+#[test]
+fn throttled_calls_from_before_an_upgrade_are_not_failures_of_the_present_period() {
+    let (mut history, now) = (Series::default(), 1 << 40);
+    history.note(now, calls(100));
+    let later = now + STRETCHES[0].0;
+    history.note(later, Figures { failed: 40, ..calls(100) });
+    history.note(later, Figures { failed: 41, ..calls(105) });
+    let present = history.stretches(later).find(|stretch| stretch.ago == 0).unwrap().figures;
+    assert_eq!((present.calls, present.failed), (5, 1));
+}

@@ -128,8 +128,13 @@ fn judgement(judged: &JudgementStatus) -> String {
     format!("{calls} (threshold {failed_needed}) on {}{open}{good}", hosts(failing_hosts))
 }
 
-/// The span that was judged, the longest where nothing was.
+/// The span that was judged. It is the longest where nothing was, and while hosts probe, because only that has probes.
 fn judged_span(service: &ServiceStatus) -> usize {
+    let own = service.cluster.as_ref().and_then(|cluster| cluster.opening.as_ref()).map(|opening| opening.phase);
+    let mut of_peers = service.peers.iter().filter_map(|peer| peer.opening).map(|opening| opening.phase);
+    if own.map_or_else(|| of_peers.any(|phase| phase == Phase::HalfOpen), |phase| phase == Phase::HalfOpen) {
+        return SPANS_MS.len() - 1;
+    }
     let judged = service.cluster.as_ref().map(|cluster| cluster.judged.span_ms);
     SPANS_MS.iter().position(|span| judged == Some(*span)).unwrap_or(SPANS_MS.len() - 1)
 }

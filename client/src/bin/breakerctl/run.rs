@@ -69,8 +69,10 @@ async fn refused(client: &Client, run: &Run, rejected: &Rejected, output: &Outpu
             };
             let (kind, answered) = (FallbackKind::Degraded, u64::from(exit.code() == 0));
             let used = FallbackUse { service: run.service.clone(), kind, tried: 1, answered };
-            // A lost report only leaves one fallback uncounted.
-            let _ = client.report_fallbacks(vec![used]).await;
+            if !rejected.is_drill() {
+                // A lost report only leaves one fallback uncounted.
+                let _ = client.report_fallbacks(vec![used]).await;
+            }
             exit
         }
     };

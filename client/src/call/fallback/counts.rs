@@ -38,9 +38,7 @@ impl FallbackCounters {
 
     /// Counts an attempt. The first is reported at once, later ones at most once a second.
     pub(super) fn note(&self, kind: FallbackKind, succeeded: bool) {
-        let counted = &self.kinds[kind as usize];
-        counted.tried.fetch_add(1, Ordering::Relaxed);
-        counted.succeeded.fetch_add(succeeded.into(), Ordering::Relaxed);
+        self.add(kind, succeeded);
         // If another thread holds the lock, its report or the next one includes this attempt.
         if let Ok(mut reported) = self.reported.try_lock()
             && reported.at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL)
@@ -48,6 +46,20 @@ impl FallbackCounters {
             reported.at = Some(Instant::now());
             self.send_reports(&mut reported);
         }
+    }
+
+    /// Counts an attempt that a drill caused. The agent is not told, because its history is of real outages.
+    pub(super) fn note_unreported(&self, kind: FallbackKind, succeeded: bool) {
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        self.add(kind, succeeded);
+        let count = &mut reported.counts[kind as usize];
+        *count = FallbackCount { tried: count.tried + 1, succeeded: count.succeeded + u64::from(succeeded) };
+    }
+
+    fn add(&self, kind: FallbackKind, succeeded: bool) {
+        let counted = &self.kinds[kind as usize];
+        counted.tried.fetch_add(1, Ordering::Relaxed);
+        counted.succeeded.fetch_add(succeeded.into(), Ordering::Relaxed);
     }
 
     pub(super) fn count(&self, kind: FallbackKind) -> FallbackCount {

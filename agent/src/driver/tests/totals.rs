@@ -1,0 +1,161 @@
+//! Totals, history and incidents follow the calls, whatever the breaker does with them.
+
+use breaker_client::wire::{Cost, Figures, IncidentReport, Outcome, Used};
+
+use super::*;
+use crate::page::Page;
+
+const QUICK: &str = "circuit_breaker: {ramp: off, degraded_mode: on, recovery_timeout: 10s, backoff: {jitter: none}}";
+
+impl Stand {
+    fn batch(&mut self, client: &mut Client, service: &str, call: CallReport, calls: u32) {
+        let answer = self.ask(client, Request::ReportBatch { entries: vec![entry(service, call, calls)] });
+        assert!(matches!(answer, Response::Reported(_)), "{answer:?}");
+    }
+
+    fn page_reader(&mut self, service: &str) -> Client {
+        self.driver.engine.outlets.page.get_or_insert_with(|| Page::create().unwrap());
+        let mut client = self.connect(Some(USER));
+        assert!(matches!(self.ask(&mut client, Request::Locate { service: service.into() }), Response::Located(_)));
+        client
+    }
+
+    fn figures(&mut self, client: &mut Client) -> Figures {
+        match self.ask(client, Request::Past { service: Some(S.into()), cluster: false }) {
+            Response::Past(page) => page.stretches[0].figures,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn incident_reports(&mut self, client: &mut Client) -> Vec<IncidentReport> {
+        match self.ask(client, Request::Incidents { service: Some(S.into()), cluster: false }) {
+            Response::Incidents(page) => page.incidents,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Waits for Open to end, and closes the breaker with good probes.
+    fn recover(&mut self, client: &mut Client) {
+        self.pass(10 * SECOND);
+        for _ in 0..3 {
+            let permit = self.granted(client, S);
+            self.report(client, permit, CallReport::success());
+        }
+        assert_eq!(self.service(client, S).state, State::Closed);
+    }
+
+    fn reject(&mut self, client: &mut Client, service: &str, calls: u32) {
+        (0..calls).for_each(|_| assert!(matches!(self.acquire(client, service), Response::Rejected(_))));
+    }
+
+    /// Rejected calls by cause: own, cluster, hearsay, operator.
+    fn rejections(&self) -> [u64; 4] {
+        self.driver.queries().measures(self.now, None).services[0].outage_stats.refused
+    }
+}
+
+#[test]
+fn late_outcomes_of_the_page_count_everywhere_but_trip_no_instance() {
+    let (mut stand, instance) = (Stand::with(QUICK), "payments/10.0.0.5:80");
+    let mut client = stand.page_reader(instance);
+    stand.trip(&mut client, S);
+    stand.batch(&mut client, instance, CallReport::of(Outcome::Timeout), 90);
+    let status = stand.service(&mut client, instance);
+    assert_eq!((status.state, status.window.total, status.dropped), (State::Closed, 0, 90));
+    let figures = stand.figures(&mut client);
+    assert_eq!((figures.calls, figures.failed), (100, 100));
+    assert_eq!(stand.incident_reports(&mut client)[0].cost.failed, 100);
+}
+
+#[test]
+fn a_call_that_outlasts_its_incident_still_counts_in_it() {
+    let mut stand = Stand::with(QUICK);
+    let mut client = stand.connect(Some(USER));
+    let permit = stand.granted(&mut client, S);
+    stand.trip(&mut client, S);
+    stand.recover(&mut client);
+    stand.pass(SECOND);
+    stand.report(&mut client, permit, CallReport::of(Outcome::Timeout));
+    stand.trip(&mut client, S);
+    let failed: Vec<u64> = stand.incident_reports(&mut client).iter().map(|report| report.cost.failed).collect();
+    assert_eq!(failed, [10, 11]);
+}
+
+#[test]
+fn throttled_calls_are_failed_and_those_that_the_policy_ignores_are_not() {
+    let mut stand = Stand::with("circuit_breaker: {ignore: [http_404]}");
+    let mut client = stand.connect(Some(USER));
+    stand.batch(&mut client, S, CallReport::of(Outcome::Throttled), 20);
+    stand.batch(&mut client, S, CallReport::failure("http_404"), 5);
+    let figures = stand.figures(&mut client);
+    assert_eq!((figures.calls, figures.failed), (25, 20));
+    assert_eq!(stand.incident_reports(&mut client)[0].cost.failed, 20);
+}
+
+#[test]
+fn an_override_that_rejects_calls_is_an_incident_but_no_trip() {
+    let mut stand = Stand::with(QUICK);
+    let mut root = stand.connect(Some(0));
+    stand.batch(&mut root, S, CallReport::failure("http_503"), 2);
+    stand.ask(&mut root, operate(S, WireAction::ForceOpen));
+    assert_eq!(stand.incident_reports(&mut root), []);
+    stand.pass(SECOND);
+    stand.reject(&mut root, S, 20);
+    stand.pass(SECOND);
+    stand.ask(&mut root, operate(S, WireAction::ForceClose));
+    // A client reports the page's last rejections a moment later.
+    stand.pass(SECOND / 10);
+    let services = vec![Used { service: S.into(), granted: 0, rejected: 4, under_way: 0 }];
+    stand.ask(&mut root, Request::TellUsed { services });
+    let [IncidentReport { incident, cost, .. }] = &stand.incident_reports(&mut root)[..] else { panic!("not one") };
+    assert_eq!((incident.lasted_ms, incident.recovered, &incident.noticed_by), (Some(2_000), false, &None));
+    assert_eq!((*cost, stand.rejections()), (Cost { failed: 0, refused: 24, spared_ppm: 0 }, [0, 0, 0, 24]));
+    let figures = stand.figures(&mut root);
+    assert_eq!((figures.refused, figures.trips, figures.recovered), (24, 0, 0));
+}
+
+#[test]
+fn rejections_by_the_concurrency_limit_are_in_the_metrics() {
+    let mut stand = Stand::with("circuit_breaker: {max_concurrent: 1}");
+    let mut client = stand.connect(Some(USER));
+    stand.granted(&mut client, S);
+    stand.reject(&mut client, S, 3);
+    assert_eq!((stand.rejections(), stand.incident_reports(&mut client)), ([3, 0, 0, 0], vec![]));
+}
+
+#[test]
+fn the_incidents_of_a_service_include_its_instances_and_no_namesake() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(Some(USER));
+    for service in ["payments/10.0.0.5:80", "payments-eu"] {
+        stand.trip(&mut client, service);
+        stand.reject(&mut client, service, 7);
+    }
+    let reports = stand.incident_reports(&mut client);
+    let listed: Vec<_> = reports.iter().map(|report| (report.incident.service.as_str(), report.cost.refused)).collect();
+    assert_eq!((listed, stand.figures(&mut client).refused), (vec![("payments/10.0.0.5:80", 7)], 7));
+}
+
+#[test]
+fn the_death_of_a_degraded_service_is_timed_from_its_last_success() {
+    let mut stand = Stand::with(QUICK);
+    let mut client = stand.connect(Some(USER));
+    stand.trip(&mut client, S);
+    stand.recover(&mut client);
+    let step = SECOND / 10;
+    for call in 0..600 {
+        stand.pass(step);
+        let report =
+            if call % 5 == 1 || call % 5 == 3 { CallReport::failure("http_503") } else { CallReport::success() };
+        stand.batch(&mut client, S, report, 1);
+    }
+    assert_eq!(stand.service(&mut client, S).reason.unwrap().code, "degraded");
+    let mut failed = 0;
+    while stand.service(&mut client, S).state == State::Closed {
+        stand.pass(step);
+        stand.batch(&mut client, S, CallReport::failure("connect"), 1);
+        failed += 1;
+    }
+    let latest = stand.incident_reports(&mut client).remove(0);
+    assert_eq!((latest.cost.failed, latest.incident.noticed_ms), (failed, Some((failed - 1) * 100)));
+}
