@@ -129,7 +129,7 @@ fn a_file_may_need_what_is_given_beside_it_and_empty_variables_are_not_set() {
         Ended::of(command.args(["config", "show", "--config", text(&config)]).args(listen))
     };
     let alone = show(&[]);
-    assert!(alone.code == 2 && alone.err.contains("10.0.0.8:7373 is beyond loopback"), "{alone:?}");
+    assert!(alone.code == 2 && alone.err.contains("10.0.0.8:7373 is not on loopback"), "{alone:?}");
     let together = show(&["--gossip-listen", "10.0.0.7:7373"]).well();
     assert!(together.out.contains("10.0.0.7:7373") && together.out.contains("10.0.0.8:7373"), "{together:?}");
 }

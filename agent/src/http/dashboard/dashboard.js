@@ -76,7 +76,11 @@ function draw() {
   $("notices").replaceChildren(...notices.map((notice) => element("li", notice.text)));
   $("notices").hidden = notices.length === 0;
 
-  const states = { obeys: "follows the agent", out_of_touch: "is out of contact", disobeys: "forwards rejected calls" };
+  const states = {
+    obeys: "is enforcing",
+    out_of_touch: "has stopped contacting the agent",
+    disobeys: "forwards calls that should be rejected",
+  };
   const names = { haproxy: "HAProxy", envoy: "Envoy", nginx: "nginx" };
   const what = (proxy) => `${names[proxy.proxy]} ${states[proxy.state]}`;
   $("proxies").replaceChildren(...[...new Set(proxies.map(what))].map((said) => {

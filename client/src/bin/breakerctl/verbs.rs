@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, EventsDocument};
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
-use breaker_client::text::visible;
+use breaker_client::text::{percent, visible};
 use breaker_client::wire::{Action, DetailsPage, Failure, FailureCode, WithPeers};
 use breaker_client::{AskError, Client, Connector, Options};
 use futures_util::StreamExt;
@@ -22,6 +22,7 @@ use super::args::{self, Cli, Format, Report, Verb};
 use super::details::StatusView;
 use super::exit::{CliError, Exit};
 use super::output::{Output, Reader};
+use super::view::FULLY_ENFORCED_PPM;
 use super::{access, details, drill, history, incidents, keys, members, report, status, status_detail, top, view};
 
 /// Creates a client from the flags.
@@ -226,7 +227,8 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
     let request = client.apply(operation.clone(), verb.reach());
     let (details, applied) = with_details(client, &operation.service, request, output).await?;
     let operated = view::operated_document(&operation, details.services.first());
-    let text = |screen| view::operated(&operation, verb.reach(), &applied, screen);
+    let enforced_ppm = details.services.first().map_or(FULLY_ENFORCED_PPM, |details| details.enforced_ppm);
+    let text = |screen| view::operated(&operation, verb.reach(), &applied, enforced_ppm, screen);
     output.answer(text, &AppliedDocument { operated, applied: &applied })?;
     if let Some(why) = &applied.isolated {
         output.note(&format!(
@@ -237,6 +239,13 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
         output.note(&format!("warning: {why}"));
     }
     note_unknown(&operation.service, &details, output);
+    if operation.action == Action::ForceOpen && enforced_ppm < FULLY_ENFORCED_PPM {
+        output.note(&format!(
+            "warning: this host's policy for {} has enforce: {}, which also applies to force-open",
+            visible(&operation.service),
+            percent(Some(enforced_ppm))
+        ));
+    }
     if operation.action == Action::Deploy {
         note_missing_baseline(client, &operation.service, output).await;
     }

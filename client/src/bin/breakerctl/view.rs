@@ -55,8 +55,16 @@ pub(crate) fn receipt(receipt: &Receipt) -> &'static str {
     }
 }
 
-/// What an operator's action did.
-pub(crate) fn operated(operation: &Operation, reach: Reach, applied: &Applied, screen: Screen) -> String {
+pub(crate) const FULLY_ENFORCED_PPM: u32 = 1_000_000;
+
+/// Describes the effect of an operator's command on a service whose policy enforces this share of rejections.
+pub(crate) fn operated(
+    operation: &Operation,
+    reach: Reach,
+    applied: &Applied,
+    enforced_ppm: u32,
+    screen: Screen,
+) -> String {
     let service = visible(&operation.service);
     let what = match operation.action {
         Action::ForceOpen => format!("{service} is forced open"),
@@ -67,6 +75,8 @@ pub(crate) fn operated(operation: &Operation, reach: Reach, applied: &Applied, s
         Action::Deploy => format!("Deploy of {service} announced"),
     };
     let effect = match operation.action {
+        Action::ForceOpen if enforced_ppm == 0 => ", but shadow mode rejects no calls",
+        Action::ForceOpen if enforced_ppm < FULLY_ENFORCED_PPM => ", but only a share of the calls is rejected",
         Action::ForceOpen => ": all calls are rejected",
         Action::Disable => ": all calls are allowed and none is recorded",
         Action::MetricsOnly => ": all calls are allowed and recorded",

@@ -7,7 +7,7 @@ fn service(state: State, recovery: Option<Recovery>) -> ServiceStatus {
     ServiceStatus {
         state,
         since_ms: 2_000,
-        reason: Some(reason("recovery timeout over, probing")),
+        reason: Some(reason("recovery timeout expired, probing")),
         recovery,
         window: WindowStatus { total: 40, failed: 3, ..WindowStatus::default() },
         ..ServiceStatus::uncalled("payments")
@@ -48,7 +48,7 @@ fn a_service_that_is_probed_still_says_why_it_was_opened() {
         change(90_000, State::Closed, State::Open, "an older trouble"),
         change(80_000, State::HalfOpen, State::Closed, "3 probes decided for closing"),
         change(8_000, State::Closed, State::Open, "10 failures in a row (limit 10)"),
-        change(5_000, State::Open, State::HalfOpen, "recovery timeout over, probing"),
+        change(5_000, State::Open, State::HalfOpen, "recovery timeout expired, probing"),
         change(4_000, State::HalfOpen, State::Open, "a probe failed"),
     ];
     assert_eq!(

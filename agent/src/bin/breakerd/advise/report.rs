@@ -83,7 +83,7 @@ impl<'a> Report<'a> {
         let line = |[failed, spared, lost, trips, false_trips]: [String; 5], policy: &str| {
             format!("{failed:>9} {spared:>9} {lost:>9} {trips:>6} {false_trips:>6}  {policy}\n")
         };
-        let mut table = line(["FAILED", "SPARED", "LOST", "TRIPS", "FALSE"].map(str::to_owned), "POLICY");
+        let mut table = line(["FAILED", "AVOIDED", "LOST", "TRIPS", "FALSE"].map(str::to_owned), "POLICY");
         table += &line([&self.calls.bad.total().to_string(), "-", "-", "-", "-"].map(str::to_owned), "no breaker");
         for (policy, Verdict { failed, spared, lost, trips, false_trips, .. }) in self.rows() {
             table += &line([failed, spared, lost, trips, false_trips].map(|count| count.to_string()), policy);

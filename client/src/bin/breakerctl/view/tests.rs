@@ -112,6 +112,7 @@ fn an_action_says_what_it_did_and_for_how_long() {
             &Operation { service: "a".into(), action, lasting, reason: None },
             Reach::Host,
             &Applied::new(&[], &[], &[]),
+            FULLY_ENFORCED_PPM,
             PLAIN,
         )
     };
@@ -121,6 +122,14 @@ fn an_action_says_what_it_did_and_for_how_long() {
     );
     assert!(of(Action::MetricsOnly, None).starts_with("a is in metrics-only mode on this host with no expiry:"));
     assert_eq!(of(Action::ForceClose, None), "The breaker of a is closed on this host; any override is removed.\n");
+}
+
+#[test]
+fn force_open_does_not_claim_rejections_that_the_policy_does_not_enforce() {
+    let operation = Operation { service: "a".into(), action: Action::ForceOpen, lasting: None, reason: None };
+    let of = |enforced_ppm| operated(&operation, Reach::Host, &Applied::new(&[], &[], &[]), enforced_ppm, PLAIN);
+    assert!(of(0).contains("shadow mode rejects no calls"), "{}", of(0));
+    assert!(of(250_000).contains("only a share"), "{}", of(250_000));
 }
 
 #[test]
