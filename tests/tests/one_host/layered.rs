@@ -172,10 +172,10 @@ fn of_calls_refused_by_half_exactly_half_go_however_they_are_made() {
 #[test]
 fn the_examples_do_what_they_say() {
     let said: [(&str, &[&str]); 4] = [
-        ("guarded_http", &["503", "refused", "200", "refused"]),
-        ("with_hyper", &["503", "refused"]),
+        ("guarded_http", &["503", "rejected", "200", "rejected"]),
+        ("with_hyper", &["503", "rejected"]),
         ("with_axum", &["502", "503 Service Unavailable, again in", "200"]),
-        ("with_tonic", &["Unavailable, out of order", "refused"]),
+        ("with_tonic", &["Unavailable, out of order", "rejected"]),
     ];
     for (name, expected) in said {
         let agent = Agent::alone("");

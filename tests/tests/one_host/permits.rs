@@ -97,7 +97,7 @@ fn a_lease_that_runs_out_counts_nowhere_in_closed_and_its_permit_is_no_more() {
     });
     let late = agent.ctl(&["report", "demo", "failure", "--permit", &permit]);
     assert_eq!(late.code, 14, "{late:?}");
-    assert!(late.err.contains("lease"), "{late:?}");
+    assert!(late.err.contains("expired"), "{late:?}");
     assert_eq!(agent.service("demo").window.total, 0);
 }
 

@@ -191,7 +191,7 @@ fn an_access_log_shows_which_policy_would_have_served_best() {
     let path = log.to_str().unwrap();
     let text = run(&[path]).well().out;
     assert!(
-        text.starts_with("service: 6000 calls in 9m, 1000 failed\n") && text.contains("\nbest: circuit_breaker: {"),
+        text.starts_with("service: 6000 calls in 10m, 1000 failed\n") && text.contains("\nbest: circuit_breaker: {"),
         "{text}"
     );
     let document = run(&[path, "--format", "json"]).well().json();

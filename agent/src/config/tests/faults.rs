@@ -344,8 +344,8 @@ fn durations_as_other_programs_write_them_are_answered_with_ours() {
         let expected = "circuit_breaker.recovery_timeout: expected a duration such as 30s";
         one(&format!("{{recovery_timeout: '{text}'}}"), &format!("{expected}, got '{text}' (write {here})"));
     }
-    let month = "circuit_breaker.recovery_timeout: expected a duration such as 30s, got '5M' (M could be minutes or months: \
-                 write m for minutes, or days as d)";
+    let month = "circuit_breaker.recovery_timeout: expected a duration such as 30s, got '5M' (M could mean minutes or months: \
+                 use m for minutes, or d for days)";
     one("{recovery_timeout: 5M}", month);
 }
 

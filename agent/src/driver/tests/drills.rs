@@ -162,7 +162,7 @@ fn it_ends_when_calls_really_fail_when_a_host_is_gone_and_on_a_word() {
 
     stand.ask(&mut operator, drill(ALL));
     assert_eq!(refused(&stand.ask(&mut app, Request::EndDrill)), FailureCode::NotPermitted);
-    assert_eq!(why(newest(stand.ask(&mut operator, Request::EndDrill))), "user 999 ended it on me");
+    assert_eq!(why(newest(stand.ask(&mut operator, Request::EndDrill))), "stopped by user 999 on me");
     assert_eq!(reason(&stand.acquire(&mut app, S)), None);
 }
 
