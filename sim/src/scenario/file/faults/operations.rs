@@ -37,7 +37,7 @@ pub(super) fn operator<'a>(
     match (action, line.found("for"), section.found("service")) {
         (None, _, Some(service)) => service.complain(reader.findings, format!("{name} takes no service")),
         (Some(Action::Deploy), None, _) => {
-            reader.line.complain(reader.findings, "expected the key for: a deploy needs a duration")
+            reader.line.complain(reader.findings, "expected the key for: a deploy needs a duration");
         }
         (_, Some(length), _) if !action.is_some_and(Action::holds) => {
             length.complain(reader.findings, format!("{name} has no duration"));
