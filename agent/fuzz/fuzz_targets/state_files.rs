@@ -56,7 +56,7 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         [b'r', text @ ..] => drop(Keyring::parse(&String::from_utf8_lossy(text))),
         [b'k', changes @ ..] => {
             if let Some(mut ring) = Ring::restored(&KEYRING, &String::from_utf8_lossy(changes)) {
-                let _ = (ring.keyring(), ring.word(true), ring.choose(ring.seals()), ring.changes());
+                let _ = (ring.keyring(), ring.status(true), ring.choose(ring.seals()), ring.changes());
             }
         }
         _ => {}
