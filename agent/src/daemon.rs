@@ -39,6 +39,7 @@ use crate::seal::keyring::Ring;
 use crate::socket::listener::Listener;
 use crate::socket::server;
 use crate::socket::session::Links;
+use crate::views::Views;
 use crate::{http, proxies};
 
 pub use self::persistence::Persistence;
@@ -162,7 +163,14 @@ pub async fn run<L: Listener>(
         None => (state, None),
     };
     let mut driver = spawn_owned(driver::run(state, clock, received));
-    let links = Links { mailbox: mailbox.clone(), counters: counters.clone(), shutdown: stop.clone(), page: shared };
+    let views = Views::new(&mailbox);
+    let links = Links {
+        mailbox: mailbox.clone(),
+        counters: counters.clone(),
+        shutdown: stop.clone(),
+        page: shared,
+        views: views.clone(),
+    };
     let mut server = spawn_owned(server::run(listener, links));
     let _tuning = spawn_owned(tune(shown.clone(), mailbox.clone(), stop.clone()));
     let web = http::Links {
@@ -171,6 +179,7 @@ pub async fn run<L: Listener>(
         config: shown.clone(),
         identity: identity.clone(),
         counters: counters.clone(),
+        views,
     };
     let mut web = spawn_owned(http::run(http, web, stop.clone()));
     let _pinging = pinger.map(|pinger| spawn_owned(checks::run(pinger, pings, mailbox.clone(), stop.clone())));

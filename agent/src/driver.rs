@@ -32,6 +32,7 @@ mod reload;
 mod replication;
 mod requests;
 mod restart;
+mod views;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +57,7 @@ use crate::core::time::MonoTime;
 use crate::core::warnings::Warnings;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
+use crate::history::activity::Activity;
 use crate::mail::{ConnectionId, HistoryKind, Mail, PingRequest, Published, RaisedAlert, ToPeers};
 use crate::notices::Notices;
 use crate::observe::Observer;
@@ -74,6 +76,7 @@ use proxies::ProxyStates;
 use publish::PUBLISH_EVERY;
 use reload::{ReplyTo, Rollout};
 use restart::Saving;
+use views::AwaitedPages;
 
 /// The identity of this agent for one run.
 #[derive(Clone, Debug, Default)]
@@ -155,6 +158,8 @@ pub struct Driver {
     /// The gossip keys, if any are configured.
     keys: Option<Keys>,
     histories: Histories,
+    activity: Activity,
+    awaited_pages: AwaitedPages,
     drills: Drills,
     weekly_drills: WeeklySchedule,
     /// Policies chosen by automatic tuning.
@@ -258,6 +263,8 @@ impl Driver {
             acknowledgements: Acknowledgements::default(),
             keys: None,
             histories: Histories::default(),
+            activity: Activity::new(identity.born_ms),
+            awaited_pages: AwaitedPages::default(),
             drills: Drills::default(),
             weekly_drills: WeeklySchedule::default(),
             tuned: BTreeMap::new(),
@@ -371,6 +378,7 @@ impl Driver {
             Mail::Saved { revision, result } => self.finish_save(now, revision, result),
             Mail::Pinged { service, ended } => self.health_checks.pinged(&mut self.engine, now, &service, &ended),
             Mail::Proxy(proxy, mail) => self.serve_proxy(now, proxy, mail),
+            Mail::View(mail) => self.serve_view(now, mail),
             Mail::Gossip(news) => self.receive(now, news),
         }
         self.carry_out(now);
@@ -402,6 +410,7 @@ impl Driver {
     }
 
     fn advance(&mut self, now: MonoTime) {
+        self.activity.advance(now, self.engine.registry.services());
         let (registry, mut context) = self.engine.context(now);
         registry.advance(&mut context);
         self.advance_drill(now);

@@ -1,5 +1,9 @@
-//! What is recorded about services for people to read: metrics, figures over time, and incidents.
+//! What is recorded about services for people to read: metrics, figures over time, incidents, and the reports from
+//! which cluster views are built.
 
+pub mod activity;
+pub mod host_report;
+pub mod impact;
 pub mod incidents;
 pub mod metrics;
 pub mod series;

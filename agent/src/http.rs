@@ -9,6 +9,7 @@
 
 mod admission;
 mod capacity;
+mod cluster;
 mod connections;
 mod context;
 mod dashboard;
@@ -25,8 +26,6 @@ mod proxies;
 mod rights;
 mod routes;
 
-// The parsers, for the fuzz targets.
-
 use std::sync::Arc;
 
 use tokio::net::TcpListener;
@@ -38,6 +37,7 @@ use crate::counters::Counters;
 use crate::driver::Identity;
 use crate::mail::Mail;
 use crate::socket::listener::UnixSocket;
+use crate::views::Views;
 
 pub use capacity::CONNECTIONS_MAX;
 
@@ -66,11 +66,12 @@ pub struct Links {
     /// Names the operators, and the agent's own user, whose rights the token grants.
     pub identity: Identity,
     pub counters: Arc<Counters>,
+    pub views: Views,
 }
 
 /// Serves both listeners until `stop` is cancelled.
 pub async fn run(doors: Doors, links: Links, stop: CancellationToken) {
-    let Links { mailbox, happened, config, identity, counters } = links;
+    let Links { mailbox, happened, config, identity, counters, views } = links;
     let (envoy_log, logged) = mpsc::channel(1);
     let learning =
         stop.run_until_cancelled(crate::proxies::envoy::log::listen(logged, mailbox.clone(), Arc::clone(&counters)));
@@ -82,6 +83,7 @@ pub async fn run(doors: Doors, links: Links, stop: CancellationToken) {
         counters: Arc::clone(&counters),
         background: Arc::new(Mutex::new(())),
         envoy_log,
+        views,
     });
     let Doors { socket, address, connections_max } = doors;
     let table = ConnectionTable::new(connections_max.unwrap_or(usize::MAX), Arc::clone(&counters));

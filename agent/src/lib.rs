@@ -26,3 +26,4 @@ pub mod replay;
 pub mod seal;
 pub mod socket;
 pub mod storage;
+pub mod views;

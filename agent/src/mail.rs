@@ -4,6 +4,7 @@
 //! answers its clients `busy`, and waits before it reads on.
 
 mod proxies;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -25,11 +26,13 @@ use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::ProxyId;
 use crate::core::time::MonoTime;
 use crate::core::warnings::Waits;
+use crate::history::host_report::ReportMessage;
 use crate::history::metrics::MeasuresPage;
 use crate::seal::keyring::{KeyId, KeyringStatus, Ring};
 use crate::storage::saved::Saved;
 
 pub use self::proxies::{PermittedCall, ProxiedCalls, ProxyMail};
+pub use self::views::{Roster, RosterHost, ViewMail};
 
 /// One connection of a client, numbered by the server in order of arrival, never used twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +102,8 @@ pub enum Mail {
     Pinged { service: ServiceName, ended: Result<(), PingError> },
     /// A question or a report of a proxy.
     Proxy(ProxyId, ProxyMail),
+    /// A request for the material of a cluster view.
+    View(ViewMail),
     /// News from the cluster.
     Gossip(GossipNews),
 }
@@ -108,6 +113,7 @@ pub enum Mail {
 pub enum ToPeers {
     Question(PeerQuestion),
     Replication { to: Vec<SocketAddr>, message: Box<Replication> },
+    Report { to: SocketAddr, message: Box<ReportMessage> },
 }
 
 /// Asks all peers for their history of one service, or of all.
@@ -222,6 +228,8 @@ pub enum GossipNews {
     Override { relay: HostId, cluster_override: Box<ClusterOverride> },
     /// A message from a peer's override register.
     Replication { from: SocketAddr, message: Box<Replication> },
+    /// A peer's question for a cluster view, or its answer.
+    HostReport { from: SocketAddr, message: Box<ReportMessage> },
     /// A peer's keys.
     Keys { host: HostId, status: KeyringStatus },
     /// A peer's ping results for an unhealthy service; `None` withdraws them.

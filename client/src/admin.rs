@@ -47,6 +47,19 @@ impl Client {
         Queries(self)
     }
 
+    /// Fetches a cluster view; `None` if the agent's release has none.
+    ///
+    /// # Errors
+    /// [`AskError`] if there is no answer.
+    #[cfg(any(feature = "cli", feature = "_schema"))]
+    #[doc(hidden)]
+    pub async fn view<T: serde::de::DeserializeOwned>(
+        &self,
+        request: &crate::views::ViewRequest,
+    ) -> Result<Option<T>, AskError> {
+        crate::connection::view::fetch(self.connector(), request, self.deadline()).await
+    }
+
     /// Returns whether a call would be allowed, without changing any state.
     ///
     /// # Errors

@@ -57,6 +57,8 @@ mod options;
 pub mod queries;
 #[doc(hidden)]
 pub mod text;
+#[doc(hidden)]
+pub mod views;
 pub mod wire;
 
 #[cfg(feature = "http")]

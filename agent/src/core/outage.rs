@@ -5,6 +5,6 @@ mod cost;
 mod first_failure;
 mod stats;
 
-pub use cost::{Cost, HostState, Incident, IncidentsOf, Ledger};
-pub use first_failure::{Failures, FirstFailure, HealthBefore, KindFailures};
+pub use cost::{Cost, HostState, Incident, IncidentsOf, Ledger, Trigger};
+pub use first_failure::{Failures, FirstFailure, HealthBefore, KindFailures, OutageFailures};
 pub use stats::{CAUSES, FALLBACKS, OutageStats, RefusalCause, STATES};

@@ -36,6 +36,7 @@ pub struct Registry {
     cluster: Cluster,
     open_ends: OpenEnds,
     untracked: u64,
+    unenforced: u64,
     unisolated: u64,
     effects: Effects,
     /// Where the scans for unused and for abandoned services continue.
@@ -121,6 +122,7 @@ impl Registry {
             permits_max: settings.permits_max,
             open_ends: settings.open_ends,
             untracked: 0,
+            unenforced: 0,
             unisolated: 0,
             effects: Effects::default(),
             review_cursor: 0,
@@ -173,6 +175,11 @@ impl Registry {
     /// How often a call was let through without being tracked.
     pub fn untracked(&self) -> u64 {
         self.untracked
+    }
+
+    /// The number of calls without a permit that a fully enforced policy would have rejected.
+    pub fn unenforced(&self) -> u64 {
+        self.unenforced
     }
 
     /// Returns the time of the next timer.

@@ -139,6 +139,12 @@ impl Warnings {
         warned.filter(|(_, warning)| warning.exceeded.is_some()).map(|(name, _)| name.clone()).collect()
     }
 
+    /// The services that have named themselves when calling this one, each with the time of its last call.
+    pub fn callers(&self, service: &str) -> impl Iterator<Item = (&str, MonoTime)> {
+        let links = self.services.get(service).into_iter().flat_map(|service| &service.callers);
+        links.filter(|(caller, _)| !caller.is_empty()).map(|(caller, link)| (&**caller, link.last_call))
+    }
+
     pub fn is_warned(&self, service: &str) -> bool {
         self.warned.contains(service)
     }

@@ -69,6 +69,16 @@ impl Events {
         self.total += 1;
     }
 
+    /// The age of the oldest event, if earlier ones have been dropped.
+    pub(super) fn complete_for(&self, now: MonoTime) -> Option<Duration> {
+        self.last.front().filter(|_| self.total > self.last.len() as u64).map(|(at, _)| at.age(now))
+    }
+
+    /// The events of one service, newest first.
+    pub(super) fn of_service<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a (Moment, Event)> {
+        self.last.iter().rev().filter(move |(_, event)| service_of(event) == Some(name))
+    }
+
     pub(super) fn page(&self, now: MonoTime, wanted: EventFilter<'_>) -> Result<Response, Failure> {
         let service = wanted.service.map(answers::name).transpose()?;
         let limit = answers::page_limit(wanted.limit)?;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
+use breaker_client::views::{Period, ServiceImpact};
 use breaker_client::wire::{
-    Failure, FallbackUse, Figures, HistoryPage, Incident, IncidentsPage, Response, STRETCHES, Stretch,
+    Failure, FallbackUse, Figures, HistoryPage, Incident, IncidentReport, IncidentsPage, Response, STRETCHES, Stretch,
 };
 
 use super::Driver;
@@ -17,14 +18,17 @@ use crate::core::name::ServiceName;
 use crate::core::outage::{IncidentsOf, OutageStats};
 use crate::core::services::Service;
 use crate::core::time::MonoTime;
-use crate::history::incidents;
+use crate::history::host_report::HostHistory;
 use crate::history::series::{self, Series};
+use crate::history::{impact, incidents};
 use crate::mail::{HistoryAnswer, HistoryKind, PeerQuestion, ToPeers};
 
 /// The history of each service that has one.
 #[derive(Debug, Default)]
 pub(super) struct Histories {
     of: BTreeMap<ServiceName, Series>,
+    /// Only services that have had an outage have a history of their impact.
+    impact: BTreeMap<ServiceName, Series>,
     /// The last service sampled; `None` at the start of a round.
     last_sampled: Option<ServiceName>,
     /// The number of the latest history query.
@@ -53,6 +57,7 @@ impl Driver {
         let clock = self.engine.unix_ms(now);
         let Self { engine, ledger, histories, failures, .. } = self;
         engine.services().prune(&mut histories.of);
+        engine.services().prune(&mut histories.impact);
         let after = histories.last_sampled.take();
         for (index, view) in engine.services().views_after(after.as_ref()).enumerate() {
             if index == SAMPLED_MAX {
@@ -73,26 +78,54 @@ impl Driver {
         service: Option<&ServiceName>,
     ) -> HistoryAnswer {
         let reports = self.incidents(now, service.map_or(IncidentsOf::All, IncidentsOf::ServiceAndInstances));
+        let reports: Vec<IncidentReport> = reports.into_iter().map(|noted| noted.report).collect();
         if what == HistoryKind::Incidents {
             return HistoryAnswer::Incidents(IncidentsPage { hosts: 1, answered: 1, incidents: reports });
         }
         let incidents: Vec<Incident> = reports.into_iter().map(|report| report.incident).collect();
+        let stretches = self.stretches(now, service, incidents.iter());
+        HistoryAnswer::Figures(HistoryPage { hosts: 1, answered: 1, stretches, incidents })
+    }
+
+    /// This host's part of a history view.
+    pub(super) fn history_report(
+        &mut self,
+        now: MonoTime,
+        service: Option<&ServiceName>,
+        period: Period,
+    ) -> HostHistory {
+        let incidents = self.incidents(now, service.map_or(IncidentsOf::All, IncidentsOf::ServiceAndInstances));
+        let mut figures = self.stretches(now, service, incidents.iter().map(|noted| &noted.report.incident));
+        figures.retain(|stretch| period.contains(stretch));
+        let clock = self.engine.unix_ms(now);
+        let (mut impact, mut services) = (Vec::new(), Vec::new());
+        for (name, series) in selected(&self.histories.impact, service) {
+            let stretches: Vec<Stretch> = series.stretches(clock).filter(|stretch| period.contains(stretch)).collect();
+            if let Some(sum) = stretches.iter().map(|stretch| stretch.figures).reduce(Figures::and) {
+                services.push(ServiceImpact { service: name.to_string(), impact: impact::of(sum) });
+            }
+            impact.extend(stretches);
+        }
+        let impact = series::sum(impact).into_iter().map(|of| (of.ago, impact::of(of.figures))).collect();
+        HostHistory { figures, impact, services: impact::largest(services), incidents }
+    }
+
+    /// The history of a service and its instances, where most of its calls are counted, or of all services.
+    fn stretches<'a>(
+        &mut self,
+        now: MonoTime,
+        service: Option<&ServiceName>,
+        incidents: impl Iterator<Item = &'a Incident>,
+    ) -> Vec<Stretch> {
         let clock = self.engine.unix_ms(now);
         let Self { engine, ledger, histories, .. } = self;
         // Sample these services now, so that the totals agree with a follow-up query for any of them.
-        let asked = service.into_iter().flat_map(|name| engine.services().views_from(name.as_str()).take(SAMPLED_MAX));
-        let opened = incidents.iter().filter_map(|incident| engine.services().view(&incident.service));
-        for view in asked.chain(opened) {
+        let asked = service.into_iter().flat_map(|name| engine.services().views_from(name.as_str()));
+        let opened = incidents.filter_map(|incident| engine.services().view(&incident.service));
+        for view in asked.take(SAMPLED_MAX).chain(opened) {
             histories.note(clock, view, ledger.outage_stats_of(&view.name));
         }
-        // Include the service's instances, where most of its calls are counted.
-        let is_wanted = |name: &ServiceName| service.is_none_or(|service| name == service || service.is_above(name));
-        let from = service.map_or(Bound::Unbounded, |service| Bound::Included(service.clone()));
-        let after = histories.of.range((from, Bound::Unbounded));
-        let begins_alike = |name: &ServiceName| service.is_none_or(|of| name.as_str().starts_with(of.as_str()));
-        let wanted = after.take_while(|(name, _)| begins_alike(name)).filter(|(name, _)| is_wanted(name));
-        let stretches = series::sum(wanted.flat_map(|(_, history)| history.stretches(clock)));
-        HistoryAnswer::Figures(HistoryPage { hosts: 1, answered: 1, stretches, incidents })
+        series::sum(selected(&histories.of, service).flat_map(|(_, history)| history.stretches(clock)))
     }
 
     /// Answers a history query: at once for this host, or after the peers have answered for the cluster.
@@ -157,20 +190,24 @@ impl Driver {
 }
 
 impl Histories {
-    pub(super) fn saved(&self, service: &ServiceName) -> Option<Series> {
-        self.of.get(service).cloned()
+    /// A service's history of figures, and that of its impact.
+    pub(super) fn saved(&self, service: &ServiceName) -> (Option<Box<Series>>, Option<Box<Series>>) {
+        (self.of.get(service).cloned().map(Box::new), self.impact.get(service).cloned().map(Box::new))
     }
 
-    pub(super) fn restore(&mut self, service: ServiceName, history: Series) {
-        self.of.insert(service, history);
+    pub(super) fn restore(&mut self, service: &ServiceName, figures: Option<Box<Series>>, impact: Option<Box<Series>>) {
+        self.of.extend(figures.map(|series| (service.clone(), *series)));
+        self.impact.extend(impact.map(|series| (service.clone(), *series)));
     }
 
     fn note(&mut self, now: u64, view: &Service, outage_stats: Option<OutageStats>) {
-        let figures = figures(view, outage_stats.unwrap_or_default());
-        if let Some(history) = self.of.get_mut(&view.name) {
-            history.note(now, figures);
-        } else if figures != Figures::default() {
-            self.of.entry(view.name.clone()).or_default().note(now, figures);
+        let stats = outage_stats.unwrap_or_default();
+        for (all, figures) in [(&mut self.of, figures(view, stats)), (&mut self.impact, impact::figures(&stats))] {
+            if let Some(history) = all.get_mut(&view.name) {
+                history.note(now, figures);
+            } else if figures != Figures::default() {
+                all.entry(view.name.clone()).or_default().note(now, figures);
+            }
         }
     }
 
@@ -184,6 +221,18 @@ impl Histories {
         let [_, (hour, hours), (day, _), _] = STRETCHES;
         RecentCalls { hours: (1..hours).map(|ago| calls(hour, ago)).collect(), previous_day: calls(day, 1) }
     }
+}
+
+/// The series of a service and its instances, or of all services.
+fn selected<'a>(
+    all: &'a BTreeMap<ServiceName, Series>,
+    service: Option<&'a ServiceName>,
+) -> impl Iterator<Item = (&'a ServiceName, &'a Series)> {
+    let from = service.map_or(Bound::Unbounded, |service| Bound::Included(service.clone()));
+    let begins_alike = move |name: &ServiceName| service.is_none_or(|of| name.as_str().starts_with(of.as_str()));
+    let is_wanted = move |name: &ServiceName| service.is_none_or(|service| name == service || service.is_above(name));
+    let alike = all.range((from, Bound::Unbounded)).take_while(move |(name, _)| begins_alike(name));
+    alike.filter(move |(name, _)| is_wanted(name))
 }
 
 /// Merges the answers of several hosts, which are all of the same kind. `hosts` should have answered.

@@ -1,14 +1,13 @@
 //! Feeds `core/outage` with notices and refusals, and reads its incidents.
 
-use breaker_client::wire::IncidentReport;
-
 use super::Driver;
 use super::convert::outages as convert;
 use crate::core::breaker::notice::Notice;
 use crate::core::name::ServiceName;
 use crate::core::outage::{HostState, IncidentsOf};
+use crate::core::outcome::Call;
 use crate::core::time::MonoTime;
-use crate::history::incidents::INCIDENTS_MAX;
+use crate::history::incidents::{INCIDENTS_MAX, NotedIncident};
 
 impl Driver {
     pub(super) fn record_notice(&mut self, now: MonoTime, service: &ServiceName, notice: &Notice) {
@@ -22,9 +21,17 @@ impl Driver {
         self.engine.counters.failures_spared_ppm.add(spared_ppm);
     }
 
+    /// Records calls without a permit, if the registry's count of unenforced calls has risen from `before`.
+    pub(super) fn record_if_unenforced(&mut self, before: u64, service: &str, call: &Call, calls: u32) {
+        if self.engine.registry.unenforced() > before {
+            let took = call.duration.unwrap_or_default();
+            self.ledger.record_unenforced(self.engine.services(), service, call, took, calls);
+        }
+    }
+
     /// The recent incidents of these services, newest first.
-    pub(super) fn incidents(&self, now: MonoTime, of: IncidentsOf<'_>) -> Vec<IncidentReport> {
+    pub(super) fn incidents(&self, now: MonoTime, of: IncidentsOf<'_>) -> Vec<NotedIncident> {
         let incidents = self.ledger.incidents(of, &self.failures, INCIDENTS_MAX);
-        incidents.into_iter().map(|(service, incident)| convert::report(now, service, incident)).collect()
+        incidents.into_iter().map(|(service, incident)| convert::noted(now, service, incident)).collect()
     }
 }

@@ -174,8 +174,9 @@ impl Driver {
 
     /// Consumes a permit and records its call's outcome. Returns `None` if the permit is not outstanding.
     fn end_call(&mut self, now: MonoTime, asker: Asker<'_>, permit: PermitId, call: &Call) -> Option<ReportFate> {
-        let (service, since) =
-            (self.engine.registry.service_of(permit)?.clone(), self.engine.registry.permits().peek(permit)?.since);
+        let service = self.engine.registry.service_of(permit)?.clone();
+        let (since, is_unenforced) =
+            self.engine.registry.permits().peek(permit).map(|of| (of.since, of.is_unenforced))?;
         let (_, mut context) = self.engine.context_for(now, asker.caller());
         let ended = self
             .drills
@@ -187,6 +188,10 @@ impl Driver {
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let fate = registry.report(&mut context, permit, &call).ok()?;
         self.watch_latency(now, asker, service.as_str(), &call, 1);
+        if is_unenforced {
+            let took = call.duration.unwrap_or(out);
+            self.ledger.record_unenforced(self.engine.services(), service.as_str(), &call, took, 1);
+        }
         if let Some(before) = before {
             self.failures.note(self.engine.services(), now, &before, &call, 1);
             if fate == ReportFate::Dropped {
@@ -243,7 +248,9 @@ impl Driver {
         let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
         let before = HealthBefore::of(self.engine.services(), now, service, &call);
         let (registry, mut context) = self.engine.context(now);
+        let unenforced = registry.unenforced();
         let is_late = registry.report_if_late(&mut context, service, &call, calls);
+        self.record_if_unenforced(unenforced, service, &call, calls);
         if let Some(before) = before.filter(|_| is_late) {
             self.failures.note(self.engine.services(), now, &before, &call, calls);
         }
@@ -302,7 +309,9 @@ impl Driver {
         let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
         let before = HealthBefore::of(self.engine.services(), now, service, &call);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
+        let unenforced = registry.unenforced();
         let counted = registry.report_unasked(&mut context, service, &call, calls)?;
+        self.record_if_unenforced(unenforced, service, &call, calls);
         self.watch_latency(now, asker, service, &call, calls);
         if let Some(before) = before {
             self.failures.note(self.engine.services(), now, &before, &call, calls);

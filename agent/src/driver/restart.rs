@@ -116,6 +116,7 @@ impl Driver {
         self.update_storage_notices(MonoTime::START);
         if let Some(saved) = saved {
             self.restore(saved, away);
+            self.activity.skip_restored(self.engine.registry.services());
         }
         self
     }
@@ -128,11 +129,9 @@ impl Driver {
         self.events.restore(life, saved.told, saved.events, away);
         self.drills.restore(saved.drills.into_iter().map(|report| drills::restored(report, away)).collect());
         for mut service in saved.services {
-            let (history, incidents) = (service.past.take(), service.take_incidents());
+            let (history, impact, incidents) = (service.past.take(), service.impact.take(), service.take_incidents());
             let Some((kept, outage_stats)) = service.kept() else { continue };
-            if let Some(history) = history {
-                self.histories.restore(kept.service.clone(), *history);
-            }
+            self.histories.restore(&kept.service, history, impact);
             let incidents = incidents.into_iter().rev().map(|report| outages::restored(report, away));
             self.ledger.restore_incidents(self.engine.services(), &kept.service, kept.totals.ended.all(), incidents);
             if let Some(outage_stats) = outage_stats {
@@ -188,7 +187,7 @@ impl Driver {
     fn saved_service(&self, now: MonoTime, snapshot: &Snapshot) -> SavedService {
         let name = &snapshot.service;
         let mut service = SavedService::of(snapshot, self.ledger.outage_stats_of(name));
-        service.past = self.histories.saved(name).map(Box::new);
+        (service.past, service.impact) = self.histories.saved(name);
         service.with_incidents(self.incidents(now, IncidentsOf::Service(name)))
     }
 

@@ -1,7 +1,9 @@
-//! The query plane: direct messages that replicate overrides, and queries for the history of the whole cluster.
+//! The query plane: direct messages that replicate overrides, query the history of the whole cluster, and carry the
+//! reports of cluster views.
 //!
-//! The driver repeats replication messages that get lost. A query goes to every live peer. Peers that do not answer within [`ANSWERED_WITHIN`] are left out. The answers are
-//! only displayed, and only the requester waits for them.
+//! The driver repeats replication messages that get lost, and views repeat their questions. A history query goes to
+//! every live peer. Peers that do not answer within [`ANSWERED_WITHIN`] are left out. The answers are only displayed,
+//! and only the requester waits for them.
 //!
 //! ```text
 //! tag of the cluster, 4 | bincode
@@ -23,6 +25,7 @@ use super::socket::Inbound;
 use super::wire::digest::{decode, encode};
 use super::wire::overrides::WireReplication;
 use crate::core::name::ServiceName;
+use crate::history::host_report::ReportMessage;
 use crate::mail::{GossipNews, HistoryAnswer, HistoryKind, Mail, PeerQuestion, ToPeers};
 use crate::seal::{Plane, SealedTransport};
 
@@ -44,6 +47,7 @@ enum QueryMessage {
     Incidents { number: u64, service: Option<String> },
     IncidentsAnswer { number: u64, page: IncidentsPage },
     Replication(WireReplication),
+    Report(Box<ReportMessage>),
 }
 
 /// A query that awaits answers.
@@ -75,6 +79,7 @@ impl QueryTask {
                     ToPeers::Replication { to, message } => {
                         self.send(&to, &QueryMessage::Replication(WireReplication::of(*message))).await;
                     }
+                    ToPeers::Report { to, message } => self.send(&[to], &QueryMessage::Report(message)).await,
                 },
                 else => return,
             }
@@ -135,6 +140,9 @@ impl QueryTask {
                     let news = GossipNews::Replication { from: received.from, message: Box::new(message) };
                     let _ = self.news.try_send(Mail::Gossip(news));
                 }
+            }
+            Ok(QueryMessage::Report(message)) => {
+                let _ = self.news.try_send(Mail::Gossip(GossipNews::HostReport { from: received.from, message }));
             }
             Err(_malformed) => {}
         }

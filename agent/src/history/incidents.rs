@@ -3,6 +3,31 @@
 use std::collections::BTreeMap;
 
 use breaker_client::wire::{Incident, IncidentReport, IncidentsPage};
+use serde::{Deserialize, Serialize};
+
+/// An incident with what the binary protocol has no fields for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NotedIncident {
+    pub report: IncidentReport,
+    pub note: IncidentNote,
+}
+
+/// The state file stores this, so it may only gain optional fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IncidentNote {
+    pub origin: Option<Origin>,
+    /// Completed calls that a fully enforced policy would have rejected.
+    pub unenforced: u64,
+}
+
+/// What began an incident: the breaker's reason, and the most frequent kind of failure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub code: String,
+    pub text: String,
+    pub kind: Option<String>,
+}
 
 /// Merges the pages of several hosts into one.
 pub fn together(pages: Vec<IncidentsPage>) -> IncidentsPage {
@@ -11,37 +36,52 @@ pub fn together(pages: Vec<IncidentsPage>) -> IncidentsPage {
     IncidentsPage { hosts, answered, incidents }
 }
 
-/// Merges a service's overlapping incidents from different hosts. Returns the newest first.
+/// Like [`merge_noted`], for incidents without notes.
 pub fn merge_overlapping(hosts: Vec<Vec<IncidentReport>>) -> Vec<IncidentReport> {
-    // Each incident keeps the last host that reported it, so that one host's separate incidents stay separate.
-    let mut incidents: BTreeMap<String, Vec<(usize, IncidentReport)>> = BTreeMap::new();
-    for (host, mut reports) in hosts.into_iter().enumerate() {
+    let bare = |report| NotedIncident { report, note: IncidentNote::default() };
+    let merged = merge_noted(hosts.into_iter().map(|reports| reports.into_iter().map(bare).collect()));
+    merged.into_iter().map(|(report, _)| report).collect()
+}
+
+/// Merges a service's overlapping incidents from different hosts. Returns the newest first, each with the notes of its
+/// hosts in their order.
+pub fn merge_noted(hosts: impl Iterator<Item = Vec<NotedIncident>>) -> Vec<(IncidentReport, Vec<IncidentNote>)> {
+    let mut incidents: BTreeMap<String, Vec<Merged>> = BTreeMap::new();
+    for (host, mut reports) in hosts.enumerate() {
         // An override can follow an outage within moments, so several may overlap. The closest pairs are merged first.
-        reports.sort_by_cached_key(|report| {
+        reports.sort_by_cached_key(|NotedIncident { report, .. }| {
             let known = incidents.get(&report.incident.service).into_iter().flatten();
-            known.map(|(_, known)| apart(known, report)).min()
+            known.map(|known| apart(&known.report, report)).min()
         });
-        for report in reports {
+        for NotedIncident { report, note } in reports {
             let of_service = incidents.entry(report.incident.service.clone()).or_default();
             let is_it =
-                |(by, known): &&mut (usize, IncidentReport)| *by != host && is_same(&known.incident, &report.incident);
-            match of_service.iter_mut().filter(is_it).min_by_key(|(_, known)| apart(known, &report)) {
-                Some((by, known)) => {
-                    *by = host;
+                |known: &&mut Merged| known.last_host != host && is_same(&known.report.incident, &report.incident);
+            match of_service.iter_mut().filter(is_it).min_by_key(|known| apart(&known.report, &report)) {
+                Some(Merged { last_host, report: known, notes }) => {
+                    *last_host = host;
                     merge(&mut known.incident, report.incident);
                     known.first_cause = known.first_cause.take().or(report.first_cause);
                     known.cost = known.cost.and(report.cost);
+                    notes.push(note);
                 }
-                None => of_service.push((host, report)),
+                None => of_service.push(Merged { last_host: host, report, notes: vec![note] }),
             }
         }
     }
-    let mut incidents: Vec<IncidentReport> = incidents.into_values().flatten().map(|(_, report)| report).collect();
-    incidents.sort_by(|IncidentReport { incident: a, .. }, IncidentReport { incident: b, .. }| {
+    let mut incidents: Vec<_> = incidents.into_values().flatten().map(|merged| (merged.report, merged.notes)).collect();
+    incidents.sort_by(|(IncidentReport { incident: a, .. }, _), (IncidentReport { incident: b, .. }, _)| {
         a.ago_ms.cmp(&b.ago_ms).then_with(|| a.service.cmp(&b.service))
     });
     incidents.truncate(INCIDENTS_MAX);
     incidents
+}
+
+struct Merged {
+    /// The last host that reported it, so that one host's separate incidents stay separate.
+    last_host: usize,
+    report: IncidentReport,
+    notes: Vec<IncidentNote>,
 }
 
 /// The milliseconds between the first failures of two incidents. Hosts agree on those better than on the trip.

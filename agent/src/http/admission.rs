@@ -23,6 +23,8 @@ pub(super) enum Class {
     Scrape,
     /// A response that covers all services, and can take tens of megabytes.
     Listing,
+    /// The same for the whole cluster. It may wait for peers.
+    ClusterListing,
     /// Any other read.
     Lookup,
     EventStream,
@@ -59,6 +61,7 @@ impl Class {
             _ if request.method() == Method::POST => Self::Command,
             "/metrics" => Self::Scrape,
             "/v1/services" | "/v1/overview" | "/v1/config" => Self::Listing,
+            "/v1/cluster/services" | "/v1/cluster/hosts" => Self::ClusterListing,
             "/v1/events" if request.headers().get_all(ACCEPT).iter().any(accepts_stream) => Self::EventStream,
             _ => Self::Lookup,
         }
@@ -66,7 +69,7 @@ impl Class {
 
     /// Whether its queries give way to other work between pages.
     pub(super) fn is_background(self) -> bool {
-        matches!(self, Self::Scrape | Self::Listing | Self::Lookup | Self::EventStream)
+        matches!(self, Self::Scrape | Self::Listing | Self::ClusterListing | Self::Lookup | Self::EventStream)
     }
 }
 
@@ -113,11 +116,12 @@ fn accepts_stream(header: &HeaderValue) -> bool {
 }
 
 /// For each class, how many requests run at once and how many more may wait. These numbers bound the memory in use.
-const LIMITS: [(Class, usize, usize); 6] = [
+const LIMITS: [(Class, usize, usize); 7] = [
     (Class::ProxyLog, 16, 256),
     (Class::Command, 16, 64),
     (Class::Scrape, 4, 64),
     (Class::Listing, 2, 64),
+    (Class::ClusterListing, 4, 256),
     (Class::Lookup, 16, 256),
     (Class::EventStream, 128, 0),
 ];
@@ -146,6 +150,6 @@ mod tests {
         assert!(waited.is_ok());
         let counters = &admission.counters;
         let refused = [&counters.http_requests_refused, &counters.http_streams_refused, &counters.proxy_logs_dropped];
-        assert_eq!(refused.map(|count| count.value()), [4, 1, 1]);
+        assert_eq!(refused.map(|count| count.value()), [5, 1, 1]);
     }
 }

@@ -18,6 +18,7 @@ use crate::counters::Counters;
 use crate::history::metrics::Measures;
 use crate::mail::Mail;
 use crate::proxies::DriverHandle;
+use crate::views::Views;
 
 /// The state available to every handler.
 #[derive(Clone)]
@@ -31,6 +32,7 @@ pub(super) struct ApiContext {
     pub(super) background: Arc<Mutex<()>>,
     /// Receives Envoy's log records, with the user that sent them.
     pub(super) envoy_log: mpsc::Sender<(Option<u32>, Bytes)>,
+    pub(super) views: Views,
 }
 
 impl ApiContext {

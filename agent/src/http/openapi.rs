@@ -5,11 +5,13 @@ use breaker_client::documents::{
     AnswerDocument, AppliedDocument, ChangedKeysDocument, EventsDocument, ExplainedDocument, HistoryDocument,
     IncidentsDocument, StatusDocument,
 };
+use breaker_client::views::{HistoryView, HostsView, ServiceView, ServicesView};
 use breaker_client::wire::{KeysPage, Receipt, Reloaded};
 use schemars::generate::{SchemaGenerator, SchemaSettings};
 use schemars::{JsonSchema, Schema};
 use serde_json::{Map, Value, json};
 
+use super::cluster::{HistoryFilter, OneService, ServicesFilter};
 use super::documents::{Acquire, ChangeKeys, Members, Operate, PastOf, Report, ServicesQuery, Settings, Since};
 use super::overview::Overview;
 use super::payload::json as answer;
@@ -46,6 +48,20 @@ pub(super) fn openapi() -> Value {
     });
     path("/v1/services/{service}", "get", {
         reads::<ExplainedDocument<'_>>(all, "service", "The status of one service, with an explanation.", &[service])
+    });
+    path("/v1/cluster/services", "get", {
+        let parameters = parameters::<ServicesFilter>(all);
+        reads::<ServicesView>(all, "cluster_services", "The services of all hosts, the most urgent first.", &parameters)
+    });
+    path("/v1/cluster/service", "get", {
+        let parameters = parameters::<OneService>(all);
+        reads::<ServiceView>(all, "cluster_service", "One service on all hosts.", &parameters)
+    });
+    path("/v1/cluster/hosts", "get", reads::<HostsView>(all, "cluster_hosts", "The hosts of the cluster.", &[]));
+    path("/v1/cluster/history", "get", {
+        let parameters = parameters::<HistoryFilter>(all);
+        let what = "Figures, impact and incidents of all hosts over a period.";
+        reads::<HistoryView>(all, "cluster_history", what, &parameters)
     });
     path("/v1/overview", "get", reads::<Overview>(all, "overview", "A summary of all services.", &[]));
     path("/v1/members", "get", reads::<Members>(all, "members", "The members of the cluster.", &[]));
@@ -138,6 +154,11 @@ fn responses<T: JsonSchema>(all: &mut SchemaGenerator) -> Value {
 fn parameters<T: JsonSchema>(all: &mut SchemaGenerator) -> Vec<Value> {
     let schema: Schema = T::json_schema(all);
     let fields = schema.get("properties").and_then(Value::as_object).into_iter().flatten();
-    let parameter = |(name, schema): (&String, &Value)| json!({ "name": name, "in": "query", "description": schema["description"], "schema": schema });
+    let required = schema.get("required").and_then(Value::as_array);
+    let parameter = |(name, schema): (&String, &Value)| {
+        let is_required = required.is_some_and(|required| required.iter().any(|field| field == name));
+        let description = &schema["description"];
+        json!({ "name": name, "in": "query", "required": is_required, "description": description, "schema": schema })
+    };
     fields.map(parameter).collect()
 }

@@ -1,13 +1,15 @@
-//! The dashboard's overview: a few figures for each service, and the agent's notices.
+//! The overview: a few figures for each service of this host, the agent's notices, and the cluster's most urgent services.
 
 use std::time::Duration;
 
 use axum::extract::{Extension, State};
 use axum::response::Response as Answer;
+use breaker_client::views::ServicesView;
 use breaker_client::wire::{GossipHealth, HostProxy, Member, Presence, Quantiles, Reason, WarningStatus, WithPeers};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::cluster::SERVICES;
 use super::context::ApiContext;
 use super::payload::{json, off_thread};
 use super::problem::Problem;
@@ -24,8 +26,10 @@ pub(super) struct Overview {
     notices: Vec<Reason>,
     /// The proxies of all hosts, in order of host.
     proxies: Vec<HostProxy>,
-    /// In order of name.
+    /// This host's services, in order of name.
     services: Vec<Service>,
+    /// The services of all hosts, as `/v1/cluster/services` lists them by default.
+    cluster: ServicesView,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -78,6 +82,7 @@ pub(super) async fn overview(
     let (notices, proxies) =
         (context.queries(asker).notices().await?, context.queries(asker).mesh(None).await?.proxies);
     let services = context.measures(asker).await?;
+    let cluster = context.views.services(String::new(), SERVICES).await?;
     let overview = move || Overview {
         agent: Agent {
             node: agent.node,
@@ -91,6 +96,7 @@ pub(super) async fn overview(
         notices,
         proxies,
         services: services.iter().filter(|service| service.is_used()).map(Service::of).collect(),
+        cluster,
     };
     off_thread(move || json(&overview())).await
 }

@@ -27,15 +27,17 @@ use super::millis::Millis;
 use super::payload::{body, json, off_thread, query};
 use super::problem::Problem;
 use super::rights::Asker;
-use super::{dashboard, events, metrics, openapi, overview, proxies};
+use super::{cluster, dashboard, events, metrics, openapi, overview, proxies};
 use crate::config::Listing;
 use crate::core::name::ServiceName;
 
 pub(super) fn router(context: ApiContext) -> Router {
     Router::new()
-        .route("/", get(dashboard::page))
-        .route("/dashboard.css", get(dashboard::style))
-        .route("/dashboard.js", get(dashboard::script))
+        .merge(dashboard::routes())
+        .route("/v1/cluster/services", get(cluster::services))
+        .route("/v1/cluster/service", get(cluster::service))
+        .route("/v1/cluster/hosts", get(cluster::hosts))
+        .route("/v1/cluster/history", get(cluster::history))
         .route("/v1/overview", get(overview::overview))
         .route("/v1/services", get(services))
         .route("/v1/services/{*service}", get(service))
@@ -88,6 +90,7 @@ async fn service(
     let Path(service) = service.map_err(|wrong| Problem::invalid(wrong.body_text()))?;
     // HTTP clients are not told the names of local accounts.
     let explanation = context.queries(asker).explanation(&service, "").await?;
+    let explanation = explanation.with_cluster(context.views.service(&service).await?);
     json(&explanation.document(wall_clock()).ok_or_else(Problem::bug)?)
 }
 

@@ -1,18 +1,20 @@
 //! One connection of a client, from its hello to its end.
 //!
 //! A client says hello, the driver is told of the connection, client and driver converse (see `conversation`), and the
-//! driver is told that the connection is gone.
+//! driver is told that the connection is gone. A connection for a cluster view is served by `view` instead.
 //!
 //! **Invariant:** after a mail `Connected` exactly one `Gone` follows, after everything else of the connection, however
 //! the conversation ends: it is sent outside of what can panic or be cut short.
 
 mod conversation;
+mod view;
 
 use std::os::fd::OwnedFd;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use breaker_client::views::VIEWS_VERSION;
 use breaker_client::wire::{Greeting, HELLO_LEN, VERSIONS, VersionRange};
 use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -23,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::listener::Stream;
 use crate::counters::Counters;
 use crate::mail::{ConnectionId, Mail, OUTBOX_MAX};
+use crate::views::Views;
 
 pub use conversation::{IDLE_MAX, WRITE_STALL_MAX};
 
@@ -37,6 +40,7 @@ pub struct Links {
     pub shutdown: CancellationToken,
     /// The shared page, passed to every client whose stream can carry a file descriptor.
     pub page: Option<Arc<OwnedFd>>,
+    pub views: Views,
 }
 
 /// Whose connection it is.
@@ -54,6 +58,10 @@ pub struct ClientIdentity {
 pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Links, cut: CancellationToken) {
     let hello = greet(&mut stream, &links.counters);
     let Some(Some(version)) = links.shutdown.run_until_cancelled(hello).await else { return };
+    if version == VIEWS_VERSION {
+        links.shutdown.run_until_cancelled(view::serve(stream, &links.views)).await;
+        return;
+    }
 
     let ClientIdentity { connection, uid } = caller;
     let (answers, outbox) = mpsc::channel(OUTBOX_MAX);
@@ -88,6 +96,9 @@ async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<u16> {
     };
     if let Some(version) = VERSIONS.common(theirs) {
         return Some(version);
+    }
+    if theirs == (VersionRange { min: VIEWS_VERSION, max: VIEWS_VERSION }) {
+        return Some(VIEWS_VERSION);
     }
     counters.connections_no_common_version.one();
     let regret = Greeting::NoCommonVersion { agent_max: VERSIONS.max }.to_hello();

@@ -5,6 +5,7 @@
 //! drills           the finished drills
 //! events/N         64 events, from number 64 N on
 //! history/P/NAME   a part of a service's history, in the socket protocol's encoding
+//! impact/P/NAME    the same for what its breaker saved, or would have in shadow mode
 //! incidents/NAME   a service's incidents
 //! overrides/N      a shard of the override register
 //! saved_at         the wall-clock time of the last write
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::saved::{Saved, SavedService, SavedShard};
 use crate::core::fnv::Fnv;
+use crate::history::incidents::{IncidentNote, NotedIncident};
 use crate::history::series::PARTS;
 
 /// A record to write.
@@ -39,6 +41,14 @@ struct AgentRecord {
     ended: bool,
     life: u64,
     told: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct IncidentRecord {
+    #[serde(flatten)]
+    report: IncidentReport,
+    #[serde(default)]
+    note: IncidentNote,
 }
 
 /// Rebuilds the state from records in order of key.
@@ -75,12 +85,16 @@ pub(super) fn encode(mut page: Saved, has_agent: bool) -> Vec<Record> {
 
 fn encode_service(mut service: SavedService, at_ms: u64, records: &mut Vec<Record>) {
     let name = service.name.clone();
-    let parts = service.past.take().map(|past| past.parts()).into_iter().flatten().enumerate();
-    let parts = parts.filter(|(_, bytes)| !bytes.is_empty());
-    records.extend(parts.map(|(part, bytes)| Record::bytes(format!("history/{part}/{name}"), bytes.to_vec())));
-    let mut incidents = service.take_incidents();
+    for (prefix, series) in [("history", service.past.take()), ("impact", service.impact.take())] {
+        let parts = series.map(|series| series.parts()).into_iter().flatten().enumerate();
+        let parts = parts.filter(|(_, bytes)| !bytes.is_empty());
+        records.extend(parts.map(|(part, bytes)| Record::bytes(format!("{prefix}/{part}/{name}"), bytes.to_vec())));
+    }
+    let incidents = service.take_incidents().into_iter();
+    let mut incidents: Vec<_> =
+        incidents.map(|NotedIncident { report, note }| IncidentRecord { report, note }).collect();
     if !incidents.is_empty() {
-        incidents.iter_mut().for_each(|report| to_time(&mut report.incident.ago_ms, at_ms));
+        incidents.iter_mut().for_each(|record| to_time(&mut record.report.incident.ago_ms, at_ms));
         records.push(Record::json(format!("incidents/{name}"), &incidents));
     }
     // A time that is over stays zero, so that the record does not change.
@@ -133,15 +147,19 @@ impl Decoder {
                 events.iter_mut().for_each(|event| to_age(&mut event.ago_ms, at_ms));
                 self.saved.events.append(&mut events);
             }
-            ("history", rest) => {
+            (prefix @ ("history" | "impact"), rest) => {
                 let part = rest.split_once('/').and_then(|(part, name)| Some((part.parse().ok()?, name)));
                 let Some((part, name)) = part.filter(|(part, _)| *part < PARTS) else { return Ok(()) };
-                let past = self.service(name).past.get_or_insert_default();
-                past.restore_part(part, value).ok_or("invalid history record")?;
+                let service = self.service(name);
+                let series = if prefix == "history" { &mut service.past } else { &mut service.impact };
+                series.get_or_insert_default().restore_part(part, value).ok_or("invalid history record")?;
             }
             ("incidents", name) => {
-                let mut incidents: Vec<IncidentReport> = from_json(value)?;
-                incidents.iter_mut().for_each(|report| to_age(&mut report.incident.ago_ms, at_ms));
+                let mut records: Vec<IncidentRecord> = from_json(value)?;
+                records.iter_mut().for_each(|record| to_age(&mut record.report.incident.ago_ms, at_ms));
+                let incidents =
+                    records.into_iter().map(|IncidentRecord { report, note }| NotedIncident { report, note });
+                let incidents = incidents.collect();
                 let service = self.service(name);
                 *service = std::mem::take(service).with_incidents(incidents);
             }
@@ -156,7 +174,7 @@ impl Decoder {
                     *end = end.saturating_sub(at_ms);
                 }
                 let service = self.service(name);
-                read.past = service.past.take();
+                (read.past, read.impact) = (service.past.take(), service.impact.take());
                 *service = read.with_incidents(service.take_incidents());
             }
             _ => {}

@@ -20,6 +20,7 @@ use crate::core::calls::totals::{OutcomeCounts, Totals};
 use crate::core::cluster::overrides::{ClusterOverride, ShardSnapshot, ShardState, Subject};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::outage::OutageStats;
+use crate::history::incidents::{IncidentNote, NotedIncident};
 use crate::history::series::Series;
 use crate::override_wire;
 
@@ -67,6 +68,11 @@ pub struct SavedService {
     /// Its history over the last weeks.
     #[serde(skip_serializing)]
     pub past: Option<Box<Series>>,
+    /// The history of its impact.
+    #[serde(skip)]
+    pub impact: Option<Box<Series>>,
+    #[serde(skip)]
+    notes: Vec<IncidentNote>,
     #[serde(skip_serializing)]
     incidents: Vec<Incident>,
     /// The first cause and the cost of each incident.
@@ -175,6 +181,8 @@ impl SavedService {
             ],
             took: [known, took_us],
             past: None,
+            impact: None,
+            notes: Vec::new(),
             incidents: Vec::new(),
             costs: Vec::new(),
             troubles: outage_stats.map(SavedOutageStats::of),
@@ -192,17 +200,20 @@ impl SavedService {
         self.usual.as_mut().map(|baseline| &mut baseline.known_ms)
     }
 
-    pub fn with_incidents(self, reports: Vec<IncidentReport>) -> Self {
-        let parts = reports.into_iter().map(|report| (report.incident, (report.first_cause, report.cost)));
-        let (incidents, costs) = parts.unzip();
-        Self { incidents, costs, ..self }
+    pub fn with_incidents(self, noted: Vec<NotedIncident>) -> Self {
+        let split =
+            |NotedIncident { report, note }: NotedIncident| (report.incident, (report.first_cause, report.cost), note);
+        let (incidents, costs, notes) = noted.into_iter().map(split).collect();
+        Self { incidents, costs, notes, ..self }
     }
 
-    pub fn take_incidents(&mut self) -> Vec<IncidentReport> {
-        // Older files have no costs.
+    pub fn take_incidents(&mut self) -> Vec<NotedIncident> {
+        // Older files have no costs and no notes.
         let costs = std::mem::take(&mut self.costs).into_iter().chain(std::iter::repeat_with(Default::default));
+        let notes = std::mem::take(&mut self.notes).into_iter().chain(std::iter::repeat_with(Default::default));
         let incidents = std::mem::take(&mut self.incidents).into_iter().zip(costs);
-        incidents.map(|(incident, (first_cause, cost))| IncidentReport { incident, first_cause, cost }).collect()
+        let reports = incidents.map(|(incident, (first_cause, cost))| IncidentReport { incident, first_cause, cost });
+        reports.zip(notes).map(|(report, note)| NotedIncident { report, note }).collect()
     }
 
     /// Converts to a snapshot and outage statistics; `None` if the name is invalid.

@@ -20,7 +20,7 @@ use tokio::net::UnixStream;
 
 use super::socket_path::{Environment, SocketLocation, is_ours};
 use crate::error::AskError;
-use crate::wire::{Greeting, HELLO_LEN, VERSIONS};
+use crate::wire::{Greeting, HELLO_LEN, VERSIONS, VersionRange};
 
 /// A byte stream to an agent. What is written to it must go out without a flush.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -123,21 +123,33 @@ impl Connector {
         Self { open, service: service.map(Into::into), is_unix: true }
     }
 
-    /// Opens a stream and exchanges hellos on it.
+    /// Opens a stream for the binary protocol.
     pub(crate) async fn open(&self) -> Result<Welcomed, AskError> {
+        self.open_for(VERSIONS, |agent_max| {
+            AskError::protocol(format!(
+                "the agent supports protocol versions up to {agent_max}, but this client needs at least {}",
+                VERSIONS.min
+            ))
+        })
+        .await
+    }
+
+    /// Opens a stream and exchanges hellos on it. `unsupported` makes the error for an agent without these versions.
+    pub(crate) async fn open_for(
+        &self,
+        versions: VersionRange,
+        unsupported: fn(u16) -> AskError,
+    ) -> Result<Welcomed, AskError> {
         let mut line = (self.open)().await.map_err(|error| AskError::no_agent(&error))?;
-        let (answer, page) = exchange_hellos(&mut line).await.map_err(|error| AskError::no_agent(&error))?;
+        let (answer, page) = exchange_hellos(&mut line, versions).await.map_err(|error| AskError::no_agent(&error))?;
         match Greeting::from_hello(answer) {
-            Ok(Greeting::Welcome { version }) if (VERSIONS.min..=VERSIONS.max).contains(&version) => {
+            Ok(Greeting::Welcome { version }) if (versions.min..=versions.max).contains(&version) => {
                 Ok(Welcomed { line, version, page })
             }
             Ok(Greeting::Welcome { version }) => {
                 Err(AskError::protocol(format!("the agent chose version {version}, which was not offered")))
             }
-            Ok(Greeting::NoCommonVersion { agent_max }) => Err(AskError::protocol(format!(
-                "the agent supports protocol versions up to {agent_max}, but this client needs at least {}",
-                VERSIONS.min
-            ))),
+            Ok(Greeting::NoCommonVersion { agent_max }) => Err(unsupported(agent_max)),
             Ok(Greeting::Full) => Err(AskError::AgentFull),
             Err(error) => Err(AskError::protocol(error.to_string())),
         }
@@ -145,8 +157,11 @@ impl Connector {
 }
 
 /// A full agent may reply and close before our hello arrives, so this reads even if the write failed.
-async fn exchange_hellos(line: &mut AgentStream) -> io::Result<([u8; HELLO_LEN], Option<OwnedFd>)> {
-    let written = line.write_all(&VERSIONS.to_hello()).await;
+async fn exchange_hellos(
+    line: &mut AgentStream,
+    versions: VersionRange,
+) -> io::Result<([u8; HELLO_LEN], Option<OwnedFd>)> {
+    let written = line.write_all(&versions.to_hello()).await;
     let mut answer = [0; HELLO_LEN];
     let read = match line {
         AgentStream::Unix(stream) => read_with_page(stream, &mut answer).await,

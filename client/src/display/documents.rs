@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 
 use super::summary::drill_of;
+use crate::views::ServiceSummary;
 use crate::wire::{
     Action, AgentStatus, CheckedService, Deploy, DetailsPage, DrillReport, Event, EventsPage, FirstFailure, HostProxy,
     KeysPage, KindCount, Known, LimitExceeded, Member, Mesh, PeerDigest, Permit, Presence, Quantiles, Reason,
@@ -87,6 +88,9 @@ pub struct ExplainedDocument<'a> {
     hosts: &'a [PeerDigest],
     /// The last things that happened to it, the oldest first.
     events: Vec<EventDocument<'a>>,
+    /// Its verdict in the whole cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    summary: Option<&'a ServiceSummary>,
 }
 
 /// Whether a call is allowed.
@@ -328,7 +332,11 @@ impl<'a> ExplainedDocument<'a> {
         let service = status.services.into_iter().next()?;
         let last = &events[events.len().saturating_sub(EVENTS_SHOWN)..];
         let events = last.iter().map(|recorded| EventDocument::past(recorded, now)).collect();
-        Some(Self { service, explanation, hosts, events })
+        Some(Self { service, explanation, hosts, events, summary: None })
+    }
+
+    pub(crate) fn with_summary(self, summary: Option<&'a ServiceSummary>) -> Self {
+        Self { summary, ..self }
     }
 }
 

@@ -29,9 +29,7 @@ impl Summary<'_> {
         let service = self.status;
         let ancestor = refusal.filter(|refusal| refusal.service != service.service);
         let sentences = [
-            self.verdict()
-                .filter(|_| self.health() != Health::Overridden)
-                .map(|verdict| format!("{}: {verdict}.", service.service)),
+            self.headline(),
             Some(ancestor.map_or_else(|| calls(self), |refusal| rejected_by_parent(service, refusal))),
             self.drill.map(|drill| drill_notice(drill, self.passwd)),
             enforcement(self),
@@ -45,6 +43,13 @@ impl Summary<'_> {
             next(service),
         ];
         sentences.into_iter().flatten().collect()
+    }
+
+    /// The verdict as the first sentence of an explanation.
+    #[must_use]
+    pub fn headline(&self) -> Option<String> {
+        let verdict = self.verdict().filter(|_| self.health() != Health::Overridden)?;
+        Some(format!("{}: {verdict}.", self.status.service))
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use serde::Serialize;
 
 use crate::text::time_ago;
+use crate::views::HistoryView;
 use crate::wire::{Cost, HistoryPage, Incident, IncidentReport, IncidentsPage, Stretch};
 
 /// The latest incidents, newest first.
@@ -42,6 +43,12 @@ struct ReportDocument<'a> {
     /// A dependency of this service that was slow or failing.
     first_cause: Option<&'a str>,
     cost: Cost,
+    /// Why it began, such as `HTTP 503`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<&'a str>,
+    /// Calls that were made, and that a fully enforced policy would have rejected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    would_reject: Option<u64>,
 }
 
 /// A period in which a breaker was open.
@@ -62,8 +69,21 @@ impl<'a> IncidentsDocument<'a> {
             incident: IncidentDocument::new(incident, now),
             first_cause: first_cause.as_deref(),
             cost: *cost,
+            cause: None,
+            would_reject: None,
         };
         Self { hosts: page.hosts, answered: page.answered, incidents: page.incidents.iter().map(report).collect() }
+    }
+
+    /// Adds what `view` knows about the incidents of `page`, from which the document was made.
+    #[must_use]
+    pub fn with_causes(mut self, page: &IncidentsPage, view: &'a HistoryView) -> Self {
+        for (document, report) in self.incidents.iter_mut().zip(&page.incidents) {
+            let summary = view.find(report);
+            document.cause = summary.and_then(|summary| summary.cause.as_deref());
+            document.would_reject = summary.map(|summary| summary.would_reject);
+        }
+        self
     }
 }
 

@@ -1,6 +1,7 @@
 //! Summarizes a service in a few words: its health, since when, on how many hosts, the cause, and its progress. Pure.
 //!
-//! `status`, `top` and `explain` all use this, so that they agree. It branches on reason codes, never on their texts.
+//! This is one host's perspective, for `status` and `explain`; `views` has the cluster's. It branches on reason codes,
+//! never on their texts.
 
 use super::accounts::user;
 use crate::text::{brief, percent, plural};
@@ -220,7 +221,8 @@ pub fn drill_notice(drill: &DrillReport, passwd: &str) -> String {
 }
 
 /// A kind of failure for people: `http_503` is `HTTP 503`.
-pub(super) fn kind(kind: &str) -> String {
+#[must_use]
+pub fn kind(kind: &str) -> String {
     let status = kind.strip_prefix("http_").filter(|status| status.parse::<u16>().is_ok());
     status.map_or_else(|| kind.to_owned(), |status| format!("HTTP {status}"))
 }

@@ -6,6 +6,7 @@ use super::{Queries, Selection, Source, empty_if_too_old};
 use crate::display::documents::{ExplainedDocument, StatusDocument, details_of};
 use crate::display::summary::{Summary, drill_of};
 use crate::error::AskError;
+use crate::views::ServiceView;
 use crate::wire::{
     DetailsPage, DrillReport, DrillState, Incident, Mesh, PeerDigest, Reason, RecordedEvent, Rejection,
     ServiceBaseline, ServiceLatency, ServiceStatus, State, StatusPage, Verdict, WithPeers,
@@ -41,6 +42,7 @@ pub struct Explanation {
     pub sentences: Vec<String>,
     hosts: Vec<PeerDigest>,
     events: Vec<RecordedEvent>,
+    cluster: Option<ServiceView>,
 }
 
 impl<S: Source> Queries<S> {
@@ -68,7 +70,7 @@ impl<S: Source> Queries<S> {
         let hosts = empty_if_too_old(self.hosts(service).await)?;
         let explained = |found| status.summary(found, passwd).explain(status.refusal.as_ref(), &events);
         let sentences = status.page.services.first().map(explained).unwrap_or_default();
-        Ok(Explanation { status, sentences, hosts, events })
+        Ok(Explanation { status, sentences, hosts, events, cluster: None })
     }
 
     /// The agent's notices after a command. The command has taken effect, so a failure to fetch them is no error. It
@@ -131,9 +133,37 @@ impl FullStatus {
 }
 
 impl Explanation {
+    /// Puts what the whole cluster knows first. It replaces this host's own verdict, which may have another start.
+    #[must_use]
+    pub fn with_cluster(mut self, view: ServiceView) -> Self {
+        let mut sentences = view.summary.sentences();
+        if view.coverage.hosts > 1 {
+            if !sentences.is_empty() {
+                let verdict = self.status.page.services.first().and_then(|own| self.status.summary(own, "").headline());
+                self.sentences.retain(|sentence| Some(sentence) != verdict.as_ref());
+                sentences.push(format!(
+                    "This covers {}. On this host, {}:",
+                    view.coverage.describe(),
+                    view.coverage.node
+                ));
+            } else if view.coverage.answered < view.coverage.hosts {
+                self.sentences.push(format!("No trouble is known on {}.", view.coverage.describe()));
+            }
+            self.sentences.splice(0..0, sentences);
+        }
+        Self { cluster: Some(view), ..self }
+    }
+
+    /// Whether any host calls the service, or has trouble with it.
+    #[must_use]
+    pub fn is_known_in_cluster(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|view| view.summary.hosts > 0)
+    }
+
     /// The JSON form; `None` if the agent has no status of the service. `now` is the wall-clock time.
     #[must_use]
     pub fn document(&self, now: SystemTime) -> Option<ExplainedDocument<'_>> {
-        ExplainedDocument::new(self.status.document(), &self.sentences, &self.hosts, &self.events, now)
+        let document = ExplainedDocument::new(self.status.document(), &self.sentences, &self.hosts, &self.events, now)?;
+        Some(document.with_summary(self.cluster.as_ref().map(|view| &view.summary)))
     }
 }

@@ -25,6 +25,12 @@ impl Durations {
         }
     }
 
+    /// The non-empty buckets: a duration in each, and the number of its calls. Noting them rebuilds the histogram.
+    pub fn buckets(&self) -> impl Iterator<Item = (Duration, u32)> {
+        let buckets = (self.first..).zip(&self.counts).filter(|(_, count)| **count > 0);
+        buckets.map(|(bucket, count)| (middle_of(bucket), *count))
+    }
+
     pub fn total(&self) -> u64 {
         self.total
     }
@@ -106,6 +112,9 @@ mod tests {
                     whole.note(took, 1);
                 }
                 merged.merge(&of_one_host);
+                let mut sent = Durations::default();
+                of_one_host.buckets().for_each(|(took, calls)| sent.note(took, calls));
+                prop_assert_eq!(sent, of_one_host);
             }
             prop_assert_eq!(merged, whole);
         }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use super::first_failure::{Failures, FirstFailure};
 use super::stats::{OutageStats, RefusalCause, STATES};
 use crate::core::breaker::notice::{ClusterNotice, Notice, Transition};
-use crate::core::breaker::state::{State, StateKind};
+use crate::core::breaker::state::{LocalOverride, State, StateKind};
 use crate::core::calls::counts::{Classified, Sample};
 use crate::core::name::{ServiceName, levels};
-use crate::core::outcome::Call;
+use crate::core::outcome::{Call, Outcome};
 use crate::core::reason::Reason;
 use crate::core::registry::Registry;
 use crate::core::services::{Service, Services};
@@ -50,6 +50,7 @@ struct Account {
 struct Origin {
     first: Option<FirstFailure>,
     first_cause: Option<String>,
+    trigger: Trigger,
     /// How many calls had failed before its first failure.
     failed_before: u64,
 }
@@ -79,6 +80,26 @@ pub struct Incident {
     pub first_cause: Option<String>,
     /// In an account, an incident in progress holds the account's totals at its start instead.
     pub cost: Cost,
+    /// Unknown if an earlier release recorded it.
+    pub trigger: Option<Trigger>,
+    /// Completed calls that a fully enforced policy would have rejected.
+    pub unenforced: u64,
+}
+
+/// What began an incident.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trigger {
+    /// The code and the text of the breaker's reason.
+    pub code: String,
+    pub text: String,
+    /// The most frequent kind of this host's failures until then.
+    pub kind: Option<String>,
+}
+
+impl Trigger {
+    fn new(reason: &Reason, kind: Option<&str>) -> Self {
+        Self { code: reason.code().to_owned(), text: reason.to_string(), kind: kind.map(str::to_owned) }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -115,6 +136,11 @@ impl Ledger {
 
     pub fn restore(&mut self, services: &Services, service: &ServiceName, outage_stats: OutageStats) {
         self.account(services, service).outage_stats = outage_stats;
+    }
+
+    /// A service's current or last incident. Its cost is valid only once it has ended.
+    pub fn latest(&self, service: &ServiceName) -> Option<&Incident> {
+        self.accounts.get(service)?.incidents.back()
     }
 
     /// At most `limit` recent incidents, newest first.
@@ -194,7 +220,9 @@ impl Ledger {
     ) {
         let services = registry.services();
         let view = services.view(service.as_str());
-        let origin = |at| Origin {
+        let kind = || Some(failures.of_outage(view?)?.kinds.first()?.0);
+        let origin = |at, reason| Origin {
+            trigger: Trigger::new(reason, kind()),
             first: failures.first(registry, at, node, service),
             first_cause: warnings.cause(at, service.as_str()).map(str::to_owned),
             failed_before: view.map_or(0, |view| failures.before_outage(view)),
@@ -207,14 +235,14 @@ impl Ledger {
                     if account.tripped.is_none() {
                         account.before = view.map(|view| failures.before_opening(change.at, view));
                     }
-                    account.begin(change.at, origin(change.at), failed);
+                    account.begin(change.at, origin(change.at, &change.reason), failed);
                 }
                 account.changed(change, failed);
             }
             Notice::Cluster(ClusterNotice::Entered { judged, .. }) => {
                 self.account(services, service).failed_ppm = share(judged.failed, judged.calls);
             }
-            Notice::Exceeded(_) => self.account(services, service).begin(now, origin(now), failed),
+            Notice::Exceeded(reason) => self.account(services, service).begin(now, origin(now, reason), failed),
             Notice::Cluster(_) | Notice::Share { .. } => {}
         }
     }
@@ -226,6 +254,30 @@ impl Ledger {
             && let Some(incident) = self.accounts.get_mut(service).and_then(|account| account.ended_after(began))
         {
             incident.cost.failed += 1;
+        }
+    }
+
+    /// Records identical completed calls that a fully enforced policy would have rejected. Each took `took`.
+    pub fn record_unenforced(&mut self, services: &Services, service: &str, call: &Call, took: Duration, calls: u32) {
+        let Some(view) = services.view(service) else { return };
+        let is_failure = match view.breaker.policy().classify(call) {
+            Outcome::Cancelled | Outcome::Abandoned => return,
+            Outcome::Success | Outcome::Ignored => false,
+            Outcome::Failure | Outcome::Timeout | Outcome::Throttled => true,
+        };
+        let stats = &mut self.account(services, &view.name).outage_stats;
+        stats.unenforced += u64::from(calls);
+        if is_failure {
+            let took_us = u64::try_from(took.saturating_mul(calls).as_micros()).unwrap_or(u64::MAX);
+            stats.unenforced_failed += u64::from(calls);
+            stats.unenforced_failed_us = stats.unenforced_failed_us.saturating_add(took_us);
+        }
+        // A call can outlast its incident. It then belongs to the latest one on its path.
+        let path = levels(service).filter_map(|path| services.view(path));
+        let latest = path.filter_map(|view| Some((self.latest(&view.name)?, &view.name)));
+        let latest = latest.max_by_key(|(incident, _)| (incident.lasted.is_none(), incident.at)).map(|(_, name)| name);
+        if let Some(incident) = latest.and_then(|name| self.accounts.get_mut(name)?.incidents.back_mut()) {
+            incident.unenforced += u64::from(calls);
         }
     }
 
@@ -279,13 +331,24 @@ impl Ledger {
         let account = self.account(services, &asked.name);
         let spared_ppm = account.unconfirmed.spared(failed_ppm * calls, failed + probes_failed, since);
         account.outage_stats.refused[cause as usize] += calls;
-        account.outage_stats.prevented_ppm += spared_ppm;
+        let stats = &mut account.outage_stats;
+        stats.prevented_ppm += spared_ppm;
+        if let Some(mean_us) = failures.mean_duration_us(by) {
+            let saved_us = u64::try_from(mean_us * u128::from(spared_ppm) / 1_000_000).unwrap_or(u64::MAX);
+            stats.timed_prevented_ppm += spared_ppm;
+            stats.prevented_us = stats.prevented_us.saturating_add(saved_us);
+        }
         let account = self.account(services, &by.name);
         account.cause = Some(cause);
         if state == StateKind::ForcedOpen {
             // An override is an incident only on the hosts where it refuses calls.
             account.tripped = None;
-            account.begin(by.breaker.since(), Origin { first: None, first_cause: None, failed_before: failed }, failed);
+            if account.since.is_none() {
+                let reason = Reason::Operator(by.breaker.state().local_override().map(LocalOverride::operator));
+                let trigger = Trigger::new(&reason, None);
+                let origin = Origin { first: None, first_cause: None, trigger, failed_before: failed };
+                account.begin(by.breaker.since(), origin, failed);
+            }
         }
         account.refused.refused = account.refused.refused.saturating_add(calls);
         account.refused.spared_ppm = account.refused.spared_ppm.saturating_add(spared_ppm);
@@ -363,7 +426,7 @@ impl Account {
     }
 
     /// Starts an incident, unless one is in progress.
-    fn begin(&mut self, now: MonoTime, Origin { first, first_cause, failed_before }: Origin, failed: u64) {
+    fn begin(&mut self, now: MonoTime, Origin { first, first_cause, trigger, failed_before }: Origin, failed: u64) {
         if self.since.is_some() {
             return;
         }
@@ -373,7 +436,8 @@ impl Account {
         self.failed_before = failed_before.max(self.failed_before).min(failed);
         let noticed = first.map(|first| (first.node, first.ago));
         self.refused.failed = 0;
-        self.open(Incident { at, noticed, lasted: None, recovered: false, first_cause, cost: self.refused });
+        let (cost, trigger) = (self.refused, Some(trigger));
+        self.open(Incident { at, noticed, lasted: None, recovered: false, first_cause, cost, trigger, unenforced: 0 });
     }
 
     fn open(&mut self, opened: Incident) {

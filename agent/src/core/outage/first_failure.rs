@@ -42,6 +42,17 @@ struct ServiceFailures {
     relapse: Option<OutageStart>,
     /// When the latest of those calls failed.
     last: MonoTime,
+    /// The failed calls of the latest outage whose duration is known, and their total duration.
+    timed: (u64, Duration),
+}
+
+/// This host's failed calls in a service's current outage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutageFailures<'a> {
+    pub first: MonoTime,
+    pub last: MonoTime,
+    /// The number of calls of each kind, most frequent first.
+    pub kinds: Vec<(&'a str, u64)>,
 }
 
 /// The failed calls of one kind.
@@ -52,6 +63,8 @@ pub struct KindFailures {
     /// The normalised cause, independent of spelling.
     met: Option<Cause>,
     pub calls: u64,
+    /// Those of the latest outage that count.
+    in_outage: u64,
     pub last: MonoTime,
     /// Whether the policy counts them as failures.
     pub counts: bool,
@@ -147,6 +160,22 @@ impl Failures {
         kinds
     }
 
+    /// The failures of the outage that a service is in. For a healthy service, they are those of its last one.
+    pub fn of_outage(&self, view: &Service) -> Option<OutageFailures<'_>> {
+        let of = self.services.get(&view.name)?;
+        let first = of.start(view)?.at;
+        let kinds = of.kinds.iter().filter(|kind| kind.in_outage > 0);
+        let mut kinds: Vec<(&str, u64)> = kinds.map(|kind| (kind.kind.as_str(), kind.in_outage)).collect();
+        kinds.sort_by_key(|(_, calls)| std::cmp::Reverse(*calls));
+        Some(OutageFailures { first, last: of.last, kinds })
+    }
+
+    /// The mean duration of the failed calls in a service's current outage, in microseconds.
+    pub(super) fn mean_duration_us(&self, view: &Service) -> Option<u128> {
+        let (calls, took) = self.services.get(&view.name).filter(|of| of.start(view).is_some())?.timed;
+        took.as_micros().checked_div(calls.into())
+    }
+
     /// Where the service's current outage began: on `node`, which is this host, or on the peer that has been failing
     /// longest.
     pub fn first(&self, registry: &Registry, now: MonoTime, node: &str, name: &ServiceName) -> Option<FirstFailure> {
@@ -201,25 +230,38 @@ impl ServiceFailures {
             // The call that trips the breaker continues an outage, however long ago the previous one failed.
             let has_tripped = view.breaker.away_since() == now;
             if health == Health::Healthy || self.first.is_none() || !has_tripped && self.start(view).is_none() {
-                (self.first, self.relapse) = (start(), None);
+                (self.first, self.relapse, self.timed) = (start(), None, (0, Duration::ZERO));
+                self.kinds.iter_mut().for_each(|kind| kind.in_outage = 0);
             } else if health == Health::Degraded {
                 self.relapse = start();
             }
             (self.failed, self.last) = (self.failed + u64::from(calls), now);
+            if let Some(took) = call.duration {
+                self.timed = (self.timed.0 + u64::from(calls), self.timed.1.saturating_add(took.saturating_mul(calls)));
+            }
         }
+        let in_outage = if counts { u64::from(calls) } else { 0 };
         let met = call.cause();
         let seen = named(policy).enumerate().filter(|(_, kind)| call.is_of(kind));
         self.seen.extend(seen.map(|(index, _)| index));
         let is_same = |known: &&mut KindFailures| known.met == met && (met.is_some() || known.kind == label);
         if let Some(known) = self.kinds.iter_mut().find(is_same) {
             (known.calls, known.last, known.counts) = (known.calls + u64::from(calls), now, counts);
+            known.in_outage += in_outage;
             return;
         }
         if self.kinds.len() == KINDS_MAX {
             let rarest = (0..KINDS_MAX).min_by_key(|index| (self.kinds[*index].calls, self.kinds[*index].last));
             self.kinds.remove(rarest.unwrap_or_default());
         }
-        self.kinds.push(KindFailures { kind: label.to_owned(), met, calls: calls.into(), last: now, counts });
+        self.kinds.push(KindFailures {
+            kind: label.to_owned(),
+            met,
+            calls: calls.into(),
+            in_outage,
+            last: now,
+            counts,
+        });
     }
 }
 

@@ -22,6 +22,14 @@ pub struct OutageStats {
     pub trips: u64,
     /// How often each kind of fallback was tried, and had an answer.
     pub fallbacks: [[u64; 2]; FALLBACKS.len()],
+    /// Completed calls that a fully enforced policy would have rejected.
+    pub unenforced: u64,
+    /// Those of them that failed, and their total duration in microseconds.
+    pub unenforced_failed: u64,
+    pub unenforced_failed_us: u64,
+    /// The part of `prevented_ppm` from outages whose failed calls were timed, and how long it would have taken.
+    pub timed_prevented_ppm: u64,
+    pub prevented_us: u64,
 }
 
 /// The evidence on which a call is refused, in the order of [`CAUSES`].

@@ -49,11 +49,13 @@ impl Registry {
 
     /// Records demand on every level of the path.
     fn note_asked(&mut self, context: &mut Context<'_>, path: Path, is_picked: bool) {
-        for slot in path.slots() {
+        for (level, slot) in path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
             service.last_asked = Some(context.now);
             if service.state() != StateKind::Closed {
-                service.breaker.asked(context.now, is_picked);
+                // In shadow mode a client picks every call, so the ramp must apply its share itself.
+                let is_picked = is_picked && path.enforced_share(&self.services, level) != Some(Rate::percent(0));
+                self.services.at_mut(*slot).breaker.asked(context.now, is_picked);
                 self.earn_probe(context, *slot, 1);
                 self.take_part(context, *slot, |part| part.half_open_if_over());
             }
@@ -140,12 +142,9 @@ impl Registry {
         self.advance(context);
         let Some(slot) = self.resolve(context, name)? else { return Ok(()) };
         let path = self.services.path(slot);
-        let mut would_refuse = false;
         for slot in path.slots() {
             let service = self.services.at_mut(*slot);
             service.last_asked = Some(context.now);
-            // Calls granted while Open were unenforced refusals.
-            would_refuse |= matches!(service.state(), StateKind::Open | StateKind::ForcedOpen);
             if service.state() != StateKind::Closed {
                 service.breaker.demand.asked(context.now, granted.saturating_add(rejected).min(WANTED_MAX));
                 self.earn_probe(context, *slot, granted.saturating_add(rejected));
@@ -155,7 +154,6 @@ impl Registry {
         let totals = &mut self.services.at_mut(slot).totals;
         totals.granted += u64::from(granted);
         totals.rejected += u64::from(rejected);
-        totals.would_refuse += if would_refuse { u64::from(granted) } else { 0 };
         self.services.touch(slot);
         Ok(())
     }
@@ -243,6 +241,7 @@ impl Registry {
             service: slot,
             grants,
             is_probe,
+            is_unenforced: refused,
         });
         let how = if refused { Admission::WouldRefuse } else { Admission::Allowed };
         Granted {

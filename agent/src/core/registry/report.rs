@@ -71,6 +71,7 @@ impl Registry {
         let call = path.interpret(&self.services, context.now, call, Duration::ZERO);
         self.register_user(context, path);
         self.note_end(context, path, &call, calls);
+        self.note_unenforced(context.now, path, &call, calls);
         let service = self.services.at_mut(slot);
         service.totals.unasked += u64::from(calls);
         // Successes arrive by the million and are recorded in batches; other outcomes one by one.
@@ -110,6 +111,7 @@ impl Registry {
         {
             return false;
         }
+        self.note_unenforced(now, path, call, calls);
         for (level, slot) in path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
             if level == 0 {
@@ -181,6 +183,16 @@ impl Registry {
             if call.retry_after.is_some() && service.opening().is_some() {
                 self.propagate(context, *slot, None);
             }
+        }
+    }
+
+    /// Counts calls without a permit that a fully enforced policy would have rejected. The page or a proxy allowed
+    /// them, so their report is the first that the agent knows of them.
+    #[inline]
+    fn note_unenforced(&mut self, now: MonoTime, path: Path, call: &Call, calls: u32) {
+        if path.is_unenforced(&self.services, now, call) {
+            self.services.at_mut(path.slots()[0]).totals.would_refuse += u64::from(calls);
+            self.unenforced += u64::from(calls);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::core::calls::counts::{Lineage, Sample};
 use crate::core::calls::spans::Span;
 use crate::core::name::SEGMENTS_MAX;
 use crate::core::outcome::{Call, Outcome};
-use crate::core::policy::SEGMENTS_BELOW_MAX;
+use crate::core::policy::{Rate, SEGMENTS_BELOW_MAX};
 use crate::core::reason::Reason;
 use crate::core::time::MonoTime;
 
@@ -50,6 +50,26 @@ impl Path {
         }
         let enforce = |slot: &SlotId| services.at(*slot).breaker.policy().enforce;
         self.slots()[..=level].iter().copied().rev().min_by_key(enforce)
+    }
+
+    /// The share of a level's rejections that is enforced; `None` if an override below it allows all calls.
+    pub fn enforced_share(self, services: &Services, level: usize) -> Option<Rate> {
+        self.enforced_by(services, level).map(|by| services.at(by).breaker.policy().enforce)
+    }
+
+    /// Whether a fully enforced policy would have rejected a call without a permit that has just ended.
+    pub fn is_unenforced(self, services: &Services, now: MonoTime, call: &Call) -> bool {
+        self.slots().iter().enumerate().any(|(level, slot)| {
+            let service = services.at(*slot);
+            let rejects_since = match service.state() {
+                StateKind::Open | StateKind::HalfOpen => service.breaker.away_since(),
+                StateKind::ForcedOpen => service.breaker.since(),
+                StateKind::Closed | StateKind::Ramping | StateKind::Disabled | StateKind::MetricsOnly => return false,
+            };
+            now.before(call.duration.unwrap_or_default()) > rejects_since
+                && !matches!(call.outcome, Outcome::Cancelled | Outcome::Abandoned)
+                && self.enforced_share(services, level).is_some_and(|share| share < Rate::ALL)
+        })
     }
 
     /// Returns a rejection if a level has reached `max_concurrent`. `enforce` does not apply, because this limit

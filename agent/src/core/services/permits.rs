@@ -43,6 +43,8 @@ pub struct Permit {
     pub grants: [Grant; SEGMENTS_MAX],
     /// Whether the end of its lease is a failed probe, or makes room for another.
     pub is_probe: bool,
+    /// Whether a fully enforced policy would have rejected the call.
+    pub is_unenforced: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -249,7 +249,7 @@ pub(crate) fn endless() -> Failure {
 }
 
 /// The progress of a service's automatic recovery, if it is in one.
-fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
+pub(crate) fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
     let verdict = view.breaker.policy().half_open.verdict;
     if let Some(until) = view.opening().and(view.breaker.waits_until(now)) {
         return Some(Recovery::Waiting { ms: millis_up(until.since(now)) });
@@ -274,7 +274,7 @@ fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
     }
 }
 
-fn operator(now: MonoTime, local_override: &LocalOverride) -> Operator {
+pub(crate) fn operator(now: MonoTime, local_override: &LocalOverride) -> Operator {
     Operator {
         uid: local_override.uid,
         reason: local_override.reason.as_deref().map(str::to_owned),

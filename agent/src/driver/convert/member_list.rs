@@ -80,7 +80,7 @@ impl MemberList {
 }
 
 /// The node id from which a peer's shorter id in gossip was made.
-fn full_name(member: &MemberView) -> Option<&str> {
+pub(crate) fn full_name(member: &MemberView) -> Option<&str> {
     member.agent.info()?.full_name.as_deref().filter(|name| HostId::new(name) == member.node)
 }
 

@@ -6,8 +6,9 @@ use breaker_client::wire::{self, IncidentReport, KindCount};
 
 use super::encoding::millis;
 use crate::core::name::ServiceName;
-use crate::core::outage::{Cost, FirstFailure, Incident, KindFailures};
+use crate::core::outage::{Cost, FirstFailure, Incident, KindFailures, Trigger};
 use crate::core::time::{Moment, MonoTime};
+use crate::history::incidents::{IncidentNote, NotedIncident, Origin};
 
 pub(crate) fn kind_count(now: MonoTime, of: &KindFailures) -> KindCount {
     KindCount { kind: of.kind.clone(), calls: of.calls, last_ms: millis(now.since(of.last)), counts: of.counts }
@@ -17,8 +18,13 @@ pub(crate) fn first_failure(FirstFailure { node, kind, ago }: FirstFailure) -> w
     wire::FirstFailure { node, kind, ago_ms: millis(ago) }
 }
 
-pub(crate) fn report(now: MonoTime, service: &ServiceName, incident: Incident) -> IncidentReport {
-    let Incident { at, noticed, lasted, recovered, first_cause, cost: Cost { failed, refused, spared_ppm } } = incident;
+pub(crate) fn origin(Trigger { code, text, kind }: Trigger) -> Origin {
+    Origin { code, text, kind }
+}
+
+pub(crate) fn noted(now: MonoTime, service: &ServiceName, incident: Incident) -> NotedIncident {
+    let Incident { at, noticed, lasted, recovered, first_cause, cost, trigger, unenforced } = incident;
+    let Cost { failed, refused, spared_ppm } = cost;
     let (noticed_by, noticed_before) = noticed.unzip();
     let incident = wire::Incident {
         service: service.to_string(),
@@ -29,11 +35,12 @@ pub(crate) fn report(now: MonoTime, service: &ServiceName, incident: Incident) -
         recovered,
         hosts: 1,
     };
-    IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } }
+    let report = IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } };
+    NotedIncident { report, note: IncidentNote { origin: trigger.map(origin), unenforced } }
 }
 
 /// Reads a report that was saved `away` before the agent's start.
-pub(crate) fn restored(report: IncidentReport, away: Duration) -> Incident {
+pub(crate) fn restored(NotedIncident { report, note }: NotedIncident, away: Duration) -> Incident {
     let IncidentReport { incident, first_cause, cost: wire::Cost { failed, refused, spared_ppm } } = report;
     Incident {
         at: Moment::before(MonoTime::START, away + Duration::from_millis(incident.ago_ms)),
@@ -42,5 +49,7 @@ pub(crate) fn restored(report: IncidentReport, away: Duration) -> Incident {
         recovered: incident.recovered,
         first_cause,
         cost: Cost { failed, refused, spared_ppm },
+        trigger: note.origin.map(|Origin { code, text, kind }| Trigger { code, text, kind }),
+        unenforced: note.unenforced,
     }
 }

@@ -252,6 +252,7 @@ impl Seen {
             | GossipNews::Checks { .. }
             | GossipNews::Proxies { .. }
             | GossipNews::Waits { .. }
+            | GossipNews::HostReport { .. }
             | GossipNews::Drill { .. } => {}
             GossipNews::Withdrawn { host, service } => drop(self.heard.remove(&(host.as_str().to_owned(), service))),
             GossipNews::Status { host, incarnation, status } => {

@@ -18,16 +18,39 @@ pub(super) struct SavedOutageStats {
     trips: u64,
     #[serde(default)]
     fallbacks: [[u64; 2]; 5],
+    /// Calls that would have been rejected, those of them that failed, and the duration of these in microseconds.
+    #[serde(default)]
+    unenforced: [u64; 3],
+    /// Prevented failures of known duration in millionths of a call, and that duration in microseconds.
+    #[serde(default)]
+    prevented_time: [u64; 2],
 }
 
 impl SavedOutageStats {
     pub(super) fn of(stats: OutageStats) -> Self {
-        let OutageStats { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks } = stats;
-        Self { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks }
+        let OutageStats { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks, .. } = stats;
+        let unenforced = [stats.unenforced, stats.unenforced_failed, stats.unenforced_failed_us];
+        let prevented_time = [stats.timed_prevented_ppm, stats.prevented_us];
+        Self { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks, unenforced, prevented_time }
     }
 
     pub(super) fn restored(self) -> OutageStats {
-        let Self { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks } = self;
-        OutageStats { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks }
+        let Self { entered, refused, recovered, recovering, prevented_ppm, trips, fallbacks, .. } = self;
+        let [unenforced, unenforced_failed, unenforced_failed_us] = self.unenforced;
+        let [timed_prevented_ppm, prevented_us] = self.prevented_time;
+        OutageStats {
+            entered,
+            refused,
+            recovered,
+            recovering,
+            prevented_ppm,
+            trips,
+            fallbacks,
+            unenforced,
+            unenforced_failed,
+            unenforced_failed_us,
+            timed_prevented_ppm,
+            prevented_us,
+        }
     }
 }

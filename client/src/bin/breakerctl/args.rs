@@ -53,8 +53,11 @@ pub(crate) enum Verb {
         /// Include the other agents' reports
         #[arg(long)]
         peers: bool,
+        /// Show the services of all hosts, the most urgent first
+        #[arg(long, conflicts_with = "peers")]
+        cluster: bool,
     },
-    /// Live view of services, unhealthy first (q to quit)
+    /// Live view of the services of all hosts (q to quit)
     Top,
     /// Explain a service's state, its cause, and what happens next
     Explain { service: String },

@@ -2,17 +2,17 @@
 
 use std::time::SystemTime;
 
-use breaker_client::documents::{IncidentsDocument, details_of};
-use breaker_client::queries::empty_if_too_old;
+use breaker_client::documents::IncidentsDocument;
 use breaker_client::text::visible;
-use breaker_client::wire::{Cost, DetailsPage, Incident, IncidentReport, IncidentsPage};
+use breaker_client::views::{HistoryView, IncidentSummary, ViewRequest};
+use breaker_client::wire::{Cost, Incident, IncidentReport, IncidentsPage};
 use breaker_client::{Client, Reach};
 
 use super::exit::{CliError, Exit};
 use super::output::Output;
 use super::screen::Screen;
 use super::table::{Cell, Column, Table};
-use super::text::{brief, count, time_ago};
+use super::text::{brief, count, plural, time_ago};
 
 pub(crate) async fn incidents(
     client: &Client,
@@ -21,24 +21,16 @@ pub(crate) async fn incidents(
     output: &Output,
 ) -> Result<Exit, CliError> {
     let page = client.incidents(service, if here { Reach::Host } else { Reach::Cluster }).await?;
-    // The details say which services are in shadow mode. That matters only for an incident without rejections.
-    let details = if page.incidents.iter().any(|report| report.cost.refused == 0) {
-        empty_if_too_old(client.details(service).await)?
-    } else {
-        DetailsPage::default()
-    };
+    // The view adds the causes. It lacks the hosts of earlier releases, so the figures come from the page.
+    let request = ViewRequest::History { service: service.map(str::to_owned), since_ms: 0, cluster: !here };
+    let view = if page.incidents.is_empty() { None } else { client.view(&request).await? }.unwrap_or_default();
     let now = SystemTime::now();
-    output.answer(|screen| render(service, &page, &details, now, screen), &IncidentsDocument::new(&page, now))?;
+    let document = IncidentsDocument::new(&page, now).with_causes(&page, &view);
+    output.answer(|screen| render(service, &page, &view, now, screen), &document)?;
     Ok(Exit::Ok)
 }
 
-fn render(
-    service: Option<&str>,
-    page: &IncidentsPage,
-    details: &DetailsPage,
-    now: SystemTime,
-    screen: Screen,
-) -> String {
+fn render(service: Option<&str>, page: &IncidentsPage, view: &HistoryView, now: SystemTime, screen: Screen) -> String {
     if page.incidents.is_empty() {
         let what = service.map(|service| format!(" for {}", visible(service))).unwrap_or_default();
         return screen.sentence(&format!("No incidents recorded{what}."));
@@ -53,7 +45,7 @@ fn render(
         Column::right("DURATION"),
     ];
     let mut table = Table::new(columns, "DETAILS");
-    page.incidents.iter().for_each(|report| table.push(row(report, details, now)));
+    page.incidents.iter().for_each(|report| table.push(row(report, view.find(report), now)));
     let missing = page.hosts - page.answered.min(page.hosts);
     let missing =
         (missing > 0).then(|| screen.sentence(&format!("{missing} of {} hosts did not respond.", page.hosts)));
@@ -62,13 +54,10 @@ fn render(
 
 fn row(
     IncidentReport { incident, first_cause, cost }: &IncidentReport,
-    details: &DetailsPage,
+    summary: Option<&IncidentSummary>,
     now: SystemTime,
 ) -> Vec<Cell> {
     let Cost { failed, refused, spared_ppm } = *cost;
-    let is_shadow = refused == 0 && details_of(details, &incident.service).is_some_and(|of| of.enforced_ppm == 0);
-    let shadow = is_shadow.then(|| "shadow mode: would have rejected calls".to_owned());
-    let story: Vec<String> = shadow.into_iter().chain(story(incident, first_cause.as_deref())).collect();
     vec![
         time_ago(now, incident.ago_ms).into(),
         incident.service.as_str().into(),
@@ -77,34 +66,34 @@ fn row(
         count(refused).into(),
         count(spared_ppm / 1_000_000).into(),
         incident.lasted_ms.map_or("-".to_owned(), brief).into(),
-        story.join("; ").into(),
+        story(incident, first_cause.as_deref(), summary).join("; ").into(),
     ]
 }
 
-/// Where it was detected, its root cause, and how it ended.
-fn story(incident: &Incident, first_cause: Option<&str>) -> Vec<String> {
+/// Its cause, where it was detected, and how it ended.
+fn story(incident: &Incident, first_cause: Option<&str>, summary: Option<&IncidentSummary>) -> Vec<String> {
     let noticed = match (&incident.noticed_by, incident.noticed_ms) {
         (Some(by), Some(ms)) => Some(format!("tripped {} after the first failure on {by}", brief(ms))),
         _ => None,
     };
-    let began = first_cause.map(|cause| format!("caused by {cause}"));
+    let cause = summary.and_then(|summary| summary.cause.clone());
+    let cause = cause.or_else(|| first_cause.map(|cause| format!("caused by {cause}")));
+    let would_reject = summary.map(|summary| summary.would_reject).filter(|calls| *calls > 0);
+    let shadow = would_reject.map(|calls| format!("would have rejected {}", plural(calls, "call")));
     let ended = match incident.lasted_ms {
         None => Some("ongoing".to_owned()),
-        Some(_) if incident.recovered => None,
+        Some(_) if incident.recovered || summary.is_some_and(|summary| summary.is_override) => None,
         Some(_) => Some("ended by an operator".to_owned()),
     };
-    [noticed, began, ended].into_iter().flatten().collect()
+    [cause, shadow, noticed, ended].into_iter().flatten().collect()
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use breaker_client::wire::ServiceDetails;
-
     use super::*;
     use crate::screen::Palette;
-    use crate::status::tests::known;
 
     #[test]
     fn an_incident_is_a_row_with_its_story() {
@@ -123,20 +112,20 @@ mod tests {
             cost: Cost { failed: 12, refused: 400, spared_ppm: 399_900_000 },
         };
         let incidents = vec![report(incident(None, false), Some("stock")), report(incident(Some(5_000), true), None)];
-        let mut page = IncidentsPage { hosts: 3, answered: 2, incidents };
+        let page = IncidentsPage { hosts: 3, answered: 2, incidents };
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(1_776_852_060);
         let screen = Screen { palette: Palette::Plain, width: Some(80) };
         let expected = "\
 WHEN                  SERVICE  HOSTS  FAILED  REJECTED  AVOIDED  DURATION
 2026-04-22T10:00:00Z  cart         3      12       400      399         -
-  DETAILS: tripped 40ms after the first failure on web-2; caused by stock;
+  DETAILS: caused by stock; tripped 40ms after the first failure on web-2;
   ongoing
 2026-04-22T10:00:00Z  cart         3      12       400      399        5s
   DETAILS: tripped 40ms after the first failure on web-2
 1 of 3 hosts did not respond.
 ";
-        let mut details = DetailsPage::default();
-        assert_eq!(render(None, &page, &details, now, screen), expected);
+        let mut view = HistoryView::default();
+        assert_eq!(render(None, &page, &view, now, screen), expected);
         let document = serde_json::to_value(IncidentsDocument::new(&page, now)).unwrap();
         let mut released = serde_json::to_value(&page).unwrap();
         for report in released["incidents"].as_array_mut().unwrap() {
@@ -144,11 +133,13 @@ WHEN                  SERVICE  HOSTS  FAILED  REJECTED  AVOIDED  DURATION
         }
         assert_eq!(document, released);
 
-        details.services.push(ServiceDetails { enforced_ppm: 0, ..known("cart") });
-        page.incidents[0].cost.refused = 0;
-        let text = render(None, &page, &details, now, screen);
-        assert_eq!(text.matches("shadow mode: would have rejected").count(), 1, "{text}");
-        let none = render(Some("cart"), &IncidentsPage::default(), &details, now, screen);
+        let (report, cause) = (page.incidents[1].clone(), Some("HTTP 503".to_owned()));
+        view.incidents.push(IncidentSummary { report, cause, is_override: false, would_reject: 175 });
+        let report = page.incidents[0].clone();
+        view.incidents.push(IncidentSummary { report, cause: None, is_override: false, would_reject: 0 });
+        let text = render(None, &page, &view, now, screen);
+        assert_eq!(text.matches("HTTP 503; would have rejected 175 calls; tripped").count(), 1, "{text}");
+        let none = render(Some("cart"), &IncidentsPage::default(), &view, now, screen);
         assert_eq!(none, "No incidents recorded for cart.\n");
     }
 }

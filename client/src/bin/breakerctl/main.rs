@@ -9,6 +9,7 @@
 
 mod access;
 mod args;
+mod cluster;
 mod details;
 mod drill;
 mod evidence;

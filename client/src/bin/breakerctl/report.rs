@@ -1,16 +1,20 @@
 //! `breakerctl report`: call outcomes, compared with an estimate without breakers.
 //!
 //! Without breakers every refused call would have been made: the spared ones would have failed, and the others
-//! succeeded. Their load on the service is ignored, so the benefit of a prevented overload is understated.
+//! succeeded. Their load on the service is ignored, so the benefit of a prevented overload is understated. Calls in
+//! shadow mode were really made, so their figures are counted, not estimated.
 
+mod chart;
 mod page;
+mod shadow;
 
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::text::visible;
-use breaker_client::wire::{DrillReport, Figures, HistoryPage, STRETCHES, Stretch};
+use breaker_client::views::{HistoryView, Impact, Period, Step, ViewRequest};
+use breaker_client::wire::{DrillReport, Figures, HistoryPage};
 use breaker_client::{Client, Reach};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
@@ -21,7 +25,8 @@ use super::history::answered;
 use super::output::Output;
 use super::screen::Screen;
 use super::table::{Cell, Column, Table};
-use super::text::{brief, count, plural};
+use super::text::{brief, count, plural, time_ago};
+use shadow::ShadowRow;
 
 /// What is printed, and what programs read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -36,6 +41,19 @@ struct Document {
     drills_passed: u64,
     /// All services together first, then those that were refused, the most spared first.
     services: Vec<Row>,
+    /// What enforcing would have changed: the total first, then each service. Empty without such calls.
+    shadow: Vec<ShadowRow>,
+    /// The period step by step, for the page.
+    #[serde(skip)]
+    timeline: Timeline,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Timeline {
+    /// When the first step began, in milliseconds since 1970.
+    start_ms: u64,
+    step_ms: u64,
+    steps: Vec<Step>,
 }
 
 /// One service, or all.
@@ -53,7 +71,7 @@ struct Row {
     well_without_ppm: Option<u32>,
     /// Refused calls that would have failed, estimated.
     spared: u64,
-    /// How long their callers would have waited, if they had taken as long as calls did on average then.
+    /// How long their callers would have waited, if they had taken as long as the outage's failed calls.
     waiting_spared_ms: u64,
     /// What they would have cost, in millionths.
     cost_spared_millionths: Option<u64>,
@@ -81,20 +99,31 @@ pub(crate) async fn worth(
     // An agent asks the others a few questions at a time.
     let asked = stream::iter(&names).map(|name| client.history(Some(name), reach)).buffered(AT_ONCE);
     let pages: Vec<HistoryPage> = asked.try_collect().await?;
-    let now = SystemTime::now();
-    let span = Span::of(wanted.since.unwrap_or(WEEK));
-    let row = |service: Option<&str>, page: &HistoryPage| Row::of(service, page, span, wanted.cost_per_failed_call);
-    let mut services: Vec<Row> = names.iter().zip(&pages).map(|(name, page)| row(Some(name), page)).collect();
-    services.sort_by_key(|row| std::cmp::Reverse((row.spared, row.failed)));
-    services.insert(0, row(service, &all));
-    let drills = empty_if_too_old(client.drills().await)?;
     let since_ms = u64::try_from(wanted.since.unwrap_or(WEEK).as_millis()).unwrap_or(u64::MAX);
+    let request = ViewRequest::History { service: service.map(str::to_owned), since_ms, cluster: !wanted.here };
+    let view: HistoryView = client.view(&request).await?.unwrap_or_default();
+    let (period, cost) = (Period::of(since_ms), wanted.cost_per_failed_call);
+    let total = view.steps.iter().fold(Impact::default(), |sum, step| sum.and(step.impact));
+    let row = |(name, page): (&&str, _)| Row::of(Some(name), page, impact_of(&view, name), period, cost);
+    let mut services: Vec<Row> = names.iter().zip(&pages).map(row).collect();
+    services.sort_by_key(|row| std::cmp::Reverse((row.spared, row.failed)));
+    services.insert(0, Row::of(service, &all, total, period, cost));
+    let drills = empty_if_too_old(client.drills().await)?;
     let is_wanted =
         |drill: &&DrillReport| drill.ago_ms <= since_ms && service.is_none_or(|service| drill.service == service);
     let held: Vec<bool> = drills.iter().filter(is_wanted).filter_map(DrillReport::has_passed).collect();
     let (drills, drills_passed) = (held.len() as u64, held.iter().filter(|passed| **passed).count() as u64);
-    let since = humantime::format_rfc3339_seconds(span.since(now)).to_string();
-    let document = Document { drills, drills_passed, since, hosts: all.hosts, answered: all.answered, services };
+    let timeline = Timeline::of(&all, &view, period, SystemTime::now());
+    let document = Document {
+        since: timeline.time(0),
+        hosts: all.hosts,
+        answered: all.answered,
+        drills,
+        drills_passed,
+        services,
+        shadow: shadow::rows(service, total, &view, cost),
+        timeline,
+    };
     if let Some(file) = &wanted.page {
         let failed = |error| CliError::new(Exit::Other, format!("cannot write {}: {error}", file.display()));
         std::fs::write(file, page::page(&document)).map_err(failed)?;
@@ -103,39 +132,49 @@ pub(crate) async fn worth(
     Ok(Exit::Ok)
 }
 
-/// Stretches of one length, the last ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Span {
-    lasting_ms: u64,
-    stretches: u64,
+/// The impact on a service and its instances.
+fn impact_of(view: &HistoryView, service: &str) -> Impact {
+    let is_within =
+        |name: &str| name.strip_prefix(service).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    view.services.iter().filter(|of| is_within(&of.service)).fold(Impact::default(), |sum, of| sum.and(of.impact))
 }
 
-impl Span {
-    /// Picks the finest resolution that agents keep for this period.
-    fn of(since: Duration) -> Self {
-        let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-        let is_enough = |(lasting_ms, most): &(u64, u64)| lasting_ms * most >= since_ms;
-        let (lasting_ms, most) = STRETCHES.into_iter().find(is_enough).unwrap_or(STRETCHES[3]);
-        // The present one is not over.
-        Self { lasting_ms, stretches: since_ms.div_ceil(lasting_ms).saturating_add(1).min(most) }
+impl Timeline {
+    /// The figures come from `page`, which also covers hosts of earlier releases.
+    fn of(page: &HistoryPage, view: &HistoryView, period: Period, now: SystemTime) -> Self {
+        let step = |ago: u64| {
+            let stretch = page.stretches.iter().find(|stretch| period.contains(stretch) && stretch.ago == ago);
+            let impact = view.steps.iter().rev().nth(ago as usize).map(|step| step.impact);
+            Step {
+                figures: stretch.map(|stretch| stretch.figures).unwrap_or_default(),
+                impact: impact.unwrap_or_default(),
+            }
+        };
+        let now_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs() * 1_000;
+        Self {
+            start_ms: period.start_ms(now_ms),
+            step_ms: period.step_ms,
+            steps: (0..period.steps).rev().map(step).collect(),
+        }
     }
 
-    /// When the first of them began.
-    fn since(self, now: SystemTime) -> SystemTime {
-        let lasting = self.lasting_ms / 1_000;
-        let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
-        SystemTime::UNIX_EPOCH + Duration::from_secs((now / lasting + 1).saturating_sub(self.stretches) * lasting)
+    /// When a step began, in RFC 3339.
+    fn time(&self, step: usize) -> String {
+        time_ago(SystemTime::UNIX_EPOCH + Duration::from_millis(self.start_ms + step as u64 * self.step_ms), 0)
     }
 }
 
 impl Row {
-    fn of(service: Option<&str>, page: &HistoryPage, span: Span, cost: Option<Money>) -> Self {
-        let is_in = |stretch: &&Stretch| stretch.lasting_ms == span.lasting_ms && stretch.ago < span.stretches;
-        let stretches = page.stretches.iter().filter(is_in);
+    fn of(service: Option<&str>, page: &HistoryPage, impact: Impact, period: Period, cost: Option<Money>) -> Self {
+        let stretches = page.stretches.iter().filter(|stretch| period.contains(stretch));
         let stretches: Vec<Figures> = stretches.map(|stretch| stretch.figures).collect();
         let sum = stretches.iter().fold(Figures::default(), |sum, figures| sum.and(*figures));
-        // Use each period's own latency: calls to a hanging service take longer.
-        let waiting_us = |of: &Figures| (of.took_us / of.timed.max(1)).saturating_mul(of.spared_ppm / 1_000_000);
+        // Where an outage's failed calls were not timed, the mean latency of all calls of that step stands in.
+        let at_mean_us =
+            |of: &Figures| u128::from(of.took_us / of.timed.max(1)) * u128::from(of.spared_ppm / 1_000_000);
+        let untimed_ppm = sum.spared_ppm.saturating_sub(impact.timed_avoided_ppm);
+        let untimed_us = stretches.iter().map(at_mean_us).sum::<u128>().saturating_mul(untimed_ppm.into());
+        let waiting_us = u128::from(impact.saved_us) + untimed_us / u128::from(sum.spared_ppm.max(1));
         let (calls, spared) = (sum.calls + sum.refused, sum.spared_ppm / 1_000_000);
         let well = sum.calls.saturating_sub(sum.failed);
         let share = |of_them: u64| {
@@ -150,7 +189,7 @@ impl Row {
             well_ppm: share(well),
             well_without_ppm: share(well + sum.refused.saturating_sub(spared)),
             spared,
-            waiting_spared_ms: stretches.iter().map(waiting_us).sum::<u64>() / 1_000,
+            waiting_spared_ms: u64::try_from(waiting_us / 1_000).unwrap_or(u64::MAX),
             cost_spared_millionths: cost.map(|Money(cost)| cost.saturating_mul(spared)),
             trips: sum.trips,
             recovered_in_ms: sum.recovering_ms.checked_div(sum.recovered),
@@ -185,16 +224,20 @@ impl Document {
         };
         let cost = all.cost_spared_millionths.map(|cost| format!(" (worth {})", money(cost))).unwrap_or_default();
         let spared = match all.spared {
-            0 => "No failed calls were avoided.".to_owned(),
-            spared => format!(
+            0 => self.shadow.is_empty().then(|| "No failed calls were avoided.".to_owned()),
+            spared => Some(format!(
                 "Breakers avoided {}{cost} and {} of waiting.",
                 plural(spared, "failed call"),
                 brief(all.waiting_spared_ms)
-            ),
+            )),
         };
+        let fallbacks = (all.fallbacks > 0)
+            .then(|| format!("Fallbacks answered {} of {}.", all.fallbacks_answered, plural(all.fallbacks, "attempt")));
         let drills = (self.drills > 0).then(|| format!("Drills passed: {} of {}.", self.drills_passed, self.drills));
         let first = format!("Since {}, on {} of {} hosts.", self.since, self.answered, self.hosts);
-        [Some(first), Some(spared), drills, Some(METHOD.to_owned())].into_iter().flatten().collect()
+        let shadow = self.shadow.first().map(ShadowRow::sentence);
+        let method = (all.refused > 0).then(|| METHOD.to_owned());
+        [Some(first), spared, fallbacks, shadow, drills, method].into_iter().flatten().collect()
     }
 }
 
@@ -205,7 +248,8 @@ fn render(document: &Document, screen: Screen) -> String {
     }
     let first = sentences.next().unwrap_or_default();
     let tables = [table(document, 1..6, screen), "\n".to_owned(), table(document, 6..TITLES.len(), screen)];
-    std::iter::once(first).chain(tables).chain(sentences).collect()
+    let shadow = (!document.shadow.is_empty()).then(|| format!("\n{}", shadow::table(&document.shadow, screen)));
+    std::iter::once(first).chain(tables).chain(shadow).chain(sentences).collect()
 }
 
 /// The services with some of the columns: all of them do not fit in 80 columns.

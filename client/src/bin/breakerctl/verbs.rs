@@ -12,6 +12,7 @@ use breaker_client::documents::{AnswerDocument, AppliedDocument, EventDocument, 
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::{percent, visible};
+use breaker_client::views::ViewRequest;
 use breaker_client::wire::{Action, DetailsPage, Failure, FailureCode, WithPeers};
 use breaker_client::{AskError, Client, Connector, Options};
 use futures_util::StreamExt;
@@ -23,7 +24,9 @@ use super::details::StatusView;
 use super::exit::{CliError, Exit};
 use super::output::{Output, Reader};
 use super::view::FULLY_ENFORCED_PPM;
-use super::{access, details, drill, history, incidents, keys, members, report, status, status_detail, top, view};
+use super::{
+    access, cluster, details, drill, history, incidents, keys, members, report, status, status_detail, top, view,
+};
 
 /// Creates a client from the flags.
 pub(crate) fn client(cli: &Cli) -> Client {
@@ -40,8 +43,9 @@ pub(crate) fn client(cli: &Cli) -> Client {
 pub(crate) async fn carry_out(cli: &Cli, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let client = client(cli);
     match verb {
-        Verb::Status { service: None, peers } => show_all(&client, args::with_peers(*peers), output).await,
-        Verb::Status { service: Some(service), peers } => {
+        Verb::Status { service, cluster: true, .. } => cluster::status(&client, service.as_deref(), output).await,
+        Verb::Status { service: None, peers, .. } => show_all(&client, args::with_peers(*peers), output).await,
+        Verb::Status { service: Some(service), peers, .. } => {
             show_one(&client, service, args::with_peers(*peers), output).await
         }
         Verb::Top => top::top(&client, output.screen()).await,
@@ -106,10 +110,15 @@ fn peers_needed(requested: WithPeers, output: &Output) -> WithPeers {
 
 async fn explain(client: &Client, service: &str, output: &Output) -> Result<Exit, CliError> {
     let explanation = client.queries().explanation(service, &access::passwd()).await;
-    let explanation = or_suggestions(client, service, explanation).await?;
+    let mut explanation = or_suggestions(client, service, explanation).await?;
+    if let Some(view) = client.view(&ViewRequest::Service { service: service.to_owned() }).await? {
+        explanation = explanation.with_cluster(view);
+    }
     let document = explanation.document(SystemTime::now()).ok_or_else(|| never_asked(service))?;
     output.answer(|screen| explanation.sentences.iter().map(|text| screen.sentence(text)).collect(), &document)?;
-    note_unknown(service, &explanation.status.details, output);
+    if !explanation.is_known_in_cluster() {
+        note_unknown(service, &explanation.status.details, output);
+    }
     Ok(Exit::Ok)
 }
 

@@ -12,7 +12,8 @@ use breaker_agent::storage::edit::{EditError, edit};
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::socket_path::Environment;
 use breaker_client::text::visible;
-use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentReport, IncidentsPage, STRETCHES};
+use breaker_client::views::{HistoryView, ViewRequest};
+use breaker_client::wire::{DrillReport, DrillState, HistoryPage, IncidentReport, IncidentsPage};
 use breaker_client::{AskError, Client, Connector, Options, Reach};
 
 use super::report::Report;
@@ -131,24 +132,16 @@ fn ask(
         let (client, service) = (Client::connect_with(connector, &options), Some(service.as_str()));
         let (history, mut page) =
             (client.history(service, Reach::Host).await?, client.incidents(service, Reach::Host).await?);
-        // An instance has a breaker of its own.
-        page.incidents
-            .retain(|report| Some(report.incident.service.as_str()) == service && !is_override(report, &history));
+        let request = ViewRequest::History { service: service.map(str::to_owned), since_ms: 0, cluster: false };
+        let view: HistoryView = client.view(&request).await?.unwrap_or_default();
+        // An instance has a breaker of its own, and an override says nothing about the service.
+        let is_override = |report: &IncidentReport| view.find(report).is_some_and(|summary| summary.is_override);
+        page.incidents.retain(|report| Some(report.incident.service.as_str()) == service && !is_override(report));
         let drills = empty_if_too_old(client.drills().await)?.into_iter();
         let drills = drills.filter(|drill| drill.state == DrillState::Over).collect();
         Ok::<_, AskError>((history, page, drills))
     });
     Ok(answers?)
-}
-
-/// Whether only an override can have refused the incident's calls: none failed, and no breaker tripped around that time.
-fn is_override(IncidentReport { incident, cost, .. }: &IncidentReport, history: &HistoryPage) -> bool {
-    let Some((lasting_ms, _)) = STRETCHES.into_iter().find(|(ms, most)| incident.ago_ms / ms + 1 < *most) else {
-        return false;
-    };
-    let row = history.stretches.iter().filter(|stretch| stretch.lasting_ms == lasting_ms);
-    let mut near = row.filter(|stretch| stretch.ago.abs_diff(incident.ago_ms / lasting_ms) <= 1);
-    cost.failed == 0 && cost.refused > 0 && near.all(|stretch| stretch.figures.trips == 0)
 }
 
 /// Where packages put the configuration.

@@ -48,6 +48,7 @@ fn permit(holder: Holder, until: MonoTime, is_probe: bool) -> Permit {
         service: SlotId(0),
         grants: [Grant::Unenforced; SEGMENTS_MAX],
         is_probe,
+        is_unenforced: false,
     }
 }
 

@@ -42,7 +42,8 @@ pub(crate) fn stand_in() -> (Links, Diary) {
 }
 
 pub(crate) fn links(mailbox: mpsc::Sender<Mail>) -> Links {
-    Links { mailbox, counters: Arc::default(), shutdown: CancellationToken::new(), page: None }
+    let views = crate::views::Views::new(&mailbox);
+    Links { mailbox, counters: Arc::default(), shutdown: CancellationToken::new(), page: None, views }
 }
 
 async fn drive(mut mails: mpsc::Receiver<Mail>, diary: watch::Sender<Vec<Seen>>) {

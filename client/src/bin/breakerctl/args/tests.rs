@@ -42,8 +42,8 @@ fn a_deadline_is_more_than_nothing_and_at_most_an_hour() {
 
 #[test]
 fn status_takes_a_service_or_none() {
-    assert_eq!(verb("status"), Verb::Status { service: None, peers: false });
-    assert_eq!(verb("status a/b --peers"), Verb::Status { service: Some("a/b".into()), peers: true });
+    assert_eq!(verb("status"), Verb::Status { service: None, peers: false, cluster: false });
+    assert_eq!(verb("status a/b --peers"), Verb::Status { service: Some("a/b".into()), peers: true, cluster: false });
     assert!(parsed("status a b").is_err());
 }
 

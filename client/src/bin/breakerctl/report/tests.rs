@@ -1,5 +1,8 @@
 //! What is summed up, and how it reads.
 
+use breaker_client::views::ServiceImpact;
+use breaker_client::wire::{STRETCHES, Stretch};
+
 use super::*;
 use crate::screen::Palette;
 
@@ -22,44 +25,73 @@ fn page() -> HistoryPage {
     HistoryPage { hosts: 3, answered: 2, stretches, incidents: Vec::new() }
 }
 
+fn row(service: Option<&str>, page: &HistoryPage, since_s: u64, cost: Option<Money>) -> Row {
+    Row::of(service, page, Impact::default(), Period::of(since_s * 1_000), cost)
+}
+
+fn document(services: Vec<Row>) -> Document {
+    let (since, shadow, timeline) = ("2026-12-17T00:00:00Z".to_owned(), Vec::new(), Timeline::default());
+    Document { since, hosts: 3, answered: 2, drills: 0, drills_passed: 0, services, shadow, timeline }
+}
+
 #[test]
-fn stretches_are_as_short_as_they_are_kept_for_so_long() {
-    let [minute, hour, day] = [60, 3_600, 86_400].map(Duration::from_secs);
-    let found = [minute, hour, hour + minute, day, 2 * day, WEEK, 30 * day, 35 * day].map(|since| {
-        let Span { lasting_ms, stretches } = Span::of(since);
-        (lasting_ms / 1_000, stretches)
-    });
-    let [minutes, hours, days, weeks] = [300, 3_600, 86_400, 604_800];
-    let expected = [(minutes, 2), (minutes, 12), (hours, 3), (hours, 24), (days, 3), (days, 7), (weeks, 5), (weeks, 5)];
-    assert_eq!(found, expected);
-    let now = SystemTime::UNIX_EPOCH + day * 20_000 + hour;
-    assert_eq!(Span::of(2 * day).since(now), SystemTime::UNIX_EPOCH + day * 19_998, "today and two days");
+fn waiting_time_is_that_of_the_failed_calls_where_it_is_known() {
+    let waiting_ms = |timed_avoided_ppm, saved_us| {
+        let impact = Impact { timed_avoided_ppm, saved_us, ..Impact::default() };
+        Row::of(None, &page(), impact, Period::of(60_000), None).waiting_spared_ms
+    };
+    assert_eq!([waiting_ms(90_500_000, 270_000_000), waiting_ms(45_250_000, 135_000_000)], [270_000, 135_900]);
+}
+
+#[test]
+fn shadow_mode_shows_what_enforcing_would_have_avoided_and_cost() {
+    let impact = Impact { would_reject: 175, would_avoid: 160, would_save_us: 48_000_000, ..Impact::default() };
+    let services = vec![ServiceImpact { service: "pay".into(), impact }];
+    let view = HistoryView { steps: vec![Step { impact, ..Step::default() }], services, ..HistoryView::default() };
+    let figures = Figures { calls: 400, failed: 170, ..Figures::default() };
+    let history = HistoryPage { stretches: vec![Stretch { lasting_ms: 300_000, ago: 0, figures }], ..page() };
+    let document = Document {
+        shadow: shadow::rows(None, impact, &view, Some(Money(20_000))),
+        timeline: Timeline::of(
+            &history,
+            &view,
+            Period::of(60_000),
+            SystemTime::UNIX_EPOCH + Duration::from_secs(3_600),
+        ),
+        ..document(vec![row(None, &history, 60, None)])
+    };
+    let expected = "
+SHADOW MODE  WOULD REJECT  FAILED  SUCCEEDED  WAITING
+all                   175     160         15  48s
+pay                   175     160         15  48s
+Shadow mode: enforcing would have rejected 175 calls. That would have avoided
+160 failed calls (worth 3.20) and 48s of waiting, and cost 15 successful calls.
+";
+    let text = render(&document, Screen { palette: Palette::Plain, width: Some(80) });
+    assert!(text.ends_with(expected), "{text}");
+    let page = page::page(&document);
+    for part in [">10 failed<", ">160 failed; enforcing", ">15 succeeded; enforcing", ">01:00<", "<dd>48s</dd>"] {
+        assert!(page.contains(part), "{part} in {page}");
+    }
 }
 
 #[test]
 fn without_breakers_what_was_spared_would_have_failed_and_the_rest_gone_well() {
-    let row = Row::of(Some("pay"), &page(), Span::of(Duration::from_secs(60)), Some(Money(20_000)));
+    let row = row(Some("pay"), &page(), 60, Some(Money(20_000)));
     assert_eq!((row.calls, row.failed, row.spared), (1_000, 9, 90));
     assert_eq!((row.well_ppm, row.well_without_ppm), (Some(891_000), Some(901_000)));
     assert_eq!((row.waiting_spared_ms, row.recovered_in_ms), (1_800, Some(25_000)));
     assert_eq!(row.cost_spared_millionths, Some(1_800_000));
-    let row = Row::of(None, &page(), Span::of(Duration::from_secs(3_600)), None);
+    let row = self::row(None, &page(), 3_600, None);
     assert_eq!((row.calls, row.spared, row.cost_spared_millionths), (2_000, 181, None));
-    assert_eq!(Row::of(None, &HistoryPage::default(), Span::of(WEEK), None).well_ppm, None);
+    assert_eq!(self::row(None, &HistoryPage::default(), WEEK.as_secs(), None).well_ppm, None);
 }
 
 #[test]
 fn it_reads_as_a_table_with_sentences_and_prints_as_a_page() {
-    let row = |name| Row::of(name, &page(), Span::of(Duration::from_secs(60)), Some(Money(20_000)));
+    let row = |name| row(name, &page(), 60, Some(Money(20_000)));
     let services = vec![row(None), row(Some("<b>pay</b>"))];
-    let document = Document {
-        drills: 3,
-        drills_passed: 2,
-        since: "2026-12-17T00:00:00Z".to_owned(),
-        hosts: 3,
-        answered: 2,
-        services,
-    };
+    let document = Document { drills: 3, drills_passed: 2, ..document(services) };
     let expected = "\
 Since 2026-12-17T00:00:00Z, on 2 of 3 hosts.
 SERVICE     CALLS  FAILED  REJECTED  SUCCESS  WITHOUT BREAKERS
@@ -76,7 +108,7 @@ Drills passed: 2 of 3.
     assert_eq!(text.strip_suffix(&format!("{METHOD}\n")), Some(expected));
     let page = page::page(&document);
     assert!(page.contains("<td>&lt;b&gt;pay&lt;/b&gt;</td>") && !page.contains("<b>"), "{page}");
-    let none = Document { services: vec![Row::of(None, &HistoryPage::default(), Span::of(WEEK), None)], ..document };
+    let none = Document { services: vec![self::row(None, &HistoryPage::default(), WEEK.as_secs(), None)], ..document };
     let text = render(&none, Screen { palette: Palette::Plain, width: None });
     assert_eq!(text, "No calls recorded since 2026-12-17T00:00:00Z.\n");
 }
@@ -84,10 +116,9 @@ Drills passed: 2 of 3.
 #[test]
 fn names_and_numbers_are_whole_in_80_columns() {
     for name in ["payments", "payments/eu-west/10.0.0.5:8080", &"long".repeat(15)] {
-        let row = Row::of(Some(name), &page(), Span::of(WEEK), None);
+        let row = row(Some(name), &page(), WEEK.as_secs(), None);
         let row = Row { fallbacks: 31_800, fallbacks_answered: 30_000, well_ppm: Some(1_000_000), ..row };
-        let services = vec![row];
-        let document = Document { drills: 0, drills_passed: 0, since: String::new(), hosts: 1, answered: 1, services };
+        let document = document(vec![row]);
         let text = render(&document, Screen { palette: Palette::Plain, width: Some(80) });
         assert!(text.contains(name) && text.contains("100.00%") && !text.contains('…'), "{text}");
         assert!(text.lines().all(|line| line.len() <= 80), "{text}");

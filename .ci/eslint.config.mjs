@@ -1,0 +1,5 @@
+// The rules for the dashboard's scripts. tests/dashboard-lint copies this next to the tools.
+import js from "@eslint/js";
+import globals from "globals";
+
+export default [{ ignores: ["**/vendor/"] }, js.configs.recommended, { languageOptions: { globals: globals.browser } }];

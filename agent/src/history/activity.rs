@@ -1,0 +1,143 @@
+//! Each service's calls of the last five minutes, in buckets of five seconds.
+//!
+//! Nothing is recorded per call. When a bucket ends, the increase of each service's totals is stored. Buckets start at
+//! multiples of their length on the wall clock as of the agent's start, so those of all hosts line up. An empty bucket
+//! takes no memory, and a service that is called all the time takes 1.5 KB.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::host_report::{BUCKET_MS, BUCKETS, Buckets};
+use crate::core::calls::totals::Totals;
+use crate::core::services::{Service, Services, SlotId};
+use crate::core::time::MonoTime;
+
+#[derive(Debug)]
+pub struct Activity {
+    /// The number of the current bucket.
+    current: u32,
+    ends_at: MonoTime,
+    /// By slot.
+    services: Vec<Recent>,
+}
+
+#[derive(Debug, Default)]
+struct Recent {
+    /// The service that had the slot when the current bucket began.
+    serial: u32,
+    /// Its totals at that time.
+    before: Counts,
+    /// Oldest first.
+    finished: VecDeque<Bucket>,
+}
+
+/// Succeeded, failed and rejected calls, those that would have been rejected, timed calls, and their microseconds.
+type Counts = [u64; 6];
+
+#[derive(Clone, Copy, Debug)]
+struct Bucket {
+    number: u32,
+    /// The first four of [`Counts`].
+    calls: [u32; 4],
+    /// Zero if no call was timed.
+    mean_us: u32,
+}
+
+impl Activity {
+    /// `born_ms` is the wall-clock time of the agent's start.
+    pub fn new(born_ms: u64) -> Self {
+        Self { current: 0, ends_at: MonoTime::from_millis(BUCKET_MS - born_ms % BUCKET_MS), services: Vec::new() }
+    }
+
+    /// Excludes the totals that were restored from the previous run.
+    pub fn skip_restored(&mut self, services: &Services) {
+        for (slot, service) in services.taken() {
+            self.recent(slot, service).before = counts(&service.totals);
+        }
+    }
+
+    /// Finishes the current bucket if it has ended. Call it before anything is counted at `now`.
+    pub fn advance(&mut self, now: MonoTime, services: &Services) {
+        if now < self.ends_at {
+            return;
+        }
+        let number = self.current;
+        for (slot, service) in services.taken() {
+            let (recent, counts) = (self.recent(slot, service), counts(&service.totals));
+            while recent.finished.front().is_some_and(|oldest| number.wrapping_sub(oldest.number) as usize >= BUCKETS) {
+                recent.finished.pop_front();
+            }
+            if counts != recent.before {
+                recent.finished.push_back(Bucket::between(number, recent.before, counts));
+                recent.before = counts;
+            } else if recent.finished.is_empty() {
+                recent.finished.shrink_to_fit();
+            }
+        }
+        let ended = u32::try_from(now.since(self.ends_at).as_millis() / u128::from(BUCKET_MS) + 1).unwrap_or(u32::MAX);
+        self.current = number.wrapping_add(ended);
+        self.ends_at = self.ends_at + Duration::from_millis(BUCKET_MS) * ended;
+    }
+
+    /// How long the current bucket has lasted.
+    pub fn elapsed(&self, now: MonoTime) -> Duration {
+        Duration::from_millis(BUCKET_MS).saturating_sub(self.ends_at.since(now))
+    }
+
+    /// The last `length` buckets of the service at `slot` and of all below it.
+    pub fn buckets(&self, services: &Services, slot: SlotId, length: usize) -> Buckets {
+        let mut sums = vec![Counts::default(); length];
+        for slot in std::iter::once(slot).chain(services.below(slot)) {
+            let service = services.at(slot);
+            let recent = self.services.get(slot.index()).filter(|recent| recent.serial == service.serial);
+            let before = recent.map(|recent| recent.before).unwrap_or_default();
+            let current = Bucket::between(self.current, before, counts(&service.totals));
+            for bucket in recent.into_iter().flat_map(|recent| &recent.finished).chain([&current]) {
+                let Some(sum) = sums.get_mut(self.current.wrapping_sub(bucket.number) as usize) else { continue };
+                let [succeeded, failed, rejected, would_reject] = bucket.calls.map(u64::from);
+                let timed = if bucket.mean_us == 0 { 0 } else { succeeded + failed };
+                let took_us = timed.saturating_mul(bucket.mean_us.into());
+                let more = [succeeded, failed, rejected, would_reject, timed, took_us];
+                sum.iter_mut().zip(more).for_each(|(sum, more)| *sum = sum.saturating_add(more));
+            }
+        }
+        let column = |value: fn(&Counts) -> u64| {
+            let length = sums.iter().rposition(|sum| value(sum) > 0).map_or(0, |last| last + 1);
+            sums[..length].iter().map(value).collect()
+        };
+        Buckets {
+            succeeded: column(|sum| sum[0]),
+            failed: column(|sum| sum[1]),
+            rejected: column(|sum| sum[2]),
+            would_reject: column(|sum| sum[3]),
+            mean_us: column(|sum| sum[5].checked_div(sum[4]).unwrap_or(0)),
+        }
+    }
+
+    /// The record of a slot, which is cleared if another service has taken it.
+    fn recent(&mut self, slot: SlotId, service: &Service) -> &mut Recent {
+        if self.services.len() <= slot.index() {
+            self.services.resize_with(slot.index() + 1, Recent::default);
+        }
+        let recent = &mut self.services[slot.index()];
+        if recent.serial != service.serial {
+            *recent = Recent { serial: service.serial, ..Recent::default() };
+        }
+        recent
+    }
+}
+
+impl Bucket {
+    fn between(number: u32, before: Counts, after: Counts) -> Self {
+        let [succeeded, failed, rejected, would_reject, timed, took_us] =
+            std::array::from_fn(|index| after[index].saturating_sub(before[index]));
+        let narrow = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
+        let mean_us = took_us.checked_div(timed).map_or(0, |mean| narrow(mean.max(1)));
+        Self { number, calls: [succeeded, failed, rejected, would_reject].map(narrow), mean_us }
+    }
+}
+
+fn counts(totals: &Totals) -> Counts {
+    let Totals { ended, rejected, would_refuse, timed, took_us, .. } = *totals;
+    [ended.succeeded + ended.ignored, ended.unsuccessful(), rejected, would_refuse, timed, took_us]
+}

@@ -1,0 +1,190 @@
+//! What one host contributes to a cluster view, and how it is asked for that.
+//!
+//! These types travel on the query plane, encoded by position. Once released they cannot change: a new field needs a
+//! new message in `gossip/queries.rs`.
+
+use breaker_client::views::{Impact, Period, ServiceImpact, StateChange};
+use breaker_client::wire::{Event, Operator, ProxyKind, ProxyState, Recovery, State, Stretch};
+use serde::{Deserialize, Serialize};
+
+use super::incidents::{NotedIncident, Origin};
+
+/// A question or its answer. `number` matches them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum ReportMessage {
+    Question { number: u64, question: Question },
+    Answer { number: u64, page: ReportPage },
+}
+
+// The messages of gossip must be `Eq`. An event has no floating-point number.
+impl Eq for ReportMessage {}
+
+/// Asks a host for one page of its report.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Question {
+    pub scope: Scope,
+    /// Where the page begins. Only [`Scope::Services`] has several pages.
+    pub cursor: Cursor,
+}
+
+/// The subject of a report.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Scope {
+    /// The host and all its services.
+    Services,
+    /// One service in detail, and its instances.
+    Service(String),
+    History {
+        service: Option<String>,
+        period: Period,
+    },
+}
+
+/// A position among a host's services. They are listed in two passes, so that a report that is cut short still has
+/// those in trouble on any host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cursor {
+    pub is_second_pass: bool,
+    pub after: Option<String>,
+}
+
+/// One page of a report. Ages refer to the moment at which it was made.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ReportPage {
+    /// How long the current bucket has lasted.
+    pub bucket_elapsed_ms: u64,
+    /// On the first page of [`Scope::Services`].
+    pub host: Option<HostFacts>,
+    pub services: Vec<ServiceReport>,
+    pub detail: Option<ServiceDetail>,
+    pub history: Option<HostHistory>,
+    pub next: Option<Cursor>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostFacts {
+    pub version: String,
+    pub up_ms: u64,
+    pub services: u64,
+    pub is_outlier: bool,
+    pub is_isolated: bool,
+    pub notices: Vec<String>,
+    pub proxies: Vec<(ProxyKind, ProxyState)>,
+}
+
+/// One service on one host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceReport {
+    pub service: String,
+    pub state: State,
+    /// Its calls, including those to its instances. `None` if the report was derived from a failure digest.
+    pub buckets: Option<Buckets>,
+    /// The calls in its breaker's window, and those of them that failed.
+    pub window: (u64, u64),
+    pub is_outlier: bool,
+    pub enforced_ppm: u32,
+    pub trouble: Option<Box<Trouble>>,
+    /// Its last incident, if that has ended recently.
+    pub recovered: Option<Box<Recovered>>,
+}
+
+/// Figures for each bucket, the current one first. Trailing zeros are left out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Buckets {
+    pub succeeded: Vec<u64>,
+    pub failed: Vec<u64>,
+    pub rejected: Vec<u64>,
+    pub would_reject: Vec<u64>,
+    /// Zero if unknown. Healthy services have it only in a detailed report.
+    pub mean_us: Vec<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trouble {
+    pub condition: Condition,
+    pub since: Timestamp,
+    /// What began the ongoing incident.
+    pub origin: Option<Origin>,
+    /// The most frequent kinds of failure, with their numbers of calls.
+    pub failures: Vec<(String, u64)>,
+    /// A slow dependency that the service waits for.
+    pub dependency: Option<String>,
+    pub recovery: Option<Recovery>,
+    pub last_failure_ms: Option<u64>,
+    /// The time since the last call was attempted.
+    pub idle_ms: u64,
+    /// Calls of the ongoing incident that a fully enforced policy would have rejected.
+    pub unenforced: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Condition {
+    /// Open or HalfOpen.
+    Open,
+    /// Closed, while this ancestor rejects its calls.
+    AncestorOpen(String),
+    Ramping,
+    /// At least a tenth of the window has failed. With few calls that may be chance, which the merge decides.
+    Failing,
+    /// In degraded mode.
+    Tolerated,
+    /// It has a latency warning.
+    Slow,
+    /// `max_concurrent` rejects calls.
+    Saturated,
+    /// The operator is unknown in a failure digest.
+    Overridden(Option<Operator>),
+    /// A drill, with a description of its faults.
+    Drill(String),
+}
+
+/// A point in time. Durations come from the age. The wall-clock time is only shown, so that all hosts show the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Timestamp {
+    pub unix_ms: u64,
+    pub ago_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recovered {
+    pub began_ms: u64,
+    pub ended: Timestamp,
+    pub origin: Option<Origin>,
+}
+
+/// What only a service's own view needs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ServiceDetail {
+    /// The buckets of its latency histogram: microseconds and calls.
+    pub latency: Vec<(u64, u32)>,
+    pub states: Vec<StateChange>,
+    /// Each caller, with the milliseconds since its last call.
+    pub callers: Vec<(String, u64)>,
+    /// Each event, after its age in milliseconds.
+    pub events: Vec<(u64, Event)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct HostHistory {
+    pub figures: Vec<Stretch>,
+    /// The impact of each step, after the number of steps since.
+    pub impact: Vec<(u64, Impact)>,
+    pub services: Vec<ServiceImpact>,
+    pub incidents: Vec<NotedIncident>,
+}
+
+/// Whether this many failures make a service degraded. Nobody calls a failure rate of a tenth healthy.
+pub fn is_failing((calls, failed): (u64, u64)) -> bool {
+    failed > 0 && failed.saturating_mul(10) >= calls
+}
+
+pub const BUCKET_MS: u64 = 5_000;
+
+/// The finished buckets of a detailed report: five minutes.
+pub const BUCKETS: usize = 60;
+
+/// The finished buckets of a service in a list: two minutes.
+pub const LISTED_BUCKETS: usize = 24;
+
+/// The size at which a page of services ends. A service takes 40 to 300 bytes.
+pub const PAGE_BYTES: usize = 12_000;

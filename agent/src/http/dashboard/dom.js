@@ -1,0 +1,80 @@
+// Builds elements. Text from elsewhere only ever becomes text.
+
+/** @typedef {Node | string | null | false} Child */
+
+/** Characters that could reorder a line, or make two names look alike. Joiners are part of some scripts. */
+const HIDDEN = /(?![\u200c\u200d]|\p{Variation_Selector})[\p{Cc}\p{Default_Ignorable_Code_Point}]/gu;
+
+/** @param {string} id */
+export function byId(id) {
+  return /** @type {HTMLElement} */ (document.getElementById(id));
+}
+
+/**
+ * @param {string} name The tag, optionally followed by classes, as in `td.number`.
+ * @param {Child[]} children
+ */
+export function element(name, ...children) {
+  const [tag, ...classes] = name.split(".");
+  const made = document.createElement(tag);
+  made.classList.add(...classes);
+  made.append(...nodes(children));
+  return made;
+}
+
+/**
+ * Replaces an element's children, and keeps the keyboard's focus on the same link.
+ * @param {string} id
+ * @param {Child[]} children
+ */
+export function fill(id, ...children) {
+  const parent = byId(id);
+  const focused = parent.contains(document.activeElement) && document.activeElement?.getAttribute("href");
+  parent.replaceChildren(...nodes(children));
+  if (focused) [...parent.querySelectorAll("a")].find((a) => a.getAttribute("href") === focused)?.focus();
+}
+
+/**
+ * @param {string} id
+ * @param {Child[]} titles
+ * @param {HTMLElement[]} rows
+ */
+export function fillTable(id, titles, rows) {
+  const head = element("thead", element("tr", ...titles.map((title) => element("th", title))));
+  fill(id, rows.length > 0 && head, element("tbody", ...rows));
+}
+
+/**
+ * A cell. A narrow screen has no titles of columns, and shows `label` after the value instead.
+ * @param {string} label
+ * @param {string} value
+ */
+export function figure(label, value) {
+  const cell = element("td.figure", value);
+  cell.dataset.label = label;
+  return cell;
+}
+
+/** @param {string} service */
+export function serviceLink(service) {
+  const link = element("a", service);
+  link.setAttribute("href", `./?${new URLSearchParams({ service })}`);
+  return link;
+}
+
+/** @param {number} unixMs */
+export function timeOf(unixMs) {
+  const date = new Date(unixMs);
+  const isToday = date.toDateString() === new Date().toDateString();
+  const day = isToday ? "" : `${date.toLocaleDateString(undefined, { month: "short", day: "numeric" })} `;
+  const time = element("time", day + date.toLocaleTimeString(undefined, { hourCycle: "h23" }));
+  time.title = date.toISOString();
+  time.setAttribute("datetime", time.title);
+  return time;
+}
+
+/** @param {Child[]} children */
+function nodes(children) {
+  const present = children.filter((child) => child !== null && child !== false);
+  return present.map((child) => (typeof child === "string" ? child.replace(HIDDEN, "?") : child));
+}

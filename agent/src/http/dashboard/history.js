@@ -1,0 +1,43 @@
+// The latest incidents, and the last week in a sentence.
+
+/** @import { HistoryView, Incident } from "./views" */
+
+import { get } from "./api.js";
+import { byId, element, fill, serviceLink, timeOf } from "./dom.js";
+import { covered, duration, number, plural } from "./format.js";
+
+const SHOWN = 10;
+
+/** @param {string | null} service */
+export async function drawHistory(service) {
+  /** @type {HistoryView} */
+  const view = await get("v1/cluster/history", service === null ? {} : { service });
+  byId("history").hidden = view.incidents.length === 0;
+  fill("week", week(view));
+  fill("incidents", ...view.incidents.slice(0, SHOWN).map((incident) => line(incident, view.coverage.at_ms)));
+}
+
+/** @param {HistoryView} view */
+function week({ steps, coverage }) {
+  const sum = (/** @type {string} */ name) => steps.reduce((all, step) => all + (step.figures[name] ?? step.impact[name]), 0);
+  const parts = [
+    `${plural(sum("refused"), "call")} rejected`,
+    `about ${plural(Math.floor(sum("spared_ppm") / 1e6), "failure")} avoided`,
+    sum("fallbacks") > 0 && `${number(sum("answered"))} of ${plural(sum("fallbacks"), "fallback")} answered`,
+    sum("would_reject") > 0 &&
+      `shadow mode would have rejected ${plural(sum("would_reject"), "call")}, of which ${number(sum("would_avoid"))} failed`,
+  ];
+  return `Last 7 days, on ${covered({ ...coverage, age_ms: 0 })}: ${parts.filter(Boolean).join(", ")}.`;
+}
+
+/**
+ * @param {Incident} report
+ * @param {number} nowMs
+ */
+function line({ incident, cost, cause, would_reject }, nowMs) {
+  const lasted = incident.lasted_ms === null ? "ongoing" : `for ${duration(incident.lasted_ms)}`;
+  const shadow = would_reject > 0 ? `, would have rejected ${number(would_reject)}` : "";
+  const calls = element("small", `${number(cost.failed)} failed, ${number(cost.refused)} rejected${shadow}`);
+  const text = `${cause === null ? "" : `: ${cause},`} on ${plural(incident.hosts, "host")}, ${lasted} `;
+  return element("li", timeOf(nowMs - incident.ago_ms), element("span", serviceLink(incident.service), text, calls));
+}

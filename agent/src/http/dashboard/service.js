@@ -1,0 +1,132 @@
+// The page of one service.
+
+/** @import { Lane, Refresh, ServiceView } from "./views" */
+/** @import { Child } from "./dom.js" */
+
+import { get, message } from "./api.js";
+import { chart, lane } from "./charts.js";
+import { byId, element, fill, fillTable, serviceLink, timeOf } from "./dom.js";
+import { duration, latency, number, percent, plural, someOf } from "./format.js";
+import { offerOverrides } from "./override.js";
+import { RATE_TITLES, badges, drawRows, rateCells, since } from "./services.js";
+
+const POLICY_EVERY_MS = 15000;
+
+/**
+ * @param {string} service
+ * @param {() => void} refreshSoon
+ * @returns {Refresh}
+ */
+export function servicePage(service, refreshSoon) {
+  document.title = `${service} · breakerd`;
+  const lines = ["succeeded", "failed", "rejected"].map((label) => ({ label, colour: label }));
+  const drawTraffic = chart("traffic", [...lines, { label: "would reject", colour: "override", dash: [4, 4] }], number);
+  const drawLatency = chart("latency", [{ label: "mean", colour: "ink" }], latency);
+  const setCoverage = offerOverrides(service, refreshSoon);
+  let policyAt = -Infinity;
+  return async () => {
+    /** @type {ServiceView} */
+    const view = await get("v1/cluster/service", { service });
+    const { traffic } = view.summary;
+    const perSecond = (/** @type {number[]} */ calls) => calls.map((count) => (count * 1000) / traffic.step_ms);
+    const wouldReject = view.totals.would_reject > 0 ? perSecond(view.would_reject) : view.would_reject.map(() => null);
+    draw(view);
+    drawTraffic(traffic, [...[traffic.succeeded, traffic.failed, traffic.rejected].map(perSecond), wouldReject]);
+    drawLatency(traffic, [view.mean_latency_us]);
+    setCoverage(view.coverage);
+    if (performance.now() - policyAt > POLICY_EVERY_MS) {
+      policyAt = performance.now();
+      drawPolicy(service, view.coverage.node);
+    }
+    return view.coverage;
+  };
+}
+
+/** @param {ServiceView} view */
+function draw(view) {
+  const { summary, coverage, instances, latency: quantiles } = view;
+  fill("title", summary.service, " ", ...badges(summary));
+  fill("facts", ...facts(view).map(([title, ...value]) => element("div", element("dt", title), element("dd", ...value))));
+  const percentiles = Object.entries(quantiles ?? {}).map(([name, us]) => `${name.slice(0, 3)} ${latency(us)}`);
+  fill("quantiles", quantiles && `last 1–2 minutes: ${percentiles.join(", ")}`);
+  const period = element("span.period", element("span", "5 minutes ago"), element("span", "now"));
+  fillTable("lanes", ["Host", "State", period, ...RATE_TITLES], view.hosts.map(laneRow));
+  byId("instances-section").hidden = instances.length === 0;
+  drawRows("instances", "Instance", instances);
+  const callers = view.callers.map(({ service, hosts, last_call_ms }) =>
+    element("li", serviceLink(service), ` on ${plural(hosts, "host")}, last call ${duration(last_call_ms)} ago`),
+  );
+  const unnamed = "No caller has named itself. Set OTEL_SERVICE_NAME in the applications.";
+  fill("callers", ...callers, callers.length === 0 && element("li.quiet", unnamed));
+  const events = view.events.map(({ ago_ms, text, hosts, nodes }) =>
+    element("li", timeOf(coverage.at_ms - ago_ms), element("span", text, " ", element("small", someOf(nodes, hosts)))),
+  );
+  fill("events", ...events, events.length === 0 && element("li.quiet", "No events."));
+}
+
+/**
+ * Each fact is a title and its value.
+ * @param {ServiceView} view
+ */
+function facts({ summary, totals, trip_reason }) {
+  const { cause, progress, hosts, affected, service } = summary;
+  const calls = `${number(totals.succeeded)} succeeded, ${number(totals.failed)} failed, ${number(totals.rejected)} rejected`;
+  const wouldReject = totals.would_reject > 0 && element("small", `would have rejected ${number(totals.would_reject)}`);
+  const names = element("small", someOf(summary.affected_hosts, affected));
+  /** @type {([string, ...Child[]] | false)[]} */
+  const known = [
+    summary.since !== null && ["Since", ...since(summary)],
+    cause !== null && ["Cause", cause, trip_reason && element("small", trip_reason)],
+    progress !== null && ["Now", progress],
+    affected > 0 ? ["Affected", `${affected} of ${plural(hosts, "calling host")}`, names] : ["Called by", plural(hosts, "host")],
+    ["Last 5 minutes", calls, wouldReject],
+    service.includes("/") && ["Part of", serviceLink(service.slice(0, service.lastIndexOf("/")))],
+  ];
+  return known.filter((fact) => fact !== false);
+}
+
+/** @param {Lane} host */
+function laneRow(host) {
+  const { node, zone, state, enforced_ppm } = host;
+  const share = enforced_ppm === null ? "no answer" : enforced_ppm < 1e6 && `${percent(enforced_ppm, 1e6)} enforced`;
+  return element(
+    "tr",
+    element("td.name", node, zone && element("small", zone)),
+    element("td.status", state.replace("_", "-"), share && element("small", enforced_ppm === 0 ? "shadow mode" : share)),
+    element("td.picture", lane(host)),
+    ...rateCells(host.rates),
+  );
+}
+
+/**
+ * Lists the settings that differ from the defaults first.
+ * @param {string} service
+ * @param {string} node
+ */
+async function drawPolicy(service, node) {
+  try {
+    const settings = flatten(await get("v1/config", { service }), []);
+    settings.sort((one, other) => Number(one.source === "default") - Number(other.source === "default"));
+    const row = (/** @type {Setting} */ { key, value, source }) =>
+      element(source === "default" ? "tr.quiet" : "tr", element("td", key), element("td", value), element("td", source));
+    fillTable("policy", ["Setting", "Value", "Source"], settings.map(row));
+    fill("policy-host", `on ${node}`);
+  } catch (error) {
+    fill("policy-host", `cannot be read: ${message(error)}`);
+  }
+}
+
+/** @typedef {{ key: string, value: string, source: string }} Setting */
+
+/**
+ * @param {Record<string, any>} tree
+ * @param {string[]} path
+ * @returns {Setting[]}
+ */
+function flatten(tree, path) {
+  if (typeof tree.source === "string") {
+    const value = typeof tree.value === "string" ? tree.value : JSON.stringify(tree.value);
+    return [{ key: path.join("."), value, source: tree.source }];
+  }
+  return Object.entries(tree).flatMap(([key, below]) => flatten(below, [...path, key]));
+}

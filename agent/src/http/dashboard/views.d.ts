@@ -1,0 +1,106 @@
+// The documents of /v1/cluster, as far as the dashboard reads them. /v1/openapi.json describes the fields.
+
+export interface Coverage {
+  node: string;
+  hosts: number;
+  answered: number;
+  missing: string[];
+  truncated: number;
+  age_ms: number;
+  at_ms: number;
+}
+
+export type Verdict = "down" | "degraded" | "recovering" | "overridden" | "healthy";
+
+export interface Calls<T> {
+  succeeded: T;
+  failed: T;
+  rejected: T;
+}
+
+export interface Traffic extends Calls<number[]> {
+  step_ms: number;
+  until_ms: number;
+}
+
+export interface Summary {
+  service: string;
+  verdict: Verdict;
+  since: string | null;
+  lasted_ms: number | null;
+  is_since_estimated: boolean;
+  cause: string | null;
+  progress: string | null;
+  is_shadow: boolean;
+  hosts: number;
+  affected: number;
+  affected_hosts: string[];
+  rates: Calls<number>;
+  traffic: Traffic;
+}
+
+export interface ServicesView {
+  coverage: Coverage;
+  notices: string[];
+  counts: Record<Verdict, number>;
+  matching: number;
+  services: Summary[];
+}
+
+export interface Lane {
+  node: string;
+  zone: string | null;
+  state: string;
+  enforced_ppm: number | null;
+  rates: Calls<number> | null;
+  states: { ago_ms: number; state: string }[];
+}
+
+export interface ServiceView {
+  coverage: Coverage;
+  summary: Summary;
+  trip_reason: string | null;
+  would_reject: number[];
+  mean_latency_us: (number | null)[];
+  totals: Calls<number> & { would_reject: number };
+  latency: { p50_us: number; p95_us: number; p99_us: number } | null;
+  hosts: Lane[];
+  instances: Summary[];
+  callers: { service: string; hosts: number; last_call_ms: number }[];
+  events: { ago_ms: number; text: string; hosts: number; nodes: string[] }[];
+}
+
+export interface Host {
+  node: string;
+  zone: string | null;
+  presence: string;
+  version: string | null;
+  up_ms: number | null;
+  services: number | null;
+  rates: Calls<number> | null;
+  affected: number;
+  affected_services: string[];
+  notices: string[];
+  proxies: { proxy: string; state: string }[];
+}
+
+export interface HostsView {
+  coverage: Coverage;
+  hosts: Host[];
+}
+
+export interface Incident {
+  incident: { service: string; ago_ms: number; lasted_ms: number | null; hosts: number };
+  cost: { failed: number; refused: number };
+  cause: string | null;
+  would_reject: number;
+}
+
+export interface HistoryView {
+  coverage: Coverage;
+  steps: { figures: Record<string, number>; impact: Record<string, number> }[];
+  incidents: Incident[];
+}
+
+/** Reads a page's view and draws it. */
+export type Refresh = () => Promise<Coverage>;

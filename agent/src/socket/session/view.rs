@@ -1,0 +1,50 @@
+//! A connection for one cluster view: a line of JSON comes in, a line goes out, and the connection is closed.
+
+use std::time::Duration;
+
+use breaker_client::views::{VIEW_REQUEST_MAX, VIEWS_VERSION, ViewRequest};
+use breaker_client::wire::{Failure, FailureCode, Greeting};
+use serde::Serialize;
+use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::time::timeout;
+
+use crate::socket::listener::Stream;
+use crate::views::Views;
+
+/// Errors end the connection. There is nobody to report them to.
+pub(super) async fn serve<S: Stream>(mut stream: S, views: &Views) {
+    let Ok(Ok(request)) = timeout(TRANSFER_MAX, read(&mut stream)).await else { return };
+    // An answer can take megabytes, so only a few may wait for their readers.
+    let _turn = views.turn().await;
+    let answer = match serde_json::from_slice(&request) {
+        Ok(ViewRequest::Services { limit }) => line(views.services(String::new(), limit).await).await,
+        Ok(ViewRequest::Service { service }) => line(views.service(&service).await).await,
+        Ok(ViewRequest::History { service, since_ms, cluster }) => {
+            line(views.history(service.as_deref(), since_ms, cluster).await).await
+        }
+        Err(error) => {
+            let text = format!("invalid request for a view: {error}");
+            line::<()>(Err(Failure { code: FailureCode::InvalidArgument, text })).await
+        }
+    };
+    if let Some(answer) = answer {
+        timeout(TRANSFER_MAX, stream.write_all(&answer)).await.ok();
+    }
+}
+
+async fn read<S: Stream>(stream: &mut S) -> io::Result<Vec<u8>> {
+    stream.write_all(&Greeting::Welcome { version: VIEWS_VERSION }.to_hello()).await?;
+    let mut request = Vec::new();
+    BufReader::new(stream.take(VIEW_REQUEST_MAX)).read_until(b'\n', &mut request).await?;
+    Ok(request)
+}
+
+/// Encodes on another thread, because thousands of services take milliseconds.
+async fn line<T: Serialize + Send + 'static>(answer: Result<T, Failure>) -> Option<Vec<u8>> {
+    let mut line = tokio::task::spawn_blocking(move || serde_json::to_vec(&answer)).await.ok()?.ok()?;
+    line.push(b'\n');
+    Some(line)
+}
+
+/// How long a client may take to send its request, and to read the answer.
+const TRANSFER_MAX: Duration = Duration::from_secs(3);

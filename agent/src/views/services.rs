@@ -1,0 +1,25 @@
+//! The view of all services.
+
+use breaker_client::views::{ServicesView, VerdictCounts};
+
+use super::hosts;
+use super::material::Material;
+use super::summary::{Row, rows};
+use crate::history::host_report::LISTED_BUCKETS;
+
+pub(super) fn view(material: &Material<'_>, filter: &str, limit: usize) -> ServicesView {
+    let (rows, timeline, filter) = (rows(material), material.timeline(), filter.trim().to_lowercase());
+    let mut counts = VerdictCounts::default();
+    rows.iter().filter(|row| row.is_listed).for_each(|row| counts.add(row.summary.verdict));
+    let matches = |row: &&Row<'_>| {
+        if filter.is_empty() { row.is_listed } else { row.summary.service.to_lowercase().contains(&filter) }
+    };
+    let matching: Vec<&Row<'_>> = rows.iter().filter(matches).collect();
+    ServicesView {
+        coverage: material.coverage(),
+        notices: hosts::cluster_notices(material),
+        counts,
+        matching: matching.len() as u64,
+        services: matching.into_iter().take(limit).map(|row| row.summary(timeline, LISTED_BUCKETS)).collect(),
+    }
+}

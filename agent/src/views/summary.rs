@@ -1,0 +1,142 @@
+//! Summarizes each service. All views use this, so they agree.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
+
+use breaker_client::text::{brief, plural, time_ago};
+use breaker_client::views::{ServiceSummary, Verdict};
+
+use super::material::{Material, Sighting, Timeline, first_few};
+use super::verdict::{Judgement, judge};
+use super::{traffic, wording};
+use crate::history::host_report::{Buckets, Timestamp};
+
+/// A service with its verdict.
+pub(super) struct Row<'a> {
+    pub(super) sightings: Vec<Sighting<'a>>,
+    pub(super) judgement: Judgement<'a>,
+    /// Still without traffic, which only the rows that are shown need.
+    pub(super) summary: ServiceSummary,
+    /// The hosts that are affected by its own trouble or by that of its instances.
+    pub(super) affected: BTreeSet<&'a str>,
+    /// Whether it is listed without being searched for.
+    pub(super) is_listed: bool,
+    since: Option<Timestamp>,
+}
+
+/// The instances of one service, as indices of rows.
+#[derive(Default)]
+struct Instances {
+    in_use: u64,
+    down: Vec<usize>,
+}
+
+/// All services, the most urgent first.
+pub(super) fn rows<'a>(material: &Material<'a>) -> Vec<Row<'a>> {
+    let (mut rows, mut instances): (Vec<Row<'_>>, BTreeMap<&str, Instances>) = Default::default();
+    // In reverse order of name, a service comes after its instances.
+    for (name, sightings) in material.by_service().into_iter().rev() {
+        let mut row = Row::of(name, sightings);
+        if let Some(instances) = instances.remove(name) {
+            row.add_instances(instances.in_use, &instances.down.iter().map(|index| &rows[*index]).collect::<Vec<_>>());
+        }
+        if let Some((parent, _)) = name.rsplit_once('/') {
+            let is_retired = row.judgement.is_abandoned();
+            row.is_listed = row.summary.verdict != Verdict::Healthy && !is_retired && !row.judgement.is_inherited();
+            let of_parent = instances.entry(parent).or_default();
+            of_parent.in_use += u64::from(!is_retired);
+            of_parent.down.extend((row.is_listed && row.summary.verdict == Verdict::Down).then_some(rows.len()));
+        }
+        rows.push(row);
+    }
+    rows.reverse();
+    rows.sort_by_key(|row| (row.summary.verdict, !row.is_listed, row.since.is_none()));
+    rows
+}
+
+impl<'a> Row<'a> {
+    pub(super) fn of(name: &str, sightings: Vec<Sighting<'a>>) -> Self {
+        let judgement = judge(&sightings);
+        let is_calling = |of: &&Sighting<'_>| {
+            of.report.trouble.is_some()
+                || of.report.buckets.as_ref().is_none_or(|buckets| *buckets != Buckets::default())
+        };
+        let summary = ServiceSummary {
+            service: name.to_owned(),
+            verdict: judgement.verdict,
+            cause: wording::cause(&judgement.affected),
+            progress: wording::progress(&judgement, &sightings),
+            is_shadow: judgement.affected.iter().any(|of| of.sighting.report.enforced_ppm == 0),
+            is_since_estimated: judgement.affected.first().is_some_and(|of| of.sighting.report.buckets.is_none()),
+            hosts: sightings.iter().filter(is_calling).count() as u64,
+            ..ServiceSummary::default()
+        };
+        let since = judgement.affected.first().map(|first| aged(first.trouble.since, &first.sighting));
+        let affected = judgement.affected.iter().map(|of| of.sighting.host.node.as_str()).collect();
+        let mut row = Self { sightings, judgement, summary, affected, is_listed: true, since };
+        if row.summary.verdict == Verdict::Healthy {
+            row.add_last_incident();
+        }
+        row
+    }
+
+    /// The complete summary, with `buckets` buckets of traffic.
+    pub(super) fn summary(&self, timeline: Timeline, buckets: usize) -> ServiceSummary {
+        let time = |since: Timestamp| SystemTime::UNIX_EPOCH + Duration::from_millis(since.unix_ms.min(LATEST_MS));
+        ServiceSummary {
+            since: self.since.map(|since| time_ago(time(since), 0)),
+            lasted_ms: self.since.map(|since| since.ago_ms),
+            affected: self.affected.len() as u64,
+            affected_hosts: first_few(self.affected.iter().copied()),
+            rates: traffic::rates(&self.sightings),
+            traffic: traffic::series(&self.sightings, timeline, buckets),
+            ..self.summary.clone()
+        }
+    }
+
+    /// The incident lasted from the first host's trip until the last host had recovered.
+    fn add_last_incident(&mut self) {
+        let all = self.sightings.iter().filter_map(|of| Some((of, of.report.recovered.as_deref()?)));
+        let Some((sighting, last)) = all.clone().max_by_key(|(_, recovered)| recovered.ended.unix_ms) else {
+            self.summary.progress = (self.summary.hosts == 0).then(|| "no recent calls".to_owned());
+            return;
+        };
+        let same = all.map(|(_, recovered)| recovered).filter(|recovered| recovered.ended.unix_ms >= last.began_ms);
+        let began_ms = same.clone().map(|recovered| recovered.began_ms).min().unwrap_or(last.began_ms);
+        let cause = wording::cause_of_incident(same.filter_map(|recovered| recovered.origin.as_ref()));
+        let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+        let lasted = brief(last.ended.unix_ms.saturating_sub(began_ms));
+        self.summary.progress = Some(format!("recovered from an incident of {lasted}{cause}"));
+        self.since = Some(aged(last.ended, sighting));
+    }
+
+    /// A service whose own breakers are closed is degraded while an instance is down, and down when all are.
+    fn add_instances(&mut self, in_use: u64, down: &[&Self]) {
+        let is_all = down.len() as u64 == in_use;
+        let by_time = down.iter().map(|row| (row.since.map(|since| since.unix_ms), row));
+        let decisive = if is_all { by_time.max_by_key(|(at, _)| *at) } else { by_time.min_by_key(|(at, _)| *at) };
+        let Some((_, instance)) = decisive else { return };
+        let note = format!("{} of {} down", down.len(), plural(in_use, "instance"));
+        if matches!(self.summary.verdict, Verdict::Healthy | Verdict::Degraded) {
+            self.summary = ServiceSummary {
+                service: std::mem::take(&mut self.summary.service),
+                verdict: if is_all { Verdict::Down } else { Verdict::Degraded },
+                progress: Some(note),
+                hosts: self.summary.hosts.max(instance.summary.hosts),
+                ..instance.summary.clone()
+            };
+            self.since = instance.since;
+            self.affected.extend(down.iter().flat_map(|row| &row.affected));
+        } else {
+            let progress = self.summary.progress.take().into_iter().chain([note]);
+            self.summary.progress = Some(progress.collect::<Vec<_>>().join("; "));
+        }
+    }
+}
+
+fn aged(time: Timestamp, sighting: &Sighting<'_>) -> Timestamp {
+    Timestamp { ago_ms: time.ago_ms.saturating_add(sighting.age_ms), ..time }
+}
+
+/// The end of the year 9999, after which RFC 3339 has no form.
+const LATEST_MS: u64 = 253_402_300_799_000;

@@ -1,0 +1,222 @@
+//! How the reports of several hosts become one view.
+
+use breaker_client::views::{ServiceSummary, Verdict};
+use breaker_client::wire::{Operator, Recovery, State};
+
+use super::*;
+use crate::core::name::HostId;
+use crate::history::host_report::{Buckets, Condition, Recovered, ReportPage, ServiceReport, Timestamp, Trouble};
+use crate::history::incidents::Origin;
+use crate::mail::RosterHost;
+
+/// 2026-12-26T10:00:01Z.
+const NOW_MS: u64 = 1_798_279_201_000;
+
+fn ago(ago_ms: u64) -> Timestamp {
+    Timestamp { unix_ms: NOW_MS - ago_ms, ago_ms }
+}
+
+fn healthy(service: &str) -> ServiceReport {
+    ServiceReport {
+        service: service.to_owned(),
+        state: State::Closed,
+        buckets: Some(Buckets { succeeded: vec![10, 50, 50, 50, 50, 50], ..Buckets::default() }),
+        window: (100, 0),
+        is_outlier: false,
+        enforced_ppm: 1_000_000,
+        trouble: None,
+        recovered: None,
+    }
+}
+
+fn troubled(service: &str, state: State, condition: Condition, ago_ms: u64) -> ServiceReport {
+    let trouble = Trouble {
+        condition,
+        since: ago(ago_ms),
+        origin: None,
+        failures: vec![("http_503".to_owned(), 20), ("timeout".to_owned(), 1)],
+        dependency: None,
+        recovery: None,
+        last_failure_ms: None,
+        idle_ms: 0,
+        unenforced: 0,
+    };
+    ServiceReport { state, trouble: Some(Box::new(trouble)), ..healthy(service) }
+}
+
+fn open(service: &str, ago_ms: u64) -> ServiceReport {
+    troubled(service, State::Open, Condition::Open, ago_ms)
+}
+
+fn failing(window: (u64, u64)) -> ServiceReport {
+    ServiceReport { window, ..troubled("pay", State::Closed, Condition::Failing, 4_000) }
+}
+
+fn with(mut report: ServiceReport, change: impl FnOnce(&mut Trouble)) -> ServiceReport {
+    change(report.trouble.as_mut().unwrap());
+    report
+}
+
+fn page(services: Vec<ServiceReport>) -> Option<(u64, ReportPage)> {
+    Some((0, ReportPage { bucket_elapsed_ms: 1_000, services, ..ReportPage::default() }))
+}
+
+/// The view from host number `viewer`. The hosts are h0, h1 and so on, each with an age and a page if it answered.
+fn seen_from(viewer: usize, pages: &[Option<(u64, ReportPage)>], digests: &[(HostId, ServiceReport)]) -> ServicesView {
+    let host = |index: usize| RosterHost {
+        id: HostId::new(&format!("h{index}")),
+        node: format!("h{index}"),
+        zone: None,
+        presence: if index == viewer { Presence::Myself } else { Presence::Live },
+        address: None,
+    };
+    let hosts: Vec<RosterHost> = (0..pages.len()).map(host).collect();
+    let reports = hosts.iter().zip(pages).map(|(host, page)| HostPages {
+        host,
+        pages: page.iter().map(|(age_ms, page)| (*age_ms, page)).collect(),
+        is_complete: true,
+    });
+    let mut reports: Vec<_> = reports.collect();
+    reports.swap(0, viewer);
+    services::view(&Material::new(reports, digests, NOW_MS), "", 100)
+}
+
+/// The summary of a service with one report from each host.
+fn merged(reports: Vec<ServiceReport>) -> ServiceSummary {
+    let pages: Vec<_> = reports.into_iter().map(|report| page(vec![report])).collect();
+    seen_from(0, &pages, &[]).services.remove(0)
+}
+
+#[test]
+fn every_host_shows_the_same_outage_and_counts_a_missing_host() {
+    let waiting = |trouble: &mut Trouble| trouble.recovery = Some(Recovery::Waiting { ms: 12_000 });
+    let pages = [page(vec![]), page(vec![with(open("pay", 19_000), waiting)]), page(vec![open("pay", 21_000)]), None];
+    let views = [0, 1, 2].map(|viewer| seen_from(viewer, &pages, &[]));
+    assert!(views.iter().all(|view| view.services == views[0].services));
+    assert_eq!(views[0].coverage.describe(), "3 of 4 hosts (no answer from h3)");
+    let expected = [
+        "pay: down for 21s, since 2026-12-26T09:59:40Z.",
+        "Cause: HTTP 503.",
+        "Affected: 2 of 2 calling hosts (h1, h2).",
+        "Now: next probe in 12s.",
+    ];
+    assert_eq!(views[0].services[0].sentences(), expected);
+}
+
+#[test]
+fn the_verdict_follows_the_hosts_that_have_calls() {
+    let ramping = || troubled("pay", State::Ramping, Condition::Ramping, 9_000);
+    let idle = || with(open("pay", 90_000), |trouble| trouble.idle_ms = 60_000);
+    let quiet = || ServiceReport { window: (0, 0), buckets: Some(Buckets::default()), ..healthy("pay") };
+    let forced = || troubled("pay", State::ForcedOpen, Condition::Overridden(None), 1_000);
+    for (index, (reports, verdict, affected)) in [
+        (vec![open("pay", 1), quiet(), quiet()], Verdict::Down, 1),
+        (vec![open("pay", 1), open("pay", 1), healthy("pay")], Verdict::Down, 2),
+        (vec![open("pay", 1), healthy("pay")], Verdict::Degraded, 1),
+        (vec![idle()], Verdict::Down, 1),
+        (vec![idle(), idle(), ramping()], Verdict::Recovering, 3),
+        (vec![forced(), healthy("pay")], Verdict::Overridden, 1),
+        (vec![forced(), open("pay", 1)], Verdict::Down, 1),
+        (vec![failing((10, 1)), failing((10, 1)), healthy("pay")], Verdict::Healthy, 0),
+        (vec![failing((10, 2)), failing((10, 2)), failing((10, 2))], Verdict::Degraded, 3),
+        (vec![failing((20, 6)), failing((10, 1)), healthy("pay"), healthy("pay")], Verdict::Degraded, 1),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let summary = merged(reports);
+        assert_eq!((summary.verdict, summary.affected), (verdict, affected), "case {index}");
+    }
+}
+
+#[test]
+fn an_unhealthy_host_does_not_date_the_outage_of_the_others() {
+    let outlier = ServiceReport { is_outlier: true, ..open("pay", 3_600_000) };
+    assert_eq!(merged(vec![outlier, open("pay", 5_000)]).lasted_ms, Some(5_000));
+}
+
+#[test]
+fn overrides_drills_and_shadow_mode_are_named() {
+    let operator = Operator { uid: 0, reason: Some("wrong prices".to_owned()), ends_in_ms: Some(60_000) };
+    let forced = merged(vec![troubled("pay", State::ForcedOpen, Condition::Overridden(Some(operator)), 1)]);
+    assert_eq!(forced.cause.as_deref(), Some("force-open by root: wrong prices"));
+    assert_eq!(forced.progress.as_deref(), Some("all calls rejected, expires in 60s"));
+    let drilled = merged(vec![troubled("pay", State::Closed, Condition::Drill("calls fail".to_owned()), 1)]);
+    assert_eq!((drilled.verdict, drilled.cause.as_deref()), (Verdict::Overridden, Some("drill: calls fail")));
+    let shadow = || ServiceReport { enforced_ppm: 0, ..with(open("pay", 1), |trouble| trouble.unenforced = 70) };
+    let shadow = merged(vec![shadow(), shadow()]);
+    assert_eq!(shadow.progress.as_deref(), Some("shadow mode: would have rejected 140 calls; probing"));
+}
+
+#[test]
+fn instances_count_for_their_service_until_they_are_retired() {
+    let listed = |reports: Vec<ServiceReport>| {
+        let row =
+            |of: ServiceSummary| format!("{} {}: {}", of.service, of.verdict.as_str(), of.progress.unwrap_or_default());
+        seen_from(0, &[page(reports)], &[]).services.into_iter().map(row).collect::<Vec<_>>()
+    };
+    let retired = || with(open("db/old", 90_000), |trouble| trouble.idle_ms = 60_000);
+    assert_eq!(listed(vec![healthy("db"), healthy("db/a"), retired()]), ["db healthy: "]);
+    let one = listed(vec![healthy("db"), healthy("db/a"), open("db/b", 1), retired()]);
+    assert_eq!(one, ["db/b down: probing", "db degraded: 1 of 2 instances down"]);
+    assert_eq!(listed(vec![healthy("db"), open("db/b", 1)])[0], "db down: 1 of 1 instance down");
+    let below = troubled("db/a", State::Closed, Condition::AncestorOpen("db".to_owned()), 1);
+    assert_eq!(listed(vec![open("db", 1), below]), ["db down: probing"]);
+}
+
+#[test]
+fn a_recovered_service_keeps_its_incident_for_a_while() {
+    let origin =
+        Some(Origin { code: "cluster_opened".to_owned(), text: String::new(), kind: Some("timeout".to_owned()) });
+    let recovered = |began, ended| {
+        let recovered = Recovered { began_ms: NOW_MS - began, ended: ago(ended), origin: origin.clone() };
+        ServiceReport { recovered: Some(Box::new(recovered)), ..healthy("pay") }
+    };
+    let summary = merged(vec![recovered(60_000, 20_000), recovered(59_000, 15_000), recovered(600_000, 500_000)]);
+    assert_eq!(summary.progress.as_deref(), Some("recovered from an incident of 45s: timeouts"));
+    assert_eq!(summary.lasted_ms, Some(15_000));
+}
+
+#[test]
+fn a_cached_report_lines_up_with_a_current_one() {
+    let counted =
+        |succeeded| ServiceReport { buckets: Some(Buckets { succeeded, ..Buckets::default() }), ..healthy("pay") };
+    // The peer answered 1.5 s ago, near the end of the bucket that this host has since finished.
+    let cached =
+        ReportPage { bucket_elapsed_ms: 4_500, services: vec![counted(vec![90, 200, 300])], ..ReportPage::default() };
+    let view = seen_from(0, &[page(vec![counted(vec![1, 10, 20, 30])]), Some((1_500, cached))], &[]);
+    let traffic = &view.services[0].traffic;
+    assert!(traffic.succeeded.ends_with(&[0, 330, 220]), "{traffic:?}");
+    assert_eq!(traffic.until_ms, NOW_MS - 6_000);
+    assert!((view.services[0].rates.succeeded - (31.0 / 11.0 + 590.0 / 14.5)).abs() < 1e-9);
+}
+
+#[test]
+fn a_failure_digest_stands_in_for_a_host_that_did_not_answer() {
+    let digests = [(HostId::new("h1"), ServiceReport { buckets: None, ..open("pay", 3_000) })];
+    let alone = seen_from(0, &[page(vec![]), None], &digests).services.remove(0);
+    assert!(alone.sentences()[0].starts_with("pay: down for at least 3s"), "{alone:?}");
+    let both = seen_from(0, &[page(vec![open("pay", 2_000)]), None], &digests).services.remove(0);
+    assert_eq!((both.affected, both.lasted_ms, both.is_since_estimated), (2, Some(2_000), false));
+}
+
+#[test]
+fn a_trend_needs_more_than_noise() {
+    let progress = |failed: Vec<u64>| {
+        let succeeded = failed.iter().map(|failed| 100 - failed).collect();
+        let buckets = Some(Buckets { succeeded, failed, ..Buckets::default() });
+        merged(vec![ServiceReport { buckets, ..failing((100, 30)) }]).progress.unwrap()
+    };
+    assert_eq!(progress(vec![30, 30, 30, 24, 24, 24]), "30% of calls fail, steady");
+    assert_eq!(progress(vec![15, 15, 15, 40, 40, 40]), "15% of calls fail, improving");
+    assert_eq!(progress(vec![40, 40, 40, 15, 15, 15]), "40% of calls fail, worsening");
+}
+
+#[test]
+fn the_largest_numbers_of_a_peer_do_not_overflow() {
+    let most = vec![u64::MAX; 70];
+    let buckets = Buckets { succeeded: most.clone(), failed: most.clone(), mean_us: most, ..Buckets::default() };
+    let report = ServiceReport { buckets: Some(buckets), ..failing((u64::MAX, u64::MAX)) };
+    let report = with(report, |trouble| trouble.since = Timestamp { unix_ms: u64::MAX, ago_ms: u64::MAX });
+    assert_eq!(merged(vec![report.clone(), report]).since.as_deref(), Some("9999-12-31T23:59:59Z"));
+}

@@ -1,0 +1,115 @@
+//! Decides a service's verdict from the conditions on its hosts.
+
+use breaker_client::views::Verdict;
+use breaker_client::wire::State;
+
+use super::material::{Sighting, sum};
+use super::traffic::{self, RECENT};
+use crate::history::host_report::{Condition, Trouble, is_failing};
+
+pub(super) struct Judgement<'a> {
+    pub(super) verdict: Verdict,
+    /// The hosts that the verdict is about. The first one determines when it began.
+    pub(super) affected: Vec<Affected<'a>>,
+    /// The hosts with an override or a drill, if the verdict is about something else.
+    pub(super) overridden: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Affected<'a> {
+    pub(super) sighting: Sighting<'a>,
+    pub(super) trouble: &'a Trouble,
+}
+
+pub(super) fn judge<'a>(sightings: &[Sighting<'a>]) -> Judgement<'a> {
+    let closed = || sightings.iter().map(|of| of.report).filter(|of| of.state == State::Closed && !of.is_outlier);
+    let pooled = (sum(closed().map(|of| of.window.0)), sum(closed().map(|of| of.window.1)));
+    let troubled =
+        sightings.iter().filter_map(|of| Some(Affected { sighting: *of, trouble: of.report.trouble.as_deref()? }));
+    let is_chance = |of: &Affected<'_>| {
+        of.trouble.condition == Condition::Failing
+            && !is_significant(pooled)
+            && !is_significant(of.sighting.report.window)
+    };
+    let (overridden, failing): (Vec<_>, Vec<_>) =
+        troubled.filter(|of| !is_chance(of)).partition(Affected::is_overridden);
+    let (verdict, mut affected, overridden) = match (failing.is_empty(), overridden.len() as u64) {
+        (true, 0) => (Verdict::Healthy, failing, 0),
+        (true, _) => (Verdict::Overridden, overridden, 0),
+        (false, overridden) => (of_failing(sightings, &failing), failing, overridden),
+    };
+    let began_it = |of: &Affected<'_>| verdict == Verdict::Degraded || of.is_open() || of.is_ramping();
+    affected.sort_by_key(|of| {
+        let report = of.sighting.report;
+        (!began_it(of), report.is_outlier, report.buckets.is_none(), of.trouble.since.unix_ms)
+    });
+    Judgement { verdict, affected, overridden }
+}
+
+fn of_failing(sightings: &[Sighting<'_>], failing: &[Affected<'_>]) -> Verdict {
+    let serving = sightings.iter().filter(|sighting| is_serving(sighting)).count();
+    // An unhealthy host, or one without calls to probe with, says nothing about a service that others reach.
+    let counts = |of: &&Affected<'_>| serving == 0 || !of.sighting.report.is_outlier && !of.is_idle();
+    if failing.iter().filter(|of| of.is_open()).filter(counts).count() > serving {
+        Verdict::Down
+    } else if failing.iter().any(Affected::is_ramping) {
+        Verdict::Recovering
+    } else {
+        Verdict::Degraded
+    }
+}
+
+/// Whether calls from this host currently succeed.
+fn is_serving(sighting: &Sighting<'_>) -> bool {
+    let report = sighting.report;
+    let is_below_open = report.trouble.as_ref().is_some_and(|of| matches!(of.condition, Condition::AncestorOpen(_)));
+    let has_successes = report.buckets.is_none() || traffic::counts(&[*sighting], &RECENT).succeeded > 0;
+    match report.state {
+        State::Ramping => true,
+        State::Closed => report.window.0 > report.window.1 && has_successes && !is_below_open,
+        _ => false,
+    }
+}
+
+/// Whether a window has too many failures for a healthy service to have by chance.
+fn is_significant((calls, failed): (u64, u64)) -> bool {
+    is_failing((calls, failed)) && (failed >= 5 || failed >= 3 && failed * 2 >= calls)
+}
+
+impl Affected<'_> {
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.trouble.condition, Condition::Open | Condition::AncestorOpen(_))
+    }
+
+    pub(super) fn is_ramping(&self) -> bool {
+        self.trouble.condition == Condition::Ramping
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.trouble.idle_ms >= IDLE_MS
+    }
+
+    fn is_overridden(&self) -> bool {
+        matches!(self.trouble.condition, Condition::Overridden(_) | Condition::Drill(_))
+    }
+}
+
+impl Judgement<'_> {
+    /// Whether it only repeats the trouble of an ancestor.
+    pub(super) fn is_inherited(&self) -> bool {
+        self.is_so(|trouble| matches!(trouble.condition, Condition::AncestorOpen(_)))
+    }
+
+    /// Whether it is open, and no host has tried to call it for a while. Such an instance has probably been removed.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.is_so(|trouble| trouble.condition == Condition::Open && trouble.idle_ms >= ABANDONED_MS)
+    }
+
+    fn is_so(&self, holds: fn(&Trouble) -> bool) -> bool {
+        !self.affected.is_empty() && self.affected.iter().all(|of| holds(of.trouble))
+    }
+}
+
+const IDLE_MS: u64 = 10_000;
+
+const ABANDONED_MS: u64 = 60_000;

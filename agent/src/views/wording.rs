@@ -1,0 +1,234 @@
+//! Puts a judgement into words: the cause, and whether it is getting better.
+
+use std::collections::BTreeMap;
+
+use breaker_client::text::{brief, brief_us, percent, plural};
+use breaker_client::views::{CallCounts, Verdict};
+use breaker_client::wire::{Operator, Recovery, State};
+
+use super::material::{Sighting, sum};
+use super::traffic::{self, EARLIER, RECENT};
+use super::verdict::{Affected, Judgement};
+use crate::history::host_report::{Condition, Trouble};
+use crate::history::incidents::Origin;
+
+pub(super) fn cause(affected: &[Affected<'_>]) -> Option<String> {
+    let first = affected.first()?;
+    let origin = affected.iter().find_map(|of| of.trouble.origin.as_ref());
+    let kinds = affected.iter().flat_map(|of| &of.trouble.failures).map(|(kind, calls)| (kind.as_str(), *calls));
+    let cause = match &first.trouble.condition {
+        Condition::Overridden(operator) => return Some(of_override(first.sighting.report.state, operator.as_ref())),
+        Condition::Drill(faults) => return Some(format!("drill: {faults}")),
+        Condition::AncestorOpen(ancestor) => return Some(format!("parent {ancestor} is open")),
+        Condition::Saturated => "max_concurrent reached".to_owned(),
+        Condition::Slow => "high latency".to_owned(),
+        Condition::Open | Condition::Ramping | Condition::Failing | Condition::Tolerated => of_outage(origin, kinds),
+    };
+    let dependency = affected.iter().find_map(|of| of.trouble.dependency.as_deref());
+    Some(with_dependency(cause, dependency))
+}
+
+/// The cause of a past incident, given what began it on each host.
+pub(super) fn cause_of_incident<'a>(origins: impl Iterator<Item = &'a Origin> + Clone) -> Option<String> {
+    let first = origins.clone().next()?;
+    if is_override(first) {
+        return Some(format!("force-open {}", first.text));
+    }
+    Some(of_outage(Some(first), origins.filter_map(|origin| Some((origin.kind.as_deref()?, 1)))))
+}
+
+pub(super) fn is_override(origin: &Origin) -> bool {
+    origin.code == "operator"
+}
+
+pub(super) fn with_dependency(cause: String, dependency: Option<&str>) -> String {
+    dependency.into_iter().fold(cause, |cause, dependency| format!("{cause}, caused by {dependency}"))
+}
+
+/// Names each kind with at least a quarter of the failures, in a fixed order, so that the text is stable.
+fn of_outage<'a>(origin: Option<&Origin>, failures: impl Iterator<Item = (&'a str, u64)>) -> String {
+    let mut kinds: BTreeMap<&str, u64> = BTreeMap::new();
+    for (kind, calls) in failures {
+        let total = kinds.entry(kind).or_default();
+        *total = total.saturating_add(calls);
+    }
+    let least = (sum(kinds.values().copied()) / 4).min(kinds.values().copied().max().unwrap_or(0));
+    let kinds: Vec<String> =
+        kinds.into_iter().filter(|(_, calls)| *calls >= least).map(|(name, _)| kind(name)).collect();
+    match origin.map(|origin| origin.code.as_str()) {
+        Some("slow_call_rate" | "average_response_time") => "high latency".to_owned(),
+        Some("health_check") => "failed health checks".to_owned(),
+        _ if !kinds.is_empty() => kinds.join(", "),
+        Some("operator" | "operator_hold_over") => "an override has expired".to_owned(),
+        _ => origin.and_then(|origin| origin.kind.as_deref()).map_or("failed calls".to_owned(), kind),
+    }
+}
+
+fn kind(name: &str) -> String {
+    match name {
+        "failure" => "failed calls".to_owned(),
+        "timeout" => "timeouts".to_owned(),
+        "throttled" => "throttled calls".to_owned(),
+        "connect" => "connection errors".to_owned(),
+        other => breaker_client::summary::kind(other),
+    }
+}
+
+fn of_override(state: State, operator: Option<&Operator>) -> String {
+    let action = match state {
+        State::Disabled => "disable",
+        State::MetricsOnly => "metrics-only",
+        _ => "force-open",
+    };
+    let Some(Operator { uid, reason, .. }) = operator else { return action.to_owned() };
+    // The accounts of another host are not known here.
+    let user = if *uid == 0 { "root".to_owned() } else { format!("uid {uid}") };
+    format!("{action} by {user}{}", reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default())
+}
+
+pub(super) fn progress(judgement: &Judgement<'_>, sightings: &[Sighting<'_>]) -> Option<String> {
+    let affected = &judgement.affected[..];
+    let first = affected.first()?;
+    let main = match judgement.verdict {
+        Verdict::Down => of_down(affected),
+        Verdict::Recovering => of_recovering(affected, sightings),
+        Verdict::Degraded => of_degraded(affected, sightings),
+        Verdict::Overridden | Verdict::Healthy => of_overridden(first),
+    };
+    let outliers = affected.iter().filter(|of| of.sighting.report.is_outlier).count() as u64;
+    let parts = [
+        enforcement(affected).filter(|_| judgement.verdict != Verdict::Overridden),
+        main,
+        (outliers > 0).then(|| plural(outliers, "unhealthy host")),
+        (judgement.overridden > 0).then(|| format!("overridden on {}", plural(judgement.overridden, "host"))),
+    ];
+    Some(parts.into_iter().flatten().collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
+}
+
+/// Describes shadow mode and partial enforcement.
+fn enforcement(affected: &[Affected<'_>]) -> Option<String> {
+    let shares = || affected.iter().map(|of| of.sighting.report.enforced_ppm);
+    let calls = sum(affected.iter().map(|of| of.trouble.unenforced));
+    match (shares().min()?, shares().max()?) {
+        (_, 0) => Some(format!("shadow mode: would have rejected {}", plural(calls, "call"))),
+        (1_000_000.., _) => None,
+        _ => Some(format!("partly enforced: would have rejected {}", plural(calls, "more call"))),
+    }
+}
+
+fn of_down(affected: &[Affected<'_>]) -> Option<String> {
+    let open = || affected.iter().filter(|of| of.trouble.condition == Condition::Open);
+    let aged = |of: &Affected<'_>, ms: u64| ms.saturating_add(of.sighting.age_ms);
+    let idle_ms = open().map(|of| aged(of, of.trouble.idle_ms)).min()?;
+    if open().all(Affected::is_idle) {
+        return Some(format!("no calls for {}, so no probes", brief(idle_ms)));
+    }
+    let probing = open().filter_map(|of| match of.trouble.recovery? {
+        Recovery::Probing { good, needed } => Some((good, needed)),
+        Recovery::Waiting { .. } | Recovery::Ramping { .. } => None,
+    });
+    let probing = probing.max();
+    if let Some((good @ 1.., needed)) = probing {
+        return Some(format!("improving: {good} of {needed} probes succeeded"));
+    }
+    let waits = open().filter_map(|of| match of.trouble.recovery? {
+        Recovery::Waiting { ms } => Some(ms.saturating_sub(of.sighting.age_ms)),
+        Recovery::Probing { .. } | Recovery::Ramping { .. } => None,
+    });
+    let is_checked = open().any(|of| of.trouble.origin.as_ref().is_some_and(|origin| origin.code == "health_check"));
+    let next = match waits.min().filter(|_| probing.is_none()) {
+        Some(1..) if is_checked => "next probe when a health check passes".to_owned(),
+        Some(ms @ 1..) => format!("next probe in {}", brief(ms)),
+        Some(0) | None => "probing".to_owned(),
+    };
+    // Failures right after the trip are those of calls that were in flight.
+    let is_later = |of: &&Affected<'_>, ms: u64| ms.saturating_add(1_000) < of.trouble.since.ago_ms;
+    let failed =
+        open().filter_map(|of| of.trouble.last_failure_ms.filter(|ms| is_later(&of, *ms)).map(|ms| aged(of, ms)));
+    Some(match failed.min() {
+        Some(ms) => format!("still failing {} ago, {next}", brief(ms)),
+        None => next,
+    })
+}
+
+fn of_recovering(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<String> {
+    let shares: Vec<u64> = affected.iter().filter_map(|of| ramp_share(of.trouble)).collect();
+    let mean = sum(shares.iter().copied()).checked_div(shares.len() as u64)?;
+    if mean >= 1_000_000 {
+        return Some("all calls allowed, closing soon".to_owned());
+    }
+    let lost = |calls: CallCounts| calls.failed.saturating_add(calls.rejected);
+    Some(format!("{} of calls allowed{}", percent(u32::try_from(mean).ok()), trend(sightings, lost)))
+}
+
+fn ramp_share(trouble: &Trouble) -> Option<u64> {
+    match trouble.recovery? {
+        Recovery::Ramping { share_ppm, .. } => Some(share_ppm.into()),
+        Recovery::Waiting { .. } | Recovery::Probing { .. } => None,
+    }
+}
+
+fn of_degraded(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<String> {
+    let open = affected.iter().filter(|of| of.is_open()).count() as u64;
+    if open > 0 {
+        return Some(format!("open on {}, calls from others succeed", plural(open, "host")));
+    }
+    let of_calls = |part: fn(CallCounts) -> u64, verb: &str| {
+        let calls = traffic::counts(sightings, &RECENT);
+        let ppm = (u128::from(part(calls)) * 1_000_000).checked_div(all(calls).into())?;
+        Some(format!("{} of calls {verb}{}", percent(u32::try_from(ppm).ok()), trend(sightings, part)))
+    };
+    match affected.first()?.trouble.condition {
+        Condition::Saturated => of_calls(|calls| calls.rejected, "rejected"),
+        Condition::Slow => {
+            let (recent, earlier) = (traffic::mean_us(sightings, &RECENT)?, traffic::mean_us(sightings, &EARLIER));
+            let trend = earlier.map_or("", |earlier| direction(recent as f64 - earlier as f64, earlier as f64 / 5.0));
+            Some(format!("mean latency {}{trend}", brief_us(recent)))
+        }
+        _ => of_calls(|calls| calls.failed, "fail"),
+    }
+}
+
+fn of_overridden(first: &Affected<'_>) -> Option<String> {
+    let effect = if first.sighting.report.state == State::ForcedOpen { "rejected" } else { "allowed" };
+    let effect = match first.sighting.report.enforced_ppm {
+        0 if first.sighting.report.state == State::ForcedOpen => "shadow mode: all calls would be rejected".to_owned(),
+        ppm @ ..1_000_000 if first.sighting.report.state == State::ForcedOpen => {
+            format!("{} of calls rejected", percent(Some(ppm)))
+        }
+        _ => format!("all calls {effect}"),
+    };
+    match &first.trouble.condition {
+        Condition::Overridden(Some(Operator { ends_in_ms: Some(ms), .. })) => {
+            Some(format!("{effect}, expires in {}", brief(ms.saturating_sub(first.sighting.age_ms))))
+        }
+        Condition::Overridden(Some(_)) => Some(format!("{effect}, no expiry")),
+        Condition::Overridden(None) => Some(effect),
+        _ => None,
+    }
+}
+
+/// Compares the share of bad calls with that of the buckets before. A change counts if it is at least five points and
+/// three standard errors.
+fn trend(sightings: &[Sighting<'_>], bad: fn(CallCounts) -> u64) -> &'static str {
+    let [recent, earlier] = [RECENT, EARLIER].map(|range| traffic::counts(sightings, &range));
+    let [(bad_now, now), (bad_before, before)] = [recent, earlier].map(|calls| (bad(calls) as f64, all(calls) as f64));
+    if now == 0.0 || before == 0.0 {
+        return "";
+    }
+    let pooled = (bad_now + bad_before) / (now + before);
+    let error = (pooled * (1.0 - pooled) * (1.0 / now + 1.0 / before)).sqrt();
+    direction(bad_now / now - bad_before / before, (3.0 * error).max(0.05))
+}
+
+fn direction(increase: f64, noise: f64) -> &'static str {
+    match increase {
+        _ if increase > noise => ", worsening",
+        _ if increase < -noise => ", improving",
+        _ => ", steady",
+    }
+}
+
+fn all(calls: CallCounts) -> u64 {
+    sum([calls.succeeded, calls.failed, calls.rejected].into_iter())
+}

@@ -1,0 +1,72 @@
+//! What enforcing would have avoided and cost, for services in shadow mode or with partial enforcement.
+
+use breaker_client::text::visible;
+use breaker_client::views::{HistoryView, Impact};
+use serde::Serialize;
+
+use super::money;
+use crate::args::Money;
+use crate::screen::Screen;
+use crate::table::{Cell, Column, Table};
+use crate::text::{brief, count, plural};
+
+/// One service, or all.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(super) struct ShadowRow {
+    /// `None` for the total.
+    service: Option<String>,
+    /// Calls that were made, and that a fully enforced policy would have rejected.
+    pub(super) would_reject: u64,
+    /// Those of them that failed.
+    pub(super) would_avoid: u64,
+    /// Those of them that succeeded.
+    pub(super) would_lose: u64,
+    /// The total duration of those that failed.
+    pub(super) would_save_ms: u64,
+    /// What those that failed have cost, in millionths.
+    would_save_millionths: Option<u64>,
+}
+
+/// The total, then each service or instance with such calls.
+pub(super) fn rows(service: Option<&str>, total: Impact, view: &HistoryView, cost: Option<Money>) -> Vec<ShadowRow> {
+    let parts =
+        view.services.iter().map(|of| (Some(of.service.as_str()), of.impact)).filter(|(name, _)| *name != service);
+    let rows = std::iter::once((service, total)).chain(parts).filter(|(_, impact)| impact.would_reject > 0);
+    let row = |(service, impact): (Option<&str>, Impact)| ShadowRow {
+        service: service.map(str::to_owned),
+        would_reject: impact.would_reject,
+        would_avoid: impact.would_avoid,
+        would_lose: impact.would_reject.saturating_sub(impact.would_avoid),
+        would_save_ms: impact.would_save_us / 1_000,
+        would_save_millionths: cost.map(|Money(cost)| cost.saturating_mul(impact.would_avoid)),
+    };
+    rows.map(row).collect()
+}
+
+pub(super) fn table(rows: &[ShadowRow], screen: Screen) -> String {
+    let [name, numbers @ .., last] = TITLES;
+    let mut table = Table::new(std::iter::once(Column::whole(name)).chain(numbers.map(Column::right)).collect(), last);
+    rows.iter().for_each(|row| table.push(row.cells().map(Cell::from).into()));
+    table.render(screen)
+}
+
+impl ShadowRow {
+    pub(super) fn cells(&self) -> [String; TITLES.len()] {
+        let name = self.service.as_deref().map_or("all".to_owned(), |name| visible(name).into_owned());
+        [name, count(self.would_reject), count(self.would_avoid), count(self.would_lose), brief(self.would_save_ms)]
+    }
+
+    pub(super) fn sentence(&self) -> String {
+        let worth = self.would_save_millionths.map(|cost| format!(" (worth {})", money(cost))).unwrap_or_default();
+        format!(
+            "Shadow mode: enforcing would have rejected {}. That would have avoided {}{worth} and {} of waiting, and \
+             cost {}.",
+            plural(self.would_reject, "call"),
+            plural(self.would_avoid, "failed call"),
+            brief(self.would_save_ms),
+            plural(self.would_lose, "successful call"),
+        )
+    }
+}
+
+pub(super) const TITLES: [&str; 5] = ["SHADOW MODE", "WOULD REJECT", "FAILED", "SUCCEEDED", "WAITING"];

@@ -1,0 +1,92 @@
+//! Cluster views: what all hosts know about services, merged by the agent.
+//!
+//! The terminal, HTTP and the dashboard show these same documents. On the socket they have a protocol of their own,
+//! because the enums of the binary protocol cannot grow (`agent/docs/socket.md`).
+
+mod history;
+mod services;
+
+use serde::{Deserialize, Serialize};
+
+use crate::text::plural;
+
+pub use history::{HistoryView, Impact, IncidentSummary, Period, ServiceImpact, Step};
+pub use services::{
+    CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostsView, Rates, ServiceSummary, ServiceView,
+    ServicesView, StateChange, Traffic, Verdict, VerdictCounts,
+};
+
+/// A request for a view. The answer is a `Result` of the view and a [`Failure`](crate::wire::Failure).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "view", rename_all = "snake_case")]
+pub enum ViewRequest {
+    /// Answered by a [`ServicesView`].
+    Services {
+        /// The maximum number of services.
+        limit: u32,
+    },
+    /// Answered by a [`ServiceView`].
+    Service {
+        /// The service's name.
+        service: String,
+    },
+    /// Answered by a [`HistoryView`].
+    History {
+        /// Only this service and its instances.
+        service: Option<String>,
+        /// The length of the period, in milliseconds.
+        since_ms: u64,
+        /// Whether to cover all hosts instead of this one.
+        cluster: bool,
+    },
+}
+
+/// The hosts that a view covers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
+pub struct Coverage {
+    /// The host that built the view.
+    pub node: String,
+    /// The members of the cluster, including silent ones.
+    pub hosts: u64,
+    /// The hosts whose figures are included.
+    pub answered: u64,
+    /// The first few hosts that did not answer.
+    pub missing: Vec<String>,
+    /// The hosts that have more services than the view could fetch. Healthy services are left out first.
+    pub truncated: u64,
+    /// The age of the oldest figures, in milliseconds.
+    pub age_ms: u64,
+    /// When the view was built, in milliseconds since 1970.
+    pub at_ms: u64,
+}
+
+impl Coverage {
+    /// Describes the coverage, as in `3 of 4 hosts (no answer from web-4)`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let missing = self.hosts.saturating_sub(self.answered);
+        let notes = [
+            (missing > 0).then(|| format!("no answer from {}", some_of(&self.missing, missing))),
+            (self.truncated > 0).then(|| format!("only some services of {}", plural(self.truncated, "host"))),
+        ];
+        let notes: Vec<String> = notes.into_iter().flatten().collect();
+        let notes = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join("; ")) };
+        format!("{} of {}{notes}", self.answered, plural(self.hosts, "host"))
+    }
+}
+
+/// Lists the first names of `total`, as in `web-1, web-2 and 7 more`.
+#[must_use]
+pub fn some_of(names: &[String], total: u64) -> String {
+    match total.saturating_sub(names.len() as u64) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
+}
+
+/// The version that selects this protocol in a hello. An older agent answers that it has no version in common.
+pub const VIEWS_VERSION: u16 = 0x8001;
+
+/// The longest request in bytes, including its line feed.
+pub const VIEW_REQUEST_MAX: u64 = 4_096;
