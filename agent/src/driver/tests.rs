@@ -26,6 +26,7 @@ mod proxies;
 mod reload;
 mod status;
 mod totals;
+mod views;
 mod waiting;
 mod watchers;
 

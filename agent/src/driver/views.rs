@@ -48,14 +48,14 @@ impl Driver {
     pub(super) fn receive_report(&mut self, now: MonoTime, from: SocketAddr, message: ReportMessage) {
         match message {
             ReportMessage::Question { number, question } => {
-                let page = self.report_page(now, &question);
+                let page = Box::new(self.report_page(now, &question));
                 self.send_report(from, ReportMessage::Answer { number, page });
             }
             ReportMessage::Answer { number, page } => {
                 let awaited =
                     self.awaited_pages.pending.extract_if(number..=number, |_, (peer, _)| *peer == from).next();
                 if let Some((_, (_, answer))) = awaited {
-                    drop(answer.send(page));
+                    drop(answer.send(*page));
                 }
             }
         }

@@ -13,7 +13,7 @@ use super::incidents::{NotedIncident, Origin};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ReportMessage {
     Question { number: u64, question: Question },
-    Answer { number: u64, page: ReportPage },
+    Answer { number: u64, page: Box<ReportPage> },
 }
 
 // The messages of gossip must be `Eq`. An event has no floating-point number.

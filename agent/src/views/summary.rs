@@ -29,6 +29,8 @@ pub(super) struct Row<'a> {
 struct Instances {
     in_use: u64,
     down: Vec<usize>,
+    /// Those that are healthy after a recent incident.
+    recovered: Vec<usize>,
 }
 
 /// All services, the most urgent first.
@@ -38,7 +40,9 @@ pub(super) fn rows<'a>(material: &Material<'a>) -> Vec<Row<'a>> {
     for (name, sightings) in material.by_service().into_iter().rev() {
         let mut row = Row::of(name, sightings);
         if let Some(instances) = instances.remove(name) {
-            row.add_instances(instances.in_use, &instances.down.iter().map(|index| &rows[*index]).collect::<Vec<_>>());
+            let select = |indices: &[usize]| indices.iter().map(|index| &rows[*index]).collect::<Vec<_>>();
+            row.add_instances(instances.in_use, &select(&instances.down));
+            row.add_recovered(&select(&instances.recovered));
         }
         if let Some((parent, _)) = name.rsplit_once('/') {
             let is_retired = row.judgement.is_abandoned();
@@ -46,6 +50,8 @@ pub(super) fn rows<'a>(material: &Material<'a>) -> Vec<Row<'a>> {
             let of_parent = instances.entry(parent).or_default();
             of_parent.in_use += u64::from(!is_retired);
             of_parent.down.extend((row.is_listed && row.summary.verdict == Verdict::Down).then_some(rows.len()));
+            let has_recovered = row.summary.verdict == Verdict::Healthy && row.since.is_some();
+            of_parent.recovered.extend(has_recovered.then_some(rows.len()));
         }
         rows.push(row);
     }
@@ -108,6 +114,22 @@ impl<'a> Row<'a> {
         let lasted = brief(last.ended.unix_ms.saturating_sub(began_ms));
         self.summary.progress = Some(format!("recovered from an incident of {lasted}{cause}"));
         self.since = Some(aged(last.ended, sighting));
+    }
+
+    /// Healthy instances are not listed, so their service mentions the latest incident.
+    fn add_recovered(&mut self, instances: &[&Self]) {
+        let latest = instances.iter().max_by_key(|row| row.since.map(|since| since.unix_ms));
+        if let Some(instance) = latest.filter(|_| self.summary.verdict == Verdict::Healthy && self.since.is_none()) {
+            self.since = instance.since;
+            self.summary.progress = instance.summary.progress.as_ref().map(|text| {
+                // An instance that speaks for one of its own has named that already.
+                if text.starts_with(&instance.summary.service) {
+                    text.clone()
+                } else {
+                    format!("{} {text}", instance.summary.service)
+                }
+            });
+        }
     }
 
     /// A service whose own breakers are closed is degraded while an instance is down, and down when all are.

@@ -175,6 +175,10 @@ fn a_recovered_service_keeps_its_incident_for_a_while() {
     let summary = merged(vec![recovered(60_000, 20_000), recovered(59_000, 15_000), recovered(600_000, 500_000)]);
     assert_eq!(summary.progress.as_deref(), Some("recovered from an incident of 45s: timeouts"));
     assert_eq!(summary.lasted_ms, Some(15_000));
+    let instance = ServiceReport { service: "pay/a".to_owned(), ..recovered(9_000, 5_000) };
+    let listed = seen_from(0, &[page(vec![healthy("pay"), instance])], &[]).services;
+    let expected = Some("pay/a recovered from an incident of 4s: timeouts");
+    assert_eq!((listed.len(), listed[0].progress.as_deref()), (1, expected));
 }
 
 #[test]
@@ -188,7 +192,7 @@ fn a_cached_report_lines_up_with_a_current_one() {
     let traffic = &view.services[0].traffic;
     assert!(traffic.succeeded.ends_with(&[0, 330, 220]), "{traffic:?}");
     assert_eq!(traffic.until_ms, NOW_MS - 6_000);
-    assert!((view.services[0].rates.succeeded - (31.0 / 11.0 + 590.0 / 14.5)).abs() < 1e-9);
+    assert!((view.services[0].rates.succeeded - (11.0 / 6.0 + 290.0 / 9.5)).abs() < 1e-9);
 }
 
 #[test]
@@ -207,9 +211,9 @@ fn a_trend_needs_more_than_noise() {
         let buckets = Some(Buckets { succeeded, failed, ..Buckets::default() });
         merged(vec![ServiceReport { buckets, ..failing((100, 30)) }]).progress.unwrap()
     };
-    assert_eq!(progress(vec![30, 30, 30, 24, 24, 24]), "30% of calls fail, steady");
-    assert_eq!(progress(vec![15, 15, 15, 40, 40, 40]), "15% of calls fail, improving");
-    assert_eq!(progress(vec![40, 40, 40, 15, 15, 15]), "40% of calls fail, worsening");
+    assert_eq!(progress(vec![30, 30, 24, 24, 24]), "30% of calls fail, steady");
+    assert_eq!(progress(vec![15, 15, 40, 40, 40]), "15% of calls fail, improving");
+    assert_eq!(progress(vec![40, 40, 15, 15, 15]), "40% of calls fail, worsening");
 }
 
 #[test]

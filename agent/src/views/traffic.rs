@@ -7,11 +7,11 @@ use breaker_client::views::{CallCounts, Rates, Traffic};
 use super::material::{Sighting, Timeline, sum};
 use crate::history::host_report::{BUCKET_MS, Buckets};
 
-/// The buckets from which current rates are computed: the current one and two more.
-pub(super) const RECENT: Range<usize> = 0..3;
+/// The buckets from which current rates are computed: the current one and the one before.
+pub(super) const RECENT: Range<usize> = 0..2;
 
 /// The buckets that a trend compares them with.
-pub(super) const EARLIER: Range<usize> = 3..6;
+pub(super) const EARLIER: Range<usize> = 2..5;
 
 /// The calls in a range of each host's own buckets.
 pub(super) fn counts(sightings: &[Sighting<'_>], range: &Range<usize>) -> CallCounts {

@@ -146,7 +146,8 @@ fn of_down(affected: &[Affected<'_>]) -> Option<String> {
     let failed =
         open().filter_map(|of| of.trouble.last_failure_ms.filter(|ms| is_later(&of, *ms)).map(|ms| aged(of, ms)));
     Some(match failed.min() {
-        Some(ms) => format!("still failing {} ago, {next}", brief(ms)),
+        Some(..RECENT_FAILURE_MS) if probing.is_some() => "probes are failing".to_owned(),
+        Some(ms) => format!("last failure {} ago, {next}", brief(ms)),
         None => next,
     })
 }
@@ -158,7 +159,10 @@ fn of_recovering(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Optio
         return Some("all calls allowed, closing soon".to_owned());
     }
     let lost = |calls: CallCounts| calls.failed.saturating_add(calls.rejected);
-    Some(format!("{} of calls allowed{}", percent(u32::try_from(mean).ok()), trend(sightings, lost)))
+    // A ramp that has just begun hardly shows in the counts yet.
+    let is_new = traffic::counts(sightings, &EARLIER).succeeded == 0;
+    let trend = if is_new { ", improving" } else { trend(sightings, lost) };
+    Some(format!("{} of calls allowed{trend}", percent(u32::try_from(mean).ok())))
 }
 
 fn ramp_share(trouble: &Trouble) -> Option<u64> {
@@ -232,3 +236,6 @@ fn direction(increase: f64, noise: f64) -> &'static str {
 fn all(calls: CallCounts) -> u64 {
     sum([calls.succeeded, calls.failed, calls.rejected].into_iter())
 }
+
+/// A failed probe this recent describes the present.
+const RECENT_FAILURE_MS: u64 = 10_000;

@@ -84,7 +84,7 @@ pub struct ServiceSummary {
     pub traffic: Traffic,
 }
 
-/// Calls per second, averaged over the last 10 to 15 seconds.
+/// Calls per second, averaged over the last 5 to 10 seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Rates {

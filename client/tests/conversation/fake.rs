@@ -130,7 +130,13 @@ where
     if stream.read_exact(&mut offered).await.is_err() {
         return;
     }
-    assert_eq!(VersionRange::from_hello(offered).expect("the client says hello"), VERSIONS);
+    let offered = VersionRange::from_hello(offered).expect("the client says hello");
+    if offered.min == breaker_client::views::VIEWS_VERSION {
+        // It stands for an agent without cluster views.
+        let regret = Greeting::NoCommonVersion { agent_max: VERSIONS.max };
+        return stream.write_all(&regret.to_hello()).await.expect("the client listens");
+    }
+    assert_eq!(offered, VERSIONS);
     match hello {
         Hello::Nothing => std::future::pending().await,
         Hello::Bytes(bytes) => stream.write_all(bytes).await.expect("the client listens"),

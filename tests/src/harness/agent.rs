@@ -12,7 +12,8 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use breaker_client::wire::{Member, Reason, Request, Response, ServiceStatus, StatusPage};
+use breaker_client::views::{ServiceView, ServicesView};
+use breaker_client::wire::{BatchEntry, CallReport, Member, Reason, Request, Response, ServiceStatus, StatusPage};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::binaries;
@@ -214,7 +215,41 @@ impl Agent {
         page(&self.ctl(&["--format", "json", "status"]))
     }
 
-    /// The same with what peers say, also of services only they know.
+    /// The services of the whole cluster, as `status --cluster` has them.
+    ///
+    /// # Panics
+    /// If the agent does not answer.
+    pub fn cluster_view(&self) -> ServicesView {
+        serde_json::from_value(self.ctl(&["--format", "json", "status", "--cluster"]).well().json()).expect("a view")
+    }
+
+    /// One service in the whole cluster.
+    ///
+    /// # Panics
+    /// If the agent does not answer.
+    pub fn service_view(&self, name: &str) -> ServiceView {
+        serde_json::from_value(self.ctl(&["--format", "json", "status", "--cluster", name]).well().json())
+            .expect("a view")
+    }
+
+    /// Reports identical calls that were made without a permit, to each of these services.
+    ///
+    /// # Panics
+    /// If the agent does not accept them.
+    pub fn report(&self, services: &[impl AsRef<str>], call: &CallReport, repeat: u32) {
+        let mut connection = self.connect();
+        for services in services.chunks(200) {
+            let entry = |service: &_| BatchEntry {
+                service: AsRef::<str>::as_ref(service).to_owned(),
+                call: call.clone(),
+                repeat,
+            };
+            let answer = connection.ask(Request::ReportBatch { entries: services.iter().map(entry).collect() });
+            assert!(matches!(answer, Response::Reported(_)), "{answer:?}");
+        }
+    }
+
+    /// Its status with what peers say, also of services only they know.
     pub fn status_with_peers(&self) -> StatusPage {
         page(&self.ctl(&["--format", "json", "status", "--peers"]))
     }

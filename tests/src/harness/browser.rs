@@ -62,6 +62,23 @@ impl Browser {
         self.ask("url", &json!({"url": url}));
     }
 
+    /// Loads another page in the same window.
+    ///
+    /// # Panics
+    /// If the page does not load.
+    pub fn go(&self, url: &str) {
+        self.ask("url", &json!({"url": url}));
+    }
+
+    /// Lays pages out as a phone of this width does.
+    ///
+    /// # Panics
+    /// If the browser cannot.
+    pub fn be_phone(&self, width: u32) {
+        let screen = json!({"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": true});
+        self.ask("goog/cdp/execute", &json!({"cmd": "Emulation.setDeviceMetricsOverride", "params": screen}));
+    }
+
     /// What a piece of script returns in the page.
     ///
     /// # Panics

@@ -12,4 +12,5 @@ mod overrides;
 mod recording;
 mod recovery;
 mod totals;
+mod views;
 mod warnings;

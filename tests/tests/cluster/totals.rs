@@ -1,4 +1,5 @@
-//! An eventful run on real agents: every view and metric must agree with the callers' own log.
+//! Calls in flight at a trip, probes and throttled calls: every view and metric must agree with the callers' own log.
+//! `external/eventful.rs` does the same for minutes of other events.
 
 use std::time::Duration;
 

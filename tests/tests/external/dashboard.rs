@@ -1,105 +1,158 @@
-//! The dashboard in a real browser: what happens on one agent is on another's page within a second, names stay text, and
-//! overriding a breaker takes a question and a token.
+//! The dashboard in a real browser.
 
-use std::time::{Duration, Instant};
+use std::process::{Child, Command, Stdio};
 
-use breaker_client::wire::State;
-use breaker_tests::harness::{Browser, Folder, Plan, member, policy, wait_for};
-use serde_json::Value;
+use breaker_client::wire::{CallReport, State};
+use breaker_tests::harness::{Agent, Browser, Folder, Plan, free_address, member, policy, wait_for};
+use serde_json::json;
 
-/// The cells of a service's row.
-fn row(browser: &Browser, service: &str) -> Option<String> {
-    let script = "return [...document.querySelectorAll('#services tbody tr')].map((row) => [row.dataset.service, row.innerText])";
-    let rows = browser.run(script);
-    let row = rows.as_array()?.iter().find(|row| row[0] == service)?;
-    Some(row[1].as_str()?.to_owned())
-}
-
-fn with_page(node: &str, seeds: &[std::net::SocketAddr], policy: &str) -> Plan {
-    member(node, None, seeds, policy).flags(&["--http-listen", "127.0.0.1:0"])
-}
-
-#[test]
-#[ignore = "needs Chromium, chromedriver and curl"]
-fn a_trip_on_one_agent_is_on_the_page_of_another_within_a_second() {
-    let policy = policy("failure_threshold: 5, recovery_timeout: 10m");
-    let first = with_page("a", &[], &policy).start();
-    let others = ["b", "c"].map(|node| member(node, None, &[first.gossip_address()], &policy).start());
-    wait_for("all to see each other", || (first.members().len() == 3).then_some(()));
-    // A page shows services that this host has called.
-    first.ctl(&["run", "pay", "--", "true"]).well();
-    let browser = Browser::open(&first.http());
-    wait_for("the page to show it closed", || row(&browser, "pay").filter(|row| row.contains("closed")));
-    let began = Instant::now();
-    for other in &others {
-        for _ in 0..10 {
-            assert_ne!(other.ctl(&["run", "pay", "--", "false"]).code, 0);
-        }
-    }
-    wait_for("the first agent to refuse it", || (first.service("pay").state != State::Closed).then_some(()));
-    let refused = Instant::now();
-    wait_for("the page to say so", || row(&browser, "pay").filter(|row| row.contains("open")));
-    assert!(refused.elapsed() < Duration::from_secs(1), "{:?} of {:?}", refused.elapsed(), began.elapsed());
-
-    assert_eq!(
-        browser.run("document.querySelector('[data-service=pay]').querySelector('button').click()"),
-        Value::Null
+/// Waits until the visible text of the first match of a selector contains all `parts`.
+fn shows(browser: &Browser, selector: &str, parts: &[&str]) {
+    let script = format!(
+        "const found = document.querySelector({selector:?}); return found?.checkVisibility() && found.innerText"
     );
-    let hosts = wait_for("the table of hosts", || {
-        let text = browser.run("return document.querySelector('#hosts').innerText");
-        text.as_str().filter(|text| text.contains("10 of 10") || text.contains("b")).map(str::to_owned)
+    wait_for(&format!("{selector} to show {parts:?}"), || {
+        browser.run(&script).as_str().filter(|text| parts.iter().all(|part| text.contains(part))).map(drop)
     });
-    assert!(hosts.contains('b') && hosts.contains('c'), "{hosts}");
+}
+
+fn click(browser: &Browser, selector: &str) {
+    browser.run(&format!("document.querySelector({selector:?}).click()"));
+}
+
+fn count(browser: &Browser, selector: &str) -> Option<u64> {
+    browser.run(&format!("return document.querySelectorAll({selector:?}).length")).as_u64()
+}
+
+fn with_page(node: &str, config: &str) -> Plan {
+    member(node, None, &[], config).flags(&["--http-listen", "127.0.0.1:0"])
+}
+
+/// An agent with a dashboard that calls nothing, and a peer.
+fn observer_and_caller() -> (Agent, Agent) {
+    let config = policy("recovery_timeout: 10m");
+    let observer = with_page("observer", &config).start();
+    let caller = member("caller", None, &[observer.gossip_address()], &config).start();
+    (observer, caller)
 }
 
 #[test]
 #[ignore = "needs Chromium, chromedriver and curl"]
-fn a_name_stays_text_and_an_override_asks_for_a_token() {
+fn an_outage_elsewhere_is_explained_on_each_page_of_a_phone() {
+    let (observer, mut caller) = observer_and_caller();
+    let long = format!("pay/{}", "long".repeat(45));
+    caller.report(&["pay/a", &long], &CallReport::success(), 20);
+    let browser = Browser::open(&observer.http());
+    browser.be_phone(360);
+    let fits = || assert_eq!(browser.run("return document.documentElement.scrollWidth"), 360);
+    shows(&browser, "[data-service=pay]", &["healthy"]);
+    caller.report(&["pay"], &CallReport::failure("http_503"), 60);
+    shows(&browser, "[data-service=pay]", &["down", "for ", "HTTP 503", "next probe", "1 of 1 host", "caller"]);
+    shows(&browser, "#counts", &["1 down"]);
+    fits();
+
+    click(&browser, "[data-service=pay] a");
+    shows(&browser, "#facts", &["HTTP 503", "40 succeeded, 60 failed"]);
+    assert_eq!(browser.run("return location.search"), "?service=pay");
+    shows(&browser, "#lanes", &["caller", "open"]);
+    shows(&browser, "#instances", &["pay/a", "parent pay is open"]);
+    shows(&browser, "#events", &["opened: 10 failures in a row"]);
+    shows(&browser, "#policy", &["recovery_timeout: 10m"]);
+    shows(&browser, "#incidents", &["pay: HTTP 503, on 1 host, ongoing"]);
+    assert_eq!((count(&browser, "#charts canvas"), count(&browser, ".lane .open")), (Some(2), Some(1)));
+    fits();
+
+    click(&browser, "#to-hosts");
+    shows(&browser, "[data-host=caller]", &["live", "affected: pay"]);
+    fits();
+    caller.kill();
+    shows(&browser, "#coverage", &["1 of 2 hosts (no answer from caller)"]);
+    drop(observer);
+    shows(&browser, "#error", &["out of date"]);
+}
+
+#[test]
+#[ignore = "needs Chromium, chromedriver and curl"]
+fn ten_thousand_services_show_the_most_urgent_and_can_be_searched() {
+    let agent = with_page("a", &policy("recovery_timeout: 10m")).start();
+    let names: Vec<String> = (0..10_000).map(|number| format!("service-{number:04}")).collect();
+    agent.report(&names, &CallReport::success(), 1);
+    agent.report(&names[9_999..], &CallReport::failure("connect"), 10);
+    let browser = Browser::open(&agent.http());
+    shows(&browser, "#services tbody tr", &["service-9999", "connection errors"]);
+    shows(&browser, "#counts", &["9,999 healthy"]);
+    assert_eq!(count(&browser, "#services tbody tr"), Some(100));
+    browser.run(
+        "const box = document.querySelector('#filter'); box.value = 'E-777'; box.dispatchEvent(new Event('input'))",
+    );
+    wait_for("the matches", || (count(&browser, "#services tbody tr") == Some(10)).then_some(()));
+}
+
+/// Stops nginx on drop.
+struct Nginx(Child);
+
+impl Drop for Nginx {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+#[ignore = "needs Chromium, chromedriver, curl and nginx"]
+fn behind_a_login_a_name_stays_text_and_an_override_asks_for_a_token() {
     let folder = Folder::new();
     let token = folder.write("token", "0123456789abcdef\n");
-    let config = format!("http: {{token_file: '{}'}}", token.display());
-    let agent = with_page("a", &[], &config).start();
-    let name = "<img/src=x/onerror=document.title='owned'>";
-    agent.ctl(&["run", name, "--", "true"]).well();
-    let browser = Browser::open(&agent.http());
-    wait_for("the page to show it", || row(&browser, name));
-    let pieces = "return [document.querySelectorAll('main img, main script').length, document.title]";
-    assert_eq!(browser.run(pieces), serde_json::json!([0, "breakerd"]));
+    let agent = with_page("a", &format!("http: {{token_file: '{}'}}", token.display())).start();
+    let name = "<img/src=x/onerror=document.title='owned'>&#";
+    agent.report(&[name], &CallReport::success(), 1);
+    let (address, users) = (free_address(), folder.write("users", "alice:{PLAIN}secret\n"));
+    let config = format!(
+        "daemon off; master_process off; pid nginx.pid; events {{}} http {{ access_log off; server {{ listen {address}; \
+         location /ops/breakerd/ {{ auth_basic breakerd; auth_basic_user_file {}; proxy_pass {}/; }} }} }}",
+        users.display(),
+        agent.http().trim_end_matches('/')
+    );
+    let mut nginx = Command::new("nginx");
+    nginx.arg("-p").arg(folder.join(".")).args(["-e", "error.log", "-c"]).arg(folder.write("nginx.conf", &config));
+    let _nginx = Nginx(nginx.stdin(Stdio::null()).spawn().expect("nginx is missing: `apt-get install nginx-light`"));
+    wait_for("nginx to listen", || std::net::TcpStream::connect(address).ok());
 
-    let click = |what: &str| browser.run(&format!("document.querySelector(\"{what}\").click()"));
-    click("#services tbody button");
-    wait_for("what is known of it", || {
-        let said = browser
-            .run("return document.querySelector('#detail').open && document.querySelector('#explanation').innerText");
-        said.as_str().filter(|said| said.contains("are allowed")).map(str::to_owned)
-    });
-    click("[data-action=force_open]");
-    assert_eq!(agent.service(name).state, State::Closed, "it asks first");
-    click("#yes");
-    wait_for("the page to say what is missing", || {
-        let trouble = browser.run("return document.querySelector('#trouble').innerText");
-        trouble.as_str().filter(|trouble| trouble.contains("token")).map(str::to_owned)
-    });
+    let browser = Browser::open(&format!("http://alice:secret@{address}/ops/breakerd/?filter=owned"));
+    shows(&browser, "#services tbody tr", &[name]);
+    let injected = "return [document.querySelectorAll('main img, main script').length, document.title]";
+    assert_eq!(browser.run(injected), json!([0, "breakerd"]));
+    click(&browser, "#services tbody a");
+    shows(&browser, "#title", &[name, "healthy"]);
+
+    click(&browser, "[data-action=force_open]");
+    click(&browser, "#yes");
+    shows(&browser, "#trouble", &["token"]);
     assert_eq!(agent.service(name).state, State::Closed);
-    assert_eq!(browser.run("document.querySelector('[name=token]').value = '0123456789abcdef'"), Value::Null);
-    click("#yes");
-    wait_for("the override", || (agent.service(name).state == State::ForcedOpen).then_some(()));
-    assert!(agent.service(name).operator.expect("it is an operator's").ends_in_ms.is_some(), "it ends by itself");
+    browser.run("document.querySelector('[name=token]').value = '0123456789abcdef'");
+    click(&browser, "#yes");
+    shows(&browser, "#facts", &["force-open by", "expires in"]);
+    assert_eq!(agent.service(name).state, State::ForcedOpen);
+    browser.go(&format!("http://{address}/ops/breakerd/?hosts"));
+    shows(&browser, "[data-host=a]", &["live"]);
 }
 
 /// A browser has six connections for a server, so the windows cannot each hold an event stream.
 #[test]
 #[ignore = "needs Chromium, chromedriver and curl"]
-fn a_seventh_window_loads_and_receives_events() {
-    let agent = with_page("a", &[], "").start();
-    agent.ctl(&["run", "pay", "--", "true"]).well();
+fn a_seventh_window_loads_and_is_refreshed_by_events() {
+    let agent = with_page("a", "").start();
+    agent.report(&["pay"], &CallReport::success(), 1);
     let browser = Browser::open(&agent.http());
     for _ in 0..6 {
         browser.open_window(&agent.http());
-        wait_for("the page to load", || row(&browser, "pay"));
+        shows(&browser, "[data-service=pay]", &["healthy"]);
     }
-    // From now on, only an event can change the page.
-    browser.run("window.fetch = () => new Promise(() => {})");
+    // After the next refresh, only an event can cause another one.
+    browser.run(
+        "const set = setTimeout; window.setTimeout = (run, ms) => ms < 2000 ? set(run, ms) : (window.isStopped = 1)",
+    );
+    wait_for("the polling to stop", || (browser.run("return window.isStopped") == 1).then_some(()));
     agent.ctl(&["force-open", "pay"]).well();
-    wait_for("the event", || row(&browser, "pay").filter(|row| row.contains("forced-open")));
+    shows(&browser, "[data-service=pay]", &["overridden"]);
 }

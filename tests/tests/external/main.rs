@@ -1,6 +1,7 @@
 //! Tests that need root or another program. `tests/second-tier` installs the prerequisites and runs them.
 
 mod dashboard;
+mod eventful;
 mod http;
 mod ipv6;
 mod prometheus;

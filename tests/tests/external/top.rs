@@ -41,7 +41,7 @@ fn top_fits_a_usual_terminal_shows_trouble_first_and_leaves_it_as_it_was() {
     let picture = wait_for("the trouble", || Some(screen()).filter(|picture| picture.contains("1 down")));
     let lines: Vec<&str> = picture.lines().collect();
     assert!(lines.len() <= 24 && lines.iter().all(|line| line.chars().count() <= 80), "{picture}");
-    assert!(lines[3].starts_with("zz-dead") && lines[3].contains("open"), "{picture}");
+    assert!(lines[3].starts_with("zz-dead") && lines[3].contains("down"), "{picture}");
     assert!(lines[23].starts_with("and ") && picture.contains("next probe"), "{picture}");
     tmux.run(&["send-keys", "q"]);
     wait_for("the terminal as it was", || {

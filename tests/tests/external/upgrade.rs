@@ -70,6 +70,11 @@ fn trip_and_recover_together(commit: &str) {
         opened.iter().all(Option::is_some).then_some(opened)
     });
     assert_eq!(opened, [Some(1); 4], "one opening for all");
+    let view = wait_for("the failure digests of the old agents to stand in for their reports", || {
+        Some(agents[1].cluster_view()).filter(|view| view.coverage.answered == 2 && view.services[0].affected == 4)
+    });
+    assert_eq!(view.coverage.describe(), "2 of 4 hosts (no answer from old-a, old-b)");
+    assert!(agents[0].ctl(&["top"]).well().out.contains("down for"), "an old agent has its own status");
 
     wait_until("all to let calls through again", Duration::from_secs(60), || {
         call(&agents, "true");

@@ -50,6 +50,18 @@ fn a_better_policy_is_written_once_and_the_running_one_is_shown_until_a_reload()
 }
 
 #[test]
+fn an_override_is_an_incident_but_no_basis_for_advice() {
+    let agent = Agent::alone("");
+    agent.ctl(&["run", "pay", "--", "true"]).well();
+    agent.ctl(&["force-open", "pay", "--reason", "wrong prices"]).well();
+    assert_eq!(agent.ctl(&["check", "pay"]).code, 10);
+    agent.ctl(&["force-close", "pay"]).well();
+    let incidents = agent.ctl(&["incidents"]).well().out;
+    assert!(incidents.contains("force-open") && incidents.contains("wrong prices"), "{incidents}");
+    assert!(agent.ctl(&["advise", "pay"]).well().out.contains("so there is no advice."));
+}
+
+#[test]
 fn without_a_file_the_running_policy_is_yours() {
     let (agent, folder) = (Agent::alone(CONFIG), Folder::new());
     incident(&agent);

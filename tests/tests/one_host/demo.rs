@@ -10,7 +10,7 @@ fn the_demo_shows_an_outage_that_all_hosts_refuse() {
     let ended = Ended::of(demo.args(["--http-listen", "127.0.0.1:0", "demo", "--for", "9s"])).well();
     assert!(ended.out.starts_with("Dashboard: http://127.0.0.1:"), "{}", ended.out);
     for host in ["host-1", "host-2", "host-3"] {
-        assert!(ended.out.contains(&format!("{host} refuses payments: ")), "{}", ended.out);
+        assert!(ended.out.contains(&format!("{host} rejects calls to payments: ")), "{}", ended.out);
     }
     assert!(ended.out.trim_end().ends_with("were rejected."), "{}", ended.out);
 }

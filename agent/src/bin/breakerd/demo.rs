@@ -155,7 +155,7 @@ async fn follow(began: Instant, host: String, mut watch: Watch) {
     while let Some(Ok(event)) = watch.next().await {
         let Event::Transition { service, from, to, reason, .. } = event else { continue };
         let what = match (from, to) {
-            (State::Closed | State::Ramping, State::Open) => "refuses",
+            (State::Closed | State::Ramping, State::Open) => "rejects calls to",
             (_, State::Ramping) => "ramps up traffic to",
             (_, State::Closed) => "allows all calls to",
             _ => continue,

@@ -23,15 +23,28 @@ export function element(name, ...children) {
 }
 
 /**
- * Replaces an element's children, and keeps the keyboard's focus on the same link.
+ * Sets an element's children.
  * @param {string} id
  * @param {Child[]} children
  */
 export function fill(id, ...children) {
-  const parent = byId(id);
-  const focused = parent.contains(document.activeElement) && document.activeElement?.getAttribute("href");
-  parent.replaceChildren(...nodes(children));
-  if (focused) [...parent.querySelectorAll("a")].find((a) => a.getAttribute("href") === focused)?.focus();
+  update(byId(id), [...element("div", ...children).childNodes]);
+}
+
+/**
+ * Replaces only the nodes that differ, so that focus, a selection and a click survive a refresh.
+ * @param {Node} parent
+ * @param {ChildNode[]} wanted
+ */
+function update(parent, wanted) {
+  const present = [...parent.childNodes];
+  present.slice(wanted.length).forEach((child) => child.remove());
+  wanted.forEach((child, index) => {
+    const old = present[index];
+    if (!old) parent.appendChild(child);
+    else if (old.cloneNode().isEqualNode(child.cloneNode())) update(old, [...child.childNodes]);
+    else old.replaceWith(child);
+  });
 }
 
 /**

@@ -13,6 +13,7 @@ export function duration(ms) {
 
 /** @param {number} us */
 export function latency(us) {
+  if (us === 0) return "0";
   if (us < 1000) return `${Math.round(us)}µs`;
   return us < 1e6 ? `${Number((us / 1000).toFixed(us < 1e4 ? 1 : 0))}ms` : `${Number((us / 1e6).toFixed(1))}s`;
 }

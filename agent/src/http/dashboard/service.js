@@ -19,6 +19,7 @@ const POLICY_EVERY_MS = 15000;
  */
 export function servicePage(service, refreshSoon) {
   document.title = `${service} · breakerd`;
+  byId("service-settings").hidden = false;
   const lines = ["succeeded", "failed", "rejected"].map((label) => ({ label, colour: label }));
   const drawTraffic = chart("traffic", [...lines, { label: "would reject", colour: "override", dash: [4, 4] }], number);
   const drawLatency = chart("latency", [{ label: "mean", colour: "ink" }], latency);
@@ -54,7 +55,7 @@ function draw(view) {
   byId("instances-section").hidden = instances.length === 0;
   drawRows("instances", "Instance", instances);
   const callers = view.callers.map(({ service, hosts, last_call_ms }) =>
-    element("li", serviceLink(service), ` on ${plural(hosts, "host")}, last call ${duration(last_call_ms)} ago`),
+    element("li", serviceLink(service), ` on ${plural(hosts, "host")}`, last_call_ms >= 2000 && `, last call ${duration(last_call_ms)} ago`),
   );
   const unnamed = "No caller has named itself. Set OTEL_SERVICE_NAME in the applications.";
   fill("callers", ...callers, callers.length === 0 && element("li.quiet", unnamed));
@@ -107,10 +108,10 @@ async function drawPolicy(service, node) {
   try {
     const settings = flatten(await get("v1/config", { service }), []);
     settings.sort((one, other) => Number(one.source === "default") - Number(other.source === "default"));
-    const row = (/** @type {Setting} */ { key, value, source }) =>
-      element(source === "default" ? "tr.quiet" : "tr", element("td", key), element("td", value), element("td", source));
-    fillTable("policy", ["Setting", "Value", "Source"], settings.map(row));
-    fill("policy-host", `on ${node}`);
+    const line = (/** @type {Setting} */ { key, value, source }) =>
+      source === "default" ? element("li.quiet", `${key}: ${value}`) : element("li", element("b", `${key}: ${value}`), ` (${source})`);
+    fill("policy", ...settings.map(line));
+    fill("policy-host", `on ${node}; defaults are grey`);
   } catch (error) {
     fill("policy-host", `cannot be read: ${message(error)}`);
   }
@@ -126,7 +127,7 @@ async function drawPolicy(service, node) {
 function flatten(tree, path) {
   if (typeof tree.source === "string") {
     const value = typeof tree.value === "string" ? tree.value : JSON.stringify(tree.value);
-    return [{ key: path.join("."), value, source: tree.source }];
+    return [{ key: path.join(".").replace(/^circuit_breaker\./, ""), value, source: tree.source }];
   }
   return Object.entries(tree).flatMap(([key, below]) => flatten(below, [...path, key]));
 }

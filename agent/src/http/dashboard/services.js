@@ -64,7 +64,8 @@ export function drawRows(id, title, services) {
 /** @param {Summary} summary */
 function row(summary) {
   const { service, cause, progress, hosts, affected } = summary;
-  const names = affected > 0 && element("small", someOf(summary.affected_hosts.slice(0, 3), affected));
+  const names = affected > 0 && element("small", someOf(summary.affected_hosts, affected));
+  if (names) names.title = names.textContent ?? "";
   const made = element(
     `tr.${summary.verdict}`,
     element("td.name", serviceLink(service)),

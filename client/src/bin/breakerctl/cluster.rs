@@ -139,7 +139,7 @@ fn why(service: &ServiceSummary) -> String {
     let at_least = if service.is_since_estimated { "at least " } else { "" };
     let cause = service.cause.as_ref().zip(service.lasted_ms).map(|(cause, ms)| match service.verdict {
         Verdict::Down | Verdict::Degraded => format!("{cause} for {at_least}{}", brief(ms)),
-        Verdict::Recovering => format!("tripped {at_least}{} ago by {cause}", brief(ms)),
+        Verdict::Recovering => format!("tripped {at_least}{} ago ({cause})", brief(ms)),
         Verdict::Overridden | Verdict::Healthy => cause.clone(),
     });
     cause.into_iter().chain(service.progress.clone()).collect::<Vec<_>>().join("; ")
@@ -178,7 +178,7 @@ mod tests {
             since: Some("2026-12-26T09:59:40Z".into()),
             lasted_ms: Some(21_000),
             cause: Some("HTTP 503".into()),
-            progress: Some("still failing 1.2s ago, next probe in 12s".into()),
+            progress: Some("last failure 1.2s ago, next probe in 12s".into()),
             hosts: 500,
             affected: 499,
             rates: Rates { succeeded: 0.0, failed: 1.0, rejected: 39.0 },
@@ -204,7 +204,7 @@ web-1: 3 of 4 hosts (no answer from web-4)
 1 down, 0 degraded, 0 recovering, 0 overridden, 1 healthy
 SERVICE    STATUS   SINCE        HOSTS  CALLS/S  FAILED  REJECTED
 payments   down     09:59:40Z  499/500       40    2.5%       97%
-  WHY: HTTP 503 for 21s; still failing 1.2s ago, next probe in 12s
+  WHY: HTTP 503 for 21s; last failure 1.2s ago, next probe in 12s
 service-0  healthy  -                2      2.5      0%        0%
 ";
         assert_eq!(all(&view(1), Screen { width: Some(80), ..Screen::PIPE }, usize::MAX), expected);

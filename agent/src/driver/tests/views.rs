@@ -1,0 +1,118 @@
+//! What a host reports for cluster views.
+
+use breaker_client::wire::{Outcome, Pick, Standing};
+
+use super::*;
+use crate::history::host_report::{Condition, Cursor, Question, ReportPage, Scope, ServiceReport};
+use crate::mail::ViewMail;
+
+impl Stand {
+    fn report_page(&mut self, scope: Scope, cursor: Cursor) -> ReportPage {
+        let (answer, mut answered) = tokio::sync::oneshot::channel();
+        self.driver
+            .apply(self.now, Mail::View(ViewMail::Page { peer: None, question: Question { scope, cursor }, answer }));
+        answered.try_recv().unwrap()
+    }
+
+    fn reported(&mut self) -> ServiceReport {
+        self.report_page(Scope::Service(S.into()), Cursor::default()).services.remove(0)
+    }
+
+    fn calls(&mut self, client: &mut Client, service: &str, call: CallReport, calls: u32) {
+        self.ask(client, Request::ReportBatch { entries: vec![entry(service, call, calls)] });
+    }
+}
+
+#[test]
+fn calls_fall_into_the_bucket_of_their_report_and_expire_after_five_minutes() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(Some(USER));
+    stand.pass(Duration::from_millis(4_999));
+    stand.calls(&mut client, "payments/a", CallReport::success().took(Duration::from_millis(10)), 30);
+    stand.calls(&mut client, "payments/b", CallReport::success().took(Duration::from_millis(30)), 10);
+    stand.pass(Duration::from_millis(1));
+    stand.calls(&mut client, "payments/a", CallReport::of(Outcome::Throttled), 2);
+    stand.pass(10 * SECOND);
+    let buckets = stand.reported().buckets.unwrap();
+    assert_eq!((buckets.succeeded, buckets.failed), (vec![0, 0, 0, 40], vec![0, 0, 2]));
+    assert_eq!(buckets.mean_us, [0, 0, 0, 15_000]);
+    stand.pass(290 * SECOND);
+    let buckets = stand.reported().buckets.unwrap();
+    assert_eq!((buckets.succeeded.len(), buckets.failed.len()), (0, 61));
+}
+
+#[test]
+fn an_outage_keeps_its_start_through_failed_probes() {
+    let mut stand = Stand::with("circuit_breaker: {recovery_timeout: 10s, backoff: {jitter: none}}");
+    let mut client = stand.connect(Some(USER));
+    stand.pass(Duration::from_nanos(1_000_400_000));
+    stand.trip(&mut client, S);
+    let first = stand.reported().trouble.unwrap();
+    stand.pass(Duration::from_nanos(10_000_700_000));
+    let probe = stand.granted(&mut client, S);
+    stand.report(&mut client, probe, CallReport::failure("connect"));
+    let later = stand.reported().trouble.unwrap();
+    assert_eq!(
+        (later.condition, later.since.unix_ms, later.origin),
+        (Condition::Open, first.since.unix_ms, first.origin)
+    );
+    let states = stand.report_page(Scope::Service(S.into()), Cursor::default()).detail.unwrap().states;
+    let states: Vec<State> = states.iter().map(|change| change.state).collect();
+    assert_eq!(states, [State::Closed, State::Open, State::HalfOpen, State::Open]);
+}
+
+#[test]
+fn services_in_trouble_come_before_all_others() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(Some(USER));
+    (0..1_200).for_each(|number| stand.calls(&mut client, &format!("a{number}"), CallReport::success(), 1));
+    stand.trip(&mut client, "z");
+    let (mut names, mut next) = (Vec::new(), Some(Cursor::default()));
+    while let Some(cursor) = next {
+        let page = stand.report_page(Scope::Services, cursor);
+        names.extend(page.services.into_iter().map(|report| report.service));
+        next = page.next;
+    }
+    assert_eq!((names.len(), names[0].as_str()), (1_201, "z"));
+}
+
+#[test]
+fn rejections_by_max_concurrent_are_trouble_while_they_last() {
+    let mut stand = Stand::with("circuit_breaker: {max_concurrent: 1}");
+    let mut client = stand.connect(Some(USER));
+    stand.granted(&mut client, S);
+    assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_)));
+    assert_eq!(stand.reported().trouble.unwrap().condition, Condition::Saturated);
+    stand.pass(10 * SECOND);
+    assert_eq!(stand.reported().trouble, None);
+}
+
+#[test]
+fn a_ramp_in_shadow_mode_counts_the_calls_of_a_client_that_reads_the_page() {
+    let mut stand = Stand::with("circuit_breaker: {enforce: 0%, recovery_timeout: 10s, ramp: [10%, 100%]}");
+    let mut client = stand.connect(Some(USER));
+    stand.trip(&mut client, S);
+    stand.pass(10 * SECOND);
+    let mut would_reject = 0;
+    for _ in 0..103 {
+        let request =
+            Request::Acquire { service: S.into(), timeout_us: None, hold: WireHold::Connection, pick: Pick::Client };
+        let Response::Granted(permit) = stand.ask(&mut client, request) else { panic!("nothing is enforced") };
+        would_reject += u64::from(permit.standing == Standing::WouldRefuse);
+        stand.report(&mut client, permit.id.unwrap(), CallReport::success());
+    }
+    assert!((89..=91).contains(&would_reject), "{would_reject}");
+    assert_eq!(stand.reported().trouble.unwrap().unenforced, would_reject);
+}
+
+#[test]
+fn saved_waiting_time_is_that_of_the_failed_calls() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(Some(USER));
+    stand.calls(&mut client, S, CallReport::success().took(Duration::from_millis(1)), 9);
+    stand.calls(&mut client, S, CallReport::of(Outcome::Timeout).took(3 * SECOND), 10);
+    (0..8).for_each(|_| assert!(matches!(stand.acquire(&mut client, S), Response::Rejected(_))));
+    let stats = stand.driver.queries().measures(stand.now, None).services[0].outage_stats;
+    assert!(stats.prevented_ppm > 0);
+    assert_eq!((stats.timed_prevented_ppm, stats.prevented_us), (stats.prevented_ppm, 3 * stats.prevented_ppm));
+}
