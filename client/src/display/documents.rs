@@ -21,25 +21,25 @@ pub use super::incidents::{HistoryDocument, IncidentsDocument};
 // The name of earlier releases.
 pub use self::baseline_of as usual_of;
 
-/// An agent and its services.
+/// The status of an agent and its services.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct StatusDocument<'a> {
-    /// The agent.
+    /// The status of the agent.
     pub agent: &'a AgentStatus,
-    /// Services in order of name.
+    /// The services, sorted by name.
     pub services: Vec<ServiceDocument<'a>>,
-    /// What to ask for `after` to get the next page; `null` on the last.
+    /// The value of `after` for the next page; `null` on the last page.
     pub next: Option<&'a str>,
     /// Problems of the agent itself.
     pub notices: &'a [Reason],
     /// The proxies of all hosts.
     pub proxies: &'a [HostProxy],
-    /// Health checks: of the one service asked for, or of the unhealthy ones.
+    /// Health check results: of the requested service, or else of the unhealthy services.
     pub checks: &'a [CheckedService],
 }
 
-/// A service with all that is known of it.
+/// The status and details of a service.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ServiceDocument<'a> {
@@ -47,24 +47,24 @@ pub struct ServiceDocument<'a> {
     status: &'a ServiceStatus,
     #[serde(flatten)]
     beside: Option<BesideDocument<'a>>,
-    /// How long calls of the last minute or two took.
+    /// Latency percentiles of the last one to two minutes.
     latency: Option<Quantiles>,
-    /// Whether it is slower than usual, or fails more.
+    /// The active warning, if the latency or failure rate is too high.
     warning: Option<&'a WarningStatus>,
-    /// The share of its calls that usually fail, in parts per million, where its policy judges by that.
+    /// The baseline failure rate, in parts per million, if the policy uses adaptive detection.
     usually_failing_ppm: Option<u32>,
-    /// Whether its calls take longer than its policy says.
+    /// The latency limit that its calls exceed, if any.
     exceeded: Option<LimitExceeded>,
-    /// Whether it is being deployed.
+    /// The deploy in progress, if any.
     deploy: Option<&'a Deploy>,
-    /// The running drill that affects it.
+    /// The running drill that affects the service, if any.
     drill: Option<&'a DrillReport>,
     /// The rejection that a call would get now; only for a single service.
     #[serde(skip_serializing_if = "Option::is_none")]
     refusal: Option<&'a Rejection>,
 }
 
-/// The fields of [`ServiceDetails`] but its name, which the status has.
+/// The details of a service that accompany its status.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 struct BesideDocument<'a> {
@@ -86,9 +86,9 @@ pub struct ExplainedDocument<'a> {
     explanation: &'a [String],
     /// The report of each host that has seen it fail, including this one.
     hosts: &'a [PeerDigest],
-    /// The last things that happened to it, the oldest first.
+    /// The service's recent events, oldest first.
     events: Vec<EventDocument<'a>>,
-    /// Its verdict in the whole cluster.
+    /// The service's cluster-wide verdict.
     #[serde(skip_serializing_if = "Option::is_none")]
     summary: Option<&'a ServiceSummary>,
 }
@@ -104,13 +104,13 @@ pub enum AnswerDocument<'a> {
     Refused(RefusedDocument<'a>),
 }
 
-/// A permit.
+/// A permit for an allowed call.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct GrantedDocument<'a> {
     service: &'a str,
     allowed: bool,
-    /// What to report; `null` if the agent does not keep track of this call.
+    /// The ID with which to report the outcome; `null` if the agent does not track this call.
     permit: Option<String>,
     standing: Standing,
     lease_ms: u64,
@@ -121,7 +121,7 @@ pub struct GrantedDocument<'a> {
     name: Option<NameDocument<'a>>,
 }
 
-/// A refusal.
+/// A rejected call.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct RefusedDocument<'a> {
@@ -137,15 +137,15 @@ pub struct RefusedDocument<'a> {
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Applied {
-    /// The hosts that the action is for: this one, or all members that have not left.
+    /// The number of hosts that the action targets: this one, or all members that have not left.
     pub hosts: u64,
-    /// Those of them that are known to have applied it.
+    /// The number of hosts that are known to have applied it.
     pub applied: u64,
-    /// The others. An unreachable host applies the action when it is back.
+    /// The hosts that have not confirmed it. An unreachable host applies the action when it reconnects.
     pub unconfirmed: Vec<String>,
-    /// Why the action is not on this host's disk; `null` if it is.
+    /// Why the action could not be saved to this host's disk; `null` if it was saved.
     pub unsaved: Option<String>,
-    /// Why `hosts` may be too low: the agent knows no peer, although it should; otherwise `null`.
+    /// Why `hosts` may be too low: the agent expects peers, but knows none. Otherwise `null`.
     pub isolated: Option<String>,
 }
 
@@ -177,7 +177,7 @@ pub fn unsaved(notices: &[Reason]) -> Option<&str> {
     notices.iter().find(|notice| notice.code == "state_unsaved").map(|notice| notice.text.as_str())
 }
 
-/// What an operator did, and its effect.
+/// An operator's action and its effect.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct AppliedDocument<'a> {
@@ -189,35 +189,35 @@ pub struct AppliedDocument<'a> {
     pub applied: &'a Applied,
 }
 
-/// The keys after a change.
+/// The gossip keys after a change.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ChangedKeysDocument<'a> {
-    /// Which hosts have which keys.
+    /// The keys, and the hosts that have them.
     #[serde(flatten)]
     pub page: &'a KeysPage,
-    /// Why the keys are not on this host's disk; `null` if they are.
+    /// Why the keys could not be saved to this host's disk; `null` if they were saved.
     pub unsaved: Option<&'a str>,
 }
 
-/// What an operator did.
+/// An operator's action.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct OperatedDocument<'a> {
-    /// The service.
+    /// The name of the service.
     pub service: &'a str,
-    /// What was done.
+    /// The action.
     pub action: Action,
-    /// For how long it holds, in milliseconds; `null` until another action.
+    /// How long the action applies, in milliseconds; `null` if it has no expiry.
     pub for_ms: Option<u64>,
     /// The operator's reason.
     pub reason: Option<&'a str>,
-    /// How the name is known.
+    /// How the agent knows the name of the service.
     #[serde(flatten)]
     pub name: Option<NameDocument<'a>>,
 }
 
-/// How the agent knows the name of a service, and which names are like it.
+/// How the agent knows the name of a service, and similar names.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct NameDocument<'a> {
@@ -225,26 +225,26 @@ pub struct NameDocument<'a> {
     similar: &'a [String],
 }
 
-/// What has happened.
+/// A page of past events.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct EventsDocument<'a> {
-    /// The oldest first.
+    /// The events, oldest first.
     events: Vec<EventDocument<'a>>,
-    /// Events that were asked for and are no longer kept.
+    /// The number of requested events that are no longer stored.
     missed: u64,
-    /// What to ask for `after` to read on.
+    /// The value of `after` for the next page.
     next: String,
 }
 
-/// Something that happened, and when.
+/// An event and its time.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct EventDocument<'a> {
-    /// Its id, where it has one: what to read on from.
+    /// The event's ID, if it has one. Pass it as `after` to read the events that follow.
     #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<String>,
-    /// When it happened, by the clock of the host that reports it.
+    /// The time of the event, by the clock of the host that reports it.
     at: String,
     #[serde(flatten)]
     event: &'a Event,

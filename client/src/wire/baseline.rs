@@ -15,36 +15,36 @@ pub struct BaselinePage {
     pub next: Option<String>,
 }
 
-/// What is usual of a service, and what is not.
+/// The baseline of a service, and any exceeded latency limit or deploy in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "ServiceUsual"))]
 pub struct ServiceBaseline {
-    /// Its path.
+    /// The name of the service.
     pub service: String,
-    /// The share of its calls that usually fail at this time of the day, in parts per million, where its policy judges by that and
-    /// enough calls are known.
+    /// The baseline failure rate for this time of day, in parts per million; `null` unless the policy uses adaptive
+    /// detection and enough calls have been seen.
     pub failing_ppm: Option<u32>,
-    /// Its calls take longer than its policy says.
+    /// The latency limit that its calls exceed, if any.
     pub exceeded: Option<LimitExceeded>,
-    /// It is being deployed.
+    /// The deploy in progress, if any.
     pub deploy: Option<Deploy>,
 }
 
-/// Calls take longer than the policy of their service says.
+/// A latency limit of the service's policy that is exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct LimitExceeded {
-    /// The part of them that the limit is for.
+    /// The percentile that the limit applies to.
     pub quantile: Quantile,
-    /// How long they may take, in microseconds.
+    /// The limit, in microseconds.
     pub limit_us: u64,
-    /// How long they take.
+    /// The measured latency at that percentile, in microseconds.
     pub took_us: u64,
-    /// Whether longer calls are timeouts meanwhile.
+    /// Whether this is the critical limit. While that is exceeded, calls above it count as timeouts.
     pub is_critical: bool,
 }
 
-/// A part of the calls, the fastest ones.
+/// A latency percentile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -55,15 +55,15 @@ pub enum Quantile {
     P99,
 }
 
-/// A service is being deployed.
+/// An announced deploy of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Deploy {
-    /// Who said so.
+    /// The ID of the user who announced it.
     pub uid: u32,
-    /// What they said.
+    /// The reason that the user gave, if any.
     pub reason: Option<String>,
-    /// Milliseconds until it is over.
+    /// Milliseconds until it ends.
     pub ends_in_ms: u64,
 }
 

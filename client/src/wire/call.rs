@@ -108,9 +108,11 @@ pub struct BatchEntry {
     pub repeat: u32,
 }
 
-/// The ways a call can end. A throttled call (429) is a soft failure, an ignored one
-/// counts nowhere, a cancelled one did not happen. The caller of an abandoned one stopped waiting for it: the agent finds a
-/// timeout in it if the call had been out for much longer than usual, and else nothing. It came with version 7.
+/// How a call ended.
+///
+/// A throttled call (429) is a soft failure. An ignored call is not counted, and a cancelled call was never made. An
+/// abandoned call is one whose caller stopped waiting: it counts as a timeout if it had run much longer than the
+/// baseline latency, and otherwise is not counted. `abandoned` exists since protocol version 7.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -125,16 +127,16 @@ pub enum Outcome {
     Abandoned,
 }
 
-/// Whose fault a failed call is. A failure of the host's own (name resolution, no route, out of sockets) trips the
-/// host's own breaker and is never told to peers.
+/// The source of a failure. A failure caused by the host (name resolution, no route, out of sockets) counts toward the
+/// local breaker, and is never reported to peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// The service's.
+    /// The service caused the failure.
     #[default]
     Service,
-    /// This host's.
+    /// The calling host caused the failure.
     Host,
 }
 

@@ -34,44 +34,44 @@ pub struct ServiceDetails {
     pub unseen: Vec<String>,
 }
 
-/// How an agent knows the name of a service.
+/// How the agent knows the name of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Known {
-    /// It was called through this agent.
+    /// The service has been called through this agent.
     Called,
-    /// The configuration names it, or a pattern of it matches.
+    /// The configuration names the service, or has a pattern that matches it.
     Configured,
-    /// Peers speak of it.
+    /// Peers report on the service.
     Heard,
-    /// Not at all.
+    /// The agent does not know the name.
     Unknown,
 }
 
-/// How often calls failed in one way.
+/// The number of failed calls of one kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct KindCount {
-    /// The kind, as the application reported it first.
+    /// The kind of failure, as the application first reported it.
     pub kind: String,
-    /// Calls since the agent began to track the service.
+    /// Calls of this kind since the agent began to track the service.
     pub calls: u64,
-    /// Milliseconds since the last one.
+    /// Milliseconds since the latest of these calls.
     pub last_ms: u64,
-    /// Whether they count as failures by the policy.
+    /// Whether the policy counts these calls as failures.
     pub counts: bool,
 }
 
-/// Where a trouble began.
+/// The first failed call of an outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct FirstFailure {
-    /// The host whose call it was.
+    /// The host that made the call.
     pub node: String,
-    /// The kind, where known.
+    /// The kind of failure, if known.
     pub kind: Option<String>,
-    /// Milliseconds since then.
+    /// Milliseconds since the failure.
     pub ago_ms: u64,
 }
 

@@ -5,17 +5,17 @@ use serde::{Deserialize, Serialize};
 
 use super::{Permit, Rejection};
 
-/// What a drill does to calls.
+/// The faults that a drill injects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Faults {
-    /// The part that fails, in parts per million.
+    /// The share of calls that fail, in parts per million.
     pub fail_ppm: u32,
-    /// How much longer each takes, in milliseconds.
+    /// The latency added to each call, in milliseconds.
     pub delay_ms: u64,
-    /// The part of the hosts that call the service, in parts per million; one at least.
+    /// The share of the service's calling hosts that take part, in parts per million. At least one host takes part.
     pub hosts_ppm: u32,
-    /// For how long, in milliseconds.
+    /// How long faults are injected, in milliseconds.
     pub for_ms: u64,
 }
 
@@ -28,65 +28,65 @@ pub struct Delayed {
     pub answer: Result<Permit, Rejection>,
 }
 
-/// A drill, and what came of it so far.
+/// A drill and its results so far.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct DrillReport {
-    /// Its number: drawn, so that no two have the same.
+    /// The drill's ID, a random number.
     pub number: u32,
-    /// The service.
+    /// The name of the service.
     pub service: String,
-    /// The host where it was started.
+    /// The host on which the drill was started.
     pub started_on: String,
-    /// The user who started it there; `None` if the agent did, as its configuration says.
+    /// The ID of the user who started it; `null` if the agent started it from its configuration.
     pub uid: Option<u32>,
-    /// What it does to calls.
+    /// The faults that it injects.
     pub faults: Faults,
-    /// How long ago it began, in milliseconds.
+    /// Milliseconds since it started.
     pub ago_ms: u64,
-    /// How far it has come.
+    /// Its current stage.
     pub state: DrillState,
-    /// How many hosts were chosen.
+    /// The number of hosts selected to take part.
     pub drilled: u64,
-    /// What is known of those that take part or have noticed, in order of name.
+    /// The results of the hosts that take part or have noticed the drill, sorted by name.
     pub hosts: Vec<DrillHost>,
 }
 
-/// How far a drill has come.
+/// The stage of a drill.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DrillState {
-    /// Calls fail.
+    /// Faults are being injected.
     Failing,
-    /// They do no more, and the breakers let them in again.
+    /// The faults have ended, and the breakers are restoring traffic.
     Recovering,
-    /// It is over.
+    /// The drill has finished.
     Over,
-    /// It was ended early.
+    /// The drill was stopped early.
     Broken {
-        /// Why.
+        /// The reason.
         why: String,
     },
 }
 
-/// What a drill came to on one host.
+/// The results of a drill on one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct DrillHost {
-    /// The host.
+    /// The name of the host.
     pub node: String,
-    /// Whether its calls failed. On others only what they would have done is known.
+    /// Whether faults were injected on this host. If not, the results show only what the host would have done.
     pub is_drilled: bool,
-    /// Calls that went, or failed by the drill.
+    /// Calls that were allowed, including those that got an injected failure.
     pub calls: u64,
-    /// Those that failed.
+    /// Calls that failed.
     pub failed: u64,
-    /// Calls that were refused.
+    /// Calls that were rejected.
     pub refused: u64,
-    /// After how many milliseconds the breaker opened.
+    /// Milliseconds from the start of the drill until the breaker first opened; `null` if it has not opened.
     pub opened_ms: Option<u64>,
-    /// How many milliseconds after the faults had ended all calls went again.
+    /// Milliseconds from the end of the faults until all calls were allowed again; `null` if that has not happened.
     pub back_ms: Option<u64>,
 }
 

@@ -12,80 +12,80 @@ use serde::{Deserialize, Serialize};
 
 use super::{Deploy, Evidence, JudgementStatus, LimitExceeded, Reason, State};
 
-/// What a watcher is told.
+/// An event of the agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
-    /// A breaker changed its state.
+    /// A breaker changed state.
     Transition {
-        /// The service.
+        /// The name of the service.
         service: String,
-        /// The state it left.
+        /// The previous state.
         from: State,
-        /// The state it entered.
+        /// The new state.
         to: State,
-        /// Why.
+        /// The reason for the change.
         reason: Reason,
-        /// Milliseconds until calls may be tried again, where that is a matter of time.
+        /// Milliseconds until calls may be retried; `null` if there is no set time.
         retry_after_ms: Option<u64>,
     },
-    /// A breaker that only measures has crossed a condition that would have tripped it.
+    /// A metrics-only breaker met a condition that would have tripped it.
     Exceeded {
-        /// The service.
+        /// The name of the service.
         service: String,
         /// The condition.
         reason: Reason,
     },
-    /// The watcher read too slowly and missed events.
+    /// The subscriber read too slowly and missed events.
     Missed {
-        /// How many.
+        /// The number of events missed.
         events: u64,
     },
-    /// Something happened to an opening of a service, or in it. Where that changes what is done with calls, a
-    /// [`Event::Transition`] follows.
+    /// This host took a step in a cluster-wide opening. If the step changes the breaker's state, a `transition` event
+    /// follows.
     Opening {
-        /// The service.
+        /// The name of the service.
         service: String,
         /// The number of the opening.
         number: u64,
-        /// What happened to it, or in it.
+        /// The step.
         step: OpeningStep,
     },
-    /// A service that comes back is let have another share of its calls.
+    /// The ramp of a recovering service changed the share of calls that it allows.
     Share {
-        /// The service.
+        /// The name of the service.
         service: String,
-        /// The share, in parts per million.
+        /// The new share, in parts per million.
         share_ppm: u32,
-        /// Why.
+        /// The reason for the change.
         why: ShareChange,
     },
-    /// Calls to a service take longer than usual, or fail more; or no longer. Since version 10.
+    /// A warning about a service's latency or failure rate began or ended. Since protocol version 10.
     Warning {
-        /// The service.
+        /// The name of the service.
         service: String,
-        /// The service that began it: this one, or one that it waits for.
+        /// The service where the problem began: this one, or one of its dependencies.
         first_cause: String,
-        /// Whether they fail; else they are slow.
+        /// `true` if the warning is about the failure rate; `false` if it is about latency.
         failing: bool,
-        /// Whether that is over.
+        /// Whether the warning has ended.
         over: bool,
     },
-    /// Calls to a service take longer than its policy says. [`Event::Warning`] says when that is over. Since version 11.
+    /// A service exceeded a latency limit of its policy. A `warning` event marks the end. Since protocol version 11.
     TooSlow {
-        /// The service.
+        /// The name of the service.
         service: String,
-        /// The service that began it: this one, or one that it waits for.
+        /// The service where the problem began: this one, or one of its dependencies.
         first_cause: String,
-        /// By how much.
+        /// The limit and the measured latency.
         exceeded: LimitExceeded,
     },
-    /// A service is being deployed. Since version 11.
+    /// A deploy of a service was announced. Since protocol version 11.
     Deploy {
-        /// The service.
+        /// The name of the service.
         service: String,
-        /// Who said so, and for how long.
+        /// Who announced the deploy, and when it ends.
         deploy: Deploy,
     },
 }
@@ -106,73 +106,74 @@ impl Event {
     }
 }
 
-/// Why a service has another share of its calls.
+/// Why a ramp changed the share of calls that it allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ShareChange {
-    /// It bore the calls it had, or there were none to judge by for too long.
+    /// Increased: the service handled its traffic, or there were no calls to measure for too long.
     Borne,
-    /// They took longer than it takes without load.
+    /// Reduced: latency rose above the baseline.
     Delay,
-    /// They failed, or did not come back.
+    /// Reduced: calls failed or got no response.
     Failures,
 }
 
-/// A step of this host in an opening.
+/// A step of this host in a cluster-wide opening.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum OpeningStep {
-    /// The host entered it.
+    /// The host entered the opening.
     Entered {
-        /// What brought it there.
+        /// How the host entered it.
         how: Entry,
-        /// The opening it was in before.
+        /// The number of the opening that the host was in before, if any.
         from: Option<u64>,
-        /// Whose evidence that was: [`Evidence::Cluster`] or [`Evidence::Hearsay`].
+        /// The source of the evidence: `cluster` or `hearsay`.
         evidence: Evidence,
-        /// What was judged then.
+        /// The evaluation of the trip condition at that time.
         judged: JudgementStatus,
     },
-    /// The host would have entered it, but too many of its services are refused on the word of peers alone.
+    /// The host did not enter the opening, because too many of its services are already open on peer reports alone.
+    /// Current agents do not send this step.
     Capped {
-        /// Services so refused.
+        /// The number of services that are open on peer reports alone.
         refused: u64,
-        /// Services the host uses.
+        /// The number of services that the host uses.
         used: u64,
     },
-    /// The time in Open is over: claimed probes may go.
+    /// The wait in the open state has ended, and probes are allowed.
     HalfOpen,
-    /// A probe was claimed here, and goes from here.
+    /// This host claimed a probe, and sends it.
     ProbeClaimed {
-        /// Its number in the opening.
+        /// The number of the probe within the opening.
         probe: u32,
     },
-    /// A probe of this host came back.
+    /// A probe from this host completed.
     ProbeOver {
-        /// Its number in the opening.
+        /// The number of the probe within the opening.
         probe: u32,
-        /// Whether it succeeded.
+        /// Whether the probe succeeded.
         good: bool,
     },
-    /// The host left it.
+    /// The host left the opening.
     Left {
-        /// Why.
+        /// The reason for leaving.
         reason: Reason,
     },
 }
 
-/// What brought a host into an opening.
+/// How a host entered an opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Entry {
-    /// It judged for itself and was the first it knows of.
+    /// The host tripped on its own evaluation, and knew of no host that had tripped earlier.
     Started,
-    /// It judged for itself; others were there before.
+    /// The host tripped on its own evaluation, after other hosts.
     Joined,
-    /// Most of the others are there.
+    /// The host followed its peers, because enough of them were in the opening.
     Adopted,
 }
 

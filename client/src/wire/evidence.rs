@@ -7,176 +7,177 @@ use serde::{Deserialize, Serialize};
 
 use super::State;
 
-/// Whose evidence a decision rests on.
+/// The source of the evidence for a decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Evidence {
-    /// Calls of this host.
+    /// Calls on this host.
     Own,
-    /// The word of an operator.
+    /// An operator's override.
     Operator,
-    /// Calls of this host and of its peers.
+    /// Calls on this host and its peers.
     Cluster,
-    /// Calls of peers alone; none of this host's failed.
+    /// Calls on peers only; no call failed on this host.
     Hearsay,
 }
 
-/// What the word of peers may do on a host.
+/// The effect that peer reports have on a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Authority {
-    /// Open services.
+    /// Peer reports can open a breaker.
     Authoritative,
-    /// Make the own breaker trip sooner.
+    /// Peer reports only make the local breaker trip sooner.
     Accelerate,
-    /// Nothing: the host testifies and shows, and never follows.
+    /// Peer reports have no effect. The host sends and displays evidence, but never joins an opening.
     Advisory,
 }
 
-/// A service as the cluster sees it from here.
+/// The cluster-wide state of a service, as this host sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ClusterStatus {
-    /// The opening it is in, or has lately left by closing.
+    /// The current opening, or one that closed recently.
     pub opening: Option<OpeningStatus>,
-    /// What would be judged now.
+    /// The current evaluation of the trip condition.
     pub judged: JudgementStatus,
 }
 
-/// This host's stay in an opening.
+/// This host's state in a cluster-wide opening.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct OpeningStatus {
     /// The number of the opening.
     pub number: u64,
-    /// How far it has come.
+    /// The current phase.
     pub phase: Phase,
     /// Milliseconds in this phase.
     pub since_ms: u64,
-    /// Milliseconds until the phase ends; `None` where that is not a matter of time.
+    /// Milliseconds until the phase ends; `null` if there is no set time.
     pub ends_in_ms: Option<u64>,
-    /// Whose evidence brought this host into it: [`Evidence::Cluster`] or [`Evidence::Hearsay`].
+    /// The source of the evidence on which this host entered: `cluster` or `hearsay`.
     pub evidence: Evidence,
-    /// What was judged when this host entered it, also if it took the place most of the others had.
+    /// The evaluation of the trip condition when this host entered, even if it only followed its peers.
     pub entered_by: JudgementStatus,
 }
 
-/// How far a stay in an opening has come.
+/// The phase of an opening on one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// Calls are refused.
+    /// Calls are rejected.
     Open,
-    /// Claimed probes go, one at a time.
+    /// Only probes are allowed, one at a time.
     HalfOpen,
-    /// It was left by closing.
+    /// The opening has closed.
     Closed,
 }
 
-/// The pooled calls of one span against what would trip.
+/// An evaluation of the cluster's trip condition, over the pooled calls of one time span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct JudgementStatus {
-    /// Whether it trips.
+    /// Whether the trip condition is met.
     pub trips: bool,
-    /// Over whom it was judged.
+    /// The hosts whose calls were pooled.
     pub scope: Scope,
-    /// The judged span, in milliseconds.
+    /// The length of the time span, in milliseconds.
     pub span_ms: u64,
-    /// Pooled calls, those of silent callers included.
+    /// Pooled calls, including the successes assumed for callers that report no failure.
     pub calls: u64,
-    /// Failed ones of these.
+    /// Pooled calls that failed.
     pub failed: u64,
-    /// Failures that are needed to trip.
+    /// The number of failed calls required to trip.
     pub failed_needed: u64,
-    /// Hosts that find the service failing.
+    /// The number of hosts on which the service is failing.
     pub failing_hosts: u32,
-    /// Of these, hosts whose own breaker is open.
+    /// The number of failing hosts whose local breaker is open.
     pub standing_hosts: u32,
-    /// Failing hosts that are needed to trip.
+    /// The number of failing hosts required to trip.
     pub hosts_needed: u32,
-    /// Callers heard, this host included.
+    /// The number of live hosts that call the service, including this one.
     pub callers: u32,
-    /// Whether this host's own calls go well, so that it does not follow.
+    /// Whether this host's own calls are succeeding, in which case it does not follow its peers.
     pub first_hand_good: bool,
 }
 
-/// Over whom a judgement was made.
+/// The hosts whose calls were pooled for an evaluation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Scope {
-    /// The callers of this host's zone.
+    /// The callers in this host's zone.
     #[default]
     Zone,
     /// All callers.
     All,
 }
 
-/// What one peer says of one service.
+/// One peer's report on one service.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct PeerDigest {
-    /// The peer.
+    /// The name of the peer.
     pub node: String,
-    /// Its zone, where known.
+    /// The peer's zone, if known.
     pub zone: Option<String>,
-    /// What it does with calls to the service.
+    /// The state of the peer's breaker.
     pub state: State,
-    /// Milliseconds it had been in that state when it spoke, and since.
+    /// Milliseconds since the peer entered that state, including the age of the report.
     pub since_ms: u64,
-    /// Calls in the window of its own breaker. In an opening: its probes and late outcomes of the longest span.
+    /// Calls in the window of the peer's breaker. In an opening: its probes and late outcomes in the longest span.
     pub total: u64,
-    /// Failed ones of these, less those that were its host's own fault.
+    /// Those calls that failed, excluding failures caused by the peer's host.
     pub failed: u64,
-    /// Its calls of the seven spans ([`SPANS_MS`]). In an opening, only the longest includes `total` and `failed`.
+    /// The peer's calls in seven trailing spans, from 16 ms to 65,536 ms, each four times as long as the previous one.
+    /// In an opening, only the longest includes `total` and `failed`.
     pub spans: [SpanCounts; SPANS_MS.len()],
-    /// What else it says.
+    /// The flags of the report.
     pub flags: DigestFlags,
-    /// The opening it is in, or has lately left by closing.
+    /// The peer's current opening, or one that closed recently.
     pub opening: Option<PeerOpening>,
-    /// Milliseconds since it made this digest.
+    /// Milliseconds since the peer created the report.
     pub age_ms: u64,
 }
 
-/// Calls of one span.
+/// The calls of one time span.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct SpanCounts {
-    /// Finished calls.
+    /// Completed calls.
     pub calls: u32,
-    /// Failed ones, less those that were the host's own fault.
+    /// Failed calls, excluding failures caused by the host.
     pub failed: u32,
 }
 
-/// What else a digest says of a host and a service.
+/// The flags of a peer's report on a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct DigestFlags {
-    /// Its own breaker is open by the service's failures: it is a failing host, whatever its counts.
+    /// The peer's local breaker is open because the service failed. It counts as a failing host, whatever its counts.
     pub standing: bool,
-    /// The host is sick: it counts nowhere.
+    /// The peer is unhealthy, and the cluster ignores its evidence.
     pub sick: bool,
-    /// The host hears fewer than half of its peers.
+    /// The peer is isolated: it reaches fewer than half of its peers.
     pub deaf: bool,
-    /// The host joins nothing: it only testifies.
+    /// The peer sends evidence, but never joins an opening.
     pub advisory: bool,
-    /// Somebody there asked for the service in the last ten seconds.
+    /// A client on the peer asked to call the service in the last ten seconds.
     pub wanted: bool,
 }
 
-/// A peer's stay in an opening.
+/// A peer's state in a cluster-wide opening.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct PeerOpening {
     /// The number of the opening.
     pub number: u64,
-    /// How far it has come there.
+    /// The phase on that peer.
     pub phase: Phase,
-    /// Milliseconds it had been in that phase when it spoke, and since.
+    /// Milliseconds since the peer entered that phase, including the age of the report.
     pub since_ms: u64,
 }
 

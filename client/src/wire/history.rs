@@ -2,85 +2,86 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What a service, or all of them, have been through.
+/// The history of one service, or of all services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "PastPage"))]
 pub struct HistoryPage {
-    /// Hosts that were asked, the one that answers included.
+    /// The number of hosts queried, including this one.
     pub hosts: u64,
-    /// Hosts whose figures are in it.
+    /// The number of hosts whose data is included.
     pub answered: u64,
-    /// The last hour in steps of five minutes, the last day in hours, the last week in days and the last five weeks in weeks, each
-    /// complete in itself. Those in which nothing happened are left out.
+    /// Four independent series of periods: the last hour by five minutes, the last day by hour, the last week by day,
+    /// and the last five weeks by week. Periods without activity are omitted.
     pub stretches: Vec<Stretch>,
-    /// The last times it was opened, the newest first.
+    /// Recent incidents, newest first.
     pub incidents: Vec<Incident>,
 }
 
 /// For each row of history: the length of a period in milliseconds, and the number of periods.
 pub const STRETCHES: [(u64, u64); 4] = [(300_000, 12), (3_600_000, 24), (86_400_000, 7), (7 * 86_400_000, 5)];
 
-/// A stretch of time.
+/// One period of history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Stretch {
-    /// How long it is, in milliseconds.
+    /// The length of the period, in milliseconds.
     pub lasting_ms: u64,
-    /// How many such stretches ago it was; 0 is the present one, which is not over.
+    /// How many periods of this length ago it was; 0 is the current, incomplete period.
     pub ago: u64,
-    /// What happened.
+    /// The statistics of the period.
     pub figures: Figures,
 }
 
-/// What happened in a stretch of time.
+/// The statistics of one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Figures {
-    /// Calls that ended.
+    /// Completed calls.
     pub calls: u64,
-    /// Of these, failures, timeouts and throttled calls.
+    /// Completed calls that failed, timed out or were throttled.
     pub failed: u64,
-    /// Calls that were refused.
+    /// Calls that were rejected.
     pub refused: u64,
-    /// Refused calls that would have failed, estimated, in millionths of a call.
+    /// The estimated number of rejected calls that would have failed, in millionths of a call.
     pub spared_ppm: u64,
-    /// Calls of which it is known how long they took.
+    /// Calls with a known duration.
     pub timed: u64,
-    /// How long these took, in microseconds.
+    /// The total duration of the `timed` calls, in microseconds.
     pub took_us: u64,
-    /// How often hosts began to refuse its calls.
+    /// The number of trips, counted on each host. Reopening before the breaker has closed does not count.
     pub trips: u64,
-    /// How often it came back by itself.
+    /// The number of times that a tripped breaker closed without an operator's action.
     pub recovered: u64,
-    /// How long that took, in milliseconds.
+    /// The total time from trip to close of those recoveries, in milliseconds.
     pub recovering_ms: u64,
-    /// Fallbacks that were tried.
+    /// Fallbacks that were attempted.
     pub fallbacks: u64,
-    /// Of these, those that had an answer.
+    /// Fallbacks that returned a result.
     pub answered: u64,
 }
 
-/// A time in which calls were refused.
+/// A period in which a service's calls were rejected, or would have been in shadow mode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Incident {
-    /// The service.
+    /// The name of the service.
     pub service: String,
-    /// Milliseconds since it was opened.
+    /// Milliseconds since the breaker opened.
     pub ago_ms: u64,
-    /// Where its first call failed, if that is known.
+    /// The host on which the first call failed, if known.
     pub noticed_by: Option<String>,
-    /// Milliseconds from that failure to the opening.
+    /// Milliseconds from that failure until the breaker opened.
     pub noticed_ms: Option<u64>,
-    /// Milliseconds from the opening until all calls went again, or an operator stepped in; `None` while neither has happened.
+    /// Milliseconds from when the breaker opened until it closed, or an operator intervened; `null` while the incident
+    /// is ongoing.
     pub lasted_ms: Option<u64>,
-    /// Whether it came back by itself.
+    /// Whether the incident ended without an operator's action.
     pub recovered: bool,
-    /// Hosts that refused its calls.
+    /// The number of hosts on which the breaker opened.
     pub hosts: u64,
 }
 
-/// The kinds of fallback.
+/// The type of a fallback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]

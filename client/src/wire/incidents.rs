@@ -4,39 +4,39 @@ use serde::{Deserialize, Serialize};
 
 use super::Incident;
 
-/// The last incidents, the newest first.
+/// Recent incidents, newest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct IncidentsPage {
-    /// Hosts that were asked, the one that answers included.
+    /// The number of hosts queried, including this one.
     pub hosts: u64,
-    /// Hosts whose word is in it.
+    /// The number of hosts whose data is included.
     pub answered: u64,
     /// The incidents.
     pub incidents: Vec<IncidentReport>,
 }
 
-/// An incident, with what began it and what it cost.
+/// An incident, with its cause and cost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct IncidentReport {
-    /// When it was, and who noticed it.
+    /// When the incident happened, and which host saw it first.
     pub incident: Incident,
-    /// Another service that was slow or failing, and that this one waited for.
+    /// A slow or failing dependency that the service was waiting for, if any.
     pub first_cause: Option<String>,
-    /// What it cost.
+    /// The calls that failed or were rejected.
     pub cost: Cost,
 }
 
-/// What an incident cost, on all hosts that refused calls.
+/// The cost of an incident, summed over the hosts that rejected calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Cost {
-    /// Calls that failed, from the first failure until all was over.
+    /// Calls that failed, from the first failure to the end of the incident.
     pub failed: u64,
-    /// Calls that were refused.
+    /// Calls that were rejected.
     pub refused: u64,
-    /// Refused calls that would have failed, estimated, in millionths of a call.
+    /// The estimated number of rejected calls that would have failed, in millionths of a call.
     pub spared_ppm: u64,
 }
 

@@ -4,55 +4,55 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A change of the keys of a cluster.
+/// A change to the gossip keys of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum KeyChange {
-    /// Every host opens what is sealed with these, too.
+    /// Installs keys: every host also accepts messages encrypted with them.
     Install {
-        /// As `breakerd keygen` writes them.
+        /// The keys, in the format that `breakerd keygen` writes.
         keyring: KeyText,
     },
-    /// Every host seals with this one from now on.
+    /// Selects the key with which every host encrypts its messages.
     Use {
-        /// Its id.
+        /// The ID of the key.
         id: String,
     },
-    /// No host opens what is sealed with this one any more.
+    /// Removes a key: no host accepts messages encrypted with it any longer.
     Remove {
-        /// Its id.
+        /// The ID of the key.
         id: String,
     },
 }
 
-/// Keys as text. They are not shown to who looks at a request.
+/// Secret keys as text. They are omitted from debug output.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct KeyText(pub String);
 
-/// Which hosts have which keys.
+/// The gossip keys of the cluster, and the hosts that have them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct KeysPage {
-    /// Hosts that are heard, the one that answers included.
+    /// The number of live hosts, including this one.
     pub hosts: u64,
-    /// In order of id.
+    /// The keys, sorted by ID.
     pub keys: Vec<KeyStatus>,
 }
 
-/// One key, without its secret.
+/// One gossip key, without its secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct KeyStatus {
-    /// Eight hex digits.
+    /// The ID of the key: eight hexadecimal digits.
     pub id: String,
-    /// How many hosts have it.
+    /// The number of hosts that have the key.
     pub held_by: u64,
-    /// How many seal with it.
+    /// The number of hosts that encrypt with the key.
     pub sealed_by: u64,
-    /// Hosts that do not have it, or have not said so; the first ten.
+    /// Up to ten live hosts that lack the key, or have not confirmed that they have it.
     pub missing: Vec<String>,
 }
 

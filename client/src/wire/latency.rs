@@ -11,38 +11,38 @@ pub struct LatencyPage {
     pub next: Option<String>,
 }
 
-/// How long the calls of this host to a service take.
+/// The latency of this host's calls to a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ServiceLatency {
-    /// Its path.
+    /// The name of the service.
     pub service: String,
-    /// Of the last minute or two; `None` if nobody told how long a call took.
+    /// Latency percentiles of the last one to two minutes; `null` if no call was reported with a duration.
     pub quantiles: Option<Quantiles>,
-    /// Whether it is slower than usual, or fails more.
+    /// The active warning, if the latency or failure rate is too high.
     pub warning: Option<WarningStatus>,
 }
 
-/// So long half of the calls take, 95 % and 99 %, or less; at most 2 % off.
+/// Latency percentiles, accurate to within 2 %.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Quantiles {
-    /// Microseconds.
+    /// The median, in microseconds.
     pub p50_us: u64,
-    /// Microseconds.
+    /// The 95th percentile, in microseconds.
     pub p95_us: u64,
-    /// Microseconds.
+    /// The 99th percentile, in microseconds.
     pub p99_us: u64,
 }
 
-/// A warning.
+/// A warning that a service's latency or failure rate is too high.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct WarningStatus {
-    /// Milliseconds since it began.
+    /// Milliseconds since the warning began.
     pub ago_ms: u64,
-    /// Whether calls fail more than usual; else they are slower.
+    /// `true` if the failure rate is above the baseline; `false` if the warning is about latency.
     pub failing: bool,
-    /// The service that began it: this one, or one that it waits for.
+    /// The service where the problem began: this one, or one of its dependencies.
     pub first_cause: String,
 }

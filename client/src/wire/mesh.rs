@@ -11,19 +11,19 @@ pub struct Mesh {
     pub checks: Vec<CheckedService>,
 }
 
-/// A proxy of a host.
+/// A proxy on one host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct HostProxy {
-    /// The host.
+    /// The name of the host.
     pub node: String,
-    /// The program.
+    /// The type of proxy.
     pub proxy: ProxyKind,
-    /// Whether it does what the agent says.
+    /// Whether the proxy enforces the agent's decisions.
     pub state: ProxyState,
 }
 
-/// Which program a proxy is.
+/// The type of a proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
@@ -36,30 +36,30 @@ pub enum ProxyKind {
     Nginx,
 }
 
-/// Whether a proxy does what its agent says.
+/// Whether a proxy enforces its agent's decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ProxyState {
-    /// It asks, and sends nothing where calls are refused.
+    /// The proxy is in contact with the agent, and does not forward rejected calls.
     Obeys,
-    /// It does not ask any more.
+    /// The proxy has lost contact with the agent.
     OutOfTouch,
-    /// It goes on sending calls to a service that is refused.
+    /// The proxy still forwards calls that it should reject.
     Disobeys,
 }
 
-/// What health checks say of a service.
+/// The health check results of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct CheckedService {
-    /// Its path.
+    /// The name of the service.
     pub service: String,
-    /// The hosts that ping it.
+    /// The number of hosts that run the check.
     pub hosts: u32,
-    /// Those whose last ping failed.
+    /// The number of hosts whose latest check failed.
     pub failing: u32,
-    /// What was wrong with the answering host's last ping, if it failed or could not start.
+    /// The error of this host's latest check, if it failed or could not start.
     pub wrong: Option<String>,
 }
 

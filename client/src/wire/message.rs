@@ -256,22 +256,22 @@ pub enum WithPeers {
     Yes,
 }
 
-/// What an operator can do to a service on this host.
+/// An action that an operator can apply to a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Refuse every call.
+    /// Reject all calls.
     ForceOpen,
-    /// Let every call through and record nothing.
+    /// Allow all calls, and record nothing.
     Disable,
-    /// Record and report, never refuse.
+    /// Allow all calls, and record their outcomes.
     MetricsOnly,
-    /// Close now, automatic from then on.
+    /// Close the breaker now, and resume automatic operation.
     ForceClose,
-    /// As force-close, and forget the backoff.
+    /// Like `force_close`, and also reset the backoff.
     Reset,
-    /// Say that the service is being deployed. Since version 11.
+    /// Announce a deploy of the service. Since protocol version 11.
     Deploy,
 }
 
@@ -286,7 +286,7 @@ impl Action {
     }
 }
 
-/// The states of a breaker.
+/// The state of a breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -355,77 +355,77 @@ pub enum Response {
     Drills(Vec<DrillReport>),
 }
 
-/// What reading the configuration again has changed.
+/// The result of a configuration reload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Reloaded {
-    /// What holds from now on, as `key: before -> now`.
+    /// The changes that were applied, each as `key: before -> now`.
     pub changed: Vec<String>,
-    /// What is written otherwise and holds only after a restart.
+    /// The changes that take effect only after a restart.
     pub restart: Vec<String>,
 }
 
-/// The receipt for a call that may go ahead.
+/// The agent's permission for one call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Permit {
-    /// What to report or cancel; `None` if the agent does not keep track of this call (see `standing`).
+    /// The ID with which to report or cancel the call; `null` if the agent does not track it (see `standing`).
     pub id: Option<u64>,
-    /// How the call was let through.
+    /// Why the call was allowed.
     pub standing: Standing,
-    /// How long the permit is good for, in milliseconds.
+    /// How long the permit is valid, in milliseconds.
     pub lease_ms: u64,
-    /// How long the policy lets a call take at most, in microseconds, where it says so.
+    /// The policy's timeout for the call, in microseconds, if it sets one.
     pub timeout_us: Option<u64>,
-    /// After how long the call counts as slow, in microseconds; `None` if the agent does not keep track of it. While the
-    /// service comes back that is far less than in good days, and counts at that moment.
+    /// The slow-call threshold, in microseconds; `null` if the call is not tracked, or no rule depends on latency.
+    /// While the service recovers, the threshold is much lower, and a call counts as slow as soon as it is reached.
     pub slow_us: Option<u64>,
-    /// Whether the call may be tried again if it fails.
+    /// Whether the call may be retried if it fails.
     pub retry: Retry,
 }
 
-/// Whether a call may be tried again. A service that comes back has no room for the same call twice.
+/// Whether a failed call may be retried. Retries could overload a recovering service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Retry {
-    /// It may, within the caller's budget.
+    /// The call may be retried, within the caller's retry budget.
     #[default]
     Yes,
-    /// Not now: the service is not Closed at full share.
+    /// The call must not be retried: the breaker is rejecting calls, or the service is degraded or has a warning.
     No,
 }
 
-/// How a call was let through.
+/// Why a call was allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
-    /// By the breaker.
+    /// The breaker allowed it.
     Allowed,
-    /// The breaker would have refused, but its policy is enforced for part of the traffic only.
+    /// The breaker would have rejected it, but the policy is not fully enforced.
     WouldRefuse,
-    /// The agent is at one of its limits and does not track this call.
+    /// The agent has reached one of its limits, and does not track this call.
     Untracked,
 }
 
-/// Why a call may not go ahead.
+/// Why a call was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Rejection {
-    /// The service that refuses: the one asked for, or one of its ancestors.
+    /// The service whose breaker rejected the call: the requested one, or one of its ancestors.
     pub service: String,
-    /// The state that refuses.
+    /// The state of that breaker.
     pub state: State,
-    /// Why.
+    /// The reason for the rejection.
     pub reason: Reason,
-    /// Whose evidence it rests on.
+    /// The source of the evidence for the decision.
     pub evidence: Evidence,
-    /// When to ask again, in milliseconds from now; `None` if nobody can tell.
+    /// Milliseconds until the call may be retried; `null` if unknown.
     pub retry_after_ms: Option<u64>,
-    /// The number of the opening, if it is the cluster that refuses.
+    /// The number of the opening, if the rejection is a cluster-wide decision.
     pub number: Option<u64>,
-    /// What the cluster's decision rests on; `None` if this host's breaker or an operator refuses.
+    /// The evaluation behind the cluster's decision; `null` if the local breaker or an override rejected the call.
     pub judged: Option<JudgementStatus>,
 }
 
@@ -435,26 +435,26 @@ impl std::fmt::Display for Rejection {
     }
 }
 
-/// Why something happened: a stable word for programs, a sentence for people.
+/// A reason, as a stable code and a human-readable message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Reason {
-    /// Such as `failure_rate` or `probe_failed`.
+    /// The code, such as `failure_rate` or `probe_failed`.
     pub code: String,
-    /// Such as `failure rate 60 % >= 50 % (12 of 20 calls)`.
+    /// The message, such as `10 failures in a row (limit 10)`.
     pub text: String,
 }
 
-/// What became of reported outcomes.
+/// How the agent handled the reported outcomes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Receipt {
-    /// Calls that were taken in.
+    /// Calls that were recorded.
     pub counted: u64,
-    /// Calls that were dropped: granted in an earlier state, reported in a state that takes none, or more than 16,384 at once that
-    /// took too long.
+    /// Calls that were discarded: those allowed in an earlier state, those reported in a state that records none, and
+    /// calls that took too long, beyond 16,384 at once.
     pub dropped: u64,
-    /// Calls to services the agent does not track.
+    /// Calls to services that the agent does not track.
     pub untracked: u64,
 }
 
@@ -477,21 +477,21 @@ pub struct Failure {
     pub text: String,
 }
 
-/// Why a request was not carried out, for programs.
+/// The error code of a failed request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum FailureCode {
-    /// The name is not a path of a service.
+    /// The service name is invalid.
     InvalidName,
-    /// Another argument is out of its range.
+    /// Another argument is out of range.
     InvalidArgument,
-    /// The configuration admits only named services, and this is none.
+    /// The configuration accepts only the services that it lists, and does not list this one.
     UnknownService,
-    /// No such permit: never granted to this client, already used, or its lease has run out.
+    /// The permit was never granted to this client, has already been used, or has expired.
     UnknownPermit,
-    /// The peer's user may not do this.
+    /// The client's user is not authorized for this request.
     NotPermitted,
-    /// The agent is busier than it can bear; ask again later.
+    /// The agent is overloaded. Retry later.
     Busy,
 }

@@ -17,93 +17,93 @@ pub struct StatusPage {
     pub next: Option<String>,
 }
 
-/// The agent in a few figures.
+/// The status of the agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct AgentStatus {
-    /// Its id in the cluster.
+    /// The agent's node ID in the cluster.
     pub node: String,
-    /// The failure domain it is in.
+    /// The agent's zone (failure domain), if any.
     pub zone: Option<String>,
-    /// Its version.
+    /// The agent's version.
     pub version: String,
-    /// The number of this life of the agent.
+    /// The agent's incarnation number, which increases with each restart.
     pub incarnation: u64,
-    /// Milliseconds since it started.
+    /// Milliseconds since the agent started.
     pub up_ms: u64,
-    /// How its gossip fares.
+    /// The state of gossip.
     pub gossip: GossipHealth,
-    /// Whether it hears fewer than half of the others.
+    /// Whether the host is isolated: it reaches fewer than half of its peers.
     pub deaf: bool,
-    /// Whether it fails where its peers do not: then it counts nowhere.
+    /// Whether the host is unhealthy: calls fail here but succeed on its peers. The cluster then ignores its evidence.
     pub sick: bool,
-    /// What the word of peers may do here; means nothing while gossip is off.
+    /// The effect that peer reports have on this host. Not meaningful while gossip is off.
     pub authority: Authority,
-    /// Services it tracks.
+    /// The number of services that the agent tracks.
     pub services: u64,
-    /// Connections it serves.
+    /// The number of open client connections.
     pub connections: u64,
-    /// Everything it counts, by name, in order of name; only ever growing within one life, but for `permits_out`.
+    /// All counters, sorted by name. Except for `permits_out`, they only increase until the agent restarts.
     pub counters: Vec<Counter>,
 }
 
-/// A named count.
+/// A counter of the agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Counter {
-    /// Such as `reports_dropped`.
+    /// The name, such as `reports_dropped`.
     pub name: String,
-    /// How often since the agent started.
+    /// The count since the agent started.
     pub count: u64,
 }
 
-/// How gossip fares.
+/// The state of gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum GossipHealth {
-    /// Turned off by configuration.
+    /// Gossip is disabled in the configuration.
     Off,
-    /// Running.
+    /// Gossip is running.
     Running,
-    /// Died and is being started again; breakers work on.
+    /// Gossip failed and is being restarted. Breakers continue to work.
     Degraded,
 }
 
-/// One service on this host.
+/// The status of one service on this host.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct ServiceStatus {
-    /// Its path.
+    /// The name of the service.
     pub service: String,
     /// The state of its breaker.
     pub state: State,
     /// Milliseconds in this state.
     pub since_ms: u64,
-    /// Milliseconds until calls may be tried again; `None` where that is not a matter of time.
+    /// Milliseconds until calls may be retried; `null` if there is no set time.
     pub retry_after_ms: Option<u64>,
-    /// Why it is in this state; `None` if it has always been closed.
+    /// The reason for this state; `null` if the breaker has always been closed.
     pub reason: Option<Reason>,
-    /// Who put it in this state, if an operator did.
+    /// The override that set this state, if any.
     pub operator: Option<Operator>,
-    /// How it comes back; `None` if it is Closed or in an operator's hand.
+    /// The progress of recovery; `null` if the breaker is closed or overridden.
     pub recovery: Option<Recovery>,
-    /// The live window, or in HalfOpen its own counts.
+    /// The counts of the current window or, in the half-open state, of the probes.
     pub window: WindowStatus,
-    /// Calls granted since the agent began to track it.
+    /// Calls allowed since the agent began to track the service.
     pub granted: u64,
-    /// Calls refused.
+    /// Calls rejected since the agent began to track the service.
     pub rejected: u64,
-    /// Calls let through that a fully enforced policy would have refused.
+    /// Allowed calls that a fully enforced policy would have rejected.
     pub would_refuse: u64,
-    /// Outcomes dropped because they came late or without a permit.
+    /// Outcomes that were discarded because they arrived late or without a permit.
     pub dropped: u64,
-    /// Calls that have not ended: permits out, and what clients last told of calls that went by the page.
+    /// Calls in flight: outstanding permits, plus the calls without a permit that clients last reported as running.
     pub in_flight: u64,
-    /// How the cluster sees it from here; `None` without gossip, and for a service that neither this host nor a peer
-    /// speaks of.
+    /// The cluster-wide state, as this host sees it; `null` if gossip is off, or if neither this host nor a peer
+    /// reports on the service.
     pub cluster: Option<ClusterStatus>,
-    /// What peers say of it, newest first, as many as fit; empty unless asked for.
+    /// Peer reports on the service, newest first, as many as fit; empty unless requested.
     pub peers: Vec<PeerDigest>,
 }
 
@@ -143,97 +143,97 @@ impl ServiceStatus {
     }
 }
 
-/// How a service comes back.
+/// The progress of a service's recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Recovery {
-    /// Its calls are refused; after so many milliseconds it is probed.
+    /// Calls are rejected until probing starts.
     Waiting {
-        /// Milliseconds.
+        /// Milliseconds until probing starts.
         ms: u64,
     },
-    /// It is probed.
+    /// Only probes are allowed.
     Probing {
-        /// Probes that succeeded since one failed, of the whole cluster where that probes together.
+        /// Probes that have succeeded. In an opening: those of all hosts since the last failed probe.
         good: u64,
-        /// Probes that are needed.
+        /// The number of probes required.
         needed: u64,
     },
-    /// A share of its calls goes.
+    /// A share of the calls is allowed.
     Ramping {
-        /// The share, in parts per million.
+        /// The allowed share, in parts per million.
         share_ppm: u32,
-        /// Milliseconds until it may become another; where all go, until it is over.
+        /// Milliseconds until the share may change or, at full share, until the ramp ends.
         next_ms: u64,
     },
 }
 
-/// The counts a breaker judges by.
+/// The counts on which a breaker decides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct WindowStatus {
-    /// Calls.
+    /// Calls in the window.
     pub total: u64,
-    /// Of these, failed (failures, timeouts, throttled).
+    /// Calls that failed, timed out or were throttled.
     pub failed: u64,
-    /// Of these, longer than the slow limit.
+    /// Calls that exceeded the slow-call threshold.
     pub slow: u64,
-    /// Of these, timed out.
+    /// Calls that timed out.
     pub timeouts: u64,
-    /// Failures in a row up to now.
+    /// The current number of consecutive failures.
     pub consecutive_failures: u64,
-    /// Failed per million calls; `None` below the minimum throughput.
+    /// The failure rate, in parts per million; `null` below the minimum throughput.
     pub failure_rate_ppm: Option<u32>,
-    /// Slow per million calls; `None` below the minimum throughput.
+    /// The slow-call rate, in parts per million; `null` below the minimum throughput.
     pub slow_rate_ppm: Option<u32>,
-    /// Mean duration in microseconds of the calls whose duration is known; `None` below the minimum throughput.
+    /// The mean duration of the calls with a known duration, in microseconds; `null` below the minimum throughput.
     pub average_us: Option<u64>,
 }
 
-/// An operator's hold on a service.
+/// An operator's override of a breaker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Operator {
-    /// The user who did it.
+    /// The ID of the user who set the override.
     pub uid: u32,
-    /// What they said.
+    /// The reason that the user gave, if any.
     pub reason: Option<String>,
-    /// Milliseconds until it ends; `None` if only another action ends it.
+    /// Milliseconds until the override expires; `null` if it lasts until another action.
     pub ends_in_ms: Option<u64>,
 }
 
-/// One agent of the cluster.
+/// One agent in the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 pub struct Member {
-    /// Its id.
+    /// The agent's node ID.
     pub node: String,
-    /// Its zone, where known.
+    /// The agent's zone, if known.
     pub zone: Option<String>,
-    /// Where it hears gossip.
+    /// The agent's gossip address.
     pub address: String,
-    /// The number of its present life.
+    /// The agent's incarnation number, which increases with each restart.
     pub incarnation: u64,
-    /// How it stands.
+    /// The agent's membership status.
     pub presence: Presence,
-    /// Milliseconds since something from it was processed; `None` for this agent itself.
+    /// Milliseconds since a message from the agent was last processed; `null` for this agent.
     pub heard_ms: Option<u64>,
-    /// Services it speaks of.
+    /// The number of services that the agent reports on.
     pub digests: u64,
 }
 
-/// How a member stands.
+/// The membership status of an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Presence {
     /// This agent.
     Myself,
-    /// Heard lately.
+    /// A peer that is reachable.
     Live,
-    /// Not heard for a while.
+    /// A peer that has not been heard from recently.
     Silent,
-    /// Said goodbye.
+    /// A peer that shut down cleanly.
     Left,
 }
