@@ -2,14 +2,14 @@
 
     payments = breakerd.Client().service("payments")
 
-    with payments.acquire():                      # raises Rejected while calls are refused
+    with payments.acquire():                      # raises Rejected while calls are rejected
         charge(order)                             # an exception is a failure, a time-out a time-out
 
     @payments.guard(fallback=charge_tomorrow)     # the same for functions and async functions
     def charge(order): ...
 
-If the agent is missing or stopped, calls go ahead: `permit.guarded` is False, and `client.counters` counts them. While
-it runs, its refusals and limits hold, however busy the process is. Share one client between all threads of a process.
+If the agent is missing or stopped, calls are allowed: `permit.guarded` is False, and `client.counters` counts them. While
+it runs, its rejections and limits hold, however busy the process is. Share one client between all threads of a process.
 
 Most calls need no request: the agent publishes its decisions on a page of shared memory, and a call reads one word of
 it. A background thread reports outcomes in batches. `agent/docs/socket.md` specifies the socket protocol, and

@@ -31,7 +31,7 @@ class Counters:
     """A client's counters. Calls decided by the page appear a few milliseconds late."""
 
     granted: int = 0  # Calls let through, by the agent or its page.
-    rejected: int = 0  # Calls refused, by the agent or its page.
+    rejected: int = 0  # Calls rejected by the agent or its page.
     by_page: int = 0  # Of both, those decided by the page, without asking.
     unguarded: int = 0  # Calls let through without a decision from the agent, for any reason.
     late: int = 0  # Calls for which the agent did not answer in time.
@@ -45,7 +45,7 @@ class Client:
     """A client of this host's agent. It connects on first use, so creating one needs no agent.
 
     `path` is the agent's socket; by default the standard paths are tried. `deadline` limits each request to the agent,
-    in seconds; a call that the agent may refuse waits until it has been silent for 250 ms more. `service_name` is the name
+    in seconds; a call that the agent may reject waits until it has been silent for 250 ms more. `service_name` is the name
     that callers use for this process, so that agents can name the service where an outage began; it defaults to
     `OTEL_SERVICE_NAME`.
     """

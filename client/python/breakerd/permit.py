@@ -57,7 +57,7 @@ class Permit:
     As a context manager it reports automatically. A normal exit is a success, and an exception is a failure with its
     name as the kind. An exception with `Timeout` in its name is a time-out, and one with an HTTP or gRPC status is
     classified by that status. If the task is cancelled or an outer time limit expires, the agent counts a time-out only
-    if the call took much longer than usual. `Rejected` from another service is not counted. A permit dropped without a
+    if the call ran far beyond the baseline. `Rejected` from another service is not counted. A permit dropped without a
     report is released.
 
     Inside the `with` block, a guard of the same service, a parent or an instance shares this permit.
@@ -114,7 +114,7 @@ class Permit:
         return self._call_timeout
 
     def success(self) -> None:
-        """The call went well."""
+        """The call succeeded."""
         self._end(SUCCESS)
 
     def failure(self, kind: str | int | BaseException, own_fault: bool = False) -> None:
@@ -134,7 +134,7 @@ class Permit:
         self._end(TIMEOUT)
 
     def throttled(self, retry_after: float | None = None) -> None:
-        """The service refused the call for load. `retry_after` is the wait in seconds that it asked for."""
+        """The service throttled the call. `retry_after` is the wait in seconds that it asked for."""
         self._end(THROTTLED, classes=wait_of(retry_after))
 
     def ignored(self) -> None:

@@ -1,14 +1,14 @@
-"""The refusal of a call."""
+"""The rejection of a call."""
 
 from __future__ import annotations
 
 
 class Rejected(Exception):
-    """The call may not go ahead."""
+    """The call was rejected."""
 
     def __init__(self, service: str, state: str, reason: str, evidence: str, retry_after: float | None) -> None:
         super().__init__(service, state, reason, evidence, retry_after)
-        self.service = service  # The service whose breaker refused: the one called, or an ancestor.
+        self.service = service  # The service whose breaker rejected the call: the one called, or an ancestor.
         self.state = state  # One of STATES.
         self.reason = reason  # Human-readable.
         self.evidence = evidence  # One of EVIDENCE: the calls or the override behind the decision.

@@ -117,7 +117,7 @@ class Service:
         generator, context manager, future or other awaitable. An answer with an HTTP status is classified by that
         status.
 
-        A refused call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at
+        A rejected call runs `fallback` with the same arguments, or raises `Rejected`. An awaited call is cancelled at
         the policy's time-out. A synchronous call cannot be interrupted, so its late answer is reported as a time-out.
 
         A guard inside the function, for the same service, a parent or an instance, shares this call's permit.

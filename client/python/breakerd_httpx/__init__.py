@@ -6,7 +6,7 @@
 `guard` keeps the client's proxies, mounts, certificates and HTTP/2 setting. `BreakerTransport` and
 `AsyncBreakerTransport` guard a single transport; a client created with `transport=` leaves proxies and `verify` to it.
 
-Each request is a call to the service named by `key`, by default its host. Redirects are separate calls. Refused
+Each request is a call to the service named by `key`, by default its host. Redirects are separate calls. Rejected
 requests raise `breakerd.Rejected`.
 
 A call ends when its response has been read or reading fails, even with `stream()`. 5xx is a failure, 429 is throttled,
@@ -67,7 +67,7 @@ class BreakerTransport(httpx.BaseTransport):
         self._transport = transport
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
-        """Sends the request, if it may go ahead."""
+        """Sends the request, if it is allowed."""
         permit = self._client.service(self._key(request)).acquire_for_guard()
         try:
             response = _chosen(self._transport, self._mounts, request).handle_request(request)
@@ -102,7 +102,7 @@ class AsyncBreakerTransport(httpx.AsyncBaseTransport):
         self._transport = transport
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
-        """Sends the request, if it may go ahead."""
+        """Sends the request, if it is allowed."""
         permit = self._client.service(self._key(request)).acquire_for_guard()
         try:
             response = await _chosen(self._transport, self._mounts, request).handle_async_request(request)

@@ -5,7 +5,7 @@
         session.mount(scheme, BreakerAdapter(breakerd.Client()))
 
 Each request is a call to the service named by `key`, by default its host. Redirects are separate calls; the adapter's
-own retries are not. Refused requests raise `breakerd.Rejected`. Proxies, `verify` and certificates come from the
+own retries are not. Rejected requests raise `breakerd.Rejected`. Proxies, `verify` and certificates come from the
 session. A request without a time-out gets the policy's.
 
 A call ends when its response has been read or reading fails, even with `stream=True`. 5xx is a failure, 429 is
@@ -43,7 +43,7 @@ class BreakerAdapter(HTTPAdapter):
         self._key = key
 
     def send(self, request: PreparedRequest, stream: bool = False, timeout: Any = None, *rest: Any, **options: Any) -> Response:
-        """Sends the request, if it may go ahead."""
+        """Sends the request, if it is allowed."""
         permit = self._client.service(self._key(request)).acquire_for_guard()
         try:
             response = super().send(request, stream, timeout or permit.call_timeout, *rest, **options)
