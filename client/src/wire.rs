@@ -63,9 +63,9 @@ pub const MAGIC: [u8; 4] = *b"BRKD";
 /// 13 add requests, answers and an outcome at the end of their enums and change nothing else ([`Request::spoken_in`]).
 /// From version 14, overrides and key changes are answered once they are on disk, and an order may be answered with the
 /// members that have not confirmed it. From version 15, a kind may be followed by class names ([`CLASS_SEPARATOR`]),
-/// and from version 16 by a wait ([`CallReport::retry_after`]).
+/// and from version 16 by a wait ([`CallReport::retry_after`]). From version 17, it may mark an entry as late.
 #[doc(hidden)]
-pub const VERSIONS: VersionRange = VersionRange { min: 6, max: 16 };
+pub const VERSIONS: VersionRange = VersionRange { min: 6, max: 17 };
 
 /// Largest frame body in bytes: enough for a page of status, small enough that a thousand hostile connections holding
 /// one unfinished frame each stay within the agent's memory target.

@@ -190,12 +190,12 @@ impl Driver {
         self.watch_latency(now, asker, service.as_str(), &call, 1);
         if is_unenforced {
             let took = call.duration.unwrap_or(out);
-            self.ledger.record_unenforced(self.engine.services(), service.as_str(), &call, took, 1);
+            self.ledger.record_unenforced(self.engine.services(), now, service.as_str(), &call, took, 1);
         }
         if let Some(before) = before {
             self.failures.note(self.engine.services(), now, &before, &call, 1);
             if fate == ReportFate::Dropped {
-                self.ledger.record_straggler(self.engine.services(), &service, &call, since);
+                self.ledger.record_stragglers(self.engine.services(), service.as_str(), &call, since, 1);
             }
         }
         Some(fate)
@@ -232,7 +232,7 @@ impl Driver {
         let connection = asker.connection.and_then(|connection| self.connections.get(&connection));
         let reads_page = connection.is_some_and(|connection| connection.reads_page);
         for (entry, call) in entries.iter().zip(read?) {
-            if reads_page && self.report_if_late(now, &entry.service, &call, entry.repeat) {
+            if (reads_page || entry.call.is_late()) && self.report_if_late(now, entry, &call) {
                 self.count(&mut receipt, ReportFate::Dropped, entry.repeat.into());
                 continue;
             }
@@ -244,17 +244,25 @@ impl Driver {
 
     /// Records identical calls of a client that reads the page, if they were in flight when the state changed. Returns
     /// whether they were.
-    fn report_if_late(&mut self, now: MonoTime, service: &str, call: &Call, calls: u32) -> bool {
+    fn report_if_late(&mut self, now: MonoTime, entry: &BatchEntry, call: &Call) -> bool {
+        let (service, calls, is_marked) = (entry.service.as_str(), entry.repeat, entry.call.is_late());
+        if !is_marked && !self.engine.services().is_interrupted(now, service) {
+            return false;
+        }
         let call = self.engine.services().interpret(now, service, call, Duration::ZERO);
         let before = HealthBefore::of(self.engine.services(), now, service, &call);
         let (registry, mut context) = self.engine.context(now);
         let unenforced = registry.unenforced();
-        let is_late = registry.report_if_late(&mut context, service, &call, calls);
-        self.record_if_unenforced(unenforced, service, &call, calls);
-        if let Some(before) = before.filter(|_| is_late) {
+        registry.report_late(&mut context, service, &call, calls);
+        self.record_if_unenforced(now, unenforced, service, &call, calls);
+        if let Some(before) = before {
             self.failures.note(self.engine.services(), now, &before, &call, calls);
+            if is_marked {
+                let began = call.duration.map_or(MonoTime::START, |took| now.before(took));
+                self.ledger.record_stragglers(self.engine.services(), service, &call, began, calls);
+            }
         }
-        is_late
+        true
     }
 
     /// Records identical calls that had no permit, for the breakers, a drill and the counters.
@@ -311,7 +319,7 @@ impl Driver {
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
         let unenforced = registry.unenforced();
         let counted = registry.report_unasked(&mut context, service, &call, calls)?;
-        self.record_if_unenforced(unenforced, service, &call, calls);
+        self.record_if_unenforced(now, unenforced, service, &call, calls);
         self.watch_latency(now, asker, service, &call, calls);
         if let Some(before) = before {
             self.failures.note(self.engine.services(), now, &before, &call, calls);

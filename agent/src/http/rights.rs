@@ -67,6 +67,11 @@ impl Authenticator {
         let only_reads = matches!(*request.method(), Method::GET | Method::HEAD);
         match (&config.http.token, token_of(request)) {
             (Some(token), Some(given)) if token.is(given) => Ok(self.identity.uid),
+            // After a 401, a browser forgets its login at the reverse proxy.
+            (Some(_), Some(_)) if request.headers().contains_key(TOKEN_HEADER) => {
+                let detail = "the token is missing, or does not match the agent's http.token_file";
+                Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", detail))
+            }
             (Some(_), Some(_)) => Err(unauthorized("the token does not match the agent's http.token_file")),
             (_, None) | (None, Some(_)) if only_reads => Ok(None),
             (Some(_), None) => {
@@ -161,7 +166,7 @@ mod tests {
         assert_eq!(send("GET", &[login]), Ok(None));
         assert_eq!(send("POST", &[login]), Err(401));
         assert_eq!(send("POST", &[login, (TOKEN_HEADER, token)]), Ok(Some(7)));
-        assert_eq!(send("POST", &[login, (TOKEN_HEADER, "0123456789abcdeg")]), Err(401));
+        assert_eq!(send("POST", &[login, (TOKEN_HEADER, "0123456789abcdeg")]), Err(403));
         assert_eq!(send("POST", &[("authorization", "Bearer")]), Err(401));
     }
 

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar, cast
 
 from .outcomes import ABANDONED, CANCELLED, IGNORED, SERVICE, SUCCESS, TIMEOUT
 from .permit import IN_FLIGHT, Call, Permit, Target, enclosing, set_enclosing
-from .wire import CALL_US_MAX, Answer
+from .wire import CALL_US_MAX, LATE, Answer
 
 T = TypeVar("T")
 
@@ -262,15 +262,18 @@ class Tally:
     def news(self, now: float) -> tuple[int, int, Iterator[tuple[Call, int]]]:
         """Returns the granted count, the refused count and the outcomes since the last report."""
         ended: list[Call | int] = []
+        late: list[Call | int] = []
         granted, decided = 0, self.words[self.index]
         is_interrupted = decided >> TENANT_AT == self.tenant and (decided >> STATE_AT & 7) not in COUNTING_STATES
         for turn in tuple(self._turns):
             granted += len(taken(turn.begun))
             over = taken(turn.ended)
             # After a change of state the agent adds an outcome only to its totals, unless the breaker counts calls
-            # again: it would then take the outcome for that of a new call.
+            # again: the outcome must then be marked as late.
             if is_interrupted or not (decided ^ turn.word) >> GENERATION_AT:
                 ended += over
+            elif decided >> TENANT_AT == self.tenant:
+                late += over
             turn.pass_time()
             if (self.has_left or decided != turn.word) and not (turn.under_way() or turn.begun or turn.ended):
                 self._turns.remove(turn)
@@ -279,7 +282,8 @@ class Tally:
             self._called_at = now
         elif now - self._called_at > IDLE_MAX and not self.has_left:
             self.leave()
-        return granted, rejected, self._alike(ended)
+        marked = (((*call[:4], LATE), repeat) for call, repeat in self._alike(late))
+        return granted, rejected, itertools.chain(self._alike(ended), marked)
 
     def lost(self) -> int:
         """Discards the unreported outcomes and returns their number."""

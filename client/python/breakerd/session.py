@@ -21,7 +21,7 @@ from contextlib import contextmanager, suppress
 from time import monotonic, monotonic_ns
 
 from .backlog import Backlog
-from .outcomes import ABANDONED, CANCELLED, IGNORED, TIMEOUT
+from .outcomes import ABANDONED, CANCELLED, TIMEOUT
 from .page import (
     BEAT_MAX,
     PAGE_BEAT,
@@ -51,6 +51,8 @@ from .wire import (
     HELLO,
     HELLO_LEN,
     INTRODUCE,
+    LATE,
+    LATE_SINCE,
     LOCATE,
     LOCATED,
     PICK_AGENT,
@@ -495,6 +497,8 @@ class Session:
     def _fields(self, call: Call) -> tuple[int, int | None, str | None, int]:
         """Returns the fields of a report. The kind carries the class names and the wait, if the agent understands that."""
         outcome, took_us, kind, origin, classes = call
+        if classes is LATE:
+            return outcome, took_us, CLASS_SEPARATOR.join((kind or "", *LATE)), origin
         wait = classes[-1] if classes and classes[-1].startswith(RETRY_AFTER_PREFIX) else None
         classes = classes[:-1] if wait else classes
         if classes and self._version >= CLASSES_SINCE and (kind or outcome == TIMEOUT):
@@ -512,7 +516,9 @@ class Session:
 
     def _tells(self, call: Call) -> bool:
         """Returns whether this outcome is reported for a call decided by the page."""
-        return call[0] not in (IGNORED, CANCELLED) and (call[0] != ABANDONED or self._version > 6)
+        if call[4] is LATE and self._version < LATE_SINCE:
+            return False
+        return call[0] != CANCELLED and (call[0] != ABANDONED or self._version > 6)
 
     def _note_taken(self, calls: int, answer: Answer) -> None:
         if answer[0] == FAILED:

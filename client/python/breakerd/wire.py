@@ -77,9 +77,10 @@ def version_of(welcome: bytes) -> int:
 # Version 7 added abandoned calls and `TELL_WAITING`, version 8 `TELL_FALLBACKS`, version 10 `INTRODUCE`. These are not
 # sent to older agents. Since version 13 the agent can delay a call with `DELAYED`, and since version 15 a kind may be
 # followed by class names.
-VERSION_MIN, VERSION_MAX = 6, 16
+VERSION_MIN, VERSION_MAX = 6, 17
 CLASSES_SINCE, CLASS_SEPARATOR = 15, "\x1f"
 RETRY_AFTER_SINCE, RETRY_AFTER_PREFIX = 16, "retry_after_ms="
+LATE_SINCE, LATE = 17, ("late=1",)  # Replaces the class names of a call that counts only in totals.
 MAGIC, HELLO_LEN = b"BRKD", 8
 HELLO = struct.pack("<4sHH", MAGIC, VERSION_MIN, VERSION_MAX)
 NO_COMMON_VERSION, FULL = 1, 2  # Codes of the agent's hello.

@@ -27,11 +27,12 @@ class Totals(Stage):
         figures = agent.ask("history", "payments")["stretches"][-1]["figures"]
         self.assertEqual((figures["calls"], figures["failed"]), (first + 40, 40))
 
-    def test_calls_that_outlast_an_outage_do_not_trip_the_breaker_again(self) -> None:
+    def test_calls_that_outlast_an_outage_count_but_do_not_trip_the_breaker_again(self) -> None:
         agent = self.agent("failure_threshold: 3")
         client = self.client(agent)
         service = client.service("payments")
-        self.by_page(service)
+        first = self.by_page(service)
+        service.acquire().ignored()
         permits = [service.acquire() for _ in range(10)]
         for verb in ("force-open", "force-close"):
             agent.ask(verb, "payments")
@@ -39,6 +40,8 @@ class Totals(Stage):
             permit.timeout()
         self.assertTrue(client.flush(5))
         self.assertEqual(agent.service("payments")["state"], "closed")
+        figures = agent.ask("history", "payments")["stretches"][-1]["figures"]
+        self.assertEqual((figures["calls"], figures["failed"]), (first + 11, 10))
 
     def test_a_drill_rejects_calls_but_its_fallbacks_are_not_history(self) -> None:
         agent = self.agent()

@@ -278,7 +278,7 @@ impl ServiceEntry {
     pub(crate) fn succeeded(&self, pass: Pass, took: Option<u64>) {
         let here = self.stripes.here();
         if !self.is_reportable(pass) {
-            return here.add(&here.stripe.ended_otherwise, 1);
+            return self.succeeded_late(pass, took);
         }
         if !pass.began.is_known() && (took.is_none() || self.slow_nanos.load(Ordering::Relaxed) == 0) {
             return here.add(&here.stripe.untimed, 1);
@@ -296,6 +296,16 @@ impl ServiceEntry {
             self.samples[0].offer(here.stripe.fast.load(Ordering::Relaxed), took);
             here.add(&here.stripe.fast, 1);
             here.add(&here.stripe.fast_nanos, took);
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn succeeded_late(&self, pass: Pass, took_nanos: Option<u64>) {
+        self.ended();
+        let call = CallReport { duration_us: took_nanos.map(|nanos| nanos / 1_000), ..CallReport::success() };
+        if let Some(call) = pass.reportable(self, call) {
+            self.enqueue(call);
         }
     }
 
@@ -343,11 +353,18 @@ impl ServiceEntry {
         self.page.word(slot(self.ticket.load(Ordering::Acquire))).is_as(pass.word)
     }
 
-    /// Returns whether to report the call's outcome. After a change of state the agent adds it only to its totals,
-    /// unless the breaker counts calls again: it would then take the outcome for that of a new call.
+    /// Returns whether the call's outcome can be reported as it is. After a change of state the agent adds it only to
+    /// its totals, unless the breaker counts calls again: the report must then be marked as late.
     #[inline(always)]
     pub(crate) fn is_reportable(&self, pass: Pass) -> bool {
         self.still_counts(pass) || self.is_interrupted(pass)
+    }
+
+    /// Returns whether the slot still belongs to the service and the agent that allowed the call.
+    #[cold]
+    pub(crate) fn has_same_tenant(&self, pass: Pass) -> bool {
+        let now = self.page.word(slot(self.ticket.load(Ordering::Acquire))).decision();
+        now.is_some_and(|now| pass.word.is_of(now.tenant))
     }
 
     #[cold]

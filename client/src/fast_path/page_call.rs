@@ -83,9 +83,14 @@ impl Pass {
 
     /// Returns the report to send, or `None` if the outcome does not count.
     pub(crate) fn reportable(self, entry: &ServiceEntry, call: CallReport) -> Option<CallReport> {
-        let says_something =
-            !matches!(call.outcome, Outcome::Ignored | Outcome::Cancelled) && entry.is_reportable(self);
-        says_something.then(|| CallReport { duration_us: call.duration_us.or_else(|| self.took().map(micros)), ..call })
+        let duration_us = call.duration_us.or_else(|| self.took().map(micros));
+        match call.outcome {
+            Outcome::Cancelled => None,
+            // Without details, ignored calls are added up before they are sent.
+            Outcome::Ignored if entry.is_reportable(self) => Some(CallReport::of(Outcome::Ignored)),
+            _ if entry.is_reportable(self) => Some(CallReport { duration_us, ..call }),
+            _ => entry.has_same_tenant(self).then(|| CallReport { duration_us, ..call }.late()),
+        }
     }
 
     /// Ends a call that was dropped without a report. An untimed or very short call counts as cancelled.
@@ -94,8 +99,10 @@ impl Pass {
     pub(crate) fn leave(self, entry: &ServiceEntry) {
         entry.ended();
         let Some(took) = self.took() else { return };
-        if entry.was_abandoned(took) && entry.is_reportable(self) {
-            entry.enqueue(CallReport::of(Outcome::Abandoned).took(took));
+        if entry.was_abandoned(took)
+            && let Some(call) = self.reportable(entry, CallReport::of(Outcome::Abandoned).took(took))
+        {
+            entry.enqueue(call);
         }
     }
 }

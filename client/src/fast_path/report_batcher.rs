@@ -12,6 +12,7 @@
 //! checks the heartbeat and returns to the same slot. All services leave the page when the heartbeat stops. Calls then
 //! ask the agent, and so detect that it does not answer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,13 +23,19 @@ use super::interleave::weave;
 use super::liveness::BEAT_MAX;
 use super::long_running::{LongRunning, PendingCalls};
 use super::stripes::Sums;
-use crate::wire::{BATCH_MAX, BatchEntry, CALLS_IN_FLIGHT_MAX, CallReport, FRAME_MAX, Request, Used, Waiting, Word};
+use crate::wire::{
+    BATCH_MAX, BatchEntry, CALLS_IN_FLIGHT_MAX, CallReport, FRAME_MAX, Outcome, REPEAT_MAX, Request, Used, Waiting,
+    Word,
+};
 
 /// The reports waiting to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct ReportBatcher {
     /// Outcomes that came one by one.
     outcomes_queued: Vec<BatchEntry>,
+    /// The number of ignored calls to each service. They are not urgent, and must not take the place of failures when
+    /// successes are interleaved with those.
+    ignored: BTreeMap<String, u32>,
     watched: Vec<WatchedService>,
     /// Messages that the agent has not acknowledged yet.
     out: usize,
@@ -63,6 +70,12 @@ impl ReportBatcher {
 
     /// Queues an outcome, and returns whether there was room.
     pub(crate) fn take(&mut self, entry: BatchEntry) -> bool {
+        if entry.call == CallReport::of(Outcome::Ignored) && self.pause().is_some() {
+            let calls = self.ignored.entry(entry.service).or_default();
+            let has_room = calls.saturating_add(entry.repeat) <= REPEAT_MAX;
+            *calls += if has_room { entry.repeat } else { 0 };
+            return has_room;
+        }
         if let Some(last) =
             self.outcomes_queued.last_mut().filter(|last| last.service == entry.service && last.call == entry.call)
         {
@@ -145,14 +158,17 @@ impl ReportBatcher {
                 let (granted, rejected) = (count(news.granted), count(news.rejected));
                 used.push(Used { service: path.to_owned(), granted, rejected, under_way });
             }
-            let (others, rest) =
-                std::mem::take(&mut self.outcomes_queued).into_iter().partition(|entry| entry.service == path);
+            let (others, rest) = std::mem::take(&mut self.outcomes_queued)
+                .into_iter()
+                .partition(|entry| entry.service == path && !entry.call.is_late());
             self.outcomes_queued = rest;
             outcomes.append(&mut weave(successes(&watched.entry, news), others));
             stays
         });
-        // The rest belong to services that have left the page.
+        // The rest are late, or belong to services that have left the page.
         outcomes.append(&mut self.outcomes_queued);
+        let ignored = |(service, repeat)| BatchEntry { service, call: CallReport::of(Outcome::Ignored), repeat };
+        outcomes.extend(std::mem::take(&mut self.ignored).into_iter().map(ignored));
         let used = used.chunks(USED_MAX).map(|services| Request::TellUsed { services: services.to_vec() });
         let waiting = waiting.chunks(USED_MAX).map(|services| Request::TellWaiting { services: services.to_vec() });
         let outcomes =

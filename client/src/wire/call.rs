@@ -60,6 +60,21 @@ impl CallReport {
         Self { kind: Some(format!("{word}{RETRY_AFTER_PREFIX}{ms}")), ..self }
     }
 
+    /// Returns whether the page allowed the call in an earlier state of the breaker, so that it counts only in totals.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_late(&self) -> bool {
+        self.kind.as_deref().is_some_and(|kind| kind.ends_with(LATE_SUFFIX))
+    }
+
+    /// Marks the report as late. A wait is out of date by then.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn late(mut self) -> Self {
+        self.drop_retry_after();
+        Self { kind: Some(self.kind.unwrap_or_default() + LATE_SUFFIX), ..self }
+    }
+
     /// Removes the wait, for agents before version 16.
     pub(crate) fn drop_retry_after(&mut self) {
         if let Some((word, Some(_))) = self.kind.as_deref().map(split_retry_after) {
@@ -70,6 +85,11 @@ impl CallReport {
     /// Adjusts values that the agent would refuse, so that one bad value cannot lose a whole batch.
     #[must_use]
     pub(crate) fn fitting(self) -> Self {
+        if self.is_late() {
+            return Self { kind: self.kind.as_deref().map(|kind| without_late(kind).to_owned()), ..self }
+                .fitting()
+                .late();
+        }
         let (word, wait) = self.kind.as_deref().map_or(("", None), split_retry_after);
         let mut word = word.replace(char::is_control, "");
         word.truncate(word.floor_char_boundary(KIND_MAX));
@@ -90,6 +110,13 @@ impl CallReport {
 pub fn split_retry_after(kind: &str) -> (&str, Option<Duration>) {
     let split = kind.rsplit_once(RETRY_AFTER_PREFIX).and_then(|(word, ms)| Some((word, ms.parse().ok()?)));
     split.map_or((kind, None), |(word, ms)| (word, Some(Duration::from_millis(ms))))
+}
+
+/// Removes the mark of a late report from a kind.
+#[must_use]
+#[doc(hidden)]
+pub fn without_late(kind: &str) -> &str {
+    kind.trim_end_matches(LATE_SUFFIX)
 }
 
 /// A duration as it travels: whole microseconds, at most what the field holds.
@@ -149,6 +176,9 @@ pub const CLASS_SEPARATOR: char = '\u{1f}';
 /// Precedes a wait in milliseconds at the end of a kind. Since version 16.
 const RETRY_AFTER_PREFIX: &str = "\u{1f}retry_after_ms=";
 
+/// Ends the kind of a late report. Since version 17.
+const LATE_SUFFIX: &str = "\u{1f}late=1";
+
 /// The most class names of a report that the agent reads.
 pub const CLASSES_MAX: usize = 32;
 
@@ -179,6 +209,13 @@ mod tests {
         assert_eq!(kind(&format!("a{}", "ö".repeat(40))), Some(format!("a{}", "ö".repeat(31))));
         assert_eq!(CallReport::success().took(Duration::MAX).fitting().duration_us, Some(CALL_US_MAX));
         assert_eq!(CallReport::success().fitting(), CallReport::success());
+    }
+
+    #[test]
+    fn the_mark_of_a_late_report_replaces_its_wait_and_survives_fitting() {
+        let late = CallReport::failure("a".repeat(100)).retry_after(Duration::MAX).late().fitting();
+        assert!(late.is_late() && CallReport::success().late().fitting().is_late());
+        assert_eq!(late.kind.as_deref().map(without_late), Some(&*"a".repeat(KIND_MAX)));
     }
 
     #[test]

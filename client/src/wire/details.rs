@@ -120,6 +120,10 @@ impl Request {
         if version < DRILLS_SINCE && matches!(self, Self::Drill { .. } | Self::EndDrill | Self::Drills) {
             return None;
         }
+        if let (..LATE_SINCE, Self::ReportBatch { entries }) = (version, &mut self) {
+            // An older agent would take them for new calls.
+            entries.retain(|entry| !entry.call.is_late());
+        }
         match &mut self {
             _ if version >= RETRY_AFTER_SINCE => {}
             Self::Report { call, .. } => call.drop_retry_after(),
@@ -146,6 +150,9 @@ const DETAILS_SINCE: u16 = 7;
 
 /// The protocol version that added the wait of a throttled call.
 const RETRY_AFTER_SINCE: u16 = 16;
+
+/// The protocol version that added late reports.
+const LATE_SINCE: u16 = 17;
 
 /// The protocol version that added past events.
 const EVENTS_SINCE: u16 = 8;
@@ -182,6 +189,9 @@ mod tests {
         assert_eq!(Request::TellWaiting { services: vec![] }.spoken_in(6), None);
         assert_eq!(Request::Details { service: None, after: None, limit: 1 }.spoken_in(6), None);
         assert_eq!(Request::Members.spoken_in(6), Some(Request::Members));
+        let late = Request::ReportBatch { entries: vec![entry(&good.clone().late()), entry(&good)] };
+        assert_eq!(late.clone().spoken_in(16), Some(Request::ReportBatch { entries: vec![entry(&good)] }));
+        assert_eq!(late.clone().spoken_in(17), Some(late));
         let events = Request::Events { service: None, after: None, within_ms: None, limit: 1 };
         assert_eq!((events.clone().spoken_in(7), events.clone().spoken_in(8)), (None, Some(events)));
         let mesh = Request::Mesh { service: None };

@@ -24,6 +24,7 @@ struct Log {
     failed: u64,
     timed_out: u64,
     throttled: u64,
+    ignored: u64,
     rejected: u64,
 }
 
@@ -33,7 +34,7 @@ impl Log {
     }
 
     fn ended(self) -> u64 {
-        self.succeeded + self.unsuccessful()
+        self.succeeded + self.ignored + self.unsuccessful()
     }
 }
 
@@ -54,6 +55,7 @@ impl<'a> Caller<'a> {
             Outcome::Success => &mut self.log.succeeded,
             Outcome::Timeout => &mut self.log.timed_out,
             Outcome::Throttled => &mut self.log.throttled,
+            Outcome::Ignored => &mut self.log.ignored,
             _ => &mut self.log.failed,
         } += 1;
         permit.report(call);
@@ -95,6 +97,7 @@ impl<'a> Caller<'a> {
             ("calls_total", "outcome=\"fail", log.failed),
             ("calls_total", "outcome=\"timeout", log.timed_out),
             ("calls_total", "outcome=\"throttled", log.throttled),
+            ("calls_total", "outcome=\"ignored", log.ignored),
             ("not_permitted_calls_total", PAY, log.rejected),
             ("not_permitted_calls_total", "operator", by_override),
         ] {
@@ -165,9 +168,17 @@ fn every_view_agrees_with_the_log_of_the_callers() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut callers = runtime.block_on(async { [Caller::on(a), Caller::on(b)] });
     runtime.block_on(be_healthy(&mut callers));
+    let stragglers = runtime.block_on(async {
+        let mut permits = Vec::new();
+        for _ in 0..30 {
+            permits.push(callers[0].begin().await.expect("nothing has failed yet"));
+            callers[1].call(CallReport::of(Outcome::Ignored)).await;
+        }
+        permits
+    });
     runtime.block_on(fail(&mut callers));
 
-    let logged = callers.each_ref().map(|caller| (caller.log.ended(), caller.log.unsuccessful()));
+    let logged = callers.each_ref().map(|caller| (caller.log.ended() - caller.log.ignored, caller.log.unsuccessful()));
     wait_for("the figures of each host, with its probes and late timeouts", || {
         let mut peers = idle.service(PAY).peers;
         peers.sort_by(|one, other| one.node.cmp(&other.node));
@@ -177,6 +188,12 @@ fn every_view_agrees_with_the_log_of_the_callers() {
 
     let is_closed = |caller: &Caller<'_>| caller.agent.service(PAY).state == State::Closed;
     runtime.block_on(call_until(&mut callers, &CallReport::success(), is_closed));
+    // These calls have outlasted the whole outage. They count, but do not start another one.
+    for (index, permit) in stragglers.into_iter().enumerate() {
+        callers[0].end(permit, CallReport::of(if index < 25 { Outcome::Timeout } else { Outcome::Success }));
+    }
+    runtime.block_on(callers[0].client.flush()).expect("the agent answers");
+    assert_eq!(callers[0].agent.service(PAY).window.failed, 0);
     let by_outage: u64 = callers.iter().map(|caller| caller.log.rejected).sum();
 
     a.ctl(&["force-open", PAY]).well();

@@ -55,7 +55,7 @@ fn wait_for_verdict(observer: &Agent, service: &str, verdict: Verdict, cause: &s
 }
 
 /// Plays the events in turn until each has happened and two minutes have passed.
-fn play(observer: &Agent, faults: &Faults) {
+fn play(observer: &Agent, caller: &Agent, faults: &Faults) {
     let fail = |name, of_ten, call, shown, verdict, cause| {
         faults.lock().expect("no thread has panicked").insert(name, (of_ten, call));
         wait_for_verdict(observer, shown, verdict, cause);
@@ -65,7 +65,7 @@ fn play(observer: &Agent, faults: &Faults) {
     let command = |words: &[&str], cause| {
         std::thread::scope(|scope| {
             // `drill` returns only when it is over.
-            scope.spawn(|| observer.ctl(words).well());
+            scope.spawn(|| caller.ctl(words).well());
             wait_for_verdict(observer, "pay", Verdict::Overridden, cause);
         });
         wait_for_verdict(observer, "pay", Verdict::Healthy, "");
@@ -134,7 +134,7 @@ fn every_event_is_shown_and_every_number_agrees_with_the_callers() {
     let logs = std::thread::scope(|scope| {
         let applications = [a, b].map(|agent| scope.spawn(move || application(agent, faults, stop)));
         let stopping = stop.clone().drop_guard();
-        play(observer, faults);
+        play(observer, a, faults);
         drop(stopping);
         applications.map(|application| application.join().unwrap())
     });

@@ -247,18 +247,28 @@ impl Ledger {
         }
     }
 
-    /// Adds a failed call that began at `began` to the incident that ended while it was in flight, if any.
-    pub fn record_straggler(&mut self, services: &Services, service: &ServiceName, call: &Call, began: MonoTime) {
-        let judged = services.view(service.as_str()).map(|view| Sample::judge(view.breaker.policy(), call));
-        if matches!(judged, Some(Classified::Counts(sample)) if sample.is_failure())
-            && let Some(incident) = self.accounts.get_mut(service).and_then(|account| account.ended_after(began))
-        {
-            incident.cost.failed += 1;
+    /// Adds failed calls that began at `began` to the incident that ended while they were in flight, if any.
+    pub fn record_stragglers(&mut self, services: &Services, service: &str, call: &Call, began: MonoTime, calls: u32) {
+        for view in levels(service).filter_map(|path| services.view(path)) {
+            let is_failure =
+                matches!(Sample::judge(view.breaker.policy(), call), Classified::Counts(of) if of.is_failure());
+            let incident = self.accounts.get_mut(&view.name).and_then(|account| account.ended_after(began));
+            if let Some(incident) = incident.filter(|_| is_failure) {
+                incident.cost.failed += u64::from(calls);
+            }
         }
     }
 
     /// Records identical completed calls that a fully enforced policy would have rejected. Each took `took`.
-    pub fn record_unenforced(&mut self, services: &Services, service: &str, call: &Call, took: Duration, calls: u32) {
+    pub fn record_unenforced(
+        &mut self,
+        services: &Services,
+        now: MonoTime,
+        service: &str,
+        call: &Call,
+        took: Duration,
+        calls: u32,
+    ) {
         let Some(view) = services.view(service) else { return };
         let is_failure = match view.breaker.policy().classify(call) {
             Outcome::Cancelled | Outcome::Abandoned => return,
@@ -272,11 +282,12 @@ impl Ledger {
             stats.unenforced_failed += u64::from(calls);
             stats.unenforced_failed_us = stats.unenforced_failed_us.saturating_add(took_us);
         }
-        // A call can outlast its incident. It then belongs to the latest one on its path.
-        let path = levels(service).filter_map(|path| services.view(path));
-        let latest = path.filter_map(|view| Some((self.latest(&view.name)?, &view.name)));
-        let latest = latest.max_by_key(|(incident, _)| (incident.lasted.is_none(), incident.at)).map(|(_, name)| name);
-        if let Some(incident) = latest.and_then(|name| self.accounts.get_mut(name)?.incidents.back_mut()) {
+        // A call can outlast its incident.
+        let began = now.before(took.saturating_add(REPORT_DELAY_MAX));
+        let is_its = |incident: &Incident| incident.lasted.is_none_or(|lasted| incident.at.after(lasted) >= began);
+        let mut path = levels(service).filter_map(|path| services.view(path));
+        let by = path.find(|view| self.latest(&view.name).is_some_and(is_its));
+        if let Some(incident) = by.and_then(|by| self.accounts.get_mut(&by.name)?.incidents.back_mut()) {
             incident.unenforced += u64::from(calls);
         }
     }

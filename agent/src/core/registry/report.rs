@@ -99,18 +99,12 @@ impl Registry {
         Ok(Some(counted))
     }
 
-    /// Records calls that the page allowed, if it allows none without a permit now. They were then in flight when the
-    /// state changed, so they count in the totals and no breaker learns of them. Returns whether they were late.
-    pub fn report_if_late(&mut self, context: &mut Context<'_>, name: &str, call: &Call, calls: u32) -> bool {
+    /// Records calls that the page allowed in an earlier state. They count in the totals, and no breaker learns of them.
+    pub fn report_late(&mut self, context: &mut Context<'_>, name: &str, call: &Call, calls: u32) {
         self.advance(context);
         let now = context.now;
-        let Some(slot) = self.services.find(name) else { return false };
+        let Some(slot) = self.services.find(name) else { return };
         let path = self.services.path(slot);
-        let is_closed = |slot: &SlotId| self.services.at(*slot).state() == StateKind::Closed;
-        if path.slots().iter().all(is_closed) || !self.services.outlook(now, slot).is_some_and(|of| of.is_interrupted())
-        {
-            return false;
-        }
         self.note_unenforced(now, path, call, calls);
         for (level, slot) in path.slots().iter().enumerate() {
             let service = self.services.at_mut(*slot);
@@ -123,7 +117,6 @@ impl Registry {
             }
         }
         self.services.touch(slot);
-        true
     }
 
     /// Takes back the permit of a call that a drill rejects, and counts the call as rejected.

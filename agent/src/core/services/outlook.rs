@@ -67,6 +67,13 @@ impl Services {
         self.combine(now, self.find(service)?, |service, enforce| service.level(now, enforce))
     }
 
+    /// Whether the page allows no call to a service without a permit now. An outcome without one is then late.
+    pub fn is_interrupted(&self, now: MonoTime, service: &str) -> bool {
+        let Some(slot) = self.find(service) else { return false };
+        let is_closed = self.path(slot).slots().iter().all(|slot| self.at(*slot).state() == StateKind::Closed);
+        !is_closed && self.outlook(now, slot).is_some_and(|outlook| outlook.is_interrupted())
+    }
+
     /// Returns whether the service at `slot` may refuse calls by its own state or limit.
     pub fn is_restricted(&self, slot: SlotId) -> bool {
         let level = self.get(slot).and_then(|service| service.decided);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use breaker_client::wire::{
     CLASS_SEPARATOR, CLASSES_MAX, CallReport, Failure, FailureCode, FallbackRule, Operator, Origin as WireOrigin,
     Outcome as WireOutcome, Permit, Recovery, Rejection, Response, Retry, ServiceStatus, Standing, WindowStatus,
-    split_retry_after,
+    split_retry_after, without_late,
 };
 
 use super::encoding::{micros, millis, millis_up, reason, state};
@@ -140,8 +140,8 @@ pub fn call(report: &CallReport) -> Result<Call, Failure> {
         }
         us => us.map(Duration::from_micros),
     };
-    let (word, retry_after) = match report.kind.as_deref().map(split_retry_after) {
-        Some(("", Some(wait))) => (None, Some(wait)),
+    let (word, retry_after) = match report.kind.as_deref().map(|kind| split_retry_after(without_late(kind))) {
+        Some(("", wait)) if wait.is_some() || report.is_late() => (None, wait),
         Some((word, wait)) => (Some(word), wait),
         None => (None, None),
     };

@@ -89,7 +89,7 @@ fn rejections_by_max_concurrent_are_trouble_while_they_last() {
 
 #[test]
 fn a_ramp_in_shadow_mode_counts_the_calls_of_a_client_that_reads_the_page() {
-    let mut stand = Stand::with("circuit_breaker: {enforce: 0%, recovery_timeout: 10s, ramp: [10%, 100%]}");
+    let mut stand = Stand::with("circuit_breaker: {enforce: 0%, recovery_timeout: 10s, ramp: {steps: [10%, 100%]}}");
     let mut client = stand.connect(Some(USER));
     stand.trip(&mut client, S);
     stand.pass(10 * SECOND);

@@ -57,7 +57,8 @@ async function apply(service, action, fields) {
   const cluster = !byId("reach").hidden && fields.get("reach") === "cluster";
   const body = { service, action, cluster, reason: fields.get("reason") || null, for_ms: lasting ? Number(lasting) : null };
   // An Authorization header would replace the browser's login at a reverse proxy.
-  const headers = { "content-type": "application/json", ...(token && { "breakerd-token": token }) };
+  // Without this header the agent would answer 401, which also ends that login.
+  const headers = { "content-type": "application/json", "breakerd-token": token.trim() || "none" };
   /** @type {{ unconfirmed: string[] }} */
   const answer = await send("v1/operate", { method: "POST", headers, body: JSON.stringify(body) });
   return answer.unconfirmed;
