@@ -410,7 +410,9 @@ impl Driver {
     }
 
     fn advance(&mut self, now: MonoTime) {
-        self.activity.advance(now, self.engine.registry.services());
+        if self.activity.is_due(now) {
+            self.finish_bucket(now);
+        }
         let (registry, mut context) = self.engine.context(now);
         registry.advance(&mut context);
         self.advance_drill(now);

@@ -7,3 +7,4 @@ pub mod impact;
 pub mod incidents;
 pub mod metrics;
 pub mod series;
+pub mod symptoms;

@@ -85,6 +85,9 @@ pub fn some_of(names: &[String], total: u64) -> String {
     }
 }
 
+/// The most incidents in an answer.
+pub const INCIDENTS_LISTED: usize = 20;
+
 /// The version that selects this protocol in a hello. An older agent answers that it has no version in common.
 pub const VIEWS_VERSION: u16 = 0x8001;
 

@@ -24,7 +24,8 @@ impl Driver {
     /// Records calls without a permit, if the registry's count of unenforced calls has risen from `before`.
     pub(super) fn record_if_unenforced(&mut self, now: MonoTime, before: u64, service: &str, call: &Call, calls: u32) {
         if self.engine.registry.unenforced() > before {
-            let took = call.duration.unwrap_or_default();
+            let mean = || self.failures.mean_duration(self.engine.services().view(service)?);
+            let took = call.duration.or_else(mean).unwrap_or_default();
             self.ledger.record_unenforced(self.engine.services(), now, service, call, took, calls);
         }
     }

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::host_report::{BUCKET_MS, BUCKETS, Buckets};
+use super::symptoms::Symptoms;
 use crate::core::calls::totals::Totals;
 use crate::core::services::{Service, Services, SlotId};
 use crate::core::time::MonoTime;
@@ -29,6 +30,7 @@ struct Recent {
     before: Counts,
     /// Oldest first.
     finished: VecDeque<Bucket>,
+    symptoms: Symptoms,
 }
 
 /// Succeeded, failed and rejected calls, those that would have been rejected, timed calls, and their microseconds.
@@ -56,19 +58,26 @@ impl Activity {
         }
     }
 
-    /// Finishes the current bucket if it has ended. Call it before anything is counted at `now`.
-    pub fn advance(&mut self, now: MonoTime, services: &Services) {
-        if now < self.ends_at {
-            return;
-        }
-        let number = self.current;
+    /// Whether the current bucket has ended. It must then be finished before anything is counted.
+    pub fn is_due(&self, now: MonoTime) -> bool {
+        now >= self.ends_at
+    }
+
+    /// Finishes the current bucket. `waiting` returns a service's calls that are waiting for it.
+    pub fn advance(&mut self, now: MonoTime, services: &Services, waiting: impl Fn(&Service) -> u64) {
+        let (number, began) = (self.current, self.ends_at.before(Duration::from_millis(BUCKET_MS)));
         for (slot, service) in services.taken() {
             let (recent, counts) = (self.recent(slot, service), counts(&service.totals));
             while recent.finished.front().is_some_and(|oldest| number.wrapping_sub(oldest.number) as usize >= BUCKETS) {
                 recent.finished.pop_front();
             }
+            let bucket = Bucket::between(number, recent.before, counts);
+            match bucket.calls[0].saturating_add(bucket.calls[1]) {
+                0 => recent.symptoms.waited(began, waiting(service)),
+                calls => recent.symptoms.completed(began, calls, bucket.mean_us),
+            }
             if counts != recent.before {
-                recent.finished.push_back(Bucket::between(number, recent.before, counts));
+                recent.finished.push_back(bucket);
                 recent.before = counts;
             } else if recent.finished.is_empty() {
                 recent.finished.shrink_to_fit();
@@ -82,6 +91,12 @@ impl Activity {
     /// How long the current bucket has lasted.
     pub fn elapsed(&self, now: MonoTime) -> Duration {
         Duration::from_millis(BUCKET_MS).saturating_sub(self.ends_at.since(now))
+    }
+
+    /// What the finished buckets show of direct calls to the service at `slot`.
+    pub fn symptoms(&self, services: &Services, slot: SlotId) -> Option<&Symptoms> {
+        let recent = self.services.get(slot.index())?;
+        (recent.serial == services.at(slot).serial).then_some(&recent.symptoms)
     }
 
     /// The last `length` buckets of the service at `slot` and of all below it.

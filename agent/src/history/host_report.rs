@@ -79,7 +79,7 @@ pub struct ServiceReport {
     pub state: State,
     /// Its calls, including those to its instances. `None` if the report was derived from a failure digest.
     pub buckets: Option<Buckets>,
-    /// The calls in its breaker's window, and those of them that failed.
+    /// Its latest calls, and those of them that failed: the breaker's window, unless that has too few.
     pub window: (u64, u64),
     pub is_outlier: bool,
     pub enforced_ppm: u32,
@@ -121,15 +121,17 @@ pub struct Trouble {
 pub enum Condition {
     /// Open or HalfOpen.
     Open,
-    /// Closed, while this ancestor rejects its calls.
+    /// This ancestor rejects its calls, whatever its own state.
     AncestorOpen(String),
     Ramping,
     /// At least a tenth of the window has failed. With few calls that may be chance, which the merge decides.
     Failing,
     /// In degraded mode.
     Tolerated,
-    /// It has a latency warning.
+    /// It has a latency warning, or is several times slower than before.
     Slow,
+    /// This many calls are waiting, and none has completed for a while.
+    Hanging(u64),
     /// `max_concurrent` rejects calls.
     Saturated,
     /// The operator is unknown in a failure digest.
@@ -176,6 +178,11 @@ pub struct HostHistory {
 /// Whether this many failures make a service degraded. Nobody calls a failure rate of a tenth healthy.
 pub fn is_failing((calls, failed): (u64, u64)) -> bool {
     failed > 0 && failed.saturating_mul(10) >= calls
+}
+
+/// Whether they are also too many for a healthy service to have by chance.
+pub fn is_significant((calls, failed): (u64, u64)) -> bool {
+    is_failing((calls, failed)) && (failed >= 5 || failed >= 3 && failed * 2 >= calls)
 }
 
 pub const BUCKET_MS: u64 = 5_000;

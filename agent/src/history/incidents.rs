@@ -120,7 +120,7 @@ fn merge(known: &mut Incident, other: Incident) {
 }
 
 /// Most incidents in an answer.
-pub const INCIDENTS_MAX: usize = 20;
+pub const INCIDENTS_MAX: usize = breaker_client::views::INCIDENTS_LISTED;
 
 /// The largest gap that still counts as overlap. Hosts open a service within moments of each other.
 const SLACK_MS: u64 = 2_000;

@@ -8,7 +8,6 @@ use breaker_client::wire::{HostProxy, Presence, ProxyState};
 use super::material::{HostPages, Material, Sighting, first_few};
 use super::summary::rows;
 use super::traffic;
-use crate::history::host_report::HostFacts;
 
 pub(super) fn view(material: &Material<'_>) -> HostsView {
     let rows = rows(material);
@@ -37,7 +36,7 @@ pub(super) fn view(material: &Material<'_>) -> HostsView {
                 .map(|_| traffic::rates(sightings.get(node).map_or(&[], Vec::as_slice))),
             affected: affected.len() as u64,
             affected_services: first_few(affected.iter().copied()),
-            notices: facts.map(problems).unwrap_or_default(),
+            notices: problems(of),
             proxies: proxies
                 .map(|(proxy, state)| HostProxy { node: node.to_owned(), proxy: *proxy, state: *state })
                 .collect(),
@@ -52,7 +51,7 @@ pub(super) fn view(material: &Material<'_>) -> HostsView {
 pub(super) fn cluster_notices(material: &Material<'_>) -> Vec<String> {
     let mut hosts: BTreeMap<String, Vec<&HostPages<'_>>> = BTreeMap::new();
     for of in &material.hosts {
-        of.facts().into_iter().flat_map(problems).for_each(|problem| hosts.entry(problem).or_default().push(of));
+        problems(of).into_iter().for_each(|problem| hosts.entry(problem).or_default().push(of));
     }
     let mut notices: Vec<_> = hosts.into_iter().collect();
     notices.sort_by_key(|(_, hosts)| hosts.iter().all(|of| of.host.presence != Presence::Myself));
@@ -64,7 +63,11 @@ pub(super) fn cluster_notices(material: &Material<'_>) -> Vec<String> {
     notices.chain(more.map(|more| format!("Further notices of hosts: {more}."))).collect()
 }
 
-fn problems(facts: &HostFacts) -> Vec<String> {
+fn problems(of: &HostPages<'_>) -> Vec<String> {
+    let Some(facts) = of.facts() else {
+        let is_older = of.host.presence == Presence::Live && of.host.address.is_none();
+        return Vec::from_iter(is_older.then(|| "an earlier release, which reports only failing services".to_owned()));
+    };
     let flags = [
         (facts.is_outlier, "HOST UNHEALTHY: calls fail there but succeed elsewhere"),
         (facts.is_isolated, "ISOLATED: fewer than half of its peers are reachable"),

@@ -29,6 +29,7 @@ pub(super) struct Row<'a> {
 struct Instances {
     in_use: u64,
     down: Vec<usize>,
+    degraded: Vec<usize>,
     /// Those that are healthy after a recent incident.
     recovered: Vec<usize>,
 }
@@ -42,6 +43,9 @@ pub(super) fn rows<'a>(material: &Material<'a>) -> Vec<Row<'a>> {
         if let Some(instances) = instances.remove(name) {
             let select = |indices: &[usize]| indices.iter().map(|index| &rows[*index]).collect::<Vec<_>>();
             row.add_instances(instances.in_use, &select(&instances.down));
+            if row.summary.verdict == Verdict::Healthy {
+                row.add_instances(instances.in_use, &select(&instances.degraded));
+            }
             row.add_recovered(&select(&instances.recovered));
         }
         if let Some((parent, _)) = name.rsplit_once('/') {
@@ -50,6 +54,7 @@ pub(super) fn rows<'a>(material: &Material<'a>) -> Vec<Row<'a>> {
             let of_parent = instances.entry(parent).or_default();
             of_parent.in_use += u64::from(!is_retired);
             of_parent.down.extend((row.is_listed && row.summary.verdict == Verdict::Down).then_some(rows.len()));
+            of_parent.degraded.extend((row.summary.verdict == Verdict::Degraded).then_some(rows.len()));
             let has_recovered = row.summary.verdict == Verdict::Healthy && row.since.is_some();
             of_parent.recovered.extend(has_recovered.then_some(rows.len()));
         }
@@ -132,23 +137,26 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// A service whose own breakers are closed is degraded while an instance is down, and down when all are.
-    fn add_instances(&mut self, in_use: u64, down: &[&Self]) {
-        let is_all = down.len() as u64 == in_use;
-        let by_time = down.iter().map(|row| (row.since.map(|since| since.unix_ms), row));
-        let decisive = if is_all { by_time.max_by_key(|(at, _)| *at) } else { by_time.min_by_key(|(at, _)| *at) };
+    /// Adds instances that have the same verdict. A service whose own breakers are closed is degraded while some
+    /// instances are in trouble, and down when all are down.
+    fn add_instances(&mut self, in_use: u64, troubled: &[&Self]) {
+        let is_down =
+            troubled.len() as u64 == in_use && troubled.iter().all(|row| row.summary.verdict == Verdict::Down);
+        let by_time = troubled.iter().map(|row| (row.since.map(|since| since.unix_ms), row));
+        let decisive = if is_down { by_time.max_by_key(|(at, _)| *at) } else { by_time.min_by_key(|(at, _)| *at) };
         let Some((_, instance)) = decisive else { return };
-        let note = format!("{} of {} down", down.len(), plural(in_use, "instance"));
+        let note =
+            format!("{} of {} {}", troubled.len(), plural(in_use, "instance"), instance.summary.verdict.as_str());
         if matches!(self.summary.verdict, Verdict::Healthy | Verdict::Degraded) {
             self.summary = ServiceSummary {
                 service: std::mem::take(&mut self.summary.service),
-                verdict: if is_all { Verdict::Down } else { Verdict::Degraded },
+                verdict: if is_down { Verdict::Down } else { Verdict::Degraded },
                 progress: Some(note),
                 hosts: self.summary.hosts.max(instance.summary.hosts),
                 ..instance.summary.clone()
             };
             self.since = instance.since;
-            self.affected.extend(down.iter().flat_map(|row| &row.affected));
+            self.affected.extend(troubled.iter().flat_map(|row| &row.affected));
         } else {
             let progress = self.summary.progress.take().into_iter().chain([note]);
             self.summary.progress = Some(progress.collect::<Vec<_>>().join("; "));

@@ -97,7 +97,7 @@ fn every_host_shows_the_same_outage_and_counts_a_missing_host() {
     let expected = [
         "pay: down for 21s, since 2026-12-26T09:59:40Z.",
         "Cause: HTTP 503.",
-        "Affected: 2 of 2 calling hosts (h1, h2).",
+        "Affected: 2 of 2 hosts (h1, h2).",
         "Now: next probe in 12s.",
     ];
     assert_eq!(views[0].services[0].sentences(), expected);
@@ -108,6 +108,7 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
     let ramping = || troubled("pay", State::Ramping, Condition::Ramping, 9_000);
     let idle = || with(open("pay", 90_000), |trouble| trouble.idle_ms = 60_000);
     let quiet = || ServiceReport { window: (0, 0), buckets: Some(Buckets::default()), ..healthy("pay") };
+    let hanging = || ServiceReport { window: (0, 0), ..troubled("pay", State::Closed, Condition::Hanging(9), 1) };
     let forced = || troubled("pay", State::ForcedOpen, Condition::Overridden(None), 1_000);
     for (index, (reports, verdict, affected)) in [
         (vec![open("pay", 1), quiet(), quiet()], Verdict::Down, 1),
@@ -117,6 +118,10 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
         (vec![idle(), idle(), ramping()], Verdict::Recovering, 3),
         (vec![forced(), healthy("pay")], Verdict::Overridden, 1),
         (vec![forced(), open("pay", 1)], Verdict::Down, 1),
+        (vec![failing((3, 3)), failing((2, 2))], Verdict::Down, 2),
+        (vec![ServiceReport { state: State::MetricsOnly, ..failing((20, 20)) }], Verdict::Down, 1),
+        (vec![hanging(), quiet()], Verdict::Down, 1),
+        (vec![hanging(), healthy("pay")], Verdict::Degraded, 1),
         (vec![failing((10, 1)), failing((10, 1)), healthy("pay")], Verdict::Healthy, 0),
         (vec![failing((10, 2)), failing((10, 2)), failing((10, 2))], Verdict::Degraded, 3),
         (vec![failing((20, 6)), failing((10, 1)), healthy("pay"), healthy("pay")], Verdict::Degraded, 1),
@@ -160,8 +165,20 @@ fn instances_count_for_their_service_until_they_are_retired() {
     let one = listed(vec![healthy("db"), healthy("db/a"), open("db/b", 1), retired()]);
     assert_eq!(one, ["db/b down: probing", "db degraded: 1 of 2 instances down"]);
     assert_eq!(listed(vec![healthy("db"), open("db/b", 1)])[0], "db down: 1 of 1 instance down");
+    let slow = troubled("db/b", State::Closed, Condition::Slow, 1);
+    assert_eq!(listed(vec![healthy("db"), healthy("db/a"), slow])[0], "db degraded: 1 of 2 instances degraded");
     let below = troubled("db/a", State::Closed, Condition::AncestorOpen("db".to_owned()), 1);
     assert_eq!(listed(vec![open("db", 1), below]), ["db down: probing"]);
+}
+
+#[test]
+fn a_slow_dependency_is_no_cause_of_connection_errors() {
+    let cause = |kind: &str| {
+        let change =
+            |of: &mut Trouble| (of.failures, of.dependency) = (vec![(kind.to_owned(), 9)], Some("db".to_owned()));
+        merged(vec![with(open("pay", 1), change)]).cause.unwrap()
+    };
+    assert_eq!([cause("timeout"), cause("connect")], ["timeouts, caused by db", "connection errors"]);
 }
 
 #[test]

@@ -5,13 +5,13 @@ use breaker_client::wire::State;
 
 use super::material::{Sighting, sum};
 use super::traffic::{self, RECENT};
-use crate::history::host_report::{Condition, Trouble, is_failing};
+use crate::history::host_report::{Condition, ServiceReport, Trouble, is_significant};
 
 pub(super) struct Judgement<'a> {
     pub(super) verdict: Verdict,
     /// The hosts that the verdict is about. The first one determines when it began.
     pub(super) affected: Vec<Affected<'a>>,
-    /// The hosts with an override or a drill, if the verdict is about something else.
+    /// The hosts with an override, if the verdict is about something else.
     pub(super) overridden: u64,
 }
 
@@ -22,7 +22,8 @@ pub(super) struct Affected<'a> {
 }
 
 pub(super) fn judge<'a>(sightings: &[Sighting<'a>]) -> Judgement<'a> {
-    let closed = || sightings.iter().map(|of| of.report).filter(|of| of.state == State::Closed && !of.is_outlier);
+    let allow_all = |of: &&ServiceReport| matches!(of.state, State::Closed | State::MetricsOnly | State::Disabled);
+    let closed = || sightings.iter().map(|of| of.report).filter(allow_all).filter(|of| !of.is_outlier);
     let pooled = (sum(closed().map(|of| of.window.0)), sum(closed().map(|of| of.window.1)));
     let troubled =
         sightings.iter().filter_map(|of| Some(Affected { sighting: *of, trouble: of.report.trouble.as_deref()? }));
@@ -33,10 +34,14 @@ pub(super) fn judge<'a>(sightings: &[Sighting<'a>]) -> Judgement<'a> {
     };
     let (overridden, failing): (Vec<_>, Vec<_>) =
         troubled.filter(|of| !is_chance(of)).partition(Affected::is_overridden);
-    let (verdict, mut affected, overridden) = match (failing.is_empty(), overridden.len() as u64) {
-        (true, 0) => (Verdict::Healthy, failing, 0),
-        (true, _) => (Verdict::Overridden, overridden, 0),
-        (false, overridden) => (of_failing(sightings, &failing), failing, overridden),
+    let has_override =
+        |of: &&Sighting<'_>| matches!(of.report.state, State::ForcedOpen | State::MetricsOnly | State::Disabled);
+    let (verdict, mut affected, overridden) = match (failing.is_empty(), overridden.is_empty()) {
+        (true, true) => (Verdict::Healthy, failing, 0),
+        (true, false) => (Verdict::Overridden, overridden, 0),
+        (false, _) => {
+            (of_failing(sightings, &failing, pooled), failing, sightings.iter().filter(has_override).count() as u64)
+        }
     };
     let began_it = |of: &Affected<'_>| verdict == Verdict::Degraded || of.is_open() || of.is_ramping();
     affected.sort_by_key(|of| {
@@ -46,11 +51,13 @@ pub(super) fn judge<'a>(sightings: &[Sighting<'a>]) -> Judgement<'a> {
     Judgement { verdict, affected, overridden }
 }
 
-fn of_failing(sightings: &[Sighting<'_>], failing: &[Affected<'_>]) -> Verdict {
+fn of_failing(sightings: &[Sighting<'_>], failing: &[Affected<'_>], (calls, failed): (u64, u64)) -> Verdict {
     let serving = sightings.iter().filter(|sighting| is_serving(sighting)).count();
     // An unhealthy host, or one without calls to probe with, says nothing about a service that others reach.
     let counts = |of: &&Affected<'_>| serving == 0 || !of.sighting.report.is_outlier && !of.is_idle();
-    if failing.iter().filter(|of| of.is_open()).filter(counts).count() > serving {
+    let is_hanging = failing.iter().any(|of| matches!(of.trouble.condition, Condition::Hanging(_)));
+    let fails_untripped = serving == 0 && (is_hanging || is_significant((calls, failed)) && failed >= calls);
+    if fails_untripped || failing.iter().filter(|of| of.is_open()).filter(counts).count() > serving {
         Verdict::Down
     } else if failing.iter().any(Affected::is_ramping) {
         Verdict::Recovering
@@ -66,14 +73,11 @@ fn is_serving(sighting: &Sighting<'_>) -> bool {
     let has_successes = report.buckets.is_none() || traffic::counts(&[*sighting], &RECENT).succeeded > 0;
     match report.state {
         State::Ramping => true,
-        State::Closed => report.window.0 > report.window.1 && has_successes && !is_below_open,
-        _ => false,
+        State::Closed | State::MetricsOnly | State::Disabled => {
+            report.window.0 > report.window.1 && has_successes && !is_below_open
+        }
+        State::Open | State::HalfOpen | State::ForcedOpen => false,
     }
-}
-
-/// Whether a window has too many failures for a healthy service to have by chance.
-fn is_significant((calls, failed): (u64, u64)) -> bool {
-    is_failing((calls, failed)) && (failed >= 5 || failed >= 3 && failed * 2 >= calls)
 }
 
 impl Affected<'_> {

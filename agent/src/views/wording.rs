@@ -22,6 +22,7 @@ pub(super) fn cause(affected: &[Affected<'_>]) -> Option<String> {
         Condition::AncestorOpen(ancestor) => return Some(format!("parent {ancestor} is open")),
         Condition::Saturated => "max_concurrent reached".to_owned(),
         Condition::Slow => "high latency".to_owned(),
+        Condition::Hanging(_) => "hanging calls".to_owned(),
         Condition::Open | Condition::Ramping | Condition::Failing | Condition::Tolerated => of_outage(origin, kinds),
     };
     let dependency = affected.iter().find_map(|of| of.trouble.dependency.as_deref());
@@ -42,6 +43,8 @@ pub(super) fn is_override(origin: &Origin) -> bool {
 }
 
 pub(super) fn with_dependency(cause: String, dependency: Option<&str>) -> String {
+    // Waiting for a dependency does not explain why a service cannot be reached.
+    let dependency = dependency.filter(|_| cause != CONNECTION_ERRORS && cause != "dns");
     dependency.into_iter().fold(cause, |cause, dependency| format!("{cause}, caused by {dependency}"))
 }
 
@@ -69,7 +72,8 @@ fn kind(name: &str) -> String {
         "failure" => "failed calls".to_owned(),
         "timeout" => "timeouts".to_owned(),
         "throttled" => "throttled calls".to_owned(),
-        "connect" => "connection errors".to_owned(),
+        "connect" => CONNECTION_ERRORS.to_owned(),
+        "http_5xx" => "HTTP 5xx".to_owned(),
         other => breaker_client::summary::kind(other),
     }
 }
@@ -83,16 +87,18 @@ fn of_override(state: State, operator: Option<&Operator>) -> String {
     let Some(Operator { uid, reason, .. }) = operator else { return action.to_owned() };
     // The accounts of another host are not known here.
     let user = if *uid == 0 { "root".to_owned() } else { format!("uid {uid}") };
-    format!("{action} by {user}{}", reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default())
+    // A cluster-wide override without a reason has only its origin, in parentheses.
+    let reason = reason.as_ref().map(|reason| format!("{} {reason}", if reason.starts_with('(') { "" } else { ":" }));
+    format!("{action} by {user}{}", reason.unwrap_or_default())
 }
 
 pub(super) fn progress(judgement: &Judgement<'_>, sightings: &[Sighting<'_>]) -> Option<String> {
     let affected = &judgement.affected[..];
     let first = affected.first()?;
     let main = match judgement.verdict {
-        Verdict::Down => of_down(affected),
+        Verdict::Down if affected.iter().any(Affected::is_open) => of_down(affected),
         Verdict::Recovering => of_recovering(affected, sightings),
-        Verdict::Degraded => of_degraded(affected, sightings),
+        Verdict::Down | Verdict::Degraded => of_degraded(affected, sightings),
         Verdict::Overridden | Verdict::Healthy => of_overridden(first),
     };
     let outliers = affected.iter().filter(|of| of.sighting.report.is_outlier).count() as u64;
@@ -110,6 +116,7 @@ fn enforcement(affected: &[Affected<'_>]) -> Option<String> {
     let shares = || affected.iter().map(|of| of.sighting.report.enforced_ppm);
     let calls = sum(affected.iter().map(|of| of.trouble.unenforced));
     match (shares().min()?, shares().max()?) {
+        _ if !affected.iter().any(|of| of.trouble.condition == Condition::Open || of.is_ramping()) => None,
         (_, 0) => Some(format!("shadow mode: would have rejected {}", plural(calls, "call"))),
         (1_000_000.., _) => None,
         _ => Some(format!("partly enforced: would have rejected {}", plural(calls, "more call"))),
@@ -121,7 +128,10 @@ fn of_down(affected: &[Affected<'_>]) -> Option<String> {
     let aged = |of: &Affected<'_>, ms: u64| ms.saturating_add(of.sighting.age_ms);
     let idle_ms = open().map(|of| aged(of, of.trouble.idle_ms)).min()?;
     if open().all(Affected::is_idle) {
-        return Some(format!("no calls for {}, so no probes", brief(idle_ms)));
+        // A failure digest does not say for how long.
+        let is_known = open().all(|of| of.sighting.report.buckets.is_some());
+        let calls = if is_known { format!("no calls for {}", brief(idle_ms)) } else { "no recent calls".to_owned() };
+        return Some(format!("{calls}, so no probes"));
     }
     let probing = open().filter_map(|of| match of.trouble.recovery? {
         Recovery::Probing { good, needed } => Some((good, needed)),
@@ -189,6 +199,16 @@ fn of_degraded(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<
             let trend = earlier.map_or("", |earlier| direction(recent as f64 - earlier as f64, earlier as f64 / 5.0));
             Some(format!("mean latency {}{trend}", brief_us(recent)))
         }
+        Condition::Hanging(_) => {
+            let calls =
+                |of: &Affected<'_>| if let Condition::Hanging(calls) = of.trouble.condition { calls } else { 0 };
+            Some(format!("{} waiting, none has completed", plural(sum(affected.iter().map(calls)), "call")))
+        }
+        _ if all(traffic::counts(sightings, &RECENT)) < RATE_CALLS_MIN => {
+            let windows = || sightings.iter().map(|of| of.report.window);
+            let (calls, failed) = (sum(windows().map(|of| of.0)), sum(windows().map(|of| of.1)));
+            Some(format!("{failed} of the last {} failed", plural(calls, "call")))
+        }
         _ => of_calls(|calls| calls.failed, "fail"),
     }
 }
@@ -239,3 +259,8 @@ fn all(calls: CallCounts) -> u64 {
 
 /// A failed probe this recent describes the present.
 const RECENT_FAILURE_MS: u64 = 10_000;
+
+const CONNECTION_ERRORS: &str = "connection errors";
+
+/// With fewer recent calls, counts say more than a share.
+const RATE_CALLS_MIN: u64 = 10;

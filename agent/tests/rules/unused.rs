@@ -1,9 +1,11 @@
-//! Breakers without calls on a host without peers: when they close, and when a full store evicts them.
+//! Breakers without calls: when they close, and when a full store evicts them.
 
 use std::time::Duration;
 
 use breaker_agent::core::breaker::state::{Action, StateKind};
-use breaker_agent::core::name::ServiceName;
+use breaker_agent::core::cluster::peers::Channel;
+use breaker_agent::core::digest::{FailureDigest, HostView, Liveness, PeerReport};
+use breaker_agent::core::name::{HostId, ServiceName};
 use breaker_agent::core::outcome::Outcome::Failure;
 use breaker_agent::core::policy::Policy;
 use breaker_agent::core::reason::Reason;
@@ -84,6 +86,33 @@ fn downtime_counts_towards_the_hour() {
     for (away_s, state) in [(60, StateKind::Open), (3_600, StateKind::Closed)] {
         assert_eq!(restarted(&before, Duration::from_secs(away_s)).at_ms(15_000).advance().state(S), state);
     }
+}
+
+#[test]
+fn after_a_crash_peers_and_applications_get_ten_seconds_to_report() {
+    let mut before = in_time(three_in_a_row());
+    before.operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(2_000)))));
+    before.at_ms(3_000).advance();
+    let mut stand = restarted(&before, Duration::from_secs(50));
+    for (ms, is_closed) in [(100, false), (9_999, false), (10_000, true)] {
+        stand.at_ms(ms).context(|registry, context| registry.update_members(context, Vec::new()));
+        assert_eq!(stand.state(S) == StateKind::Closed, is_closed, "{ms}");
+    }
+}
+
+#[test]
+fn a_restarted_peer_that_is_open_without_calls_does_not_outweigh_a_failing_health_check() {
+    let (mut stand, host) = (in_time(three_in_a_row()), HostId::new("peer"));
+    let member =
+        HostView { host: host.clone(), incarnation: 1, last_contact: Duration::ZERO, liveness: Liveness::Live };
+    let report =
+        PeerReport { host, incarnation: 1, age: Duration::ZERO, digest: FailureDigest::of(name(), StateKind::Open) };
+    stand.context(|registry, context| {
+        registry.update_members(context, vec![member]);
+        registry.receive(context, &report, Channel::State);
+        registry.pings_fail(context, &name(), Reason::ChecksFail { failed: 3, hosts: 1 });
+    });
+    assert_eq!(stand.state(S), StateKind::Open);
 }
 
 #[test]

@@ -45,9 +45,15 @@ impl Summary<'_> {
         sentences.into_iter().flatten().collect()
     }
 
-    /// The verdict as the first sentence of an explanation.
+    /// The sentences about the cluster that rest on failure digests alone. A cluster view knows better.
     #[must_use]
-    pub fn headline(&self) -> Option<String> {
+    pub fn estimates(&self) -> Vec<String> {
+        let is_of_peer =
+            self.details.and_then(|of| of.first_failure.as_ref()).is_some_and(|first| first.kind.is_none());
+        self.headline().into_iter().chain(first_failure(self).filter(|_| is_of_peer)).collect()
+    }
+
+    fn headline(&self) -> Option<String> {
         let verdict = self.verdict().filter(|_| self.health() != Health::Overridden)?;
         Some(format!("{}: {verdict}.", self.status.service))
     }
@@ -57,6 +63,7 @@ impl Summary<'_> {
 fn calls(summary: &Summary<'_>) -> String {
     let ServiceStatus { service: name, state, recovery, .. } = summary.status;
     match (state, recovery) {
+        (State::ForcedOpen, _) if summary.is_shadow() => format!("{name} is forced open, but its calls are allowed."),
         (State::ForcedOpen, _) => format!("{name} is forced open: all calls are rejected."),
         (State::Disabled, _) => {
             format!("The breaker of {name} is disabled: all calls are allowed and none is recorded.")

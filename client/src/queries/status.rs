@@ -136,20 +136,13 @@ impl Explanation {
     /// Puts what the whole cluster knows first. It replaces this host's own verdict, which may have another start.
     #[must_use]
     pub fn with_cluster(mut self, view: ServiceView) -> Self {
-        let mut sentences = view.summary.sentences();
-        if view.coverage.hosts > 1 {
-            if !sentences.is_empty() {
-                let verdict = self.status.page.services.first().and_then(|own| self.status.summary(own, "").headline());
-                self.sentences.retain(|sentence| Some(sentence) != verdict.as_ref());
-                sentences.push(format!(
-                    "This covers {}. On this host, {}:",
-                    view.coverage.describe(),
-                    view.coverage.node
-                ));
-            } else if view.coverage.answered < view.coverage.hosts {
-                self.sentences.push(format!("No trouble is known on {}.", view.coverage.describe()));
-            }
-            self.sentences.splice(0..0, sentences);
+        let ServiceView { summary, coverage, .. } = &view;
+        if coverage.hosts > 1 && (summary.hosts > 0 || coverage.answered < coverage.hosts) {
+            let estimates = self.status.page.services.iter().flat_map(|own| self.status.summary(own, "").estimates());
+            let estimates: Vec<String> = estimates.filter(|_| summary.hosts > 0).collect();
+            self.sentences.retain(|sentence| !estimates.contains(sentence));
+            let scope = format!("This covers {}. On this host, {}:", coverage.describe(), coverage.node);
+            self.sentences.splice(0..0, summary.sentences().into_iter().chain([scope]));
         }
         Self { cluster: Some(view), ..self }
     }

@@ -27,7 +27,7 @@ pub struct ServicesView {
 #[cfg_attr(feature = "_schema", derive(schemars::JsonSchema), schemars(rename = "ClusterVerdict"))]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// The breaker is open on most of the hosts that call it.
+    /// The breaker is open on most of the hosts that call it, or no call succeeds.
     Down,
     /// Many calls fail or are slow, or it is down for only some hosts or instances.
     Degraded,
@@ -285,10 +285,12 @@ impl Rates {
 }
 
 impl ServiceSummary {
-    /// Describes the service in sentences; none if it is healthy and has had no recent incident.
+    /// Describes the service in sentences.
     #[must_use]
     pub fn sentences(&self) -> Vec<String> {
-        let (Some(since), Some(lasted_ms)) = (&self.since, self.lasted_ms) else { return Vec::new() };
+        let (Some(since), Some(lasted_ms)) = (&self.since, self.lasted_ms) else {
+            return vec![format!("{}: {}.", self.service, if self.hosts == 0 { "no recent calls" } else { "healthy" })];
+        };
         let Self { service, affected, .. } = self;
         let at_least = if self.is_since_estimated { "at least " } else { "" };
         let (verdict, lasted) = (self.verdict.as_str(), brief(lasted_ms));
@@ -299,7 +301,7 @@ impl ServiceSummary {
         };
         let hosts = (*affected > 0).then(|| {
             let names = some_of(&self.affected_hosts, *affected);
-            format!("Affected: {affected} of {} ({names}).", plural(self.hosts, "calling host"))
+            format!("Affected: {affected} of {} ({names}).", plural(self.hosts, "host"))
         });
         let cause = self.cause.as_ref().map(|cause| format!("Cause: {cause}."));
         let progress = self.progress.as_ref().map(|progress| format!("Now: {progress}."));

@@ -344,8 +344,8 @@ impl Ledger {
         account.outage_stats.refused[cause as usize] += calls;
         let stats = &mut account.outage_stats;
         stats.prevented_ppm += spared_ppm;
-        if let Some(mean_us) = failures.mean_duration_us(by) {
-            let saved_us = u64::try_from(mean_us * u128::from(spared_ppm) / 1_000_000).unwrap_or(u64::MAX);
+        if let Some(mean) = failures.mean_duration(by) {
+            let saved_us = u64::try_from(mean.as_micros() * u128::from(spared_ppm) / 1_000_000).unwrap_or(u64::MAX);
             stats.timed_prevented_ppm += spared_ppm;
             stats.prevented_us = stats.prevented_us.saturating_add(saved_us);
         }
@@ -484,7 +484,7 @@ impl Account {
             StateKind::HalfOpen | StateKind::Ramping => {}
             StateKind::Closed => {
                 let by_itself = change.from != StateKind::MetricsOnly && !matches!(change.reason, Reason::Operator(_));
-                if let Some(tripped) = self.tripped.filter(|_| by_itself) {
+                if let Some(tripped) = self.tripped.filter(|_| by_itself && change.reason != Reason::Unused) {
                     self.outage_stats.recovered += 1;
                     self.outage_stats.recovering += tripped.age(change.at);
                 }

@@ -170,10 +170,10 @@ impl Failures {
         Some(OutageFailures { first, last: of.last, kinds })
     }
 
-    /// The mean duration of the failed calls in a service's current outage, in microseconds.
-    pub(super) fn mean_duration_us(&self, view: &Service) -> Option<u128> {
+    /// The mean duration of the failed calls in a service's current outage.
+    pub fn mean_duration(&self, view: &Service) -> Option<Duration> {
         let (calls, took) = self.services.get(&view.name).filter(|of| of.start(view).is_some())?.timed;
-        took.as_micros().checked_div(calls.into())
+        took.checked_div(u32::try_from(calls).ok()?)
     }
 
     /// Where the service's current outage began: on `node`, which is this host, or on the peer that has been failing

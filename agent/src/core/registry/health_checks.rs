@@ -17,7 +17,9 @@ impl Registry {
     pub fn pings_fail(&mut self, context: &mut Context<'_>, name: &ServiceName, reason: Reason) {
         self.advance(context);
         let Ok(Some(slot)) = self.resolve(context, name.as_str()) else { return };
-        let others_are_well = self.cluster.others_are_well(context.now, self.services.at(slot));
+        // A peer that is open without calls, as after a restart, neither fails nor succeeds.
+        let others_are_well = self.cluster.others_are_well(context.now, self.services.at(slot))
+            && self.cluster.health_elsewhere(context.now, self.services.at(slot)) == Elsewhere::Healthy;
         if !others_are_well {
             self.services.at_mut(slot).check_failed = Some(context.now);
         }

@@ -41,8 +41,9 @@ impl Service {
         match (elsewhere, self.has_failed_here()) {
             (Elsewhere::Healthy, true) if has_waited && self.is_wait_over(now) => Some(Reason::RecoveredElsewhere),
             (Elsewhere::Healthy, false) => Some(Reason::RecoveredElsewhere),
-            (Elsewhere::Unknown, false) => Some(Reason::Unused),
-            (Elsewhere::Healthy | Elsewhere::Unknown, true) | (Elsewhere::Failing, _) => None,
+            // Right after a restart, neither peers nor applications have had time to say anything.
+            (Elsewhere::Unknown, false) if now.since(self.last_active()) >= UNUSED_AFTER => Some(Reason::Unused),
+            (Elsewhere::Healthy, true) | (Elsewhere::Unknown | Elsewhere::Failing, _) => None,
         }
     }
 

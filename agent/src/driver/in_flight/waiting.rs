@@ -50,6 +50,15 @@ impl WaitingCalls {
         }
     }
 
+    /// The waiting calls of all connections.
+    pub(crate) fn by_service(&self) -> BTreeMap<&ServiceName, u64> {
+        let mut calls = BTreeMap::new();
+        for ((_, service), since) in &self.reported {
+            *calls.entry(service).or_default() += u64::from(since.calls);
+        }
+        calls
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.reported.len() >= ENTRIES_MAX
     }

@@ -92,7 +92,12 @@ fn a_ramp_in_shadow_mode_counts_the_calls_of_a_client_that_reads_the_page() {
     let mut stand = Stand::with("circuit_breaker: {enforce: 0%, recovery_timeout: 10s, ramp: {steps: [10%, 100%]}}");
     let mut client = stand.connect(Some(USER));
     stand.trip(&mut client, S);
-    stand.pass(10 * SECOND);
+    for _ in 0..10 {
+        let services =
+            vec![breaker_client::wire::Used { service: S.into(), granted: 1_000, rejected: 0, under_way: 0 }];
+        stand.ask(&mut client, Request::TellUsed { services });
+        stand.pass(SECOND);
+    }
     let mut would_reject = 0;
     for _ in 0..103 {
         let request =
@@ -115,4 +120,44 @@ fn saved_waiting_time_is_that_of_the_failed_calls() {
     let stats = stand.driver.queries().measures(stand.now, None).services[0].outage_stats;
     assert!(stats.prevented_ppm > 0);
     assert_eq!((stats.timed_prevented_ppm, stats.prevented_us), (stats.prevented_ppm, 3 * stats.prevented_ppm));
+}
+
+#[test]
+fn a_rarely_called_service_is_judged_by_its_last_calls() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(Some(USER));
+    for call in [vec![CallReport::success(); 2], vec![CallReport::failure("connect"); 4]].concat() {
+        stand.calls(&mut client, S, call, 1);
+        stand.pass(12 * SECOND);
+    }
+    let report = stand.reported();
+    let trouble = report.trouble.unwrap();
+    assert_eq!((report.window, trouble.condition, trouble.since.ago_ms), ((6, 4), Condition::Failing, 48_000));
+}
+
+#[test]
+fn an_override_that_allows_all_calls_does_not_hide_their_failures() {
+    for action in [WireAction::MetricsOnly, WireAction::Disable] {
+        let mut stand = Stand::new();
+        let mut client = stand.connect(Some(OPERATOR));
+        stand.ask(&mut client, operate(S, action));
+        stand.pass(6 * SECOND);
+        stand.calls(&mut client, S, CallReport::failure("http_503"), 1);
+        assert!(matches!(stand.reported().trouble.unwrap().condition, Condition::Overridden(_)));
+        stand.calls(&mut client, S, CallReport::failure("http_503"), 20);
+        assert_eq!(stand.reported().trouble.unwrap().condition, Condition::Failing, "{action:?}");
+    }
+}
+
+#[test]
+fn hanging_calls_are_trouble_until_one_completes() {
+    let mut stand = Stand::new();
+    let mut client = stand.connect(Some(USER));
+    let permit = stand.granted(&mut client, S);
+    let services = vec![breaker_client::wire::Waiting { service: S.into(), calls: 7, for_ms: 1_000 }];
+    stand.ask(&mut client, Request::TellWaiting { services });
+    stand.pass(11 * SECOND);
+    assert_eq!(stand.reported().trouble.unwrap().condition, Condition::Hanging(8));
+    stand.report(&mut client, permit, CallReport::success());
+    assert_eq!(stand.reported().trouble, None);
 }

@@ -87,12 +87,11 @@ impl Driver {
         if trouble.is_none() && finished < BUCKETS {
             buckets.mean_us = Vec::new();
         }
-        let window = *view.breaker.tally(clock.now).counts();
         ServiceReport {
             service: view.name.to_string(),
             state: state(view.state()),
             buckets: Some(buckets),
-            window: (window.total, window.failed),
+            window: self.latest_calls(clock.now, slot),
             is_outlier: self.engine.outlets.published.borrow().host.outlier,
             enforced_ppm: view.breaker.policy().enforce.ppm(),
             recovered: self.recovered(clock, view).map(Box::new),

@@ -8,11 +8,13 @@ use super::ReportClock;
 use crate::core::breaker::state::StateKind;
 use crate::core::outage::{Incident, OutageFailures};
 use crate::core::services::{Service, SlotId};
-use crate::core::time::Moment;
+use crate::core::time::{Moment, MonoTime};
 use crate::driver::Driver;
 use crate::driver::convert::encoding::millis;
 use crate::driver::convert::{answers, drills, outages};
-use crate::history::host_report::{BUCKET_MS, BUCKETS, Condition, Recovered, Timestamp, Trouble, is_failing};
+use crate::history::host_report::{
+    BUCKET_MS, BUCKETS, Buckets, Condition, Recovered, Timestamp, Trouble, is_failing, is_significant,
+};
 
 impl Driver {
     pub(super) fn trouble(&self, clock: ReportClock, slot: SlotId) -> Option<Trouble> {
@@ -65,26 +67,61 @@ impl Driver {
         failures: Option<&OutageFailures<'_>>,
     ) -> Option<(Condition, Timestamp)> {
         let (now, view) = (clock.now, self.engine.services().at(slot));
-        if let Some(local_override) = view.breaker.state().local_override() {
-            let operator = answers::operator(now, local_override);
-            return Some((Condition::Overridden(Some(operator)), clock.stamp_of(view.breaker.since())));
-        }
-        let failures = failures.filter(|failures| millis(now.since(failures.last)) < RECENT_MS);
+        // A rarely called service is still failing as long as its last call has failed.
+        let recent_ms = if view.breaker.streak().failures > 0 { BUCKETS as u64 * BUCKET_MS } else { RECENT_MS };
+        let failures = failures.filter(|failures| millis(now.since(failures.last)) < recent_ms);
         let failing_since = failures.map(|failures| clock.stamp_of(failures.first));
+        let failing = || {
+            failing_since.filter(|_| is_failing(self.latest_calls(now, slot))).map(|since| (Condition::Failing, since))
+        };
+        let overridden = view.breaker.state().local_override().map(|local_override| {
+            (Condition::Overridden(Some(answers::operator(now, local_override))), clock.stamp_of(view.breaker.since()))
+        });
+        let tripped = |condition| Some((condition, self.tripped_at(clock, view)));
         match (view.state(), failing_since) {
-            (StateKind::Open | StateKind::HalfOpen, _) => Some((Condition::Open, self.tripped_at(clock, view))),
+            (StateKind::ForcedOpen, _) => overridden,
+            (StateKind::Disabled | StateKind::MetricsOnly, _) => {
+                failing().filter(|_| is_significant(self.latest_calls(now, slot))).or(overridden)
+            }
+            (StateKind::Open | StateKind::HalfOpen, _) => self.open_ancestor(clock, slot).or(tripped(Condition::Open)),
             (_, Some(since)) if view.breaker.degradation(now).is_some() => Some((Condition::Tolerated, since)),
-            (StateKind::Ramping, _) => Some((Condition::Ramping, self.tripped_at(clock, view))),
-            _ => {
-                let window = *view.breaker.tally(now).counts();
-                let failing = failing_since.filter(|_| is_failing((window.total, window.failed)));
-                self.open_ancestor(clock, slot)
-                    .or_else(|| self.drill(clock, view))
-                    .or_else(|| failing.map(|since| (Condition::Failing, since)))
-                    .or_else(|| self.slowness(clock, view))
-                    .or_else(|| self.saturation(clock, slot))
+            (StateKind::Ramping, _) => tripped(Condition::Ramping),
+            (StateKind::Closed, _) => self
+                .open_ancestor(clock, slot)
+                .or_else(|| self.drill(clock, view))
+                .or_else(failing)
+                .or_else(|| self.hang(clock, slot))
+                .or_else(|| self.saturation(clock, slot))
+                .or_else(|| self.slowness(clock, slot)),
+        }
+    }
+
+    /// A service's latest calls, and those of them that failed. That is the breaker's window, or if that has too few,
+    /// as many buckets as it takes.
+    pub(super) fn latest_calls(&self, now: MonoTime, slot: SlotId) -> (u64, u64) {
+        let view = self.engine.services().at(slot);
+        let window = *view.breaker.tally(now).counts();
+        if window.total >= SAMPLE || self.failures.of_outage(view).is_none() {
+            return (window.total, window.failed);
+        }
+        let (buckets, mut sample) = (self.buckets_of_state(now, slot), (0, 0));
+        for index in 0..buckets.succeeded.len().max(buckets.failed.len()) {
+            let [succeeded, failed] =
+                [&buckets.succeeded, &buckets.failed].map(|of| of.get(index).copied().unwrap_or(0));
+            if sample.0 < SAMPLE {
+                sample = (sample.0 + succeeded + failed, sample.1 + failed);
             }
         }
+        sample.max((window.total, window.failed))
+    }
+
+    /// The buckets that began after the breaker's last transition. Earlier ones may hold the calls of an outage.
+    fn buckets_of_state(&self, now: MonoTime, slot: SlotId) -> Buckets {
+        let breaker = &self.engine.services().at(slot).breaker;
+        let in_state = if breaker.reason().is_some() { now.since(breaker.since()) } else { Duration::MAX };
+        let finished = in_state.checked_sub(self.activity.elapsed(now)).map(|time| millis(time) / BUCKET_MS);
+        let length = finished.map_or(0, |finished| finished.min(BUCKETS as u64) as usize + 1);
+        self.activity.buckets(self.engine.services(), slot, length)
     }
 
     fn open_ancestor(&self, clock: ReportClock, slot: SlotId) -> Option<(Condition, Timestamp)> {
@@ -103,24 +140,27 @@ impl Driver {
         Some((Condition::Drill(drill_faults(&report)), clock.stamp_of(drill.began)))
     }
 
-    /// A warning from before the breaker closed is left over from the outage.
-    fn slowness(&self, clock: ReportClock, view: &Service) -> Option<(Condition, Timestamp)> {
-        let warning = self.warnings.warning(clock.now, view.name.as_str())?;
-        let is_current = warning.exceeded.is_some() || warning.since >= view.breaker.since();
-        (is_current && !warning.failing).then(|| (Condition::Slow, clock.stamp_of(warning.since)))
+    fn hang(&self, clock: ReportClock, slot: SlotId) -> Option<(Condition, Timestamp)> {
+        let (since, calls) = self.activity.symptoms(self.engine.services(), slot)?.hanging(clock.now)?;
+        let current = self.activity.buckets(self.engine.services(), slot, 1);
+        (current.succeeded.is_empty() && current.failed.is_empty())
+            .then(|| (Condition::Hanging(calls), clock.stamp_of(since)))
+    }
+
+    /// Slowness from before the breaker closed is left over from the outage.
+    fn slowness(&self, clock: ReportClock, slot: SlotId) -> Option<(Condition, Timestamp)> {
+        let view = self.engine.services().at(slot);
+        let is_current = |since: &MonoTime| view.breaker.reason().is_none() || *since >= view.breaker.since();
+        let warning = self.warnings.warning(clock.now, view.name.as_str()).filter(|warning| !warning.failing);
+        let warned = warning.filter(|of| of.exceeded.is_some() || is_current(&of.since)).map(|warning| warning.since);
+        let slowed = self.activity.symptoms(self.engine.services(), slot).and_then(|of| of.slow_since(clock.now));
+        warned.or(slowed.filter(is_current)).map(|since| (Condition::Slow, clock.stamp_of(since)))
     }
 
     /// `max_concurrent` counts once it rejects a tenth of the calls. It began with the run of buckets with rejections.
     fn saturation(&self, clock: ReportClock, slot: SlotId) -> Option<(Condition, Timestamp)> {
-        let view = self.engine.services().at(slot);
-        view.breaker.policy().max_concurrent?;
-        let elapsed_ms = millis(self.activity.elapsed(clock.now));
-        // Earlier rejections may be those of an outage.
-        let closed_ms =
-            if view.breaker.reason().is_some() { millis(clock.now.since(view.breaker.since())) } else { u64::MAX };
-        let length =
-            usize::try_from(closed_ms.checked_sub(elapsed_ms)? / BUCKET_MS).unwrap_or(BUCKETS).min(BUCKETS) + 1;
-        let buckets = self.activity.buckets(self.engine.services(), slot, length);
+        self.engine.services().at(slot).breaker.policy().max_concurrent?;
+        let (buckets, elapsed_ms) = (self.buckets_of_state(clock.now, slot), millis(self.activity.elapsed(clock.now)));
         let recent = |calls: &[u64]| calls.iter().take(2).sum::<u64>();
         let rejected = recent(&buckets.rejected);
         let run = buckets.rejected.iter().skip(1).take_while(|rejected| **rejected > 0).count() as u64;
@@ -134,5 +174,8 @@ const RECENT_MS: u64 = 60_000;
 
 /// How long a healthy service is listed with its last incident: long enough for someone who was paged to look.
 const RECOVERED_FOR_MS: u64 = 15 * 60_000;
+
+/// The fewest calls that describe a service.
+const SAMPLE: u64 = 10;
 
 const KINDS_MAX: usize = 3;

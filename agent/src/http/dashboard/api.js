@@ -32,5 +32,6 @@ export async function send(path, options) {
 
 /** @param {unknown} error */
 export function message(error) {
+  if (error instanceof DOMException && error.name === "TimeoutError") return `no answer within ${TIMEOUT_MS / 1000}s`;
   return error instanceof Error ? error.message : String(error);
 }

@@ -79,7 +79,7 @@ function facts({ summary, totals, trip_reason }) {
     summary.since !== null && ["Since", ...since(summary)],
     cause !== null && ["Cause", cause, trip_reason && element("small", trip_reason)],
     progress !== null && ["Now", progress],
-    affected > 0 ? ["Affected", `${affected} of ${plural(hosts, "calling host")}`, names] : ["Called by", plural(hosts, "host")],
+    affected > 0 ? ["Affected", `${affected} of ${plural(hosts, "host")}`, names] : ["Called by", plural(hosts, "host")],
     ["Last 5 minutes", calls, wouldReject],
     service.includes("/") && ["Part of", serviceLink(service.slice(0, service.lastIndexOf("/")))],
   ];

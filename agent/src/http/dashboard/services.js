@@ -74,14 +74,15 @@ function row(summary) {
     element("td.cause", cause, progress && element("small", progress)),
     element("td.hosts", affected > 0 ? `${affected} of ${plural(hosts, "host")}` : plural(hosts, "host"), names),
     element("td.picture", sparkline(summary.traffic)),
-    ...rateCells(summary.rates),
+    ...rateCells(summary.is_since_estimated ? null : summary.rates),
   );
   made.dataset.service = service;
   return made;
 }
 
 /** @param {Summary} summary */
-export function badges({ verdict, is_shadow }) {
+export function badges({ verdict, is_shadow, hosts, since }) {
+  if (hosts === 0 && since === null) return [element("span.badge.quiet", "○ no calls")];
   return [element(`span.badge.${verdict}`, `${SIGNS[verdict]} ${verdict}`), is_shadow && element("small", "shadow mode")];
 }
 

@@ -57,12 +57,7 @@ pub(crate) fn all(view: &ServicesView, screen: Screen, lines: usize) -> String {
 
 fn one(view: &ServiceView, screen: Screen) -> String {
     let ServiceView { coverage, summary, totals, .. } = view;
-    let mut sentences = summary.sentences();
-    if sentences.is_empty() {
-        let verdict = if summary.hosts == 0 { "no recent calls" } else { "healthy" };
-        sentences.push(format!("{}: {verdict}.", summary.service));
-    }
-    let mut text: String = sentences.iter().map(|sentence| screen.sentence(sentence)).collect();
+    let mut text: String = summary.sentences().iter().map(|sentence| screen.sentence(sentence)).collect();
     let shadow = (totals.would_reject > 0).then(|| format!("; would have rejected {}", totals.would_reject));
     let calls = format!(
         "{} succeeded, {} failed, {} rejected in the last 5m{}",
@@ -108,7 +103,13 @@ fn table(title: &'static str, services: &[ServiceSummary]) -> Table {
         };
         let verdict = Cell::inked(service.verdict.as_str(), ink);
         let cells = [service.service.as_str().into(), verdict, since(service).into(), hosts.into()];
-        table.push(cells.into_iter().chain(rates(Some(service.rates))).chain([why(service).into()]).collect());
+        table.push(
+            cells
+                .into_iter()
+                .chain(rates(Some(service.rates).filter(|_| !service.is_since_estimated)))
+                .chain([why(service).into()])
+                .collect(),
+        );
     }
     table
 }

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use breaker_client::documents::IncidentsDocument;
 use breaker_client::text::visible;
-use breaker_client::views::{HistoryView, IncidentSummary, ViewRequest};
+use breaker_client::views::{HistoryView, INCIDENTS_LISTED, IncidentSummary, ViewRequest};
 use breaker_client::wire::{Cost, Incident, IncidentReport, IncidentsPage};
 use breaker_client::{Client, Reach};
 
@@ -49,7 +49,10 @@ fn render(service: Option<&str>, page: &IncidentsPage, view: &HistoryView, now: 
     let missing = page.hosts - page.answered.min(page.hosts);
     let missing =
         (missing > 0).then(|| screen.sentence(&format!("{missing} of {} hosts did not respond.", page.hosts)));
-    std::iter::once(table.render(screen)).chain(missing).collect()
+    let partial = (page.incidents.len() >= INCIDENTS_LISTED).then(|| {
+        screen.sentence(&format!("These are the latest {INCIDENTS_LISTED}. Name a service or instance to see its own."))
+    });
+    std::iter::once(table.render(screen)).chain(partial).chain(missing).collect()
 }
 
 fn row(

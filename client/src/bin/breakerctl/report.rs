@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use breaker_client::queries::empty_if_too_old;
 use breaker_client::text::visible;
-use breaker_client::views::{HistoryView, Impact, Period, Step, ViewRequest};
+use breaker_client::views::{HistoryView, INCIDENTS_LISTED, Impact, Period, Step, ViewRequest};
 use breaker_client::wire::{DrillReport, Figures, HistoryPage};
 use breaker_client::{Client, Reach};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -43,6 +43,8 @@ struct Document {
     services: Vec<Row>,
     /// What enforcing would have changed: the total first, then each service. Empty without such calls.
     shadow: Vec<ShadowRow>,
+    /// Whether more services may have had incidents than `services` lists.
+    is_partial: bool,
     /// The period step by step, for the page.
     #[serde(skip)]
     timeline: Timeline,
@@ -73,6 +75,8 @@ struct Row {
     spared: u64,
     /// How long their callers would have waited, if they had taken as long as the outage's failed calls.
     waiting_spared_ms: u64,
+    /// Whether that covers at least nine tenths of them. Not every proxy and library times failed calls.
+    is_waiting_complete: bool,
     /// What they would have cost, in millionths.
     cost_spared_millionths: Option<u64>,
     trips: u64,
@@ -101,13 +105,15 @@ pub(crate) async fn worth(
     let pages: Vec<HistoryPage> = asked.try_collect().await?;
     let since_ms = u64::try_from(wanted.since.unwrap_or(WEEK).as_millis()).unwrap_or(u64::MAX);
     let request = ViewRequest::History { service: service.map(str::to_owned), since_ms, cluster: !wanted.here };
-    let view: HistoryView = client.view(&request).await?.unwrap_or_default();
+    let view: Option<HistoryView> = client.view(&request).await?;
+    let (has_impact, view) = (view.is_some(), view.unwrap_or_default());
     let (period, cost) = (Period::of(since_ms), wanted.cost_per_failed_call);
     let total = view.steps.iter().fold(Impact::default(), |sum, step| sum.and(step.impact));
-    let row = |(name, page): (&&str, _)| Row::of(Some(name), page, impact_of(&view, name), period, cost);
+    let row =
+        |(name, page): (&&str, _)| Row::of(Some(name), page, has_impact.then(|| impact_of(&view, name)), period, cost);
     let mut services: Vec<Row> = names.iter().zip(&pages).map(row).collect();
     services.sort_by_key(|row| std::cmp::Reverse((row.spared, row.failed)));
-    services.insert(0, Row::of(service, &all, total, period, cost));
+    services.insert(0, Row::of(service, &all, has_impact.then_some(total), period, cost));
     let drills = empty_if_too_old(client.drills().await)?;
     let is_wanted =
         |drill: &&DrillReport| drill.ago_ms <= since_ms && service.is_none_or(|service| drill.service == service);
@@ -122,6 +128,7 @@ pub(crate) async fn worth(
         drills_passed,
         services,
         shadow: shadow::rows(service, total, &view, cost),
+        is_partial: service.is_none() && all.incidents.len() >= INCIDENTS_LISTED,
         timeline,
     };
     if let Some(file) = &wanted.page {
@@ -165,16 +172,20 @@ impl Timeline {
 }
 
 impl Row {
-    fn of(service: Option<&str>, page: &HistoryPage, impact: Impact, period: Period, cost: Option<Money>) -> Self {
+    /// An agent of an earlier release has no `impact`.
+    fn of(
+        service: Option<&str>,
+        page: &HistoryPage,
+        impact: Option<Impact>,
+        period: Period,
+        cost: Option<Money>,
+    ) -> Self {
         let stretches = page.stretches.iter().filter(|stretch| period.contains(stretch));
         let stretches: Vec<Figures> = stretches.map(|stretch| stretch.figures).collect();
         let sum = stretches.iter().fold(Figures::default(), |sum, figures| sum.and(*figures));
-        // Where an outage's failed calls were not timed, the mean latency of all calls of that step stands in.
-        let at_mean_us =
-            |of: &Figures| u128::from(of.took_us / of.timed.max(1)) * u128::from(of.spared_ppm / 1_000_000);
-        let untimed_ppm = sum.spared_ppm.saturating_sub(impact.timed_avoided_ppm);
-        let untimed_us = stretches.iter().map(at_mean_us).sum::<u128>().saturating_mul(untimed_ppm.into());
-        let waiting_us = u128::from(impact.saved_us) + untimed_us / u128::from(sum.spared_ppm.max(1));
+        // Without the duration of the failed calls, the mean latency of all calls of each step stands in.
+        let at_mean_us = |of: &Figures| (of.took_us / of.timed.max(1)).saturating_mul(of.spared_ppm / 1_000_000);
+        let waiting_us = impact.map_or_else(|| stretches.iter().map(at_mean_us).sum(), |impact| impact.saved_us);
         let (calls, spared) = (sum.calls + sum.refused, sum.spared_ppm / 1_000_000);
         let well = sum.calls.saturating_sub(sum.failed);
         let share = |of_them: u64| {
@@ -189,12 +200,22 @@ impl Row {
             well_ppm: share(well),
             well_without_ppm: share(well + sum.refused.saturating_sub(spared)),
             spared,
-            waiting_spared_ms: u64::try_from(waiting_us / 1_000).unwrap_or(u64::MAX),
+            waiting_spared_ms: waiting_us / 1_000,
+            is_waiting_complete: impact.is_none_or(|impact| impact.timed_avoided_ppm >= sum.spared_ppm / 10 * 9),
             cost_spared_millionths: cost.map(|Money(cost)| cost.saturating_mul(spared)),
             trips: sum.trips,
             recovered_in_ms: sum.recovering_ms.checked_div(sum.recovered),
             fallbacks: sum.fallbacks,
             fallbacks_answered: sum.answered,
+        }
+    }
+
+    /// The waiting time saved; `None` if it is unknown.
+    fn waiting(&self) -> Option<String> {
+        match (self.is_waiting_complete, self.waiting_spared_ms) {
+            (true, ms) => Some(brief(ms)),
+            (false, 0) => None,
+            (false, ms) => Some(format!("at least {}", brief(ms))),
         }
     }
 
@@ -225,11 +246,10 @@ impl Document {
         let cost = all.cost_spared_millionths.map(|cost| format!(" (worth {})", money(cost))).unwrap_or_default();
         let spared = match all.spared {
             0 => self.shadow.is_empty().then(|| "No failed calls were avoided.".to_owned()),
-            spared => Some(format!(
-                "Breakers avoided {}{cost} and {} of waiting.",
-                plural(spared, "failed call"),
-                brief(all.waiting_spared_ms)
-            )),
+            spared => {
+                let waiting = all.waiting().map(|waiting| format!(" and {waiting} of waiting")).unwrap_or_default();
+                Some(format!("Breakers avoided {}{cost}{waiting}.", plural(spared, "failed call")))
+            }
         };
         let fallbacks = (all.fallbacks > 0)
             .then(|| format!("Fallbacks answered {} of {}.", all.fallbacks_answered, plural(all.fallbacks, "attempt")));
@@ -237,7 +257,12 @@ impl Document {
         let first = format!("Since {}, on {} of {} hosts.", self.since, self.answered, self.hosts);
         let shadow = self.shadow.first().map(ShadowRow::sentence);
         let method = (all.refused > 0).then(|| METHOD.to_owned());
-        [Some(first), spared, fallbacks, shadow, drills, method].into_iter().flatten().collect()
+        let partial = self.is_partial.then(|| {
+            format!(
+                "The total covers all services, and the other rows those of the latest {INCIDENTS_LISTED} incidents."
+            )
+        });
+        [Some(first), spared, fallbacks, shadow, drills, partial, method].into_iter().flatten().collect()
     }
 }
 

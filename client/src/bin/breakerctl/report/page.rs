@@ -2,7 +2,7 @@
 
 use super::chart::chart;
 use super::{Document, Row, TITLES, shadow};
-use crate::text::{brief, count};
+use crate::text::count;
 
 /// A page that needs nothing else.
 pub(super) fn page(document: &Document) -> String {
@@ -23,14 +23,14 @@ fn headlines(document: &Document) -> String {
     let enforced = document.services.first().filter(|all| all.refused > 0 || document.shadow.is_empty()).map(|all| {
         [
             (count(all.spared), "failed calls avoided"),
-            (brief(all.waiting_spared_ms), "waiting time saved"),
+            (all.waiting().unwrap_or_else(|| "unknown".to_owned()), "waiting time saved"),
             (count(all.fallbacks_answered), "calls answered by fallbacks"),
         ]
     });
     let shadow = document.shadow.first().map(|all| {
         [
             (count(all.would_avoid), "failed calls that enforcing would have avoided"),
-            (brief(all.would_save_ms), "waiting time that it would have saved"),
+            (all.waiting().unwrap_or_else(|| "unknown".to_owned()), "waiting time that it would have saved"),
             (count(all.would_lose), "successful calls that it would have rejected"),
         ]
     });

@@ -22,7 +22,7 @@ pub(super) struct ShadowRow {
     /// Those of them that succeeded.
     pub(super) would_lose: u64,
     /// The total duration of those that failed.
-    pub(super) would_save_ms: u64,
+    would_save_ms: u64,
     /// What those that failed have cost, in millionths.
     would_save_millionths: Option<u64>,
 }
@@ -53,17 +53,27 @@ pub(super) fn table(rows: &[ShadowRow], screen: Screen) -> String {
 impl ShadowRow {
     pub(super) fn cells(&self) -> [String; TITLES.len()] {
         let name = self.service.as_deref().map_or("all".to_owned(), |name| visible(name).into_owned());
-        [name, count(self.would_reject), count(self.would_avoid), count(self.would_lose), brief(self.would_save_ms)]
+        [
+            name,
+            count(self.would_reject),
+            count(self.would_avoid),
+            count(self.would_lose),
+            self.waiting().unwrap_or_else(|| "-".to_owned()),
+        ]
+    }
+
+    /// The waiting time that enforcing would have saved; `None` if the failed calls were not timed.
+    pub(super) fn waiting(&self) -> Option<String> {
+        (self.would_save_ms > 0).then(|| brief(self.would_save_ms))
     }
 
     pub(super) fn sentence(&self) -> String {
         let worth = self.would_save_millionths.map(|cost| format!(" (worth {})", money(cost))).unwrap_or_default();
+        let waiting = self.waiting().map(|waiting| format!(" and {waiting} of waiting")).unwrap_or_default();
         format!(
-            "Shadow mode: enforcing would have rejected {}. That would have avoided {}{worth} and {} of waiting, and \
-             cost {}.",
+            "Shadow mode: enforcing would have rejected {}. That would have avoided {}{worth}{waiting}, and cost {}.",
             plural(self.would_reject, "call"),
             plural(self.would_avoid, "failed call"),
-            brief(self.would_save_ms),
             plural(self.would_lose, "successful call"),
         )
     }

@@ -26,21 +26,33 @@ fn page() -> HistoryPage {
 }
 
 fn row(service: Option<&str>, page: &HistoryPage, since_s: u64, cost: Option<Money>) -> Row {
-    Row::of(service, page, Impact::default(), Period::of(since_s * 1_000), cost)
+    Row::of(service, page, None, Period::of(since_s * 1_000), cost)
 }
 
 fn document(services: Vec<Row>) -> Document {
     let (since, shadow, timeline) = ("2026-12-17T00:00:00Z".to_owned(), Vec::new(), Timeline::default());
-    Document { since, hosts: 3, answered: 2, drills: 0, drills_passed: 0, services, shadow, timeline }
+    Document {
+        since,
+        hosts: 3,
+        answered: 2,
+        drills: 0,
+        drills_passed: 0,
+        services,
+        shadow,
+        is_partial: false,
+        timeline,
+    }
 }
 
 #[test]
 fn waiting_time_is_that_of_the_failed_calls_where_it_is_known() {
-    let waiting_ms = |timed_avoided_ppm, saved_us| {
+    let waiting = |timed_avoided_ppm, saved_us| {
         let impact = Impact { timed_avoided_ppm, saved_us, ..Impact::default() };
-        Row::of(None, &page(), impact, Period::of(60_000), None).waiting_spared_ms
+        Row::of(None, &page(), Some(impact), Period::of(60_000), None).waiting()
     };
-    assert_eq!([waiting_ms(90_500_000, 270_000_000), waiting_ms(45_250_000, 135_000_000)], [270_000, 135_900]);
+    assert_eq!(waiting(90_500_000, 270_000_000).as_deref(), Some("4m 30s"));
+    assert_eq!(waiting(45_250_000, 135_000_000).as_deref(), Some("at least 2m 15s"));
+    assert_eq!(waiting(0, 0), None);
 }
 
 #[test]
