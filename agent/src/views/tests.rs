@@ -108,7 +108,7 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
     let ramping = || troubled("pay", State::Ramping, Condition::Ramping, 9_000);
     let idle = || with(open("pay", 90_000), |trouble| trouble.idle_ms = 60_000);
     let quiet = || ServiceReport { window: (0, 0), buckets: Some(Buckets::default()), ..healthy("pay") };
-    let hanging = || ServiceReport { window: (0, 0), ..troubled("pay", State::Closed, Condition::Hanging(9), 1) };
+    let hanging = |ms| ServiceReport { window: (0, 0), ..troubled("pay", State::Closed, Condition::Hanging(9), ms) };
     let forced = || troubled("pay", State::ForcedOpen, Condition::Overridden(None), 1_000);
     for (index, (reports, verdict, affected)) in [
         (vec![open("pay", 1), quiet(), quiet()], Verdict::Down, 1),
@@ -120,8 +120,9 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
         (vec![forced(), open("pay", 1)], Verdict::Down, 1),
         (vec![failing((3, 3)), failing((2, 2))], Verdict::Down, 2),
         (vec![ServiceReport { state: State::MetricsOnly, ..failing((20, 20)) }], Verdict::Down, 1),
-        (vec![hanging(), quiet()], Verdict::Down, 1),
-        (vec![hanging(), healthy("pay")], Verdict::Degraded, 1),
+        (vec![hanging(30_000), quiet()], Verdict::Down, 1),
+        (vec![hanging(20_000), quiet()], Verdict::Degraded, 1),
+        (vec![hanging(30_000), healthy("pay")], Verdict::Degraded, 1),
         (vec![failing((10, 1)), failing((10, 1)), healthy("pay")], Verdict::Healthy, 0),
         (vec![failing((10, 2)), failing((10, 2)), failing((10, 2))], Verdict::Degraded, 3),
         (vec![failing((20, 6)), failing((10, 1)), healthy("pay"), healthy("pay")], Verdict::Degraded, 1),

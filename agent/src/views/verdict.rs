@@ -55,7 +55,8 @@ fn of_failing(sightings: &[Sighting<'_>], failing: &[Affected<'_>], (calls, fail
     let serving = sightings.iter().filter(|sighting| is_serving(sighting)).count();
     // An unhealthy host, or one without calls to probe with, says nothing about a service that others reach.
     let counts = |of: &&Affected<'_>| serving == 0 || !of.sighting.report.is_outlier && !of.is_idle();
-    let is_hanging = failing.iter().any(|of| matches!(of.trouble.condition, Condition::Hanging(_)));
+    let hangs = |of: &Trouble| matches!(of.condition, Condition::Hanging(_)) && of.since.ago_ms >= HUNG_MS;
+    let is_hanging = failing.iter().any(|of| hangs(of.trouble));
     let fails_untripped = serving == 0 && (is_hanging || is_significant((calls, failed)) && failed >= calls);
     if fails_untripped || failing.iter().filter(|of| of.is_open()).filter(counts).count() > serving {
         Verdict::Down
@@ -113,6 +114,9 @@ impl Judgement<'_> {
         !self.affected.is_empty() && self.affected.iter().all(|of| holds(of.trouble))
     }
 }
+
+/// Until then, calls that seem to hang may only be the first long ones.
+const HUNG_MS: u64 = 30_000;
 
 const IDLE_MS: u64 = 10_000;
 

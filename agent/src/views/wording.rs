@@ -171,7 +171,12 @@ fn of_recovering(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Optio
     let lost = |calls: CallCounts| calls.failed.saturating_add(calls.rejected);
     // A ramp that has just begun hardly shows in the counts yet.
     let is_new = traffic::counts(sightings, &EARLIER).succeeded == 0;
-    let trend = if is_new { ", improving" } else { trend(sightings, lost) };
+    let trend = match trend(sightings, lost) {
+        _ if is_new => IMPROVING,
+        // The rejections of a short outage do not make its ramp worse.
+        WORSENING if trend(sightings, |calls| calls.failed) != WORSENING => "",
+        trend => trend,
+    };
     Some(format!("{} of calls allowed{trend}", percent(u32::try_from(mean).ok())))
 }
 
@@ -202,7 +207,7 @@ fn of_degraded(affected: &[Affected<'_>], sightings: &[Sighting<'_>]) -> Option<
         Condition::Hanging(_) => {
             let calls =
                 |of: &Affected<'_>| if let Condition::Hanging(calls) = of.trouble.condition { calls } else { 0 };
-            Some(format!("{} waiting, none has completed", plural(sum(affected.iter().map(calls)), "call")))
+            Some(format!("{} still waiting", plural(sum(affected.iter().map(calls)), "call")))
         }
         _ if all(traffic::counts(sightings, &RECENT)) < RATE_CALLS_MIN => {
             let windows = || sightings.iter().map(|of| of.report.window);
@@ -247,8 +252,8 @@ fn trend(sightings: &[Sighting<'_>], bad: fn(CallCounts) -> u64) -> &'static str
 
 fn direction(increase: f64, noise: f64) -> &'static str {
     match increase {
-        _ if increase > noise => ", worsening",
-        _ if increase < -noise => ", improving",
+        _ if increase > noise => WORSENING,
+        _ if increase < -noise => IMPROVING,
         _ => ", steady",
     }
 }
@@ -259,6 +264,9 @@ fn all(calls: CallCounts) -> u64 {
 
 /// A failed probe this recent describes the present.
 const RECENT_FAILURE_MS: u64 = 10_000;
+
+const IMPROVING: &str = ", improving";
+const WORSENING: &str = ", worsening";
 
 const CONNECTION_ERRORS: &str = "connection errors";
 

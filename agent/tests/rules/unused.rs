@@ -10,6 +10,7 @@ use breaker_agent::core::outcome::Outcome::Failure;
 use breaker_agent::core::policy::Policy;
 use breaker_agent::core::reason::Reason;
 use breaker_agent::core::registry::{Answer, Settings};
+use breaker_agent::core::services::Elsewhere;
 use breaker_agent::core::services::OpenEnds;
 use breaker_agent::core::time::MonoTime;
 
@@ -94,6 +95,8 @@ fn after_a_crash_peers_and_applications_get_ten_seconds_to_report() {
     before.operate(S, Action::ForceOpen(local_override(Some(MonoTime::from_millis(2_000)))));
     before.at_ms(3_000).advance();
     let mut stand = restarted(&before, Duration::from_secs(50));
+    let restored = stand.registry.services().view(S).expect("it was restored");
+    assert_eq!(restored.reason_to_close(MonoTime::from_millis(100), Elsewhere::Healthy), None);
     for (ms, is_closed) in [(100, false), (9_999, false), (10_000, true)] {
         stand.at_ms(ms).context(|registry, context| registry.update_members(context, Vec::new()));
         assert_eq!(stand.state(S) == StateKind::Closed, is_closed, "{ms}");

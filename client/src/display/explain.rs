@@ -148,7 +148,7 @@ fn why(summary: &Summary<'_>, events: &[RecordedEvent]) -> Option<String> {
     }
     let window = &service.window;
     let recent = match window.total {
-        0 => "There were no recent calls".to_owned(),
+        0 => "No call has completed recently".to_owned(),
         calls => format!("{} of the last {} failed", window.failed, plural(calls, "call")),
     };
     match summary.health() {

@@ -37,13 +37,16 @@ impl Service {
         if self.forgotten_at() <= now {
             return Some(Reason::Unused);
         }
+        // Right after a restart, neither peers nor applications have had time to say anything.
+        if now.since(self.last_active()) < UNUSED_AFTER {
+            return None;
+        }
         let has_waited = self.opening().is_some() || self.is_unused_for(now, self.breaker.last_wait());
         match (elsewhere, self.has_failed_here()) {
             (Elsewhere::Healthy, true) if has_waited && self.is_wait_over(now) => Some(Reason::RecoveredElsewhere),
             (Elsewhere::Healthy, false) => Some(Reason::RecoveredElsewhere),
-            // Right after a restart, neither peers nor applications have had time to say anything.
-            (Elsewhere::Unknown, false) if now.since(self.last_active()) >= UNUSED_AFTER => Some(Reason::Unused),
-            (Elsewhere::Healthy, true) | (Elsewhere::Unknown | Elsewhere::Failing, _) => None,
+            (Elsewhere::Unknown, false) => Some(Reason::Unused),
+            (Elsewhere::Healthy | Elsewhere::Unknown, true) | (Elsewhere::Failing, _) => None,
         }
     }
 
