@@ -23,6 +23,7 @@ mod history;
 mod in_flight;
 mod keys;
 mod limits;
+mod lines;
 mod outages;
 mod overrides;
 mod proxies;
@@ -32,6 +33,7 @@ mod reload;
 mod replication;
 mod requests;
 mod restart;
+mod subscriptions;
 mod views;
 mod warnings;
 
@@ -76,6 +78,7 @@ use proxies::ProxyStates;
 use publish::PUBLISH_EVERY;
 use reload::{ReplyTo, Rollout};
 use restart::Saving;
+use subscriptions::Subscriptions;
 use views::AwaitedPages;
 
 /// The identity of this agent for one run.
@@ -139,6 +142,7 @@ pub struct Driver {
     /// The configuration at startup.
     started_with: Arc<Config>,
     connections: BTreeMap<ConnectionId, Connection>,
+    subscriptions: Subscriptions,
     in_flight: InFlight,
     waiting: WaitingCalls,
     proxies: Proxies,
@@ -190,7 +194,7 @@ struct Connection {
     version: u16,
     /// The calling service, if the client has named it.
     service: Option<Box<str>>,
-    /// Whether the client decides calls by the page.
+    /// Whether the client decides calls by the page, or by its copy of the decisions.
     reads_page: bool,
     /// `None` once an answer was lost. The rest stays until the session ends, so that its calls still have a user.
     outbox: Option<mpsc::Sender<Vec<ResponseFrame>>>,
@@ -246,6 +250,7 @@ impl Driver {
         };
         let mut driver = Self {
             connections: BTreeMap::new(),
+            subscriptions: Subscriptions::default(),
             in_flight: InFlight::default(),
             waiting: WaitingCalls::default(),
             proxies: Proxies::new(config.proxies.agent_check.value.is_some()),
@@ -356,6 +361,7 @@ impl Driver {
                     }
                 }
             }
+            Mail::Lines { connection, exchange } => self.serve_lines(now, connection, exchange),
             Mail::Reading => self.reload_in_progress.append(&mut self.reload_requested),
             Mail::Configure(read) => self.configure(now, read),
             Mail::Tune { service, policy } => self.tune(now, service, policy),
@@ -365,6 +371,7 @@ impl Driver {
             Mail::Gathered { number, pages } => self.gathered(number, pages),
             Mail::Gone { connection } => {
                 let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+                self.subscriptions.disconnect(connection);
                 self.in_flight.end(connection);
                 if let Some(gone) = self.connections.get_mut(&connection) {
                     gone.watch = None;

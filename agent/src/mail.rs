@@ -3,6 +3,7 @@
 //! Server and gossip never import each other; both import this. The mailbox is bounded: a session that finds it full
 //! answers its clients `busy`, and waits before it reads on.
 
+mod lines;
 mod proxies;
 mod views;
 
@@ -31,6 +32,7 @@ use crate::history::metrics::MeasuresPage;
 use crate::seal::keyring::{KeyId, KeyringStatus, Ring};
 use crate::storage::saved::Saved;
 
+pub use self::lines::{LineExchange, LineReply, LineRequest, Terms, Ticket, UsedCounts};
 pub use self::proxies::{PermittedCall, ProxiedCalls, ProxyMail};
 pub use self::views::{Roster, RosterHost, ViewMail};
 
@@ -54,6 +56,8 @@ pub enum Mail {
     },
     /// Requests of one connection, in order.
     Asked { connection: ConnectionId, frames: Vec<RequestFrame> },
+    /// Requests of a connection that speaks the line protocol.
+    Lines { connection: ConnectionId, exchange: LineExchange },
     /// A connection ended, and its unfinished calls count as abandoned. This is the connection's last mail.
     Gone { connection: ConnectionId },
     /// A one-off request without a connection.

@@ -4,6 +4,7 @@
 
 pub mod access;
 pub mod accounts;
+pub mod line_codec;
 pub mod listener;
 pub mod path;
 pub mod server;

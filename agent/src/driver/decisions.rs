@@ -1,4 +1,4 @@
-//! Writes decisions to the shared page.
+//! Writes decisions to the shared page, and wakes the connections that subscribe to them.
 //!
 //! Only services whose slot a client has asked for are written. Every change of a decision appears in the registry's
 //! effects, and applies to the service's descendants too.
@@ -93,7 +93,7 @@ impl Driver {
     /// Rewrites the slots whose decisions have changed.
     pub(super) fn write_decisions(&mut self, now: MonoTime) {
         let mut decided = std::mem::take(&mut self.engine.registry.effects().decided);
-        if self.engine.outlets.page.is_none() || decided.is_empty() {
+        if decided.is_empty() {
             return;
         }
         decided.sort_unstable();
@@ -105,6 +105,7 @@ impl Driver {
             }
             let below: Vec<SlotId> = self.engine.services().below(slot).collect();
             for slot in std::iter::once(slot).chain(below) {
+                self.subscriptions.mark_changed(slot);
                 if self.engine.outlets.page.as_ref().is_some_and(|page| page.is_taken(slot)) {
                     self.write_decision(now, slot);
                 }
@@ -114,28 +115,26 @@ impl Driver {
 
     /// Writes one slot and returns its tenant number; `None` if the slot has no service.
     fn write_decision(&mut self, now: MonoTime, slot: SlotId) -> Option<u32> {
-        let outlook = self.engine.services().outlook(now, slot);
-        let mut decision = outlook.as_ref().map(|outlook| self.decision(now, outlook));
-        if let Some(decision) = &mut decision
-            && self.drills.current().is_some_and(|drill| drill.asks(self.engine.services().name_at(slot).as_str()))
-        {
-            decision.permits = Permits::Needed;
-        }
+        let outlook = self.outlook(now, slot);
+        let decision = outlook.as_ref().map(|outlook| self.decision(now, outlook));
         let page = self.engine.outlets.page.as_mut()?;
         let Some((decision, outlook)) = decision.zip(outlook) else {
             page.clear(slot);
             return None;
         };
-        let purpose = match outlook.purpose {
-            PermitPurpose::Tracking => Purpose::Tracking,
-            PermitPurpose::Limit => Purpose::Limit,
-            PermitPurpose::Probe => Purpose::Probe,
-        };
-        page.write(slot, &decision, purpose, outlook.until);
+        page.write(slot, &decision, purpose(outlook.purpose), outlook.until);
         Some(decision.tenant)
     }
 
-    fn decision(&self, now: MonoTime, outlook: &Outlook) -> Decision {
+    /// A service's outlook. During a drill, each of its calls needs a permit.
+    pub(super) fn outlook(&self, now: MonoTime, slot: SlotId) -> Option<Outlook> {
+        let services = self.engine.services();
+        let mut outlook = services.outlook(now, slot)?;
+        outlook.needs_permit |= self.drills.current().is_some_and(|drill| drill.asks(services.name_at(slot).as_str()));
+        Some(outlook)
+    }
+
+    pub(super) fn decision(&self, now: MonoTime, outlook: &Outlook) -> Decision {
         let opening = self.engine.services().opening_view(now, outlook.by.as_str());
         let evidence = evidence::whose(outlook.state, opening.as_ref());
         Decision {
@@ -156,9 +155,17 @@ impl Driver {
 
     /// The number that identifies a service in its slot. Numbers start at a random offset in each run, so that a client
     /// with a number from before a restart does not read another service's decisions.
-    fn tenant(&self, serial: u32) -> u32 {
+    pub(super) fn tenant(&self, serial: u32) -> u32 {
         let [a, b, c, d, ..] = self.engine.identity.seed;
         let from = u64::from(u32::from_le_bytes([a, b, c, d]));
         u32::try_from((from + u64::from(serial)) % u64::from(TENANT_MAX)).unwrap_or_default() + 1
+    }
+}
+
+pub(super) fn purpose(purpose: PermitPurpose) -> Purpose {
+    match purpose {
+        PermitPurpose::Tracking => Purpose::Tracking,
+        PermitPurpose::Limit => Purpose::Limit,
+        PermitPurpose::Probe => Purpose::Probe,
     }
 }

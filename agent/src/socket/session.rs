@@ -1,12 +1,14 @@
 //! One connection of a client, from its hello to its end.
 //!
 //! A client says hello, the driver is told of the connection, client and driver converse (see `conversation`), and the
-//! driver is told that the connection is gone. A connection for a cluster view is served by `view` instead.
+//! driver is told that the connection is gone. The line protocol is spoken by `lines`. A connection for a cluster view is
+//! served by `view` instead, without the driver.
 //!
 //! **Invariant:** after a mail `Connected` exactly one `Gone` follows, after everything else of the connection, however
 //! the conversation ends: it is sent outside of what can panic or be cut short.
 
 mod conversation;
+mod lines;
 mod view;
 
 use std::os::fd::OwnedFd;
@@ -30,6 +32,7 @@ use crate::views::Views;
 pub use conversation::{IDLE_MAX, WRITE_STALL_MAX};
 
 use conversation::Conversation;
+use lines::LINES_VERSION;
 
 /// What ties the socket edge to the rest of the agent.
 #[derive(Clone, Debug)]
@@ -66,11 +69,19 @@ pub async fn serve<S: Stream>(mut stream: S, caller: ClientIdentity, links: Link
     let ClientIdentity { connection, uid } = caller;
     let (answers, outbox) = mpsc::channel(OUTBOX_MAX);
     let mailbox = links.mailbox.clone();
-    if mailbox.send(Mail::Connected { connection, uid, version, outbox: answers }).await.is_err() {
+    // The line protocol can express whatever the latest version can.
+    let connected = Mail::Connected { connection, uid, version: version.min(VERSIONS.max), outbox: answers };
+    if mailbox.send(connected).await.is_err() {
         return;
     }
-    let conversation = Conversation::new(stream, connection, links, outbox, Greeting::Welcome { version });
-    let ended = AssertUnwindSafe(cut.run_until_cancelled(conversation.run())).catch_unwind().await;
+    let conversation = async {
+        if version == LINES_VERSION {
+            lines::serve(stream, connection, links).await;
+        } else {
+            Conversation::new(stream, connection, links, outbox, Greeting::Welcome { version }).run().await;
+        }
+    };
+    let ended = AssertUnwindSafe(cut.run_until_cancelled(conversation)).catch_unwind().await;
     // This fails only if the driver has stopped.
     mailbox.send(Mail::Gone { connection }).await.ok();
     if let Err(panic) = ended {
@@ -99,6 +110,9 @@ async fn greet<S: Stream>(stream: &mut S, counters: &Counters) -> Option<u16> {
     }
     if theirs == (VersionRange { min: VIEWS_VERSION, max: VIEWS_VERSION }) {
         return Some(VIEWS_VERSION);
+    }
+    if theirs.min == LINES_VERSION {
+        return Some(LINES_VERSION);
     }
     counters.connections_no_common_version.one();
     let regret = Greeting::NoCommonVersion { agent_max: VERSIONS.max }.to_hello();

@@ -84,7 +84,8 @@ impl CallReport {
 
     /// Adjusts values that the agent would refuse, so that one bad value cannot lose a whole batch.
     #[must_use]
-    pub(crate) fn fitting(self) -> Self {
+    #[doc(hidden)]
+    pub fn fitting(self) -> Self {
         if self.is_late() {
             return Self { kind: self.kind.as_deref().map(|kind| without_late(kind).to_owned()), ..self }
                 .fitting()

@@ -1,0 +1,232 @@
+//! Serves the line protocol: translates its requests into those of the socket protocol, and pushes decisions.
+//!
+//! The rules that a client of the page applies by itself are applied here, so that the libraries stay small.
+
+use std::sync::Arc;
+
+use breaker_client::wire::{
+    BatchEntry, CALLS_IN_FLIGHT_MAX, CallReport, Delayed, FallbackKind, FallbackUse, Hold, Outcome, Pick, Reason,
+    Rejection, Request, RequestFrame, Response, SUCCESSES_MAX, Used, Waiting,
+};
+
+use super::convert::{answers, encoding};
+use super::decisions::purpose;
+use super::subscriptions::Subscription;
+use super::{Asker, Driver};
+use crate::core::breaker::state::StateKind;
+use crate::core::policy::Rate;
+use crate::core::services::{Located, Outlook};
+use crate::core::time::MonoTime;
+use crate::mail::{ConnectionId, LineExchange, LineReply, LineRequest, Terms, Ticket, UsedCounts};
+
+/// The connection and the time of an exchange.
+#[derive(Clone, Copy)]
+struct Turn {
+    now: MonoTime,
+    connection: ConnectionId,
+    asker: Asker<'static>,
+    issuer: u64,
+}
+
+impl Driver {
+    /// Decisions come before answers, so that a client has the effect of its requests when it gets their answers.
+    pub(super) fn serve_lines(&mut self, now: MonoTime, connection: ConnectionId, exchange: LineExchange) {
+        let LineExchange { requests, is_heartbeat_due, changed, replies: reply_to } = exchange;
+        let asker = Asker { connection: Some(connection), uid: self.uid(connection), service: None };
+        let turn = Turn { now, connection, asker, issuer: u64::from(self.tenant(0)) << 40 ^ connection.0 };
+        self.subscriptions.connect(connection, changed);
+        self.engine.counters.requests.add(requests.len() as u64);
+        let answers: Vec<LineReply> =
+            requests.into_iter().filter_map(|request| self.answer_line(turn, request)).collect();
+        let mut replies = if is_heartbeat_due { self.heartbeat(turn) } else { Vec::new() };
+        self.write_decisions(now);
+        for service in self.subscriptions.take_changed(connection) {
+            replies.push(self.decision_line(turn, &service).unwrap_or_else(|| self.forget(turn, service)));
+        }
+        replies.extend(answers);
+        // Without the session, its permits end with the connection.
+        reply_to.send(replies).ok();
+    }
+
+    fn answer_line(&mut self, turn: Turn, request: LineRequest) -> Option<LineReply> {
+        match request {
+            LineRequest::Acquire { service, sampled_ppm } => {
+                return Some(self.acquire_line(turn, service, sampled_ppm));
+            }
+            LineRequest::Sync => return Some(LineReply::Synced),
+            LineRequest::Caller { name } => drop(self.request(turn, Request::Introduce { service: name })),
+            LineRequest::Used { service, counts } => self.used_line(turn, service, counts),
+            LineRequest::Report { service, ticket, call } => self.report_line(turn, &service, ticket, call, 1),
+            LineRequest::Succeeded { service, ticket, calls, durations_us } => {
+                // Each duration stands for an equal part of the calls.
+                let (calls, parts) = (u64::from(calls), durations_us.len().max(1) as u64);
+                for part in 0..parts {
+                    let call =
+                        CallReport { duration_us: durations_us.get(part as usize).copied(), ..CallReport::success() };
+                    let repeat = calls * (part + 1) / parts - calls * part / parts;
+                    self.report_line(turn, &service, ticket, call, repeat.min(SUCCESSES_MAX.into()) as u32);
+                }
+            }
+        }
+        None
+    }
+
+    /// An invalid report changes nothing, and has no answer: the client learns of an invalid name when it acquires.
+    fn request(&mut self, turn: Turn, request: Request) -> Option<Response> {
+        self.answer(turn.now, turn.asker, RequestFrame { id: 0, request }).map(|frame| frame.response)
+    }
+
+    fn acquire_line(&mut self, turn: Turn, service: String, sampled_ppm: u32) -> LineReply {
+        if sampled_ppm == 0 || self.subscriptions.get(turn.connection, &service).is_none() {
+            self.subscribe(turn, &service);
+        }
+        let services = self.engine.services();
+        let share = services.find(&service).and_then(|slot| services.outlook(turn.now, slot)).map(|of| of.share.ppm());
+        let share_ppm = share.filter(|ppm| *ppm > 0).unwrap_or(Rate::ALL.ppm());
+        // A call that a larger share has selected is sampled again.
+        let pick = if (1..=share.unwrap_or(0)).contains(&sampled_ppm) { Pick::Client } else { Pick::Agent };
+        let request = Request::Acquire { service, timeout_us: None, hold: Hold::Connection, pick };
+        let (wait_us, answer) = match self.request(turn, request) {
+            Some(Response::Granted(permit)) => (0, Ok(permit)),
+            Some(Response::Rejected(rejection)) => (0, Err(rejection)),
+            Some(Response::Delayed(Delayed { wait_us, answer })) => (wait_us, answer),
+            Some(Response::Failed(failure)) => return LineReply::Error(failure),
+            other => unreachable!("invariant: an acquire is granted, rejected or invalid, not {other:?}"),
+        };
+        match answer {
+            Ok(permit) => {
+                let ticket = permit.id.map(|number| Ticket { issuer: turn.issuer, is_permit: true, number });
+                let terms = Terms { ticket, share_ppm, timeout_us: permit.timeout_us, retry: permit.retry };
+                LineReply::Granted { wait_us, terms }
+            }
+            Err(rejection) => LineReply::Rejected { wait_us, rejection: Box::new(rejection) },
+        }
+    }
+
+    /// A service without a slot gets no subscription, so its client asks for each call.
+    fn subscribe(&mut self, turn: Turn, service: &str) {
+        let (registry, mut context) = self.engine.context_for(turn.now, turn.asker.caller());
+        let Ok(Some(located)) = registry.locate(&mut context, service) else { return };
+        let serial = self.engine.services().at(located.slot).serial;
+        self.subscriptions.subscribe(turn.now, turn.connection, service, located, serial);
+        if let Some(connection) = self.connections.get_mut(&turn.connection) {
+            connection.reads_page = true;
+        }
+    }
+
+    fn used_line(&mut self, turn: Turn, service: String, counts: UsedCounts) {
+        self.subscriptions.record_use(turn.now, turn.connection, &service, counts);
+        // A reload may have changed the policy.
+        let located = self.subscriptions.get(turn.connection, &service).map(|of| of.located);
+        if located.is_some_and(|located| self.limits_of(located) != located) {
+            self.subscribe(turn, &service);
+        }
+        let UsedCounts { allowed: granted, rejected, in_flight, fallbacks, answered } = counts;
+        let used = Used { service: service.clone(), granted, rejected, under_way: in_flight.min(CALLS_IN_FLIGHT_MAX) };
+        self.request(turn, Request::TellUsed { services: vec![used] });
+        if fallbacks > 0 {
+            let used = FallbackUse {
+                service,
+                kind: FallbackKind::Degraded,
+                tried: fallbacks.into(),
+                answered: answered.into(),
+            };
+            self.request(turn, Request::TellFallbacks { uses: vec![used] });
+        }
+    }
+
+    /// The current limits of a service that was located earlier.
+    fn limits_of(&self, located: Located) -> Located {
+        let services = self.engine.services();
+        let Some(service) = services.get(located.slot) else { return located };
+        let path = services.path(located.slot);
+        let slow = path.slots().iter().find_map(|slot| services.at(*slot).breaker.policy().slow_limits().next());
+        Located { timeout: service.breaker.policy().timeout, slow, ..located }
+    }
+
+    fn report_line(&mut self, turn: Turn, service: &str, ticket: Option<Ticket>, mut call: CallReport, repeat: u32) {
+        // A library cannot interrupt every call, so it reports a late answer as a success.
+        let timeout = self.engine.services().view(service).and_then(|view| view.breaker.policy().timeout);
+        if call.outcome == Outcome::Success
+            && timeout.zip(call.duration_us).is_some_and(|(at, us)| us > encoding::micros(at))
+        {
+            call.outcome = Outcome::Timeout;
+        }
+        let request = match ticket.filter(|ticket| ticket.issuer == turn.issuer) {
+            Some(Ticket { is_permit: true, number, .. }) => Request::Report { permit: number, call },
+            _ if repeat == 0 || call.outcome == Outcome::Cancelled => return,
+            ticket => {
+                let sent = self.subscriptions.get(turn.connection, service).and_then(|of| of.sent);
+                // In any other state, the agent knows that an outcome without a permit is late.
+                let is_late = sent.zip(ticket).is_some_and(|((state, generation), ticket)| {
+                    matches!(state, StateKind::Closed | StateKind::MetricsOnly) && ticket.number != generation
+                });
+                // Only successes are applied in bulk.
+                let repeat = if call.outcome == Outcome::Success { repeat } else { repeat.min(TIMEOUTS_MAX) };
+                let call = if is_late { call.late() } else { call };
+                Request::ReportBatch { entries: vec![BatchEntry { service: service.to_owned(), call, repeat }] }
+            }
+        };
+        self.request(turn, request);
+    }
+
+    fn heartbeat(&mut self, turn: Turn) -> Vec<LineReply> {
+        let (waiting, idle) = self.subscriptions.review(turn.now, turn.connection);
+        for of in waiting {
+            let (calls, for_ms) = (of.calls.min(CALLS_IN_FLIGHT_MAX), encoding::millis(of.duration));
+            let services = vec![Waiting { service: of.service.to_string(), calls, for_ms }];
+            self.request(turn, Request::TellWaiting { services });
+        }
+        idle.into_iter().map(|service| self.forget(turn, service)).chain([LineReply::Heartbeat]).collect()
+    }
+
+    fn forget(&mut self, turn: Turn, service: Arc<str>) -> LineReply {
+        self.subscriptions.unsubscribe(turn.connection, &service);
+        LineReply::Forget { service }
+    }
+
+    /// Returns `None` if the service is no longer tracked.
+    fn decision_line(&mut self, turn: Turn, service: &Arc<str>) -> Option<LineReply> {
+        let Subscription { located, serial, .. } = *self.subscriptions.get(turn.connection, service)?;
+        let outlook = self.outlook(turn.now, located.slot).filter(|outlook| outlook.serial == serial)?;
+        let number = self.subscriptions.send(turn.connection, service, outlook.state)?;
+        let decision = self.decision(turn.now, &outlook);
+        let terms = Terms {
+            ticket: Some(Ticket { issuer: turn.issuer, is_permit: false, number }),
+            share_ppm: decision.share_ppm,
+            timeout_us: located.timeout.map(encoding::micros),
+            retry: decision.retry,
+        };
+        let rejection = Box::new(Rejection {
+            service: outlook.by.to_string(),
+            state: decision.state,
+            reason: self.reason_to_reject(turn, service, &outlook),
+            evidence: decision.evidence,
+            retry_after_ms: outlook.until.map(|until| encoding::millis_up(until.since(turn.now))),
+            number: None,
+            judged: None,
+        });
+        let permit = outlook.needs_permit.then(|| purpose(outlook.purpose));
+        let times_all = located.slow.or(located.timeout).is_some();
+        Some(LineReply::Decision { service: Arc::clone(service), terms, permit, times_all, rejection })
+    }
+
+    /// A query finds no reason if the next call would be within the share.
+    fn reason_to_reject(&self, turn: Turn, service: &str, outlook: &Outlook) -> Reason {
+        match self.engine.registry.query(turn.now, turn.asker.caller(), service, &*self.engine.config) {
+            Ok(Err(rejected)) => answers::rejection(&rejected, None).reason,
+            _ if outlook.state == StateKind::Ramping => {
+                encoding::reason(&crate::core::reason::Reason::Ramping { share: outlook.share })
+            }
+            _ => {
+                let reason = self.engine.services().view(outlook.by.as_str()).and_then(|view| view.breaker.reason());
+                reason
+                    .filter(|_| outlook.share < Rate::ALL)
+                    .map_or(Reason { code: String::new(), text: String::new() }, encoding::reason)
+            }
+        }
+    }
+}
+
+/// The most calls that one late duration stands for. While a policy has a timeout, clients time every call.
+const TIMEOUTS_MAX: u32 = 32;

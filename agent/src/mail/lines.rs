@@ -1,0 +1,100 @@
+//! The messages of the line protocol, which `agent/docs/lines.md` specifies.
+
+use std::sync::Arc;
+
+use breaker_client::wire::{CallReport, Failure, Purpose, Rejection, Retry};
+use tokio::sync::{Notify, oneshot};
+
+/// One turn of a connection. The replies include every decision that has changed since the last turn.
+#[derive(Debug)]
+pub struct LineExchange {
+    pub requests: Vec<LineRequest>,
+    pub is_heartbeat_due: bool,
+    /// Wakes the session for another turn. A client that does not read therefore has no queue of decisions.
+    pub changed: Arc<Notify>,
+    pub replies: oneshot::Sender<Vec<LineReply>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum LineRequest {
+    Caller {
+        name: String,
+    },
+    /// `sampled_ppm` is the share that has already selected the call, or zero.
+    Acquire {
+        service: String,
+        sampled_ppm: u32,
+    },
+    Report {
+        service: String,
+        ticket: Option<Ticket>,
+        call: CallReport,
+    },
+    /// A run of successes, with the durations of some of them.
+    Succeeded {
+        service: String,
+        ticket: Option<Ticket>,
+        calls: u32,
+        durations_us: Vec<u64>,
+    },
+    Used {
+        service: String,
+        counts: UsedCounts,
+    },
+    Sync,
+}
+
+/// What a client has decided by itself since its last batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UsedCounts {
+    pub allowed: u32,
+    pub rejected: u32,
+    pub in_flight: u32,
+    pub fallbacks: u32,
+    pub answered: u32,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum LineReply {
+    /// `permit` is the purpose of the permit that calls need. `rejection` is for the calls outside of the share.
+    Decision {
+        service: Arc<str>,
+        terms: Terms,
+        permit: Option<Purpose>,
+        times_all: bool,
+        rejection: Box<Rejection>,
+    },
+    Forget {
+        service: Arc<str>,
+    },
+    Granted {
+        wait_us: u64,
+        terms: Terms,
+    },
+    Rejected {
+        wait_us: u64,
+        rejection: Box<Rejection>,
+    },
+    Error(Failure),
+    Synced,
+    Heartbeat,
+}
+
+/// How a call is made and reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Terms {
+    pub ticket: Option<Ticket>,
+    pub share_ppm: u32,
+    pub timeout_us: Option<u64>,
+    pub retry: Retry,
+}
+
+/// Says what has allowed a call. Clients return it with the outcome, and never read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ticket {
+    /// Identifies the run of the agent and the connection.
+    pub issuer: u64,
+    pub is_permit: bool,
+    /// The permit's ID, or the decision's generation.
+    pub number: u64,
+}

@@ -1,0 +1,235 @@
+//! Reads and writes the lines of the line protocol: UTF-8, with a tab between fields.
+
+use std::fmt::{Display, Write};
+use std::str::{FromStr, Split};
+use std::time::Duration;
+
+use breaker_client::wire::{
+    CLASS_SEPARATOR, CLASSES_MAX, CallReport, Origin, Outcome, Purpose, Rejection, Retry, SUCCESSES_MAX,
+};
+use serde::Serialize;
+use serde::de::value::{Error, StrDeserializer};
+
+use crate::mail::{LineReply, LineRequest, Terms, Ticket, UsedCounts};
+
+/// Reads a line without its line feed. Returns `None` if it is malformed. Fields after the known ones are ignored.
+pub fn parse(line: &str) -> Option<LineRequest> {
+    let mut fields = Fields(line.split('\t'));
+    let (verb, service) = (fields.text(), fields.text().to_owned());
+    Some(match verb {
+        "caller" => LineRequest::Caller { name: service },
+        "acquire" => LineRequest::Acquire { service, sampled_ppm: fields.count()? },
+        "report" => LineRequest::Report { service, ticket: fields.ticket(), call: fields.call()? },
+        "succeeded" => {
+            let (ticket, calls) = (fields.ticket(), fields.count()?);
+            let durations = fields.text().split_terminator(',').take(DURATIONS_MAX);
+            let durations_us = durations.map(|us| Some(us.parse::<u64>().ok()?.min(DAY_US))).collect::<Option<_>>()?;
+            LineRequest::Succeeded { service, ticket, calls, durations_us }
+        }
+        "used" => {
+            let [allowed, rejected, in_flight, fallbacks, answered] = [(); 5].map(|()| fields.count());
+            let counts = UsedCounts {
+                allowed: allowed?,
+                rejected: rejected?,
+                in_flight: in_flight?,
+                fallbacks: fallbacks?,
+                answered: answered?,
+            };
+            LineRequest::Used { service, counts }
+        }
+        "sync" => LineRequest::Sync,
+        _ => return None,
+    })
+}
+
+struct Fields<'l>(Split<'l, char>);
+
+impl<'l> Fields<'l> {
+    fn text(&mut self) -> &'l str {
+        self.0.next().unwrap_or_default()
+    }
+
+    /// An empty field is `Ok(None)`.
+    fn optional<T: FromStr>(&mut self) -> Result<Option<T>, T::Err> {
+        Some(self.text()).filter(|text| !text.is_empty()).map(str::parse).transpose()
+    }
+
+    fn count(&mut self) -> Option<u32> {
+        Some(self.optional::<u64>().ok()?.unwrap_or(0).try_into().unwrap_or(u32::MAX).min(64 * SUCCESSES_MAX))
+    }
+
+    /// A ticket that cannot be read is from another release, and counts as none.
+    fn ticket(&mut self) -> Option<Ticket> {
+        let (kind, rest) = self.text().split_at_checked(1)?;
+        let (issuer, number) = rest.split_once('.')?;
+        let [issuer, number] = [issuer, number].map(|hex| u64::from_str_radix(hex, 16).ok());
+        Some(Ticket { issuer: issuer?, is_permit: kind == "p", number: number? })
+    }
+
+    fn call(&mut self) -> Option<CallReport> {
+        let outcome: Outcome = serde::Deserialize::deserialize(StrDeserializer::<Error>::new(self.text())).ok()?;
+        let (duration_us, kind) = (self.optional().ok()?, Some(self.text().to_owned()));
+        let origin = if self.text() == "host" { Origin::Host } else { Origin::Service };
+        let (wait_us, classes) = (self.optional::<u64>().ok()?, self.text());
+        let mut call = CallReport { outcome, duration_us, kind, origin }.fitting();
+        if !classes.is_empty() {
+            let kind = call.kind.get_or_insert_with(|| word(outcome));
+            for class in classes.split(',').take(CLASSES_MAX) {
+                kind.extend([CLASS_SEPARATOR].into_iter().chain(class.chars().filter(|letter| !letter.is_control())));
+            }
+        }
+        Some(wait_us.map(Duration::from_micros).into_iter().fold(call, CallReport::retry_after))
+    }
+}
+
+/// Appends a reply with its line feed.
+pub fn write(reply: &LineReply, out: &mut String) {
+    let mut line = Line(out);
+    match reply {
+        LineReply::Decision { service, terms, permit, times_all, rejection } => {
+            let permits = match permit {
+                None => "none",
+                Some(Purpose::Tracking) => "tracking",
+                Some(_) => "required",
+            };
+            line.verb("decision")
+                .field(service)
+                .terms(terms)
+                .field(permits)
+                .field(u8::from(*times_all))
+                .rejection(rejection)
+        }
+        LineReply::Forget { service } => line.verb("forget").field(service),
+        LineReply::Granted { wait_us, terms } => line.verb("granted").field(wait_us).terms(terms),
+        LineReply::Rejected { wait_us, rejection } => line.verb("rejected").field(wait_us).rejection(rejection),
+        LineReply::Error(failure) => line.verb("error").text(&failure.text),
+        LineReply::Synced => line.verb("synced"),
+        LineReply::Heartbeat => line.verb("heartbeat"),
+    };
+    out.push('\n');
+}
+
+struct Line<'o>(&'o mut String);
+
+impl Line<'_> {
+    fn verb(&mut self, verb: &str) -> &mut Self {
+        self.0.push_str(verb);
+        self
+    }
+
+    fn field(&mut self, value: impl Display) -> &mut Self {
+        write!(self.0, "\t{value}").expect("invariant: a string takes any text");
+        self
+    }
+
+    fn optional(&mut self, value: Option<impl Display>) -> &mut Self {
+        match value {
+            Some(value) => self.field(value),
+            None => self.field(""),
+        }
+    }
+
+    /// Text that may come from a user, such as the reason of an override.
+    fn text(&mut self, text: &str) -> &mut Self {
+        self.field(text[..text.floor_char_boundary(TEXT_MAX)].replace(char::is_control, " "))
+    }
+
+    fn terms(&mut self, terms: &Terms) -> &mut Self {
+        let ticket = terms.ticket.map(|Ticket { issuer, is_permit, number }| {
+            format!("{}{issuer:x}.{number:x}", if is_permit { 'p' } else { 'd' })
+        });
+        self.optional(ticket)
+            .field(terms.share_ppm)
+            .optional(terms.timeout_us)
+            .field(u8::from(terms.retry == Retry::Yes))
+    }
+
+    fn rejection(&mut self, rejection: &Rejection) -> &mut Self {
+        let Rejection { service, state, reason, evidence, retry_after_ms, .. } = rejection;
+        let retry_after_us = retry_after_ms.map(|ms| ms.min(YEAR_MS) * 1_000);
+        self.field(service).field(word(state)).field(&reason.code).field(word(evidence));
+        self.optional(retry_after_us).text(&reason.text)
+    }
+}
+
+/// The name that a variant has in JSON.
+fn word(variant: impl Serialize) -> String {
+    serde_json::to_value(variant).ok().and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
+}
+
+/// The most durations of one run of successes.
+const DURATIONS_MAX: usize = 32;
+
+const TEXT_MAX: usize = 2_048;
+
+const DAY_US: u64 = 86_400_000_000;
+
+/// Any wait fits into a client's 64 bits of nanoseconds.
+const YEAR_MS: u64 = 365 * 86_400_000;
+
+#[cfg(test)]
+mod tests {
+    use breaker_client::wire::{Evidence, Reason, State};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn written(reply: &LineReply) -> String {
+        let mut line = String::new();
+        write(reply, &mut line);
+        line
+    }
+
+    const TICKET: Ticket = Ticket { issuer: 0xab, is_permit: false, number: 17 };
+
+    #[test]
+    fn a_report_has_its_kind_classes_and_wait() {
+        let call = CallReport::failure("http_503\u{1f}A\u{1f}B").took(Duration::from_micros(70)).own_fault();
+        let call = call.retry_after(Duration::from_secs(2));
+        let expected = LineRequest::Report { service: "größe".into(), ticket: Some(TICKET), call };
+        assert_eq!(parse("report\tgröße\tdab.11\tfailure\t70\thttp_503\thost\t2000000\tA,B\tlater"), Some(expected));
+        let bare = LineRequest::Report { service: "a".into(), ticket: None, call: CallReport::of(Outcome::Timeout) };
+        assert_eq!(parse("report\ta\t\ttimeout"), Some(bare));
+    }
+
+    #[test]
+    fn malformed_lines_are_refused() {
+        for line in ["", "hello", "acquire\ta\t-1", "report\ta\t\tfine", "succeeded\ta\t\t2\t1,x", "used\ta\t1.5"] {
+            assert_eq!(parse(line), None, "{line:?}");
+        }
+    }
+
+    #[test]
+    fn a_decision_is_one_line_whatever_an_operator_wrote() {
+        let rejection = Box::new(Rejection {
+            service: "pay".into(),
+            state: State::ForcedOpen,
+            reason: Reason { code: "operator".into(), text: "wrong\tprices\nsynced".into() },
+            evidence: Evidence::Operator,
+            retry_after_ms: Some(7),
+            number: None,
+            judged: None,
+        });
+        let terms = Terms { ticket: Some(TICKET), share_ppm: 0, timeout_us: None, retry: Retry::No };
+        let decision = LineReply::Decision { service: "pay/a".into(), terms, permit: None, times_all: true, rejection };
+        assert_eq!(
+            written(&decision),
+            "decision\tpay/a\tdab.11\t0\t\t0\tnone\t1\tpay\tforced_open\toperator\toperator\t7000\twrong prices synced\n"
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn a_ticket_comes_back_as_it_was_issued(issuer: u64, is_permit: bool, number: u64) {
+            let ticket = Some(Ticket { issuer, is_permit, number });
+            let terms = Terms { ticket, share_ppm: 1, timeout_us: None, retry: Retry::Yes };
+            let line = written(&LineReply::Granted { wait_us: 0, terms });
+            prop_assert_eq!(Fields(line.split('\t').nth(2).unwrap().split('\t')).ticket(), ticket);
+        }
+
+        #[test]
+        fn no_line_panics(line in "(acquire|report|succeeded|used)(\t(failure|[0-9]{0,22}|.{0,9})){0,10}") {
+            parse(&line);
+        }
+    }
+}
