@@ -132,7 +132,9 @@ def grpc_code(thing: object) -> int | None:
 
 def _names(kind: type) -> tuple[str, ...]:
     """Returns the names of a class and its base classes."""
-    return tuple(ancestor.__name__ for ancestor in kind.__mro__ if ancestor is not object)
+    names = tuple(ancestor.__name__ for ancestor in kind.__mro__ if ancestor is not object)
+    # urllib3 derives a refused connection and a failed name lookup from its `ConnectTimeoutError`.
+    return tuple(name for name in names if "Timeout" not in name) if "NewConnectionError" in names else names
 
 
 def _is_interruption(error: BaseException) -> bool:
