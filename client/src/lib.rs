@@ -33,7 +33,8 @@
 //! | `reqwest` | the module `middleware`: a middleware for reqwest |
 //! | `cli` (default) | the program `breakerctl`. Set `default-features = false` to build only the library |
 //!
-//! Each of these modules has an example. [`blocking`] is for threads without tokio, and [`wire`] has the protocol's types.
+//! Each of these modules has an example. [`blocking`] is for threads without tokio, [`testing`] has a test double, and
+//! [`wire`] has the protocol's types.
 
 #![deny(missing_docs)]
 
@@ -55,6 +56,7 @@ mod fast_path;
 mod options;
 #[doc(hidden)]
 pub mod queries;
+pub mod testing;
 #[doc(hidden)]
 pub mod text;
 #[doc(hidden)]

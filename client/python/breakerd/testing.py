@@ -1,0 +1,89 @@
+"""A test double for applications: breakers that a test controls, without an agent."""
+
+from __future__ import annotations
+
+import functools
+import threading
+from collections import defaultdict
+from dataclasses import dataclass, field
+from time import monotonic_ns
+from typing import NamedTuple
+
+from .client import Client
+from .outcomes import CANCELLED, FAILURE, SUCCESS, TIMEOUT
+from .permit import Call, Permit, covers
+from .rejected import Rejected
+from .service import Service
+
+
+class Outcome(NamedTuple):
+    """The report of a call."""
+
+    result: str  # One of RESULTS.
+    kind: str | None  # Names a failure, such as `connect` or `http_503`.
+
+
+@dataclass
+class _Breaker:
+    is_open: bool = False
+    threshold: int | None = None
+    failures: int = 0
+    rejections: int = 0
+    outcomes: list[Outcome] = field(default_factory=list)
+
+
+class FakeClient(Client):
+    """A client without an agent. Its breakers are all closed at first, and every change applies to the very next call."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._breakers: defaultdict[str, _Breaker] = defaultdict(_Breaker)
+        # Reentrant, because a dropped permit's finalizer can run while it is held.
+        self._breakers_lock = threading.RLock()
+
+    def open_breaker(self, service: str) -> None:
+        """Rejects all calls to a service and its instances, with a `retry_after` of 30 seconds."""
+        self._breakers[service].is_open = True
+
+    def close_breaker(self, service: str) -> None:
+        """Allows the calls to a service again."""
+        self._breakers[service].is_open, self._breakers[service].failures = False, 0
+
+    def open_after(self, service: str, failures: int) -> None:
+        """Opens a service's breaker after this many failures or timeouts in a row."""
+        self._breakers[service].threshold = failures
+
+    def outcomes(self, service: str) -> list[Outcome]:
+        """Returns the outcomes of the calls to a service, in order."""
+        return list(self._breakers[service].outcomes)
+
+    def rejections(self, service: str) -> int:
+        """Returns how many calls to a service were rejected."""
+        return self._breakers[service].rejections
+
+    def ask(self, service: Service, pick: int) -> Permit:
+        """Decides a call, as the agent would."""
+        with self._breakers_lock:
+            called = self._breakers[service.path]
+            for name, breaker in list(self._breakers.items()):
+                if breaker.is_open and covers(name, service.path):
+                    called.rejections += 1
+                    self._count(rejected=1)
+                    raise Rejected(name, "open", "opened by the test", "own", 30.0)
+        self._count(granted=1)
+        return Permit(functools.partial(self._record, called), monotonic_ns(), target=service)
+
+    def _record(self, breaker: _Breaker, call: Call) -> None:
+        result, _, kind, _, _ = call
+        with self._breakers_lock:
+            if result == SUCCESS:
+                breaker.failures = 0
+            elif result in (FAILURE, TIMEOUT):
+                breaker.failures += 1
+                breaker.is_open |= breaker.failures == breaker.threshold
+            if result != CANCELLED:
+                breaker.outcomes.append(Outcome(RESULTS[result], kind))
+
+
+# Indexed as in the protocol.
+RESULTS = ("success", "failure", "timeout", "throttled", "ignored", "cancelled", "abandoned")
