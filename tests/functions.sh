@@ -55,9 +55,11 @@ use_cargo_tool() {
 
 # Installs the programs that Debian lacks from conda-forge, into $target/conda.
 install_conda_programs() {
-  [ ! -x "$target/conda/bin/cargo-deny" ] || return 0
-  command -v micromamba >/dev/null || fail "micromamba is required, to install cargo-deny and Python 3.10"
-  step micromamba create --quiet --yes --prefix "$target/conda" --channel conda-forge cargo-deny=0.19 python=3.10 pip
+  [ ! -x "$target/conda/bin/golangci-lint" ] || return 0
+  command -v micromamba >/dev/null || fail "micromamba is required, to install cargo-deny, golangci-lint and Python 3.10"
+  rm -rf "$target/conda"
+  step micromamba create --quiet --yes --prefix "$target/conda" --channel conda-forge \
+    cargo-deny=0.19 golangci-lint=2.12 python=3.10 pip
 }
 
 # Extracts the sources of a released commit into $target/releases/COMMIT/source.

@@ -24,7 +24,7 @@ mod wait;
 mod web;
 
 pub use agent::{Agent, Plan};
-pub use binaries::{Binaries, binaries, example};
+pub use binaries::{Binaries, binaries, example, library_program};
 pub use browser::Browser;
 pub use cluster::{Cluster, INTERVAL, free_address, keyring, member, policy};
 pub use ctl::Ended;

@@ -22,6 +22,8 @@ pub struct Binaries {
     pub breakerctl: PathBuf,
     /// The HTTP client that the tests run as a guarded command.
     pub fetch: PathBuf,
+    /// The Rust application of the conformance suite.
+    pub conformance: PathBuf,
 }
 
 /// The programs, built from the sources as they are now.
@@ -33,8 +35,9 @@ pub fn binaries() -> &'static Binaries {
     BUILT.get_or_init(|| {
         // Building a test too enables the same features as `cargo test`, which avoids a rebuild.
         let folder = build(&["--bins", "--test", "tidy"]);
-        let [breakerd, breakerctl, fetch] = ["breakerd", "breakerctl", "fetch"].map(|name| program(&folder, name));
-        Binaries { breakerd, breakerctl, fetch }
+        let [breakerd, breakerctl, fetch, conformance] =
+            ["breakerd", "breakerctl", "fetch", "conformance"].map(|name| program(&folder, name));
+        Binaries { breakerd, breakerctl, fetch, conformance }
     })
 }
 
@@ -44,6 +47,17 @@ pub fn binaries() -> &'static Binaries {
 /// If cargo cannot build it, with what it says.
 pub fn example(name: &str) -> PathBuf {
     program(&build(&["--example", name]).join("examples"), name)
+}
+
+/// A file that `tests/libraries` has built from the Java, Node or Go library.
+///
+/// # Panics
+/// If it is missing.
+pub fn library_program(name: &str) -> PathBuf {
+    let path =
+        binaries().breakerd.ancestors().nth(2).expect("it is in the target directory").join("libraries").join(name);
+    assert!(path.is_file(), "{} is missing: run tests/libraries", path.display());
+    path
 }
 
 fn program(folder: &Path, name: &str) -> PathBuf {

@@ -1,7 +1,9 @@
 //! Tests that need root or another program. `tests/second-tier` installs the prerequisites and runs them.
 
+mod conformance;
 mod dashboard;
 mod eventful;
+mod examples;
 mod http;
 mod ipv6;
 mod prometheus;

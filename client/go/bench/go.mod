@@ -1,0 +1,10 @@
+module example.com/breakerd/bench
+
+go 1.22.0
+
+require (
+	example.com/breakerd v0.1.0
+	github.com/sony/gobreaker/v2 v2.4.0
+)
+
+replace example.com/breakerd => ../

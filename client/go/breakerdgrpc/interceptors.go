@@ -1,0 +1,119 @@
+// Package breakerdgrpc has client interceptors that guard gRPC calls with breakerd.
+package breakerdgrpc
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"sync"
+	"time"
+
+	"example.com/breakerd"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// establishedAfter is how long a stream stays open after its headers before it counts as a success.
+const establishedAfter = time.Second
+
+// Interceptors guard the calls of a gRPC connection.
+type Interceptors struct {
+	// Client decides the calls. It is required.
+	Client *breakerd.Client
+	// Name returns the service of a method such as "/shop.Payments/Charge". The default is "shop.Payments".
+	Name func(connection *grpc.ClientConn, method string) string
+}
+
+// DialOptions returns the options that install both interceptors.
+func (i Interceptors) DialOptions() []grpc.DialOption {
+	return []grpc.DialOption{grpc.WithChainUnaryInterceptor(i.Unary), grpc.WithChainStreamInterceptor(i.Stream)}
+}
+
+// Unary is a [grpc.UnaryClientInterceptor]. A rejection has the status Unavailable, and wraps a [*breakerd.RejectedError].
+func (i Interceptors) Unary(
+	ctx context.Context, method string, request, reply any, connection *grpc.ClientConn, invoke grpc.UnaryInvoker,
+	options ...grpc.CallOption,
+) error {
+	_, err := breakerd.Do(ctx, i.service(connection, method), func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, invoke(ctx, method, request, reply, connection, options...)
+	})
+	return withStatus(err)
+}
+
+// Stream is a [grpc.StreamClientInterceptor]. A stream may never end, so it is a success if it is still open a second
+// after it began to respond. The policy's timeout does not apply, because a healthy stream may be silent.
+func (i Interceptors) Stream(
+	ctx context.Context, description *grpc.StreamDesc, connection *grpc.ClientConn, method string, open grpc.Streamer,
+	options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	permit, err := i.service(connection, method).Acquire(ctx)
+	if err != nil {
+		return nil, withStatus(err)
+	}
+	call := &streamCall{permit: permit}
+	// gRPC calls this however the stream ends, even if the application stops reading.
+	options = append(options[:len(options):len(options)], grpc.OnFinish(call.end))
+	stream, err := open(permit.Context(), description, connection, method, options...)
+	if err != nil {
+		call.end(err)
+		return nil, err
+	}
+	go call.establish(stream)
+	return stream, nil
+}
+
+func (i Interceptors) service(connection *grpc.ClientConn, method string) *breakerd.Service {
+	if i.Name != nil {
+		return i.Client.Service(i.Name(connection, method))
+	}
+	name, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
+	return i.Client.Service(name)
+}
+
+type streamCall struct {
+	permit *breakerd.Permit
+
+	mutex        sync.Mutex
+	hasResponded bool
+}
+
+// establish waits for the response. Header returns at the latest when the stream ends.
+func (c *streamCall) establish(stream grpc.ClientStream) {
+	if header, _ := stream.Header(); header == nil {
+		return
+	}
+	c.mutex.Lock()
+	c.hasResponded = true
+	c.mutex.Unlock()
+	time.AfterFunc(establishedAfter, func() { c.end(nil) })
+}
+
+func (c *streamCall) end(err error) {
+	c.mutex.Lock()
+	defer c.mutex.Unlock()
+	// A caller that stops reading a response has been served.
+	if errors.Is(err, io.EOF) || c.hasResponded && status.Code(err) == codes.Canceled {
+		err = nil
+	}
+	c.permit.Report(breakerd.OutcomeOfError(err))
+}
+
+// withStatus gives a status to the errors that do not come from gRPC.
+func withStatus(err error) error {
+	if rejected, ok := err.(*breakerd.RejectedError); ok {
+		return rejection{rejected}
+	}
+	if err == context.Canceled || err == context.DeadlineExceeded {
+		return status.FromContextError(err).Err()
+	}
+	return err
+}
+
+type rejection struct {
+	*breakerd.RejectedError
+}
+
+func (r rejection) Unwrap() error              { return r.RejectedError }
+func (r rejection) GRPCStatus() *status.Status { return status.New(codes.Unavailable, r.Error()) }

@@ -1,0 +1,106 @@
+// Package breakerd guards calls with the circuit breakers of the host's breakerd agent.
+//
+// The agent pushes its decisions over a Unix socket, so most calls are decided in this process. If the agent is
+// unavailable, calls are allowed.
+package breakerd
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"os"
+	"sync/atomic"
+	"time"
+)
+
+// Options configures a [Client]. The zero value suits most programs.
+type Options struct {
+	// Socket is the path of the agent's socket. The default is $BREAKERD_SOCKET, or else the standard locations.
+	Socket string
+	// Deadline is how long the agent may be silent while a call waits for its answer. The default is 250 ms.
+	Deadline time.Duration
+	// ServiceName is the name under which others call this process. The default is $OTEL_SERVICE_NAME.
+	ServiceName string
+	// Logger receives a message when the agent becomes unavailable, and when it returns. The default is [slog.Default].
+	Logger *slog.Logger
+}
+
+// Client is a connection to the host's agent. Share one between all goroutines, and close it before the program exits.
+type Client struct {
+	agent agent
+}
+
+// Counters are the totals of what went wrong between a client and its agent.
+type Counters struct {
+	// Unguarded counts the calls that were allowed without a decision of the agent.
+	Unguarded int64
+	// OutcomesLost counts the calls whose outcome was discarded, because it could not be sent in time.
+	OutcomesLost int64
+}
+
+// agent is the source of decisions: a [link] to the real agent, or a [Fake].
+type agent interface {
+	// acquire fills in a grant, or returns a *RejectedError. sampled is the share that has already selected the call.
+	acquire(ctx context.Context, service *Service, sampled int64, into *grant) error
+	fellBack(service string, answered bool)
+	flush() bool
+	close()
+	counters() Counters
+}
+
+// New creates a client. It connects in the background, and needs no running agent.
+func New(options Options) *Client {
+	options.Socket = cmp.Or(options.Socket, os.Getenv("BREAKERD_SOCKET"))
+	options.ServiceName = cmp.Or(options.ServiceName, os.Getenv("OTEL_SERVICE_NAME"))
+	options.Deadline = cmp.Or(max(options.Deadline, 0), 250*time.Millisecond)
+	return &Client{agent: newLink(options)}
+}
+
+// Service returns the service with this name, such as "payments" or "payments/10.0.0.5:8080". Calls to a service with
+// an invalid name are allowed, and the client logs the reason.
+func (c *Client) Service(name string) *Service {
+	return &Service{agent: c.agent, name: wireName(name)}
+}
+
+// Flush waits until the agent has counted all outcomes so far, so that they decide the next call. It returns false if
+// the agent is unavailable.
+func (c *Client) Flush() bool {
+	return c.agent.flush()
+}
+
+// Close sends the remaining outcomes and disconnects. Later calls are allowed unguarded.
+func (c *Client) Close() {
+	c.agent.close()
+}
+
+// Counters returns the client's counters.
+func (c *Client) Counters() Counters {
+	return c.agent.counters()
+}
+
+// Service is something that the program calls. It is safe for concurrent use.
+type Service struct {
+	agent agent
+	name  string
+	tally atomic.Pointer[tally] // Saves the lookup by name while it has a decision.
+}
+
+// RejectedError is the error of a call that was not made.
+type RejectedError struct {
+	// Service is the service whose breaker rejected the call: the one called, or an ancestor.
+	Service string
+	// State is the state of that breaker, such as "open", "half_open" or "ramping".
+	State string
+	// Code identifies the reason, such as "failure_rate".
+	Code string
+	// Reason describes it for people.
+	Reason string
+	// Evidence is "own", "operator", "cluster" or "hearsay".
+	Evidence string
+	// RetryAfter is the time until the call may be retried. It is zero if unknown.
+	RetryAfter time.Duration
+}
+
+func (e *RejectedError) Error() string {
+	return "calls to " + e.Service + " are rejected: " + e.Reason
+}

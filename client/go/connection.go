@@ -1,0 +1,158 @@
+package breakerd
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	batchInterval      = 10 * time.Millisecond
+	checkInterval      = 250 * time.Millisecond
+	silentChecks       = 6 // Three heartbeats.
+	pauseMin, pauseMax = 50 * time.Millisecond, time.Second
+	backlogAge         = 5 * time.Second // Older outcomes no longer describe the service.
+	notResponding      = "the agent does not respond; check it with `breakerctl status`"
+)
+
+// run keeps a connection until the client is closed.
+func (l *link) run(ctx context.Context) {
+	pause, backlogBegan := pauseMin, now()
+	for ctx.Err() == nil {
+		received := l.linesReceived.Load()
+		l.lose(l.connect(ctx).Error())
+		if l.linesReceived.Load() != received {
+			pause, backlogBegan = pauseMin, now()
+		}
+		sleep(ctx, pause/2+rand.N(pause/2))
+		pause = min(2*pause, pauseMax)
+		if now()-backlogBegan > backlogAge {
+			_, outcomes := l.nextBatch()
+			l.outcomesLost.Add(outcomes)
+			backlogBegan = now()
+		}
+	}
+	l.lose("the client is closed")
+}
+
+// connect serves one connection, and returns why it ended.
+func (l *link) connect(ctx context.Context) error {
+	socket, err := dial(l.options.Socket)
+	if err != nil {
+		return fmt.Errorf("%w; start breakerd, or set BREAKERD_SOCKET", err)
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	greeted := make(chan struct{})
+	var tasks sync.WaitGroup
+	tasks.Add(2)
+	go func() { defer tasks.Done(); end(l.read(socket, greeted)) }()
+	go func() { defer tasks.Done(); end(l.write(ctx, socket, greeted)) }()
+	for seen, silent := l.linesReceived.Load(), 0; ctx.Err() == nil; {
+		sleep(ctx, checkInterval)
+		if silent++; l.linesReceived.Load() != seen {
+			seen, silent = l.linesReceived.Load(), 0
+		} else if silent >= silentChecks {
+			end(errors.New(notResponding))
+		}
+	}
+	end(socket.Close())
+	tasks.Wait()
+	return context.Cause(ctx)
+}
+
+func (l *link) read(socket net.Conn, greeted chan<- struct{}) error {
+	// A full agent greets and disconnects without reading, so its greeting says more than this error.
+	_, _ = io.WriteString(socket, hello)
+	var greeting [8]byte
+	if _, err := io.ReadFull(socket, greeting[:]); err != nil {
+		return fmt.Errorf("the agent closed the connection: %w", err)
+	}
+	if err := checkGreeting(greeting); err != nil {
+		return err
+	}
+	close(greeted)
+	lines := bufio.NewScanner(socket)
+	lines.Split(completeLines)
+	for lines.Scan() {
+		l.receive(strings.Split(lines.Text(), "\t"))
+	}
+	return fmt.Errorf("the agent closed the connection: %w", cmp.Or(lines.Err(), io.EOF))
+}
+
+func completeLines(data []byte, _ bool) (int, []byte, error) {
+	return bufio.ScanLines(data, false)
+}
+
+func (l *link) write(ctx context.Context, socket net.Conn, greeted <-chan struct{}) error {
+	select {
+	case <-greeted:
+	case <-ctx.Done():
+		return nil
+	}
+	_, err := io.WriteString(socket, "caller\t"+wireName(l.options.ServiceName)+"\n")
+	for err == nil && ctx.Err() == nil {
+		if batch, outcomes := l.nextBatch(); len(batch) > 0 {
+			if _, err = socket.Write(batch); err != nil {
+				l.outcomesLost.Add(outcomes)
+			}
+		}
+		var interval <-chan time.Time
+		for isWaiting := err == nil; isWaiting; {
+			isWaiting = false
+			select {
+			case <-l.due:
+				if isWaiting = true; interval == nil {
+					interval = time.After(batchInterval)
+				}
+			case <-interval:
+			case <-l.urgent:
+			case <-ctx.Done():
+			}
+		}
+	}
+	return err
+}
+
+// dial connects to the path, or to the first standard location that has an agent.
+func dial(path string) (net.Conn, error) {
+	if path != "" {
+		return net.Dial("unix", path)
+	}
+	directories := []string{"/run/breakerd"}
+	if runtime := os.Getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(runtime) {
+		directories = append(directories, filepath.Join(runtime, "breakerd"))
+	}
+	if temporary := filepath.Join(os.TempDir(), fmt.Sprint("breakerd-", os.Geteuid())); isPrivate(temporary) {
+		directories = append(directories, temporary)
+	}
+	var failures error
+	for _, directory := range directories {
+		socket, err := net.Dial("unix", filepath.Join(directory, "agent.sock"))
+		if err == nil {
+			return socket, nil
+		}
+		failures = errors.Join(failures, err)
+	}
+	return nil, failures
+}
+
+// isPrivate returns whether only this user can enter a directory. Another user's agent could reject every call.
+func isPrivate(directory string) bool {
+	info, err := os.Lstat(directory)
+	if err != nil {
+		return false
+	}
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	return ok && info.IsDir() && info.Mode().Perm()&0o077 == 0 && int(stat.Uid) == os.Geteuid()
+}

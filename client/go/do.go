@@ -1,0 +1,56 @@
+package breakerd
+
+import (
+	"context"
+	"errors"
+	"net/http"
+)
+
+// Do runs call unless the service's breaker rejects it, and reports the outcome. A rejection is a [*RejectedError].
+//
+// An error is classified by [OutcomeOfError], and an [*http.Response] by its status. The context of call ends at the
+// policy's timeout. Pass it on, so that nested guards share this call's permit.
+func Do[T any](ctx context.Context, service *Service, call func(context.Context) (T, error)) (result T, err error) {
+	permit, err := service.Acquire(ctx)
+	if err != nil {
+		return result, err
+	}
+	outcome := Outcome{Result: Failure, Kind: "panic"}
+	defer func() { permit.Report(outcome) }()
+	ctx = permit.Context()
+	cancel := context.CancelFunc(func() {})
+	if timeout := permit.Timeout(); timeout > 0 {
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+	}
+	defer func() { cancel() }()
+	result, err = call(ctx)
+	outcome = OutcomeOfError(err)
+	if response, ok := any(result).(*http.Response); ok && err == nil && response != nil {
+		outcome = OutcomeOfStatus(response.StatusCode, response.Header)
+		if permit.Timeout() > 0 && response.Body != nil {
+			// The caller still has to read the body.
+			response.Body, cancel = &body{ReadCloser: response.Body, ctx: ctx, permit: permit, cancel: cancel}, func() {}
+		}
+	}
+	return result, err
+}
+
+// DoWithFallback is like [Do], but returns the result of fallback if the call is rejected or fails. Errors that do not
+// count against the service, such as a 404 or a cancelled context, are returned as they are.
+func DoWithFallback[T any](
+	ctx context.Context, service *Service, call func(context.Context) (T, error), fallback func(error) (T, error),
+) (T, error) {
+	result, err := Do(ctx, service, call)
+	if err == nil {
+		return result, nil
+	}
+	var rejected *RejectedError
+	if !errors.As(err, &rejected) && !OutcomeOfError(err).isFailure() {
+		return result, err
+	}
+	result, err = fallback(err)
+	if rejected == nil || rejected.Code != "drill" {
+		service.agent.fellBack(service.name, err == nil)
+	}
+	return result, err
+}

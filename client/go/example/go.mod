@@ -1,0 +1,7 @@
+module example.com/shop
+
+go 1.22
+
+require example.com/breakerd v0.1.0
+
+replace example.com/breakerd => ../

@@ -1,0 +1,105 @@
+package breakerd
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Fake is a test double: a client without an agent, whose breakers the test controls. Every change applies to the very
+// next call. Pass its Client to the code under test.
+type Fake struct {
+	*Client
+	agent *fakeAgent
+}
+
+// NewFake creates a fake whose breakers are all closed.
+func NewFake() *Fake {
+	agent := &fakeAgent{breakers: map[string]*fakeBreaker{}}
+	return &Fake{Client: &Client{agent: agent}, agent: agent}
+}
+
+// OpenBreaker rejects all calls to a service and its instances, with a RetryAfter of 30 seconds.
+func (f *Fake) OpenBreaker(service string) {
+	f.agent.with(service, func(b *fakeBreaker) { b.isOpen = true })
+}
+
+// CloseBreaker allows the calls to a service again.
+func (f *Fake) CloseBreaker(service string) {
+	f.agent.with(service, func(b *fakeBreaker) { b.isOpen, b.failures = false, 0 })
+}
+
+// OpenAfter opens a service's breaker after this many failures or timeouts in a row.
+func (f *Fake) OpenAfter(service string, failures int) {
+	f.agent.with(service, func(b *fakeBreaker) { b.threshold = failures })
+}
+
+// Outcomes returns the outcomes of the calls to a service, in order.
+func (f *Fake) Outcomes(service string) (outcomes []Outcome) {
+	f.agent.with(service, func(b *fakeBreaker) { outcomes = slices.Clone(b.outcomes) })
+	return outcomes
+}
+
+// Rejections returns how many calls to a service were rejected.
+func (f *Fake) Rejections(service string) (calls int) {
+	f.agent.with(service, func(b *fakeBreaker) { calls = b.rejections })
+	return calls
+}
+
+type fakeAgent struct {
+	mutex    sync.Mutex
+	breakers map[string]*fakeBreaker
+}
+
+type fakeBreaker struct {
+	agent                           *fakeAgent
+	isOpen                          bool
+	threshold, failures, rejections int
+	outcomes                        []Outcome
+}
+
+func (a *fakeAgent) with(service string, use func(*fakeBreaker)) {
+	a.mutex.Lock()
+	defer a.mutex.Unlock()
+	if a.breakers[service] == nil {
+		a.breakers[service] = &fakeBreaker{agent: a}
+	}
+	use(a.breakers[service])
+}
+
+func (a *fakeAgent) acquire(_ context.Context, service *Service, _ int64, into *grant) (err error) {
+	a.with(service.name, func(called *fakeBreaker) {
+		into.terms, into.ledger = &terms{mayRetry: true}, called
+		for name, breaker := range a.breakers {
+			if breaker.isOpen && isBelow(service.name, name) {
+				called.rejections++
+				err = &RejectedError{name, "open", "test", "opened by the test", "own", 30 * time.Second}
+				return
+			}
+		}
+	})
+	return err
+}
+
+func (*fakeAgent) fellBack(string, bool) {}
+func (*fakeAgent) flush() bool           { return true }
+func (*fakeAgent) close()                {}
+func (*fakeAgent) counters() Counters    { return Counters{} }
+
+func (*fakeBreaker) isCurrent(*terms) bool { return true }
+
+func (b *fakeBreaker) report(_ *terms, call ended) {
+	b.agent.mutex.Lock()
+	defer b.agent.mutex.Unlock()
+	switch call.Result {
+	case Cancelled:
+		return
+	case Success:
+		b.failures = 0
+	case Failure, Timeout:
+		b.failures++
+		b.isOpen = b.isOpen || b.failures == b.threshold
+	}
+	b.outcomes = append(b.outcomes, call.Outcome)
+}

@@ -1,0 +1,3 @@
+module example.com/breakerd
+
+go 1.22

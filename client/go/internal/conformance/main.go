@@ -1,0 +1,138 @@
+// The Go client in the conformance suite. tests/tests/external/conformance/application.rs describes the commands.
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"example.com/breakerd"
+)
+
+type application struct {
+	client   *breakerd.Client
+	fake     *breakerd.Fake
+	released chan struct{}
+	held     sync.WaitGroup
+}
+
+func main() {
+	a := &application{client: breakerd.New(breakerd.Options{}), fake: breakerd.NewFake(), released: make(chan struct{})}
+	defer a.client.Close()
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		fmt.Println(a.run(strings.Split(lines.Text(), " ")))
+	}
+}
+
+func (a *application) run(words []string) (answer any) {
+	answer = "ok"
+	number, _ := strconv.Atoi(words[len(words)-1])
+	switch words[0] {
+	case "call":
+		for range number {
+			answer = describe("ok", a.call(context.Background(), strings.Split(words[1], ","), words[2], true))
+		}
+	case "burst":
+		answer = a.burst(words[1], number)
+	case "release":
+		close(a.released)
+		a.held.Wait()
+		a.released = make(chan struct{})
+	case "get":
+		answer = describe(a.get(words[1]))
+	case "flush":
+		answer = a.client.Flush()
+	case "fake":
+		a.client = a.fake.Client
+	case "open":
+		a.fake.OpenBreaker(words[1])
+	case "close":
+		a.fake.CloseBreaker(words[1])
+	case "open-after":
+		a.fake.OpenAfter(words[1], number)
+	case "inspect":
+		var results []string
+		for _, outcome := range a.fake.Outcomes(words[1]) {
+			results = append(results, string(outcome.Result))
+		}
+		answer = fmt.Sprint(strings.Join(results, ","), " ", a.fake.Rejections(words[1]))
+	}
+	return answer
+}
+
+func (a *application) call(ctx context.Context, names []string, action string, isOutermost bool) error {
+	_, err := breakerd.Do(ctx, a.client.Service(names[0]), func(ctx context.Context) (_ any, err error) {
+		switch {
+		case len(names) > 1:
+			if err = a.call(ctx, names[1:], action, false); err == nil && action == "twice" {
+				err = a.call(ctx, names[1:], action, false)
+			}
+			if err == nil && action == "spoil" && isOutermost {
+				err = errors.New("invalid answer")
+			}
+		case action == "fail":
+			err = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+		case action == "timeout":
+			err = os.ErrDeadlineExceeded
+		case action == "slow":
+			time.Sleep(200 * time.Millisecond)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("the lookup failed: %w", err)
+		}
+		return nil, nil
+	})
+	return err
+}
+
+func (a *application) burst(name string, calls int) (started int) {
+	decisions := make(chan int)
+	a.held.Add(calls)
+	for range calls {
+		go func() {
+			defer a.held.Done()
+			hold := func(context.Context) (any, error) { decisions <- 1; return <-a.released, nil }
+			if _, err := breakerd.Do(context.Background(), a.client.Service(name), hold); err != nil {
+				decisions <- 0
+			}
+		}()
+	}
+	for range calls {
+		started += <-decisions
+	}
+	return started
+}
+
+func (a *application) get(url string) (string, error) {
+	response, err := (&http.Client{Transport: &breakerd.Transport{Client: a.client}}).Get(url)
+	if err != nil {
+		return "", err
+	}
+	if !strings.HasSuffix(url, "/stream") {
+		defer func() { _ = response.Body.Close() }()
+		_, err = io.ReadAll(response.Body)
+	}
+	return strconv.Itoa(response.StatusCode), err
+}
+
+func describe(result string, err error) string {
+	var rejected *breakerd.RejectedError
+	switch {
+	case errors.As(err, &rejected):
+		return fmt.Sprint("rejected ", rejected.RetryAfter.Milliseconds(), " ", rejected)
+	case err != nil:
+		return "failed"
+	default:
+		return result
+	}
+}

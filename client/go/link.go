@@ -1,0 +1,296 @@
+package breakerd
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	servicesMax  = 16_384
+	questionsMax = 65_536
+	// The deadline is measured in turns of a timer, so that a pause of this process does not count as the agent's silence.
+	silentTurns = 10
+	turnsMax    = 80 // How long a call waits behind others while the agent answers them.
+)
+
+// link decides calls by its copies of the agent's decisions, and asks the agent for permits.
+type link struct {
+	options     Options
+	due, urgent chan struct{} // They wake the writer: after the batch interval, or at once.
+	stop        context.CancelFunc
+
+	linesReceived, unsentLines, unguarded, outcomesLost atomic.Int64
+	hasWarned                                           atomic.Bool
+
+	mutex     sync.Mutex
+	tallies   map[string]*tally
+	listed    []*tally
+	unsent    []byte      // The lines of questions.
+	questions []*question // Unanswered, in order.
+	problem   string      // Why calls do not wait for the agent. Empty if they do.
+	lastError time.Duration
+}
+
+// question is a request that the agent answers.
+type question struct {
+	tally    *tally
+	answer   chan fields // Receives nil if the connection ends.
+	isClosed atomic.Bool // Set by the answer or by the caller's departure, whichever is first.
+}
+
+func newLink(options Options) *link {
+	ctx, stop := context.WithCancel(context.Background())
+	l := &link{
+		options: options, due: make(chan struct{}, 1), urgent: make(chan struct{}, 1), stop: stop, tallies: map[string]*tally{},
+	}
+	go l.run(ctx)
+	return l
+}
+
+func (l *link) acquire(ctx context.Context, service *Service, sampled int64, into *grant) error {
+	t := service.tally.Load()
+	if t == nil || t.decision.Load() == nil {
+		t = l.tally(service.name)
+		service.tally.Store(t)
+	}
+	if d := t.decision.Load(); d != nil && sampled == 0 {
+		isSelected, mustAsk := d.share == allCalls, false
+		if !isSelected {
+			isSelected, mustAsk = t.selects(d.share)
+		}
+		switch {
+		case !isSelected && !mustAsk:
+			return d.reject()
+		case isSelected && d.permits == "none":
+			t.allow(&d.terms, d.timesAll, into)
+			return nil
+		}
+		sampled = d.share
+	}
+	answer := l.ask(ctx, t, "acquire\t"+t.name+"\t"+strconv.FormatInt(sampled, 10)+"\n")
+	switch answer.text(0) {
+	case "granted":
+		terms := answer.terms()
+		terms.isPermit = true
+		t.timeout.Store(int64(terms.timeout))
+		into.terms, into.ledger, into.began = &terms, t, now()
+		sleep(ctx, answer.duration(1))
+		return nil
+	case "rejected":
+		sleep(ctx, answer.duration(1))
+		rejection := answer.rejection(2)
+		return &rejection
+	case "error":
+		l.logError(t.name, answer.text(1))
+	default:
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := l.unanswered(t); err != nil {
+			return err
+		}
+	}
+	l.unguarded.Add(1)
+	t.allow(&terms{timeout: time.Duration(t.timeout.Load()), mayRetry: true}, false, into)
+	return nil
+}
+
+// unanswered rejects a call that needs a permit while the copy of the decision is valid. Any other call is allowed.
+func (l *link) unanswered(t *tally) error {
+	if d := t.decision.Load(); d != nil && (d.permits == "required" || d.share == 0) {
+		t.update(func() { t.rejected++ })
+		rejection := d.reject()
+		rejection.Code, rejection.Reason = "unconfirmed", "the agent did not grant a permit in time"
+		return rejection
+	}
+	l.mutex.Lock()
+	problem := l.problem
+	l.mutex.Unlock()
+	if problem != "" && !l.hasWarned.Swap(true) {
+		l.logger().Warn("the breakerd agent is unavailable, so calls are allowed unguarded", "reason", problem)
+	}
+	return nil
+}
+
+// ask sends a line and waits for its answer. It returns nil if there is none.
+func (l *link) ask(ctx context.Context, t *tally, line string) fields {
+	q := &question{tally: t, answer: make(chan fields, 1)}
+	l.mutex.Lock()
+	if l.problem != "" || len(l.questions) >= questionsMax {
+		l.mutex.Unlock()
+		return nil
+	}
+	l.unsent, l.questions = append(l.unsent, line...), append(l.questions, q)
+	l.mutex.Unlock()
+	signal(l.urgent)
+	turn := time.NewTicker(max(l.options.Deadline/silentTurns, 1))
+	defer turn.Stop()
+	seen, silent := l.linesReceived.Load(), 0
+	for turns := 0; turns < turnsMax && silent < silentTurns && ctx.Err() == nil; turns++ {
+		select {
+		case answer := <-q.answer:
+			return answer
+		case <-ctx.Done():
+		case <-turn.C:
+		}
+		if silent++; l.linesReceived.Load() != seen {
+			seen, silent = l.linesReceived.Load(), 0
+		}
+	}
+	if q.isClosed.Swap(true) {
+		return <-q.answer
+	}
+	l.mutex.Lock()
+	if silent >= silentTurns && l.problem == "" && l.linesReceived.Load() == seen {
+		l.problem = notResponding
+	}
+	l.mutex.Unlock()
+	return nil
+}
+
+// receive handles a line from the agent.
+func (l *link) receive(line fields) {
+	var q *question
+	l.mutex.Lock()
+	l.linesReceived.Add(1)
+	l.problem = ""
+	switch t := l.tallies[line.text(1)]; line.text(0) {
+	case "decision":
+		if t != nil {
+			t.decision.Store(line.decision())
+			t.timeout.Store(int64(line.terms().timeout))
+		}
+	case "forget":
+		if t != nil {
+			t.decision.Store(nil)
+		}
+	case "granted", "rejected", "error", "synced":
+		if len(l.questions) > 0 {
+			q, l.questions = l.questions[0], l.questions[1:]
+		}
+	}
+	l.mutex.Unlock()
+	if q != nil && !q.isClosed.Swap(true) {
+		q.answer <- line
+	} else if q != nil && line.text(0) == "granted" {
+		q.tally.report(&terms{ticket: line.terms().ticket, isPermit: true}, ended{Outcome: Outcome{Result: Cancelled}})
+	}
+	if l.hasWarned.Load() && l.hasWarned.Swap(false) {
+		l.logger().Info("the breakerd agent is available again")
+	}
+}
+
+// lose discards the decisions and questions of a connection that has ended.
+func (l *link) lose(problem string) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	for _, t := range l.tallies {
+		t.decision.Store(nil)
+	}
+	for _, q := range l.questions {
+		if !q.isClosed.Swap(true) {
+			q.answer <- nil
+		}
+	}
+	l.problem, l.unsent, l.questions = problem, nil, nil
+}
+
+func (l *link) tally(name string) *tally {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	if l.tallies[name] == nil {
+		for other, t := range l.tallies {
+			if len(l.tallies) < servicesMax {
+				break
+			}
+			t.decision.Store(nil)
+			delete(l.tallies, other)
+		}
+		l.tallies[name] = &tally{link: l, name: name}
+	}
+	return l.tallies[name]
+}
+
+// enlist adds a tally to the next batch.
+func (l *link) enlist(t *tally) {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	l.listed = append(l.listed, t)
+	signal(l.due)
+}
+
+// nextBatch takes all unsent lines. Outcomes come first, because a question may depend on them.
+func (l *link) nextBatch() (batch []byte, outcomes int64) {
+	l.mutex.Lock()
+	listed, questions := l.listed, l.unsent
+	l.listed, l.unsent = nil, nil
+	l.mutex.Unlock()
+	for _, t := range listed {
+		var calls int64
+		batch, calls = t.drain(batch)
+		outcomes += calls
+	}
+	return append(batch, questions...), outcomes
+}
+
+func (l *link) fellBack(service string, answered bool) {
+	t := l.tally(service)
+	t.update(func() {
+		if t.fallbacks++; answered {
+			t.answered++
+		}
+	})
+}
+
+func (l *link) flush() bool {
+	return l.ask(context.Background(), nil, "sync\n") != nil
+}
+
+func (l *link) close() {
+	l.flush()
+	l.stop()
+}
+
+func (l *link) counters() Counters {
+	return Counters{Unguarded: l.unguarded.Load(), OutcomesLost: l.outcomesLost.Load()}
+}
+
+// logError logs why the agent does not guard a service, at most once a minute.
+func (l *link) logError(service, reason string) {
+	l.mutex.Lock()
+	isDue := now()-l.lastError > time.Minute
+	if isDue {
+		l.lastError = now()
+	}
+	l.mutex.Unlock()
+	if isDue {
+		l.logger().Warn("breakerd does not guard this service", "service", service, "reason", reason)
+	}
+}
+
+func (l *link) logger() *slog.Logger {
+	return cmp.Or(l.options.Logger, slog.Default())
+}
+
+func signal(wake chan struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
+func sleep(ctx context.Context, duration time.Duration) {
+	if duration > 0 {
+		timer := time.NewTimer(duration)
+		defer timer.Stop()
+		select {
+		case <-ctx.Done():
+		case <-timer.C:
+		}
+	}
+}

@@ -1,0 +1,225 @@
+package breakerd
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Permit allows one call. Report its outcome, on every path.
+//
+// A permit that is acquired with the context of a related one borrows its grant, so that the call takes one probe or
+// slot and counts once. The borrower reports a failure at once. It hands any other outcome back, because the lender
+// may still find that the call has failed.
+type Permit struct {
+	parent    context.Context
+	service   *Service
+	enclosing *Permit // The nearest permit around this one, of any service.
+	outer     *Permit // The nearest related one.
+	own       grant
+	terms     *terms
+	began     time.Duration
+	borrows   bool
+
+	mutex sync.Mutex
+	held
+	isLent, hasInnerFailure, hasEnded bool
+}
+
+// held is what a permit lends.
+type held struct {
+	grant   *grant // Nil once it is used up.
+	pending *ended // The outcome of the last inner call, not yet reported.
+	sampled int64  // The share that selected a call whose grant was returned unused.
+}
+
+// grant is the right to report one call.
+type grant struct {
+	service string
+	terms   *terms
+	ledger  ledger
+	began   time.Duration // Zero if the call is not timed.
+	isUsed  atomic.Bool
+}
+
+// ledger receives the outcomes of one service.
+type ledger interface {
+	report(terms *terms, call ended)
+	isCurrent(terms *terms) bool
+}
+
+// ended is a finished call.
+type ended struct {
+	Outcome
+	took time.Duration // Zero if the call was not timed.
+}
+
+// Acquire returns a permit for one call, a [*RejectedError], or the error of a context that has ended.
+func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	p := &Permit{parent: ctx, service: s}
+	p.enclosing, _ = ctx.Value(permitKey{}).(*Permit)
+	p.borrow()
+	if g := p.grant; g != nil && g.covers(p.service.name, p.pending) {
+		p.terms, p.pending = g.terms, nil
+		if g.began != 0 {
+			p.began = now()
+		}
+		return p, nil
+	} else if g != nil {
+		if p.pending == nil && g.terms.isPermit {
+			p.sampled = g.terms.share
+		}
+		g.settle(p.pending)
+		p.grant, p.pending = nil, nil
+	}
+	if err := s.agent.acquire(ctx, p.service, p.sampled, &p.own); err != nil {
+		p.hasInnerFailure = true
+		p.Report(Outcome{Result: Cancelled})
+		return nil, err
+	}
+	p.own.service = p.service.name
+	p.held, p.terms, p.began = held{grant: &p.own}, p.own.terms, p.own.began
+	if p.borrows {
+		p.outer.mutex.Lock()
+		p.outer.held = held{grant: &p.own}
+		p.outer.mutex.Unlock()
+	}
+	return p, nil
+}
+
+// borrow finds the nearest related permit, and takes what it holds unless a concurrent call has done so.
+func (p *Permit) borrow() {
+	for outer := p.enclosing; outer != nil && p.outer == nil; outer = outer.enclosing {
+		isDeeper := isBelow(outer.service.name, p.service.name)
+		if outer.service.agent != p.service.agent || !isDeeper && !isBelow(p.service.name, outer.service.name) {
+			continue
+		}
+		outer.mutex.Lock()
+		if !outer.hasEnded {
+			p.outer, p.borrows = outer, !outer.isLent
+		}
+		if p.borrows {
+			p.held, outer.isLent = outer.held, true
+			if isDeeper {
+				p.service = outer.service // An outcome counts for a service and its ancestors.
+			}
+		}
+		outer.mutex.Unlock()
+	}
+}
+
+// Report ends the call. Only the first report counts.
+func (p *Permit) Report(outcome Outcome) {
+	call := ended{Outcome: outcome}
+	if p.began != 0 {
+		call.took = max(now()-p.began, 1)
+	}
+	p.mutex.Lock()
+	own, hasEnded, hasInnerFailure := p.held, p.hasEnded, p.hasInnerFailure
+	if !call.isFailure() || hasInnerFailure {
+		switch {
+		case p.isLent:
+			own.grant = nil // The inner call outlives this one, as a response body does, and reports when it ends.
+		case own.pending != nil:
+			call = *own.pending
+		case hasInnerFailure:
+			call = ended{Outcome: Outcome{Result: Cancelled}}
+		}
+	}
+	p.hasEnded = true
+	p.mutex.Unlock()
+	if hasEnded || p.outer != nil && p.outer.takeBack(p.borrows, own, call, hasInnerFailure) {
+		return
+	}
+	own.grant.settle(&call)
+}
+
+// takeBack records the end of an inner call, and returns whether this permit will report it.
+func (p *Permit) takeBack(wasLent bool, inner held, call ended, hasInnerFailure bool) bool {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	p.hasInnerFailure = p.hasInnerFailure || hasInnerFailure || call.isFailure()
+	if !wasLent || p.hasEnded {
+		return false
+	}
+	p.isLent = false
+	switch {
+	case call.isFailure():
+		p.held = held{}
+		return false
+	case call.Result != Cancelled:
+		p.held = held{grant: inner.grant, pending: &call}
+	case inner.grant != p.grant:
+		p.held = held{grant: inner.grant, sampled: inner.sampled}
+	}
+	return true
+}
+
+// Context returns the context for the call. Guards that receive it share this permit.
+func (p *Permit) Context() context.Context {
+	return (*permitContext)(p)
+}
+
+// Timeout returns the policy's timeout for the call, or zero if it has none.
+func (p *Permit) Timeout() time.Duration {
+	return p.terms.timeout
+}
+
+// MayRetry returns false while retries could overload the service.
+func (p *Permit) MayRetry() bool {
+	return p.terms.mayRetry
+}
+
+// covers returns whether the grant allows an inner call. After an earlier inner call, only the permit of a recovering
+// service does, because a second one might be rejected halfway through the outer call.
+func (g *grant) covers(service string, earlier *ended) bool {
+	if earlier != nil && (!g.terms.isPermit || g.terms.mayRetry || earlier.Result == Abandoned) {
+		return false
+	}
+	return g.service == service && (g.terms.isPermit || g.ledger.isCurrent(g.terms))
+}
+
+// settle reports a call, or returns the grant unused.
+func (g *grant) settle(call *ended) {
+	switch {
+	case g == nil || g.isUsed.Swap(true):
+	case call == nil:
+		g.ledger.report(g.terms, ended{Outcome: Outcome{Result: Cancelled}})
+	default:
+		g.ledger.report(g.terms, *call)
+	}
+}
+
+// isBelow returns whether a name is the ancestor itself or one of its descendants.
+func isBelow(name, ancestor string) bool {
+	rest, found := strings.CutPrefix(name, ancestor)
+	return found && (rest == "" || rest[0] == '/')
+}
+
+type permitKey struct{}
+
+// permitContext makes a permit its own context, which saves an allocation.
+type permitContext Permit
+
+func (c *permitContext) Deadline() (time.Time, bool) { return c.parent.Deadline() }
+func (c *permitContext) Done() <-chan struct{}       { return c.parent.Done() }
+func (c *permitContext) Err() error                  { return c.parent.Err() }
+
+func (c *permitContext) Value(key any) any {
+	if _, ok := key.(permitKey); ok {
+		return (*Permit)(c)
+	}
+	return c.parent.Value(key)
+}
+
+var epoch = time.Now().Add(-time.Hour)
+
+// now reads the monotonic clock. The result is never zero.
+func now() time.Duration {
+	return time.Since(epoch)
+}

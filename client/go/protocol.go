@@ -1,0 +1,121 @@
+package breakerd
+
+// The line protocol, as agent/docs/lines.md specifies it.
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+)
+
+const (
+	hello    = "BRKD\x02\x80\x02\x80"
+	allCalls = 1_000_000 // Shares are in parts per million.
+)
+
+// terms say how a call is made and reported. They come from a decision or from a permit.
+type terms struct {
+	ticket   string
+	share    int64
+	timeout  time.Duration
+	mayRetry bool
+	isPermit bool
+}
+
+// decision is the copy of the agent's decision for one service.
+type decision struct {
+	terms
+	permits   string // "none", "tracking" or "required".
+	timesAll  bool
+	rejection RejectedError
+	received  time.Duration
+}
+
+// fields are the values of a line from the agent.
+type fields []string
+
+func (f fields) text(index int) string {
+	if index < len(f) {
+		return f[index]
+	}
+	return ""
+}
+
+func (f fields) number(index int) int64 {
+	number, _ := strconv.ParseInt(f.text(index), 10, 64)
+	return number
+}
+
+func (f fields) duration(index int) time.Duration {
+	return time.Duration(f.number(index)) * time.Microsecond
+}
+
+// terms reads the fields that "decision" and "granted" share.
+func (f fields) terms() terms {
+	return terms{ticket: f.text(2), share: f.number(3), timeout: f.duration(4), mayRetry: f.text(5) == "1"}
+}
+
+func (f fields) rejection(from int) RejectedError {
+	return RejectedError{
+		Service: f.text(from), State: f.text(from + 1), Code: f.text(from + 2), Evidence: f.text(from + 3),
+		RetryAfter: f.duration(from + 4), Reason: f.text(from + 5),
+	}
+}
+
+func (f fields) decision() *decision {
+	return &decision{terms: f.terms(), permits: f.text(6), timesAll: f.text(7) == "1", rejection: f.rejection(8), received: now()}
+}
+
+// reject returns the error for a call that the decision does not allow.
+func (d *decision) reject() *RejectedError {
+	rejection := d.rejection
+	rejection.RetryAfter = max(rejection.RetryAfter-(now()-d.received), 0)
+	return &rejection
+}
+
+func checkGreeting(greeting [8]byte) error {
+	switch string(greeting[:4]) + string(greeting[6:]) {
+	case "BRKD\x00\x00":
+		return nil
+	case "BRKD\x01\x00":
+		return errors.New("the agent is too old for this library; upgrade it")
+	case "BRKD\x02\x00":
+		return errors.New("the agent has reached its limit of connections; use one client per process")
+	default:
+		return errors.New("the socket does not belong to a breakerd agent")
+	}
+}
+
+func appendReport(lines []byte, service, ticket string, call ended) []byte {
+	origin := "service"
+	if call.OwnFault {
+		origin = "host"
+	}
+	return fmt.Appendf(lines, "report\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+		service, ticket, wireName(string(call.Result)), micros(call.took), wireText(call.Kind, 64), origin, micros(call.RetryAfter))
+}
+
+// micros formats a duration, which is absent if it is zero.
+func micros(duration time.Duration) string {
+	if duration <= 0 {
+		return ""
+	}
+	return strconv.FormatInt(duration.Microseconds(), 10)
+}
+
+// wireName makes a name fit into a line. A name that it changes is invalid, and stays so.
+func wireName(name string) string {
+	return wireText(name, 256)
+}
+
+func wireText(text string, bytesMax int) string {
+	return strings.Map(func(letter rune) rune {
+		if unicode.IsControl(letter) {
+			return ' '
+		}
+		return letter
+	}, text[:min(len(text), bytesMax)])
+}

@@ -1,0 +1,164 @@
+package breakerd
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	timedMax = 32     // Calls of a batch that are timed, and durations in one line.
+	linesMax = 16_384 // Unsent lines of all services.
+)
+
+// tally holds the decision for one service, and what has happened since the last batch.
+type tally struct {
+	link     *link
+	name     string
+	decision atomic.Pointer[decision]
+	timeout  atomic.Int64 // The last known timeout, which still applies without an agent.
+	allowed  atomic.Int64
+
+	mutex                         sync.Mutex
+	isListed                      bool // Whether it is in the next batch.
+	hasEndedPermit                bool // The decision may not show the result of a probe yet.
+	credit                        int64
+	rejected, fallbacks, answered int64
+	inFlight                      int64
+	lastTook, lastEnded           time.Duration // Of the last timed success.
+	// The current run of successes.
+	ticket    string
+	successes int64
+	durations []string
+	// The lines of earlier calls, in order, because consecutive failures matter.
+	lines                []byte
+	lineCount, callCount int64
+}
+
+// allow counts a call that needs no permit. Reading the clock costs more than the rest, so only a sample is timed.
+func (t *tally) allow(terms *terms, timesAll bool, into *grant) {
+	calls := t.allowed.Add(1)
+	if calls == 1 {
+		t.update(func() {})
+	}
+	into.terms, into.ledger = terms, t
+	if calls <= timedMax || timesAll {
+		into.began = now()
+	}
+}
+
+// selects returns whether a call is within the share, and whether it must ask the agent although the share is zero.
+func (t *tally) selects(share int64) (isSelected, mustAsk bool) {
+	t.update(func() {
+		t.credit = t.credit%allCalls + share
+		isSelected, mustAsk = t.credit >= allCalls, share == 0 && t.hasEndedPermit
+		t.hasEndedPermit = false
+		if !isSelected && !mustAsk {
+			t.rejected++
+		}
+	})
+	return isSelected, mustAsk
+}
+
+func (t *tally) isCurrent(terms *terms) bool {
+	current := t.decision.Load()
+	return current == nil || current.ticket == terms.ticket
+}
+
+func (t *tally) report(terms *terms, call ended) {
+	t.mutex.Lock()
+	if terms.isPermit {
+		t.hasEndedPermit = true
+	} else {
+		t.inFlight--
+	}
+	if call.Result == Success && call.took != 0 {
+		t.lastTook, t.lastEnded = call.took, now()
+	} else if call.Result == Abandoned && t.isHedged(call.took) {
+		call.Result = Cancelled
+	}
+	if call.Result == Success && !terms.isPermit {
+		t.succeeded(terms.ticket, call.took)
+	} else {
+		t.endRun()
+		if t.reserveLine(1, terms.isPermit) {
+			t.lines = appendReport(t.lines, t.name, terms.ticket, call)
+		}
+	}
+	t.list()
+	t.mutex.Unlock()
+	if terms.isPermit || call.isFailure() || call.Result == Abandoned {
+		signal(t.link.urgent)
+	}
+}
+
+// isHedged returns whether a call was dropped right after its start, or right after a later call was answered. Each
+// answer excuses one call.
+func (t *tally) isHedged(took time.Duration) bool {
+	if took < 5*time.Millisecond {
+		return true
+	}
+	isLoser := now()-t.lastEnded < time.Millisecond && t.lastTook < took
+	t.lastEnded = 0
+	return isLoser
+}
+
+func (t *tally) succeeded(ticket string, took time.Duration) {
+	if ticket != t.ticket || took != 0 && len(t.durations) == timedMax {
+		t.endRun()
+		t.ticket = ticket
+	}
+	t.successes++
+	if took != 0 {
+		t.durations = append(t.durations, micros(took))
+	}
+}
+
+func (t *tally) endRun() {
+	if t.successes > 0 && t.reserveLine(t.successes, false) {
+		t.lines = fmt.Appendf(t.lines, "succeeded\t%s\t%s\t%d\t%s\n", t.name, t.ticket, t.successes, strings.Join(t.durations, ","))
+	}
+	t.successes, t.durations = 0, t.durations[:0]
+}
+
+// reserveLine returns whether there is room for a line. A permit always has room, because the agent limits permits.
+func (t *tally) reserveLine(calls int64, isPermit bool) bool {
+	if t.link.unsentLines.Load() >= linesMax && !isPermit {
+		t.link.outcomesLost.Add(calls)
+		return false
+	}
+	t.link.unsentLines.Add(1)
+	t.lineCount, t.callCount = t.lineCount+1, t.callCount+calls
+	return true
+}
+
+// update changes counts, which the next batch sends.
+func (t *tally) update(change func()) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	change()
+	t.list()
+}
+
+func (t *tally) list() {
+	if !t.isListed {
+		t.isListed = true
+		t.link.enlist(t)
+	}
+}
+
+// drain appends the tally's lines to a batch, and returns the number of outcomes in them.
+func (t *tally) drain(batch []byte) ([]byte, int64) {
+	t.mutex.Lock()
+	defer t.mutex.Unlock()
+	t.endRun()
+	allowed, calls := t.allowed.Swap(0), t.callCount
+	t.inFlight += allowed
+	batch = fmt.Appendf(batch, "used\t%s\t%d\t%d\t%d\t%d\t%d\n", t.name, allowed, t.rejected, t.inFlight, t.fallbacks, t.answered)
+	batch = append(batch, t.lines...)
+	t.link.unsentLines.Add(-t.lineCount)
+	t.isListed, t.lines, t.lineCount, t.callCount, t.rejected, t.fallbacks, t.answered = false, nil, 0, 0, 0, 0, 0
+	return batch, calls
+}

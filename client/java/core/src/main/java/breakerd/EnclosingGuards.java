@@ -1,0 +1,44 @@
+package breakerd;
+
+import java.util.concurrent.Executor;
+
+/** The guards around the running code. Carry them to another thread, so that guards there share their permit. */
+public final class EnclosingGuards {
+  private static final ThreadLocal<Permit> INNERMOST = new ThreadLocal<>();
+
+  private final Permit permit = innermost();
+
+  private EnclosingGuards() {}
+
+  /** Returns the guards around this thread's running code. */
+  public static EnclosingGuards current() {
+    return new EnclosingGuards();
+  }
+
+  /** Runs code inside these guards. */
+  public <T, E extends Throwable> T run(Action<T, E> code) throws E {
+    return within(permit, code);
+  }
+
+  /** Returns an executor whose tasks run inside these guards. */
+  public Executor around(Executor executor) {
+    return task -> executor.execute(() -> run(() -> {
+      task.run();
+      return null;
+    }));
+  }
+
+  static Permit innermost() {
+    return INNERMOST.get();
+  }
+
+  static <T, E extends Throwable> T within(Permit permit, Action<T, E> code) throws E {
+    Permit before = INNERMOST.get();
+    INNERMOST.set(permit);
+    try {
+      return code.run();
+    } finally {
+      INNERMOST.set(before);
+    }
+  }
+}

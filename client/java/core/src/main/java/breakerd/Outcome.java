@@ -1,0 +1,83 @@
+package breakerd;
+
+import java.time.Duration;
+import java.time.Instant;
+import java.time.format.DateTimeFormatter;
+import java.time.format.DateTimeParseException;
+import java.util.List;
+import java.util.Objects;
+import java.util.function.UnaryOperator;
+
+/**
+ * The report of a call.
+ *
+ * @param result how the call ended
+ * @param kind names a failure, such as {@code connect} or {@code http_503}; may be empty
+ * @param ownFault marks a failure of this host, such as a missing route, which other hosts do not count
+ * @param retryAfter the wait that the service asked for, or zero
+ * @param classes the class names that a policy's {@code exceptions} and {@code ignore} lists may match
+ */
+public record Outcome(Result result, String kind, boolean ownFault, Duration retryAfter, List<String> classes) {
+  public static final Outcome SUCCESS = of(Result.SUCCESS, "");
+  public static final Outcome TIMEOUT = of(Result.TIMEOUT, "");
+  public static final Outcome IGNORED = of(Result.IGNORED, "");
+  public static final Outcome CANCELLED = of(Result.CANCELLED, "");
+  public static final Outcome ABANDONED = of(Result.ABANDONED, "");
+
+  /** How a call ended. */
+  public enum Result {
+    SUCCESS,
+    FAILURE,
+    TIMEOUT,
+    THROTTLED,
+    /** The outcome says nothing about the service's health. */
+    IGNORED,
+    /** The call was not made. */
+    CANCELLED,
+    /** The caller stopped waiting. The agent decides whether that is a timeout. */
+    ABANDONED
+  }
+
+  /** Returns an outcome with only a result and a kind. */
+  public static Outcome of(Result result, String kind) {
+    return new Outcome(result, kind, false, Duration.ZERO, List.of());
+  }
+
+  /** Classifies an exception by the innermost of its causes that has a meaning. */
+  public static Outcome ofException(Throwable error) {
+    return Classifier.ofException(error);
+  }
+
+  /** Classifies an HTTP response. {@code header} returns the value of a header, or null. */
+  public static Outcome ofStatus(int status, UnaryOperator<String> header) {
+    if (status < 500 && status != 429) {
+      return status < 400 ? SUCCESS : IGNORED;
+    }
+    Duration wait = status == 429 || status == 503 ? waitIn(header) : Duration.ZERO;
+    return new Outcome(status == 429 ? Result.THROTTLED : Result.FAILURE, "http_" + status, false, wait, List.of());
+  }
+
+  /** Returns whether the outcome counts against the service. */
+  public boolean isFailure() {
+    return result == Result.FAILURE || result == Result.TIMEOUT || result == Result.THROTTLED;
+  }
+
+  /** Reads Retry-After as seconds or as a date. A date counts from the response's own, because clocks differ. */
+  private static Duration waitIn(UnaryOperator<String> header) {
+    String value = Objects.requireNonNullElse(header.apply("Retry-After"), "").strip();
+    if (value.matches("\\d{1,9}(\\.\\d+)?")) {
+      return Duration.ofMillis((long) (Double.parseDouble(value) * 1000));
+    }
+    Instant from = date(header.apply("Date"), Instant.now());
+    Duration wait = Duration.between(from, date(value, from));
+    return wait.isNegative() ? Duration.ZERO : wait;
+  }
+
+  private static Instant date(String text, Instant otherwise) {
+    try {
+      return text == null || text.isEmpty() ? otherwise : DateTimeFormatter.RFC_1123_DATE_TIME.parse(text, Instant::from);
+    } catch (DateTimeParseException invalid) {
+      return otherwise;
+    }
+  }
+}

@@ -1,0 +1,160 @@
+package breakerd;
+
+import breakerd.Grant.Ended;
+import breakerd.Protocol.Terms;
+import java.time.Duration;
+import java.util.Objects;
+import java.util.Optional;
+
+/**
+ * Allows one call. Report its outcome, on every path.
+ *
+ * <p>A permit that is acquired inside a related one borrows its grant, so that the call takes one probe or slot and
+ * counts once. The borrower reports a failure at once. It hands any other outcome back, because the lender may still
+ * find that the call has failed.
+ */
+public final class Permit {
+  /** How long a drill delays the call. */
+  long waitNanos;
+
+  private Service service;
+
+  /** The nearest permit around this one, of any service, and the nearest related one. */
+  private Permit enclosing;
+
+  private Permit outer;
+  private Terms terms;
+  private long began;
+  private boolean borrows;
+  private boolean isLent;
+  private boolean hasInnerFailure;
+  private boolean hasEnded;
+
+  // What a permit lends: its grant, the unreported outcome of the last inner call, and the share that selected a call
+  // whose grant was returned unused.
+  private Grant grant;
+  private Ended pending;
+  private long sampled;
+
+  Permit(Service service) {
+    this.service = service;
+    enclosing = EnclosingGuards.innermost();
+    borrow();
+    if (grant != null && grant.covers(this.service.name, pending)) {
+      began = grant.began == 0 ? 0 : System.nanoTime();
+    } else {
+      replaceGrant();
+    }
+    pending = null;
+    terms = grant.terms;
+  }
+
+  /** Runs the call on this thread. Guards inside it share this permit. */
+  public <T, E extends Throwable> T run(Action<T, E> call) throws E {
+    return EnclosingGuards.within(this, call);
+  }
+
+  /** Returns the policy's timeout for the call, if it sets one. */
+  public Optional<Duration> timeout() {
+    return terms.timeoutNanos() == 0 ? Optional.empty() : Optional.of(Duration.ofNanos(terms.timeoutNanos()));
+  }
+
+  /** Returns false while retries could overload the service. */
+  public boolean mayRetry() {
+    return terms.mayRetry();
+  }
+
+  /** Ends the call. Only the first report counts. */
+  public void report(Outcome outcome) {
+    Ended call = new Ended(outcome, began == 0 ? 0 : Math.max(System.nanoTime() - began, 1));
+    Grant held;
+    synchronized (this) {
+      if (hasEnded) {
+        return;
+      }
+      hasEnded = true;
+      held = grant;
+      if (isLent && (!outcome.isFailure() || hasInnerFailure)) {
+        // The inner call outlives this one, as a response body does, and reports when it ends.
+        held = null;
+      } else if (hasInnerFailure || pending != null && !outcome.isFailure()) {
+        call = Objects.requireNonNullElse(pending, Ended.UNUSED);
+      }
+    }
+    if ((outer == null || !outer.takeBack(this, held, call)) && held != null) {
+      held.settle(call);
+    }
+    // Otherwise each call that schedules the next one would keep all earlier ones in memory.
+    enclosing = null;
+    outer = null;
+  }
+
+  /** Finds the nearest related permit, and takes what it holds unless a concurrent call has done so. */
+  private void borrow() {
+    for (Permit other = enclosing; other != null && outer == null; other = other.enclosing) {
+      boolean isDeeper = isBelow(other.service.name, service.name);
+      if (other.service.agent == service.agent && (isDeeper || isBelow(service.name, other.service.name))) {
+        synchronized (other) {
+          outer = other.hasEnded ? null : other;
+          borrows = !other.hasEnded && !other.isLent;
+          if (borrows) {
+            other.isLent = true;
+            hold(other.grant, other.pending, other.sampled);
+            // An outcome counts for a service and its ancestors.
+            service = isDeeper ? other.service : service;
+          }
+        }
+      }
+    }
+  }
+
+  private void replaceGrant() {
+    if (grant != null) {
+      grant.settle(Objects.requireNonNullElse(pending, Ended.UNUSED));
+      hold(null, null, grant.terms.isPermit() && pending == null ? grant.terms.share() : 0);
+    }
+    try {
+      hold(service.agent.acquire(service, sampled), null, 0);
+    } catch (RejectedException rejected) {
+      hasInnerFailure = true;
+      report(Outcome.CANCELLED);
+      throw rejected;
+    }
+    began = grant.began;
+    waitNanos = grant.waitNanos;
+    if (borrows) {
+      synchronized (outer) {
+        outer.hold(grant, null, 0);
+      }
+    }
+  }
+
+  /** Records the end of an inner call, and returns whether this permit will report it. */
+  private synchronized boolean takeBack(Permit inner, Grant returned, Ended call) {
+    boolean hasFailed = call.outcome().isFailure();
+    hasInnerFailure |= inner.hasInnerFailure || hasFailed;
+    if (!inner.borrows || hasEnded) {
+      return false;
+    }
+    isLent = false;
+    if (hasFailed) {
+      hold(null, null, 0);
+    } else if (call.outcome().result() != Outcome.Result.CANCELLED) {
+      hold(returned, call, 0);
+    } else if (returned != grant) {
+      hold(returned, null, inner.sampled);
+    }
+    return !hasFailed;
+  }
+
+  private void hold(Grant held, Ended unreported, long share) {
+    grant = held;
+    pending = unreported;
+    sampled = share;
+  }
+
+  /** Returns whether a name is the ancestor itself or one of its descendants. */
+  static boolean isBelow(String name, String ancestor) {
+    return name.startsWith(ancestor) && (name.length() == ancestor.length() || name.charAt(ancestor.length()) == '/');
+  }
+}

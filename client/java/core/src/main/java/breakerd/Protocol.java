@@ -1,0 +1,99 @@
+package breakerd;
+
+import java.io.Serializable;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.util.Locale;
+
+/** The line protocol, as agent/docs/lines.md specifies it. */
+final class Protocol {
+  static final byte[] HELLO = "BRKD\2\200\2\200".getBytes(StandardCharsets.ISO_8859_1);
+
+  /** Shares are in parts per million. */
+  static final long ALL_CALLS = 1_000_000;
+
+  private Protocol() {}
+
+  /** How a call is made and reported. The terms come from a decision or from a permit. */
+  record Terms(String ticket, long share, long timeoutNanos, boolean mayRetry, boolean isPermit) {
+    static Terms unguarded(long timeoutNanos) {
+      return new Terms("", 0, timeoutNanos, true, false);
+    }
+  }
+
+  /** Why calls are rejected. {@code retryAfter} is null if it is unknown. */
+  record Rejection(String service, String state, String code, String evidence, Duration retryAfter, String reason)
+      implements Serializable {}
+
+  /** The copy of the agent's decision for one service. {@code permits} is none, tracking or required. */
+  record Decision(Terms terms, String permits, boolean timesAll, Rejection rejection, long received) {
+    RejectedException reject(String code, String reason) {
+      Duration wait = rejection.retryAfter();
+      wait = wait == null ? null : Duration.ofNanos(Math.max(wait.toNanos() - (System.nanoTime() - received), 0));
+      return new RejectedException(
+          new Rejection(rejection.service(), rejection.state(), code, rejection.evidence(), wait, reason), 0);
+    }
+  }
+
+  /** A line from the agent. */
+  record Line(String... fields) {
+    static final Line NONE = new Line();
+
+    String text(int index) {
+      return index < fields.length ? fields[index] : "";
+    }
+
+    long number(int index) {
+      return text(index).isEmpty() ? 0 : Long.parseLong(text(index));
+    }
+
+    /** Reads the fields that {@code decision} and {@code granted} share. */
+    Terms terms() {
+      return new Terms(text(2), number(3), 1000 * number(4), number(5) == 1, text(0).equals("granted"));
+    }
+
+    Rejection rejection(int from) {
+      Duration wait = text(from + 4).isEmpty() ? null : Duration.of(number(from + 4), ChronoUnit.MICROS);
+      return new Rejection(text(from), text(from + 1), text(from + 2), text(from + 3), wait, text(from + 5));
+    }
+
+    Decision decision() {
+      return new Decision(terms(), text(6), number(7) == 1, rejection(8), System.nanoTime());
+    }
+  }
+
+  /** Returns why a greeting is no welcome, or null. */
+  static String refusalIn(byte[] greeting) {
+    return switch (new String(greeting, 0, 4, StandardCharsets.ISO_8859_1).equals("BRKD") ? greeting[6] : -1) {
+      case 0 -> null;
+      case 1 -> "the agent is too old for this library; upgrade it";
+      case 2 -> "the agent has reached its limit of connections; use one client per process";
+      default -> "the socket does not belong to a breakerd agent";
+    };
+  }
+
+  static String report(String service, String ticket, Outcome outcome, long tookNanos) {
+    long waitMicros = 1000 * outcome.retryAfter().toMillis();
+    return line("report", service, ticket, outcome.result().name().toLowerCase(Locale.ROOT),
+        tookNanos > 0 ? tookNanos / 1000 : "", text(outcome.kind(), 256), outcome.ownFault() ? "host" : "service",
+        waitMicros > 0 ? waitMicros : "", text(String.join(",", outcome.classes()), 1024));
+  }
+
+  static String line(String verb, Object... fields) {
+    StringBuilder line = new StringBuilder(verb);
+    for (Object field : fields) {
+      line.append('\t').append(field);
+    }
+    return line.append('\n').toString();
+  }
+
+  /** Makes a text fit into a line. A name that it changes is invalid, and stays so. */
+  static String text(String text, int lengthMax) {
+    char[] letters = text.substring(0, Math.min(text.length(), lengthMax)).toCharArray();
+    for (int index = 0; index < letters.length; index++) {
+      letters[index] = Character.isISOControl(letters[index]) ? ' ' : letters[index];
+    }
+    return new String(letters);
+  }
+}

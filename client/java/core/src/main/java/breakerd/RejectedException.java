@@ -1,0 +1,50 @@
+package breakerd;
+
+import java.time.Duration;
+import java.util.Optional;
+
+/** A breaker has rejected the call, so it was not made. */
+public final class RejectedException extends RuntimeException {
+  private static final long serialVersionUID = 1L;
+
+  /** How long a drill delays the rejection. */
+  final long waitNanos;
+
+  private final Protocol.Rejection rejection;
+
+  RejectedException(Protocol.Rejection rejection, long waitNanos) {
+    super("calls to " + rejection.service() + " are rejected: " + rejection.reason());
+    this.rejection = rejection;
+    this.waitNanos = waitNanos;
+  }
+
+  /** Returns the service whose breaker rejected the call: the one called, or an ancestor. */
+  public String service() {
+    return rejection.service();
+  }
+
+  /** Returns the state of that breaker, such as {@code open}, {@code half_open} or {@code ramping}. */
+  public String state() {
+    return rejection.state();
+  }
+
+  /** Returns the code of the reason, such as {@code failure_rate}. */
+  public String code() {
+    return rejection.code();
+  }
+
+  /** Returns the reason for people. */
+  public String reason() {
+    return rejection.reason();
+  }
+
+  /** Returns {@code own}, {@code operator}, {@code cluster} or {@code hearsay}. */
+  public String evidence() {
+    return rejection.evidence();
+  }
+
+  /** Returns the time from the rejection until the call may be retried, if known. */
+  public Optional<Duration> retryAfter() {
+    return Optional.ofNullable(rejection.retryAfter());
+  }
+}

@@ -1,0 +1,38 @@
+package example;
+
+import breakerd.BreakerClient;
+import breakerd.spring.BreakerInterceptor;
+import breakerd.spring.Guarded;
+import org.springframework.beans.factory.annotation.Value;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.client.RestClient;
+
+/** Serves {@code /price} with the answer of {@code $PAYMENTS_URL}, or with a fallback. */
+@SpringBootApplication
+@RestController
+public class Shop {
+  private final RestClient payments;
+
+  Shop(BreakerClient client, @Value("${PAYMENTS_URL}") String url) {
+    // The interceptor shares the permit of the annotated method, so each call counts once.
+    BreakerInterceptor breaker = new BreakerInterceptor(client, request -> "payments");
+    payments = RestClient.builder().baseUrl(url).requestInterceptor(breaker).build();
+  }
+
+  public static void main(String[] arguments) {
+    SpringApplication.run(Shop.class, arguments);
+  }
+
+  @GetMapping("/price")
+  @Guarded(service = "payments", fallback = "priceLater")
+  public String price() {
+    return "price: " + payments.get().retrieve().body(String.class);
+  }
+
+  String priceLater(Exception cause) {
+    return "fallback: " + cause.getMessage() + "\n";
+  }
+}

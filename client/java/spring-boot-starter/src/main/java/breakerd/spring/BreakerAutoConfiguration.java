@@ -1,0 +1,43 @@
+package breakerd.spring;
+
+import breakerd.BreakerClient;
+import java.nio.file.Path;
+import java.time.Duration;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.boot.autoconfigure.AutoConfiguration;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
+import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.context.properties.bind.Binder;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Configuration;
+import org.springframework.core.env.Environment;
+
+/** Provides a client from the properties under {@code breakerd}, and enables {@link Guarded}. */
+@AutoConfiguration
+public class BreakerAutoConfiguration {
+  @Bean
+  @ConditionalOnMissingBean
+  BreakerClient breakerClient(Environment environment) {
+    Binder properties = Binder.get(environment);
+    String socket = properties.bind("breakerd.socket", String.class).orElse("");
+    return BreakerClient.create(new BreakerClient.Options(
+        socket.isEmpty() ? null : Path.of(socket),
+        properties.bind("breakerd.deadline", Duration.class).orElse(null),
+        properties.bind("breakerd.service-name", String.class).orElse(null)));
+  }
+
+  @Bean
+  static GuardedPostProcessor breakerGuardedPostProcessor(ObjectProvider<BreakerClient> client, Environment environment) {
+    return new GuardedPostProcessor(new GuardedAdvice(client, environment));
+  }
+
+  @Configuration(proxyBeanMethods = false)
+  @ConditionalOnClass(name = "org.springframework.http.client.ClientHttpRequestInterceptor")
+  static class Http {
+    @Bean
+    @ConditionalOnMissingBean
+    BreakerInterceptor breakerInterceptor(BreakerClient client) {
+      return new BreakerInterceptor(client);
+    }
+  }
+}

@@ -1,0 +1,25 @@
+package breakerd.spring;
+
+import java.lang.annotation.Documented;
+import java.lang.annotation.ElementType;
+import java.lang.annotation.Retention;
+import java.lang.annotation.RetentionPolicy;
+import java.lang.annotation.Target;
+
+/**
+ * Treats each call of a bean's method as a call to a service. A method that returns a {@code CompletionStage} or a
+ * {@code CompletableFuture} ends when that completes. Calls from within the same bean are not guarded.
+ */
+@Documented
+@Retention(RetentionPolicy.RUNTIME)
+@Target(ElementType.METHOD)
+public @interface Guarded {
+  /** The name of the service. It may contain {@code ${...}} placeholders. */
+  String service();
+
+  /**
+   * The method of the same bean that provides the result if the call is rejected or fails. It has the same parameters,
+   * optionally followed by an exception. Of several such methods, the one with the closest exception type is called.
+   */
+  String fallback() default "";
+}

@@ -1,0 +1,131 @@
+package breakerd.spring;
+
+import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
+
+import breakerd.BreakerClient;
+import breakerd.FakeBreakerClient;
+import breakerd.Outcome;
+import breakerd.Outcome.Result;
+import breakerd.RejectedException;
+import java.io.IOException;
+import java.net.URI;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import org.junit.jupiter.api.Test;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.test.context.FilteredClassLoader;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.http.HttpHeaders;
+import org.springframework.http.HttpStatusCode;
+import org.springframework.http.ResponseEntity;
+import org.springframework.web.client.HttpClientErrorException;
+
+class GuardedTest {
+  private final FakeBreakerClient fake = new FakeBreakerClient();
+  private final ApplicationContextRunner plain =
+      new ApplicationContextRunner().withConfiguration(AutoConfigurations.of(BreakerAutoConfiguration.class));
+  private final ApplicationContextRunner runner =
+      plain.withBean(BreakerClient.class, () -> fake).withBean(Payments.class).withPropertyValues("name=pay");
+
+  static class Payments {
+    @Guarded(service = "${name}", fallback = "later")
+    public String charge(int cents, Exception error) throws Exception {
+      if (error != null) {
+        throw error;
+      }
+      return "charged " + cents;
+    }
+
+    @Guarded(service = "pay", fallback = "refundLater")
+    public CompletableFuture<String> refund(CompletableFuture<String> result) {
+      return result;
+    }
+
+    @Guarded(service = "pay")
+    public ResponseEntity<String> status(int status) {
+      return ResponseEntity.status(status).header("Retry-After", "7").build();
+    }
+
+    private String later(int cents, Exception error, RuntimeException cause) {
+      return "failed " + cents;
+    }
+
+    private String later(int cents, Exception error, RejectedException cause) {
+      return "rejected " + cents;
+    }
+
+    private CompletableFuture<String> refundLater(CompletionStage<String> unrelated, int overload) {
+      throw new AssertionError();
+    }
+
+    private CompletableFuture<String> refundLater(CompletableFuture<String> result) {
+      return CompletableFuture.completedFuture("later");
+    }
+  }
+
+  static class Misspelt {
+    @Guarded(service = "pay", fallback = "latter")
+    public void charge() {}
+  }
+
+  @Test
+  void closestFallbackAnswers() {
+    runner.run(context -> {
+      Payments payments = context.getBean(Payments.class);
+      assertThat(payments.charge(5, null)).isEqualTo("charged 5");
+      assertThat(payments.charge(5, new IllegalStateException())).isEqualTo("failed 5");
+      assertThatThrownBy(() -> payments.charge(5, new IOException())).isInstanceOf(IOException.class);
+      fake.openBreaker("pay");
+      assertThat(payments.charge(5, null)).isEqualTo("rejected 5");
+      assertThat(fake.outcomes("pay")).extracting(Outcome::result)
+          .containsExactly(Result.SUCCESS, Result.FAILURE, Result.FAILURE);
+    });
+  }
+
+  @Test
+  void futureCountsWhenItCompletes() {
+    runner.run(context -> {
+      CompletableFuture<String> call = new CompletableFuture<>();
+      CompletableFuture<String> result = context.getBean(Payments.class).refund(call);
+      assertThat(fake.outcomes("pay")).isEmpty();
+      call.completeExceptionally(new IOException());
+      assertThat(result).isCompletedWithValue("later");
+    });
+  }
+
+  @Test
+  void statusesOfResultsAndExceptionsCount() {
+    runner.run(context -> {
+      Payments payments = context.getBean(Payments.class);
+      HttpHeaders headers = new HttpHeaders();
+      headers.add("retry-after", "7");
+      Exception missing = HttpClientErrorException.create(HttpStatusCode.valueOf(404), "", headers, null, null);
+      assertThatThrownBy(() -> payments.charge(5, missing)).isSameAs(missing);
+      payments.charge(5, HttpClientErrorException.create(HttpStatusCode.valueOf(429), "", headers, null, null));
+      payments.status(503);
+      payments.status(599);
+      assertThat(fake.outcomes("pay")).extracting(Outcome::kind).containsExactly("", "http_429", "http_503", "http_599");
+      assertThat(fake.outcomes("pay").subList(1, 3)).extracting(Outcome::retryAfter).containsOnly(Duration.ofSeconds(7));
+    });
+  }
+
+  @Test
+  void missingFallbackStopsTheStart() {
+    runner.withBean(Misspelt.class).run(context -> assertThat(context).getFailure().hasMessageContaining("no method latter"));
+  }
+
+  @Test
+  void clientNeedsNeitherAgentNorSpringWeb() {
+    plain.withClassLoader(new FilteredClassLoader("org.springframework.http"))
+        .withPropertyValues("breakerd.socket=/nonexistent/agent.sock", "breakerd.deadline=1s")
+        .run(context -> assertThat(context).hasSingleBean(BreakerClient.class).doesNotHaveBean("breakerInterceptor"));
+  }
+
+  @Test
+  void hostsAreNamedAsInOtherClients() {
+    assertThat(BreakerInterceptor.hostName(URI.create("https://me:secret@Pay_1:443/a"))).isEqualTo("pay_1");
+    assertThat(BreakerInterceptor.hostName(URI.create("http://[::1]:443"))).isEqualTo("[::1]:443");
+  }
+}

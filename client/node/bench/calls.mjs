@@ -1,0 +1,49 @@
+// Compares a successful call through each breaker. It needs a running agent.
+//
+// Each breaker runs in a process of its own, because AsyncLocalStorage slows all promises of a process before Node 24.
+
+import { execFileSync } from "node:child_process";
+
+import { Client } from "breakerd";
+import { circuitBreaker, ConsecutiveBreaker, handleAll } from "cockatiel";
+import Opossum from "opossum";
+
+const work = async () => 1;
+const breakers = {
+  breakerd() {
+    const client = new Client();
+    const service = client.service("bench");
+    process.on("exit", () => (process.exitCode = client.counters.unguarded + client.counters.outcomesLost && 1));
+    return () => service.guard(work);
+  },
+  cockatiel() {
+    const breaker = circuitBreaker(handleAll, { halfOpenAfter: 10_000, breaker: new ConsecutiveBreaker(10) });
+    return () => breaker.execute(work);
+  },
+  opossum() {
+    const breaker = new Opossum(work, { timeout: false });
+    return () => breaker.fire();
+  },
+};
+
+/** Returns the median nanoseconds of a call. */
+async function measure(call) {
+  const rounds = [];
+  while (rounds.length < 9) {
+    const began = performance.now();
+    for (let made = 0; made < 200_000; made++) await call();
+    rounds.push(((performance.now() - began) * 1e6) / 200_000);
+  }
+  return rounds.sort((a, b) => a - b)[4];
+}
+
+if (process.argv[2]) {
+  console.log(String(await measure(breakers[process.argv[2]]())));
+} else {
+  let ours;
+  for (const name of Object.keys(breakers)) {
+    const ns = Number(execFileSync(process.execPath, [process.argv[1], name]));
+    ours ??= ns;
+    console.log(`${name.padEnd(10)} ${ns.toFixed(0).padStart(5)} ns, breakerd takes ${(ours / ns).toFixed(2)} of that`);
+  }
+}

@@ -1,0 +1,22 @@
+// Serves /price with the answer of $PAYMENTS_URL, or with a fallback.
+
+import { Client, guardFetch, guardRoute } from "breakerd";
+import express from "express";
+
+const { PAYMENTS_URL, HOST = "127.0.0.1", PORT = "8080" } = process.env;
+const client = new Client();
+// The request shares the permit of the route around it, so each call counts once.
+const fetchPayments = guardFetch(client, { name: () => "payments" });
+const fallback = (request, response, cause) => response.type("text").send(`fallback: ${cause.message}\n`);
+
+const app = express();
+app.get("/price", guardRoute(client.service("payments"), { fallback }), async (request, response) => {
+  try {
+    const answer = await fetchPayments(PAYMENTS_URL, { signal: AbortSignal.timeout(2000) });
+    if (!answer.ok) throw new Error(`HTTP ${answer.status}`);
+    response.type("text").send(`price: ${await answer.text()}`);
+  } catch (error) {
+    fallback(request, response, error);
+  }
+});
+app.listen(PORT, HOST);

@@ -1,0 +1,61 @@
+import { Link, type Logger } from "./link";
+import type { Agent } from "./permit";
+import { wireText } from "./protocol";
+import { Service } from "./service";
+
+export interface ClientOptions {
+  /** The path of the agent's socket. The default is `$BREAKERD_SOCKET`, or else the standard locations. */
+  readonly socket?: string | undefined;
+  /** How long the agent may be silent while a call waits for its answer. The default is 250. */
+  readonly deadlineMs?: number;
+  /** The name under which others call this process. The default is `$OTEL_SERVICE_NAME`. */
+  readonly serviceName?: string;
+  /** The default is `console`. */
+  readonly logger?: Logger;
+}
+
+/** The totals of what went wrong between a client and its agent. */
+export interface Counters {
+  /** Calls that were allowed without a decision of the agent. */
+  readonly unguarded: number;
+  /** Calls whose outcome was discarded, because it could not be sent in time. */
+  readonly outcomesLost: number;
+}
+
+/** A connection to the host's agent. Create one for the process. It needs no running agent. */
+export class Client {
+  private readonly agent: Agent;
+
+  constructor(options?: ClientOptions);
+  /** @internal */
+  constructor(options: undefined, agent: Agent);
+  constructor({ socket, deadlineMs = 250, serviceName, logger = console }: ClientOptions = {}, agent?: Agent) {
+    if (!(deadlineMs > 0 && deadlineMs <= 3_600_000)) {
+      throw new RangeError(`deadlineMs must be above 0 and at most 3600000, not ${deadlineMs}`);
+    }
+    const { BREAKERD_SOCKET, OTEL_SERVICE_NAME = "" } = process.env;
+    this.agent = agent ?? new Link(socket ?? BREAKERD_SOCKET, serviceName ?? OTEL_SERVICE_NAME, deadlineMs, logger);
+  }
+
+  /**
+   * Returns the service with this name, such as `payments` or `payments/10.0.0.5:8080`. Calls to a service with an
+   * invalid name are allowed, and the client logs the reason.
+   */
+  service(name: string): Service {
+    return new Service(this.agent, wireText(name));
+  }
+
+  /** Waits until the agent has counted all outcomes so far, so that they decide the next call. False without an agent. */
+  flush(): Promise<boolean> {
+    return this.agent.flush();
+  }
+
+  /** Sends the remaining outcomes and disconnects. A process that simply exits does not need this. */
+  close(): Promise<void> {
+    return this.agent.close();
+  }
+
+  get counters(): Counters {
+    return { ...this.agent.counters };
+  }
+}

@@ -1,0 +1,67 @@
+// Ends a call at the policy's timeout, or when its caller's signal is aborted.
+
+import { clearTimeout, setTimeout } from "node:timers";
+
+import { ABANDONED, CANCELLED, outcomeOfError, TIMEOUT } from "./outcome";
+import type { Permit } from "./permit";
+
+/** Waits for a permit. An aborted signal ends the wait, and the call does not count. */
+export async function waitForPermit(
+  permit: Permit,
+  acquiring: Promise<void>,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  try {
+    await (signal ? untilAborted(acquiring, signal) : acquiring);
+  } catch (error) {
+    permit.report(CANCELLED);
+    throw error;
+  }
+}
+
+/** Settles like the promise, or rejects with the signal's reason. */
+export function untilAborted<T>(promise: T | PromiseLike<T>, signal: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => {
+      reject(signal.reason as Error);
+    };
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    void Promise.resolve(promise)
+      .then(resolve, reject)
+      .finally(() => {
+        signal.removeEventListener("abort", abort);
+      });
+  });
+}
+
+/** Reports a call as soon as it is cut short. */
+export class Limit {
+  /** The signal for the call. The caller's signal still reaches it after `release`, while a response is being read. */
+  readonly signal: AbortSignal;
+  private readonly timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    private readonly permit: Permit,
+    caller: AbortSignal | undefined,
+  ) {
+    const own = new AbortController();
+    this.signal = caller && permit.timeoutMs ? AbortSignal.any([caller, own.signal]) : (caller ?? own.signal);
+    this.signal.addEventListener("abort", this.report);
+    if (permit.timeoutMs) {
+      this.timer = setTimeout(() => {
+        own.abort(new DOMException(`the call exceeded the policy's timeout of ${permit.timeoutMs} ms`, "TimeoutError"));
+      }, permit.timeoutMs);
+    }
+  }
+
+  release(): void {
+    clearTimeout(this.timer);
+    this.signal.removeEventListener("abort", this.report);
+  }
+
+  private readonly report = (): void => {
+    this.release();
+    this.permit.report(outcomeOfError(this.signal.reason).result === "timeout" ? TIMEOUT : ABANDONED);
+  };
+}

@@ -1,0 +1,193 @@
+// Permits, and how nested guards share them.
+
+import { AsyncLocalStorage } from "node:async_hooks";
+import { performance } from "node:perf_hooks";
+
+import { CANCELLED, isFailure, type Outcome } from "./outcome";
+import type { Terms } from "./protocol";
+
+/** The source of decisions: the link to the real agent, or a fake. */
+export interface Agent {
+  /** Grants a call or throws a `RejectedError`. `sampled` is the share that has already selected the call, or zero. */
+  acquire(service: string, sampled: number): Grant | Promise<Grant>;
+  fellBack(service: string, answered: boolean): void;
+  flush(): Promise<boolean>;
+  close(): Promise<void>;
+  readonly counters: { unguarded: number; outcomesLost: number };
+}
+
+/** Receives the outcomes of one service. */
+export interface Ledger {
+  readonly name: string;
+  report(terms: Terms, outcome: Outcome, tookMs: number): void;
+  isCurrent(terms: Terms): boolean;
+}
+
+/** The right to report one call. */
+export class Grant {
+  private isUsed = false;
+
+  constructor(
+    readonly ledger: Ledger,
+    readonly terms: Terms,
+    /** Zero if the call is not timed. */
+    readonly began: number,
+  ) {}
+
+  /**
+   * Whether it allows an inner call. After an earlier inner call, only the permit of a recovering service does, because
+   * a second one might be rejected halfway through the outer call.
+   */
+  covers(service: string, earlier: Ended | undefined): boolean {
+    const { terms, ledger } = this;
+    if (earlier && (!terms.isPermit || terms.mayRetry || earlier.outcome.result === "abandoned")) return false;
+    return ledger.name === service && (terms.isPermit || ledger.isCurrent(terms));
+  }
+
+  /** Reports a call, or returns the grant unused. */
+  settle(call: Ended | undefined): void {
+    if (!this.isUsed) this.ledger.report(this.terms, call?.outcome ?? CANCELLED, call?.tookMs ?? 0);
+    this.isUsed = true;
+  }
+}
+
+interface Ended {
+  readonly outcome: Outcome;
+  readonly tookMs: number;
+}
+
+const running = new AsyncLocalStorage<Permit>();
+
+/**
+ * Allows one call.
+ *
+ * A permit that is acquired inside a related one borrows its grant, so that the call takes one probe or slot and counts
+ * once. The borrower reports a failure at once. It hands any other outcome back, because the lender may still find that
+ * the call has failed.
+ */
+export class Permit {
+  /** The policy's timeout for the call, or zero. */
+  timeoutMs = 0;
+  mayRetry = true;
+  /** Whether a guard directly inside this one, of any service, was rejected. */
+  hasInnerRejection = false;
+  private enclosing = running.getStore();
+  /** The nearest related permit. */
+  private outer: Permit | undefined;
+  private began = 0;
+  private borrows = false;
+  private isLent = false;
+  private hasInnerFailure = false;
+  private hasEnded = false;
+  // What a permit lends: its grant, the unreported outcome of the last inner call, and the share that selected a call
+  // whose grant was returned unused.
+  private grant: Grant | undefined;
+  private pending: Ended | undefined;
+  private sampled = 0;
+
+  constructor(
+    private readonly agent: Agent,
+    private service: string,
+  ) {}
+
+  /** Gets the right to make the call, or throws a `RejectedError`. Returns a promise only if it has to wait. */
+  acquire(): Promise<void> | undefined {
+    this.borrow();
+    const { grant, pending } = this;
+    this.grant = this.pending = undefined;
+    if (grant?.covers(this.service, pending)) {
+      this.begin(grant, grant.began && performance.now());
+      return undefined;
+    }
+    if (grant?.terms.isPermit && !pending) this.sampled = grant.terms.share;
+    grant?.settle(pending);
+    try {
+      const granted = this.agent.acquire(this.service, this.sampled);
+      if (granted instanceof Promise) return granted.then(this.accept.bind(this), this.reject.bind(this));
+      this.accept(granted);
+      return undefined;
+    } catch (error) {
+      this.reject(error);
+    }
+  }
+
+  /** Runs the call. Guards inside it share this permit. */
+  run<A, T>(call: (argument: A) => T, argument: A): T {
+    return running.run(this, call, argument);
+  }
+
+  /** Ends the call. Only the first report counts. */
+  report(outcome: Outcome): void {
+    if (this.hasEnded) return;
+    const { outer, grant: held } = this;
+    let grant = held;
+    let call: Ended = { outcome, tookMs: this.began && performance.now() - this.began };
+    if (!isFailure(outcome) || this.hasInnerFailure) {
+      // An inner call that outlives this one, as a response body does, reports when it ends.
+      if (this.isLent) grant = undefined;
+      else call = this.pending ?? (this.hasInnerFailure ? { outcome: CANCELLED, tookMs: 0 } : call);
+    }
+    // Otherwise each call that schedules the next one would keep all earlier ones in memory.
+    this.enclosing = this.outer = undefined;
+    this.hasEnded = true;
+    if (!outer?.takeBack(this, grant, call)) grant?.settle(call);
+  }
+
+  /** Finds the nearest related permit, and takes what it holds unless a concurrent call has done so. */
+  private borrow(): void {
+    for (let outer = this.enclosing; outer && !this.outer; outer = outer.enclosing) {
+      const isDeeper = isBelow(outer.service, this.service);
+      if (outer.hasEnded || outer.agent !== this.agent || !(isDeeper || isBelow(this.service, outer.service))) continue;
+      this.outer = outer;
+      if (outer.isLent) return;
+      this.borrows = outer.isLent = true;
+      this.hold(outer.grant, outer.pending, outer.sampled);
+      // An outcome counts for a service and its ancestors.
+      if (isDeeper) this.service = outer.service;
+    }
+  }
+
+  /** Records the end of an inner call, and returns whether this permit will report it. */
+  private takeBack(inner: Permit, grant: Grant | undefined, call: Ended): boolean {
+    const hasFailed = isFailure(call.outcome);
+    this.hasInnerFailure ||= inner.hasInnerFailure || hasFailed;
+    if (!inner.borrows || this.hasEnded) return false;
+    this.isLent = false;
+    if (hasFailed) this.hold(undefined, undefined, 0);
+    else if (call.outcome.result !== "cancelled") this.hold(grant, call, 0);
+    else if (grant !== this.grant) this.hold(grant, undefined, inner.sampled);
+    return !hasFailed;
+  }
+
+  private hold(grant: Grant | undefined, pending: Ended | undefined, sampled: number): void {
+    this.grant = grant;
+    this.pending = pending;
+    this.sampled = sampled;
+  }
+
+  private accept(grant: Grant): void {
+    // The caller has left while the agent was asked.
+    if (this.hasEnded) grant.settle(undefined);
+    else if (this.borrows) this.outer?.hold(grant, undefined, 0);
+    this.begin(grant, grant.began);
+  }
+
+  private begin(grant: Grant, began: number): void {
+    this.hold(grant, undefined, 0);
+    this.began = began;
+    this.timeoutMs = grant.terms.timeoutMs;
+    this.mayRetry = grant.terms.mayRetry;
+  }
+
+  private reject(error: unknown): never {
+    if (this.enclosing) this.enclosing.hasInnerRejection = true;
+    this.hasInnerFailure = true;
+    this.report(CANCELLED);
+    throw error;
+  }
+}
+
+/** Whether a name is the ancestor itself or one of its descendants. */
+export function isBelow(name: string, ancestor: string): boolean {
+  return name.startsWith(ancestor) && (name.length === ancestor.length || name[ancestor.length] === "/");
+}

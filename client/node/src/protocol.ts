@@ -1,0 +1,95 @@
+// The line protocol, as agent/docs/lines.md specifies it.
+
+import { performance } from "node:perf_hooks";
+
+import type { Outcome } from "./outcome";
+import type { Rejection } from "./rejected";
+
+export const HELLO = Buffer.from("BRKD\x02\x80\x02\x80", "latin1");
+/** Shares are in parts per million. */
+export const ALL_CALLS = 1_000_000;
+
+/** How a call is made and reported. The terms come from a decision or from a permit. */
+export interface Terms {
+  readonly ticket: string;
+  readonly share: number;
+  /** Zero if the policy has none. */
+  readonly timeoutMs: number;
+  readonly mayRetry: boolean;
+  readonly isPermit: boolean;
+}
+
+/** The copy of the agent's decision for one service. */
+export interface Decision {
+  readonly terms: Terms;
+  /** `none`, `tracking` or `required`. */
+  readonly permits: string;
+  readonly timesAll: boolean;
+  rejection(): Rejection;
+}
+
+/** The values of a line from the agent. */
+export type Fields = readonly string[];
+
+export function unguardedTerms(timeoutMs: number): Terms {
+  return { ticket: "", share: 0, timeoutMs, mayRetry: true, isPermit: false };
+}
+
+export function parseMs(field: string | undefined): number {
+  return Number(field ?? 0) / 1000;
+}
+
+/** Reads the fields that `decision` and `granted` share. */
+export function parseTerms([verb, , ticket = "", share, timeout, retry]: Fields): Terms {
+  return {
+    ticket,
+    share: Number(share),
+    timeoutMs: parseMs(timeout),
+    mayRetry: retry === "1",
+    isPermit: verb === "granted",
+  };
+}
+
+export function parseRejection(
+  [service = "", state = "", code = "", evidence = "", wait, reason = ""]: Fields,
+  ageMs = 0,
+): Rejection {
+  return {
+    service,
+    state,
+    code,
+    evidence,
+    reason,
+    retryAfterMs: wait ? Math.max(Math.ceil(parseMs(wait) - ageMs), 0) : undefined,
+  };
+}
+
+export function parseDecision(fields: Fields): Decision {
+  const received = performance.now();
+  const rejection = (): Rejection => parseRejection(fields.slice(8), performance.now() - received);
+  return { terms: parseTerms(fields), permits: fields[6] ?? "", timesAll: fields[7] === "1", rejection };
+}
+
+/** Returns why a greeting is no welcome. */
+export function refusalIn(greeting: Buffer): string | undefined {
+  const code = greeting.toString("latin1", 0, 4) === "BRKD" ? greeting.readUInt16LE(6) : -1;
+  if (code === 1) return "the agent is too old for this library; upgrade it";
+  if (code === 2) return "the agent has reached its limit of connections; use one client per process";
+  return code === 0 ? undefined : "the socket does not belong to a breakerd agent";
+}
+
+export function reportLine(service: string, ticket: string, outcome: Outcome, tookMs: number): string {
+  const { result, kind = "", ownFault, retryAfterMs = 0, classes = [] } = outcome;
+  const details = [wireText(kind), ownFault ? "host" : "service", micros(retryAfterMs), wireText(classes.join(), 1024)];
+  return `report\t${service}\t${ticket}\t${wireText(result)}\t${micros(tookMs)}\t${details.join("\t")}\n`;
+}
+
+/** Formats a duration, which is absent if it is zero. */
+export function micros(ms: number): string {
+  return ms > 0 ? String(Math.min(Math.round(ms * 1000), Number.MAX_SAFE_INTEGER)) : "";
+}
+
+/** Makes a text fit into a line. A name that it changes is invalid, and stays so. */
+export function wireText(text: string, lengthMax = 256): string {
+  return text.slice(0, lengthMax).replace(/[\p{Cc}\p{Cs}]/gu, " ");
+}

@@ -1,0 +1,36 @@
+/** Why a call was not made. */
+export interface Rejection {
+  /** The service whose breaker rejected the call: the one called, or an ancestor. */
+  readonly service: string;
+  /** The state of that breaker, such as `open`, `half_open` or `ramping`. */
+  readonly state: string;
+  /** Identifies the reason, such as `failure_rate`. */
+  readonly code: string;
+  /** Describes the reason for people. */
+  readonly reason: string;
+  /** `own`, `operator`, `cluster` or `hearsay`. */
+  readonly evidence: string;
+  /** The milliseconds until the call may be retried, if known. */
+  readonly retryAfterMs: number | undefined;
+}
+
+/** The error of a call that a breaker has rejected. */
+export class RejectedError extends Error implements Rejection {
+  override readonly name = "RejectedError";
+  readonly service: string;
+  readonly state: string;
+  readonly code: string;
+  readonly reason: string;
+  readonly evidence: string;
+  readonly retryAfterMs: number | undefined;
+
+  constructor(rejection: Rejection) {
+    super(`calls to ${rejection.service} are rejected: ${rejection.reason}`);
+    this.service = rejection.service;
+    this.state = rejection.state;
+    this.code = rejection.code;
+    this.reason = rejection.reason;
+    this.evidence = rejection.evidence;
+    this.retryAfterMs = rejection.retryAfterMs;
+  }
+}

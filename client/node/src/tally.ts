@@ -1,0 +1,111 @@
+// The decision for one service, and what has happened since the last batch.
+
+import { performance } from "node:perf_hooks";
+
+import { CANCELLED, isFailure, type Outcome } from "./outcome";
+import { Grant, type Ledger } from "./permit";
+import { ALL_CALLS, type Decision, micros, reportLine, type Terms } from "./protocol";
+
+/** Calls of a batch that are timed, and durations in one line. */
+const TIMED_MAX = 32;
+
+/** Collects the next batch. */
+export interface Outbox {
+  enlist(tally: Tally): void;
+  /** Appends the line of some calls, if there is room. */
+  append(line: string, calls: number, isPermit: boolean): void;
+  sendSoon(): void;
+}
+
+export class Tally implements Ledger {
+  decision: Decision | undefined;
+  /** The last known timeout, which still applies without an agent. */
+  timeoutMs = 0;
+  private counts = { allowed: 0, rejected: 0, fallbacks: 0, answered: 0 };
+  private inFlight = 0;
+  private isListed = false;
+  /** The decision may not show the result of a probe yet. */
+  private hasEndedPermit = false;
+  private credit = 0;
+  private lastSuccess = { tookMs: 0, ended: -Infinity };
+  // The current run of successes.
+  private ticket = "";
+  private successes = 0;
+  private durations: number[] = [];
+
+  constructor(
+    readonly name: string,
+    private readonly outbox: Outbox,
+  ) {}
+
+  /** Counts a call that needs no permit. Only a sample is timed, which keeps batches small. */
+  allow(terms: Terms, timesAll: boolean): Grant {
+    const isTimed = this.changing().allowed++ < TIMED_MAX || timesAll;
+    this.inFlight++;
+    return new Grant(this, terms, isTimed ? performance.now() : 0);
+  }
+
+  /** Whether a call is within the share, or must ask the agent although the share is zero. */
+  selects(share: number): boolean {
+    const mustAsk = share === 0 && this.hasEndedPermit;
+    this.hasEndedPermit = false;
+    this.credit = (this.credit % ALL_CALLS) + share;
+    return this.credit >= ALL_CALLS || mustAsk;
+  }
+
+  /** Returns the counts of the next batch. */
+  changing(): Tally["counts"] {
+    if (!this.isListed) this.outbox.enlist(this);
+    this.isListed = true;
+    return this.counts;
+  }
+
+  isCurrent(terms: Terms): boolean {
+    return !this.decision || this.decision.terms.ticket === terms.ticket;
+  }
+
+  report(terms: Terms, outcome: Outcome, tookMs: number): void {
+    this.changing();
+    if (terms.isPermit) this.hasEndedPermit = true;
+    else this.inFlight--;
+    const { result } = outcome;
+    if (result === "success" && tookMs) this.lastSuccess = { tookMs, ended: performance.now() };
+    if (result === "success" && !terms.isPermit) {
+      if (terms.ticket !== this.ticket || (tookMs && this.durations.length === TIMED_MAX)) this.endRun();
+      this.ticket = terms.ticket;
+      this.successes++;
+      if (tookMs) this.durations.push(tookMs);
+      return;
+    }
+    const reported = result === "abandoned" && this.isHedged(tookMs) ? CANCELLED : outcome;
+    // Outcomes keep their order, because consecutive failures matter.
+    this.endRun();
+    this.outbox.append(reportLine(this.name, terms.ticket, reported, tookMs), 1, terms.isPermit);
+    if (terms.isPermit || isFailure(outcome) || result === "abandoned") this.outbox.sendSoon();
+  }
+
+  /** Ends the batch, and returns the line with its counts. */
+  drain(): string {
+    const { allowed, rejected, fallbacks, answered } = this.counts;
+    this.endRun();
+    this.counts = { allowed: 0, rejected: 0, fallbacks: 0, answered: 0 };
+    this.isListed = false;
+    return `used\t${this.name}\t${allowed}\t${rejected}\t${this.inFlight}\t${fallbacks}\t${answered}\n`;
+  }
+
+  /** Whether a call was dropped right after its start, or right after a later call was answered. Each answer excuses one. */
+  private isHedged(tookMs: number): boolean {
+    if (tookMs < 5) return true;
+    const isLoser = performance.now() - this.lastSuccess.ended < 1 && this.lastSuccess.tookMs < tookMs;
+    this.lastSuccess.ended = -Infinity;
+    return isLoser;
+  }
+
+  private endRun(): void {
+    if (this.successes === 0) return;
+    const line = `succeeded\t${this.name}\t${this.ticket}\t${this.successes}\t${this.durations.map(micros).join()}\n`;
+    this.outbox.append(line, this.successes, false);
+    this.successes = 0;
+    this.durations = [];
+  }
+}

@@ -1,0 +1,91 @@
+// A test double for applications.
+
+import { Client } from "./client";
+import type { Outcome } from "./outcome";
+import { type Agent, Grant, isBelow, type Ledger } from "./permit";
+import { type Terms, unguardedTerms } from "./protocol";
+import { RejectedError } from "./rejected";
+
+/** A client without an agent, whose breakers the test controls. Every change applies to the very next call. */
+export class FakeClient extends Client {
+  private readonly fake: FakeAgent;
+
+  /** Creates a fake whose breakers are all closed. */
+  constructor() {
+    const fake = new FakeAgent();
+    super(undefined, fake);
+    this.fake = fake;
+  }
+
+  /** Rejects all calls to a service and its instances, with a `retryAfterMs` of 30 seconds. */
+  openBreaker(service: string): void {
+    this.fake.breaker(service).isOpen = true;
+  }
+
+  /** Allows the calls to a service again. */
+  closeBreaker(service: string): void {
+    Object.assign(this.fake.breaker(service), { isOpen: false, failures: 0 });
+  }
+
+  /** Opens a service's breaker after this many failures or timeouts in a row. */
+  openAfter(service: string, failures: number): void {
+    this.fake.breaker(service).threshold = failures;
+  }
+
+  /** Returns the outcomes of the calls to a service, in order. */
+  outcomes(service: string): Outcome[] {
+    return [...this.fake.breaker(service).outcomes];
+  }
+
+  /** Returns how many calls to a service were rejected. */
+  rejections(service: string): number {
+    return this.fake.breaker(service).rejections;
+  }
+}
+
+class FakeAgent implements Agent {
+  readonly counters = { unguarded: 0, outcomesLost: 0 };
+  readonly fellBack = (): undefined => undefined;
+  readonly flush = (): Promise<boolean> => Promise.resolve(true);
+  readonly close = (): Promise<void> => Promise.resolve();
+  private readonly breakers = new Map<string, FakeBreaker>();
+
+  breaker(service: string): FakeBreaker {
+    const breaker = this.breakers.get(service) ?? new FakeBreaker(service);
+    this.breakers.set(service, breaker);
+    return breaker;
+  }
+
+  acquire(service: string): Grant {
+    const open = [...this.breakers.values()].find(({ isOpen, name }) => isOpen && isBelow(service, name));
+    if (!open) return new Grant(this.breaker(service), unguardedTerms(0), 0);
+    this.breaker(service).rejections++;
+    const reason = "opened by the test";
+    throw new RejectedError({
+      service: open.name,
+      state: "open",
+      code: "test",
+      reason,
+      evidence: "own",
+      retryAfterMs: 30_000,
+    });
+  }
+}
+
+class FakeBreaker implements Ledger {
+  isOpen = false;
+  threshold = Infinity;
+  failures = 0;
+  rejections = 0;
+  readonly outcomes: Outcome[] = [];
+  readonly isCurrent = (): boolean => true;
+
+  constructor(readonly name: string) {}
+
+  report(_: Terms, outcome: Outcome): void {
+    const { result } = outcome;
+    if (result !== "cancelled") this.outcomes.push(outcome);
+    if (result === "success") this.failures = 0;
+    if ((result === "failure" || result === "timeout") && ++this.failures >= this.threshold) this.isOpen = true;
+  }
+}

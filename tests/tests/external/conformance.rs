@@ -1,0 +1,52 @@
+//! The conformance suite: the same cases against each of the five client libraries and a real agent.
+//!
+//! `tests/second-tier conformance::go` runs those of one language.
+
+mod agent_loss;
+mod application;
+mod calls;
+mod http;
+mod nesting;
+
+macro_rules! suite {
+    ($($module:ident: $language:ident),*) => {$(
+        mod $module {
+            suite!($language;
+                agent_loss::without_an_agent_calls_are_allowed_until_one_starts,
+                agent_loss::a_hung_agent_delays_no_call_and_its_rejection_expires,
+                agent_loss::after_a_restart_calls_are_guarded_again,
+                agent_loss::a_paused_application_keeps_its_rejections,
+                agent_loss::outcomes_are_flushed_at_exit,
+                agent_loss::the_calls_of_a_killed_application_are_released,
+                calls::a_rejection_has_its_reason_and_when_to_retry,
+                calls::a_trip_reaches_a_client_that_reports_no_failure,
+                calls::failures_between_successes_trip_nothing,
+                calls::every_call_of_a_tight_loop_is_counted,
+                calls::a_burst_of_first_calls_gets_past_no_rejection,
+                calls::a_burst_keeps_to_the_limit_on_calls_in_flight,
+                calls::a_burst_takes_only_the_probes_and_the_service_recovers,
+                calls::calls_from_before_a_trip_do_not_count_after_it,
+                calls::the_timeout_of_the_policy_applies,
+                calls::a_drill_rejects_calls,
+                calls::the_test_double_needs_no_agent,
+                http::statuses_count_as_the_table_says,
+                http::a_call_ends_with_its_body_and_a_stream_with_its_headers,
+                http::a_refused_connection_counts_for_its_host,
+                http::retry_after_sets_the_time_of_the_probe,
+                nesting::nested_guards_count_once,
+                nesting::nested_guards_share_a_slot,
+                nesting::nested_guards_share_a_probe,
+                nesting::wrapped_errors_keep_their_meaning
+            );
+        }
+    )*};
+    ($language:ident; $($file:ident::$case:ident),*) => {$(
+        #[test]
+        #[ignore = "needs Python, and the libraries that tests/libraries builds"]
+        fn $case() {
+            super::$file::$case(super::application::Language::$language);
+        }
+    )*};
+}
+
+suite!(rust: Rust, python: Python, java: Java, node: Node, go: Go);

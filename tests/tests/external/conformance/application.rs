@@ -1,0 +1,134 @@
+//! Controls a small application that uses one of the libraries. It reads one command a line, and answers each with a line.
+//!
+//! | command | does | answer |
+//! |---|---|---|
+//! | `call NAMES ACTION TIMES` | guards nested in the order of the comma-separated names; each wraps the error of the next | that of the last call: `ok`, `failed`, or `rejected RETRY_MS MESSAGE` |
+//! | `burst NAME CALLS` | starts concurrent calls, which stay in flight | how many were allowed |
+//! | `release` | lets them succeed | `ok` |
+//! | `get URL` | sends a request through the HTTP adapter, and reads the body unless the path is `/stream` | the status, or as for `call` |
+//! | `flush` | waits for the agent | `true` or `false` |
+//! | `fake` | switches to the test double, which `open NAME`, `close NAME` and `open-after NAME FAILURES` control | `ok` |
+//! | `inspect NAME` | reads the double | the comma-separated outcomes, and the number of rejections |
+//!
+//! The innermost call succeeds, unless the action is `fail` (a refused connection), `timeout`, or `slow` (200 ms). With
+//! `spoil`, the outermost guard fails after that success. With `twice`, each guard runs the next one twice. At the end of
+//! its input, the application exits as its language's programs usually do.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+use breaker_client::wire::ServiceStatus;
+use breaker_tests::harness::{Agent, Folder, binaries, library_program, policy, wait_for};
+use breaker_tests::tidy::root;
+use rustix::process::{Pid, Signal, kill_process};
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Language {
+    Rust,
+    Python,
+    Java,
+    Node,
+    Go,
+}
+
+pub(crate) struct Application {
+    child: Child,
+    answers: BufReader<ChildStdout>,
+    folder: Folder,
+}
+
+/// Starts an agent with these keys in its policy, and an application. The window holds all calls of a test.
+pub(crate) fn start(language: Language, keys: &str) -> (Agent, Application) {
+    let agent = Agent::alone(&policy(&format!("sliding_window: {{size: 10m}}, {keys}")));
+    let application = Application::start(language, &agent.socket());
+    (agent, application)
+}
+
+impl Application {
+    pub(crate) fn start(language: Language, socket: &Path) -> Self {
+        let mut command = match language {
+            Language::Rust => Command::new(&binaries().conformance),
+            Language::Go => Command::new(library_program("conformance-go")),
+            Language::Python => Command::new("python3"),
+            Language::Java => Command::new("java"),
+            Language::Node => Command::new("node"),
+        };
+        match language {
+            Language::Python => {
+                command.args(["-B", "-m", "tests.conformance"]).current_dir(root().join("client/python"))
+            }
+            Language::Java => command.arg(format!("@{}", library_program("conformance-java").display())),
+            Language::Node => command.arg(root().join("client/node/test/conformance.mjs")),
+            Language::Rust | Language::Go => &mut command,
+        };
+        let folder = Folder::new();
+        command.env("BREAKERD_SOCKET", socket).stderr(File::create(folder.join("log")).unwrap());
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("the application starts");
+        Self { answers: BufReader::new(child.stdout.take().unwrap()), child, folder }
+    }
+
+    pub(crate) fn ask(&mut self, command: &str) -> String {
+        writeln!(self.child.stdin.as_ref().unwrap(), "{command}").unwrap();
+        let mut answer = String::new();
+        self.answers.read_line(&mut answer).unwrap();
+        assert!(answer.ends_with('\n'), "no answer to `{command}`:\n{}", self.log());
+        answer.trim_end().to_owned()
+    }
+
+    pub(crate) fn call(&mut self, names: &str, action: &str) -> String {
+        self.ask(&format!("call {names} {action} 1"))
+    }
+
+    /// Waits until the agent has all outcomes.
+    pub(crate) fn flush(&mut self) {
+        wait_for("a flush", || (self.ask("flush") == "true").then_some(()));
+    }
+
+    /// Returns a service's status, with all outcomes so far.
+    pub(crate) fn status(&mut self, agent: &Agent, service: &str) -> ServiceStatus {
+        self.flush();
+        agent.service(service)
+    }
+
+    /// Returns the calls in a service's window, and those of them that failed.
+    pub(crate) fn counted(&mut self, agent: &Agent, service: &str) -> (u64, u64) {
+        let window = self.status(agent, service).window;
+        (window.total, window.failed)
+    }
+
+    /// Calls until a call is rejected, and returns the answer.
+    pub(crate) fn until_rejected(&mut self, service: &str) -> String {
+        wait_for("a rejection", || Some(self.call(service, "ok")).filter(|answer| answer.starts_with("rejected")))
+    }
+
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.folder.join("log")).unwrap()
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
+    }
+
+    /// Ends the input, and waits until the application has exited by itself.
+    pub(crate) fn finish(&mut self) {
+        drop(self.child.stdin.take());
+        let status = wait_for("the application to exit", || self.child.try_wait().unwrap());
+        assert!(status.success(), "{}", self.log());
+    }
+}
+
+impl Drop for Application {
+    fn drop(&mut self) {
+        self.child.kill().ok();
+        self.child.wait().ok();
+    }
+}
+
+/// Splits the answer to a rejected call into the milliseconds until a retry, and the message.
+pub(crate) fn rejection(answer: &str) -> (u64, &str) {
+    let parts = answer.strip_prefix("rejected ").and_then(|rest| rest.split_once(' '));
+    let (retry_ms, message) = parts.unwrap_or_else(|| panic!("the call was not rejected: {answer}"));
+    (retry_ms.parse().unwrap(), message)
+}

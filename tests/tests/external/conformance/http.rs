@@ -1,0 +1,100 @@
+//! The HTTP adapters: reqwest, requests, `RestClient`, `fetch` and `http.RoundTripper`.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use breaker_client::State;
+use breaker_tests::harness::{Agent, free_address};
+use breaker_tests::tidy::root;
+use serde_json::Value;
+
+use super::application::{Language, rejection, start};
+
+const NO_TRIPS: &str = "failure_threshold: off, failure_criteria: {error_rate: off}";
+
+/// Starts a server whose paths are statuses, `truncated` and `stream`. Returns its port.
+fn serve() -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::spawn(move || {
+        let mut streams = Vec::new();
+        for mut stream in listener.incoming().flatten() {
+            let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let request = lines.next().unwrap_or_default();
+            lines.find(String::is_empty);
+            let path = request.split([' ', '/']).nth(2).unwrap_or_default();
+            let (status, rest) = match path {
+                "truncated" => ("200", "Content-Length: 10\r\n\r\nhalf"),
+                "stream" => ("200", "Content-Type: Text/Event-Stream; charset=utf-8\r\n\r\ndata: 1\n\n"),
+                "204" | "304" => (path, "\r\n"),
+                _ => (path, "Retry-After: 7\r\nContent-Length: 2\r\n\r\nok"),
+            };
+            write!(stream, "HTTP/1.1 {status} Status\r\nConnection: close\r\n{rest}").ok();
+            streams.extend((path == "stream").then_some(stream));
+        }
+    });
+    port
+}
+
+/// How many of a service's calls have ended in this way.
+fn ended(agent: &Agent, service: &str, outcome: &str) -> f64 {
+    let metrics = agent.http_socket().get("/metrics").send().body;
+    let series = format!("breakerd_calls_total{{service=\"{service}\",outcome=\"{outcome}\"}} ");
+    metrics.lines().find_map(|line| line.strip_prefix(&series)).map_or(0.0, |calls| calls.parse().unwrap())
+}
+
+fn assert_has_kind(agent: &Agent, service: &str, kind: &str) {
+    let status = agent.ctl(&["--format", "json", "status", service]).well().out;
+    assert!(status.contains(&format!("\"{kind}\"")), "{kind}: {status}");
+}
+
+pub(crate) fn statuses_count_as_the_table_says(language: Language) {
+    let (agent, mut application) = start(language, NO_TRIPS);
+    let table: Value =
+        serde_json::from_slice(&std::fs::read(root().join("tests/data/outcomes.json")).unwrap()).unwrap();
+    // An upgrade needs a request for one.
+    for case in table["http"].as_array().unwrap().iter().filter(|case| case["status"] != 101) {
+        let (status, port) = (case["status"].to_string(), serve());
+        assert_eq!(application.ask(&format!("get http://LocalHost:{port}/{status}")), status);
+        application.flush();
+        let service = format!("localhost:{port}");
+        assert_eq!(ended(&agent, &service, case["outcome"].as_str().unwrap()), 1.0, "{case}");
+        case["kind"].as_str().into_iter().for_each(|kind| assert_has_kind(&agent, &service, kind));
+    }
+}
+
+pub(crate) fn a_call_ends_with_its_body_and_a_stream_with_its_headers(language: Language) {
+    let (agent, mut application) = start(language, NO_TRIPS);
+    let service = format!("127.0.0.1:{}", serve());
+    assert_eq!(application.ask(&format!("get http://{service}/truncated")), "failed");
+    assert_eq!(application.counted(&agent, &service), (1, 1));
+    assert_eq!(application.ask(&format!("get http://{service}/stream")), "200");
+    assert_eq!(application.counted(&agent, &service), (2, 1));
+}
+
+pub(crate) fn a_refused_connection_counts_for_its_host(language: Language) {
+    let (agent, mut application) = start(language, "failure_threshold: 2, exceptions: [connect]");
+    let service = free_address().to_string();
+    for _ in 0..2 {
+        assert_eq!(application.ask(&format!("get http://{service}/")), "failed");
+    }
+    assert_eq!(application.status(&agent, &service).state, State::Open);
+    assert_has_kind(&agent, &service, "connect");
+    rejection(&application.ask(&format!("get http://{service}/")));
+
+    // The call is rejected, so nothing is sent to that port.
+    agent.ctl(&["force-open", "localhost"]).well();
+    rejection(&application.ask("get http://LOCALHOST:80/"));
+}
+
+pub(crate) fn retry_after_sets_the_time_of_the_probe(language: Language) {
+    let (_agent, mut application) =
+        start(language, "failure_threshold: 3, recovery_timeout: 60s, recovery_mode: adaptive");
+    let command = format!("get http://127.0.0.1:{}/503", serve());
+    for _ in 0..3 {
+        assert_eq!(application.ask(&command), "503");
+    }
+    application.flush();
+    let (retry_ms, _) = rejection(&application.ask(&command));
+    assert!((1_000..15_000).contains(&retry_ms), "{retry_ms}");
+}

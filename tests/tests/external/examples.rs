@@ -1,0 +1,77 @@
+//! The examples of the Java, Node and Go libraries, as built from their packages outside the repository.
+
+use std::process::{Child, Command, Stdio};
+
+use breaker_client::State;
+use breaker_tests::harness::{
+    Agent, Cluster, HttpClient, Web, WebHealth, free_address, library_program, policy, wait_for, wait_until,
+};
+
+/// An application whose `/price` is the answer of `payments`, or `fallback`.
+struct Shop {
+    child: Child,
+    url: String,
+}
+
+impl Shop {
+    fn start(mut command: Command, agent: &Agent, payments: &Web) -> Self {
+        let address = free_address();
+        command.env("BREAKERD_SOCKET", agent.socket()).env("PAYMENTS_URL", payments.url());
+        command.env("HOST", address.ip().to_string()).env("PORT", address.port().to_string());
+        let shop = Self { child: command.stdout(Stdio::null()).spawn().unwrap(), url: format!("http://{address}") };
+        let answers = || HttpClient::tcp(&shop.url).get("/price").try_send().ok();
+        wait_until("the example to start", std::time::Duration::from_secs(120), answers);
+        shop
+    }
+
+    fn falls_back(&self) -> bool {
+        let response = HttpClient::tcp(&self.url).get("/price").send();
+        assert_eq!(response.status, 200, "{}", response.body);
+        response.body.starts_with("fallback")
+    }
+}
+
+impl Drop for Shop {
+    fn drop(&mut self) {
+        self.child.kill().ok();
+        self.child.wait().ok();
+    }
+}
+
+#[test]
+#[ignore = "needs the examples that tests/libraries builds"]
+fn three_applications_fall_back_together_and_return_along_the_ramp() {
+    let cluster = Cluster::start(3, &policy("recovery_timeout: 2s, ramp: {steps: [20%, 60%]}"));
+    let payments = Web::start();
+    let [mut java, mut node] = ["java", "node"].map(Command::new);
+    java.args(["-XX:TieredStopAtLevel=1", "-jar"]).arg(library_program("example-java.jar"));
+    node.arg(library_program("example-node/server.mjs"));
+    let commands = [java, node, Command::new(library_program("example-go"))];
+    let shops: Vec<Shop> = commands
+        .into_iter()
+        .zip(&cluster.agents)
+        .map(|(command, agent)| Shop::start(command, agent, &payments))
+        .collect();
+    let all_are = |state| cluster.agents.iter().all(|agent| agent.service("payments").state == state);
+    assert!(!shops.iter().any(Shop::falls_back) && all_are(State::Closed));
+
+    payments.be(WebHealth::Failing);
+    wait_for("all hosts to reject calls", || {
+        assert!(shops.iter().all(Shop::falls_back));
+        cluster.agents.iter().all(|agent| agent.service("payments").rejected >= 20).then_some(())
+    });
+
+    payments.be(WebHealth::Well);
+    let mut ramps = [(false, false); 3];
+    wait_until("the recovery", std::time::Duration::from_secs(120), || {
+        for ((shop, agent), (allowed, rejected)) in shops.iter().zip(&cluster.agents).zip(&mut ramps) {
+            let was_ramping = agent.service("payments").state == State::Ramping;
+            let fallbacks = (0..10).filter(|_| shop.falls_back()).count();
+            *allowed |= was_ramping && fallbacks < 10;
+            *rejected |= was_ramping && fallbacks > 0;
+        }
+        all_are(State::Closed).then_some(())
+    });
+    assert_eq!(ramps, [(true, true); 3], "each ramp allows some calls and rejects some");
+    wait_for("all to answer", || (!shops.iter().any(Shop::falls_back)).then_some(()));
+}
