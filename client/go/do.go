@@ -11,28 +11,45 @@ import (
 // An error is classified by [OutcomeOfError], and an [*http.Response] by its status. The context of call ends at the
 // policy's timeout. Pass it on, so that nested guards share this call's permit.
 func Do[T any](ctx context.Context, service *Service, call func(context.Context) (T, error)) (result T, err error) {
+	outcome := Outcome{Result: Failure, Kind: "panic"}
+	if plain := service.beginPlain(ctx); plain != nil {
+		defer plain.report(&outcome)
+		result, err = call(plain)
+		outcome = outcomeOf(responseIn(&result), err)
+		return result, err
+	}
 	permit, err := service.Acquire(ctx)
 	if err != nil {
 		return result, err
 	}
-	outcome := Outcome{Result: Failure, Kind: "panic"}
-	defer func() { permit.Report(outcome) }()
-	ctx = permit.Context()
-	cancel := context.CancelFunc(func() {})
+	ctx, cancel := permit.Context(), func() {}
 	if timeout := permit.Timeout(); timeout > 0 {
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 	}
-	defer func() { cancel() }()
+	defer func() { permit.Report(outcome); cancel() }()
 	result, err = call(ctx)
-	outcome = OutcomeOfError(err)
-	if response, ok := any(result).(*http.Response); ok && err == nil && response != nil {
-		outcome = OutcomeOfStatus(response.StatusCode, response.Header)
-		if permit.Timeout() > 0 && response.Body != nil {
-			// The caller still has to read the body.
-			response.Body, cancel = &body{ReadCloser: response.Body, ctx: ctx, permit: permit, cancel: cancel}, func() {}
-		}
+	response := responseIn(&result)
+	outcome = outcomeOf(response, err)
+	if permit.Timeout() > 0 && err == nil && response != nil && response.Body != nil {
+		// The caller still has to read the body.
+		response.Body, cancel = &body{ReadCloser: response.Body, ctx: ctx, permit: permit, cancel: cancel}, func() {}
 	}
 	return result, err
+}
+
+// responseIn takes a pointer, because converting the result itself would allocate.
+func responseIn(result any) *http.Response {
+	if response, ok := result.(**http.Response); ok {
+		return *response
+	}
+	return nil
+}
+
+func outcomeOf(response *http.Response, err error) Outcome {
+	if err == nil && response != nil {
+		return OutcomeOfStatus(response.StatusCode, response.Header)
+	}
+	return OutcomeOfError(err)
 }
 
 // DoWithFallback is like [Do], but returns the result of fallback if the call is rejected or fails. Errors that do not

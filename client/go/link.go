@@ -67,7 +67,7 @@ func (l *link) acquire(ctx context.Context, service *Service, sampled int64, int
 		case !isSelected && !mustAsk:
 			return d.reject()
 		case isSelected && d.permits == "none":
-			t.allow(&d.terms, d.timesAll, into)
+			into.terms, into.ledger, into.began = &d.terms, t, t.allow(d.timesAll)
 			return nil
 		}
 		sampled = d.share
@@ -96,7 +96,7 @@ func (l *link) acquire(ctx context.Context, service *Service, sampled int64, int
 		}
 	}
 	l.unguarded.Add(1)
-	t.allow(&terms{timeout: time.Duration(t.timeout.Load()), mayRetry: true}, false, into)
+	into.terms, into.ledger, into.began = &terms{timeout: time.Duration(t.timeout.Load()), mayRetry: true}, t, t.allow(false)
 	return nil
 }
 

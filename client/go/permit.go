@@ -56,6 +56,13 @@ type ended struct {
 	took time.Duration // Zero if the call was not timed.
 }
 
+func endedNow(outcome Outcome, began time.Duration) ended {
+	if began == 0 {
+		return ended{Outcome: outcome}
+	}
+	return ended{outcome, max(now()-began, 1)}
+}
+
 // Acquire returns a permit for one call, a [*RejectedError], or the error of a context that has ended.
 func (s *Service) Acquire(ctx context.Context) (*Permit, error) {
 	if err := ctx.Err(); err != nil {
@@ -115,10 +122,7 @@ func (p *Permit) borrow() {
 
 // Report ends the call. Only the first report counts.
 func (p *Permit) Report(outcome Outcome) {
-	call := ended{Outcome: outcome}
-	if p.began != 0 {
-		call.took = max(now()-p.began, 1)
-	}
+	call := endedNow(outcome, p.began)
 	p.mutex.Lock()
 	own, hasEnded, hasInnerFailure := p.held, p.hasEnded, p.hasInnerFailure
 	if !call.isFailure() || hasInnerFailure {

@@ -37,16 +37,17 @@ type tally struct {
 	lineCount, callCount int64
 }
 
-// allow counts a call that needs no permit. Reading the clock costs more than the rest, so only a sample is timed.
-func (t *tally) allow(terms *terms, timesAll bool, into *grant) {
+// allow counts a call that needs no permit, and returns when it began. Reading the clock costs more than the rest, so
+// only a sample is timed. For any other call it returns zero.
+func (t *tally) allow(timesAll bool) time.Duration {
 	calls := t.allowed.Add(1)
 	if calls == 1 {
 		t.update(func() {})
 	}
-	into.terms, into.ledger = terms, t
 	if calls <= timedMax || timesAll {
-		into.began = now()
+		return now()
 	}
+	return 0
 }
 
 // selects returns whether a call is within the share, and whether it must ask the agent although the share is zero.

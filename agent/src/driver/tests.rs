@@ -20,6 +20,7 @@ mod keys;
 mod latency;
 mod ledger;
 mod limits;
+mod lines;
 mod operators;
 mod overrides;
 mod proxies;

@@ -1,9 +1,12 @@
-// Package bench compares a successful call through each breaker. It needs a running agent.
+// Package bench compares a successful call through each breaker. It needs a running agent with the default policy.
 package bench
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"testing"
+	"time"
 
 	"example.com/breakerd"
 	"github.com/sony/gobreaker/v2"
@@ -30,4 +33,38 @@ func BenchmarkGobreaker(b *testing.B) {
 			_, _ = breaker.Execute(func() (int, error) { return 1, nil })
 		}
 	})
+}
+
+// BenchmarkTrip measures the time from the failure that trips a breaker until another client rejects a call.
+func BenchmarkTrip(b *testing.B) {
+	failing, watching := breakerd.New(breakerd.Options{}), breakerd.New(breakerd.Options{})
+	defer failing.Close()
+	defer watching.Close()
+	report := func(client *breakerd.Client, name string, result breakerd.Result) bool {
+		permit, err := client.Service(name).Acquire(context.Background())
+		if err == nil {
+			permit.Report(breakerd.Outcome{Result: result})
+		}
+		return err == nil
+	}
+	times := make([]float64, 200)
+	for round := range times {
+		name := fmt.Sprint("trip-", time.Now().UnixNano())
+		report(watching, name, breakerd.Cancelled)
+		for range 9 {
+			report(failing, name, breakerd.Failure)
+		}
+		if !failing.Flush() || !watching.Flush() {
+			b.Fatal("the agent is unavailable")
+		}
+		began := time.Now()
+		for report(failing, name, breakerd.Failure); report(watching, name, breakerd.Cancelled); {
+			time.Sleep(50 * time.Microsecond)
+		}
+		times[round] = time.Since(began).Seconds() * 1000
+	}
+	slices.Sort(times)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(times[100], "p50-ms")
+	b.ReportMetric(times[197], "p99-ms")
 }

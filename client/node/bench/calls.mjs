@@ -1,8 +1,9 @@
-// Compares a successful call through each breaker. It needs a running agent.
+// Compares a successful call through each breaker. It needs a running agent with the default policy.
 //
 // Each breaker runs in a process of its own, because AsyncLocalStorage slows all promises of a process before Node 24.
 
 import { execFileSync } from "node:child_process";
+import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { Client } from "breakerd";
 import { circuitBreaker, ConsecutiveBreaker, handleAll } from "cockatiel";
@@ -37,6 +38,24 @@ async function measure(call) {
   return rounds.sort((a, b) => a - b)[4];
 }
 
+/** Returns the sorted milliseconds from the failure that trips a breaker until another client rejects a call. */
+async function measureTrips() {
+  const [failing, watching, times] = [new Client(), new Client(), []];
+  const respond = (client, name, status) =>
+    client.service(name).guard(() => ({ status, headers: {} }), { fallback: () => false });
+  while (times.length < 200) {
+    const name = `trip-${process.pid}-${times.length}`;
+    await respond(watching, name, 404);
+    for (let made = 0; made < 9; made++) await respond(failing, name, 500);
+    await Promise.all([failing.flush(), watching.flush()]);
+    const began = performance.now();
+    await respond(failing, name, 500);
+    while (await respond(watching, name, 404)) await nextTurn();
+    times.push(performance.now() - began);
+  }
+  return times.sort((a, b) => a - b);
+}
+
 if (process.argv[2]) {
   console.log(String(await measure(breakers[process.argv[2]]())));
 } else {
@@ -46,4 +65,6 @@ if (process.argv[2]) {
     ours ??= ns;
     console.log(`${name.padEnd(10)} ${ns.toFixed(0).padStart(5)} ns, breakerd takes ${(ours / ns).toFixed(2)} of that`);
   }
+  const times = await measureTrips();
+  console.log(`a trip reaches a client in ${times[100].toFixed(2)} ms, p99 ${times[197].toFixed(2)} ms`);
 }

@@ -1,5 +1,6 @@
 // Ends a call at the policy's timeout, or when its caller's signal is aborted.
 
+import { setMaxListeners } from "node:events";
 import { clearTimeout, setTimeout } from "node:timers";
 
 import { ABANDONED, CANCELLED, outcomeOfError, TIMEOUT } from "./outcome";
@@ -26,6 +27,7 @@ export function untilAborted<T>(promise: T | PromiseLike<T>, signal: AbortSignal
       reject(signal.reason as Error);
     };
     if (signal.aborted) abort();
+    allowListeners(signal);
     signal.addEventListener("abort", abort);
     void Promise.resolve(promise)
       .then(resolve, reject)
@@ -33,6 +35,11 @@ export function untilAborted<T>(promise: T | PromiseLike<T>, signal: AbortSignal
         signal.removeEventListener("abort", abort);
       });
   });
+}
+
+/** Any number of calls may share a signal, which Node would take for a leak. */
+function allowListeners(signal: AbortSignal): void {
+  setMaxListeners(0, signal);
 }
 
 /** Reports a call as soon as it is cut short. */
@@ -43,10 +50,12 @@ export class Limit {
 
   constructor(
     private readonly permit: Permit,
-    caller: AbortSignal | undefined,
+    /** It is kept, because `AbortSignal.any` lets an `AbortSignal.timeout` be collected before it fires. */
+    private readonly caller: AbortSignal | undefined,
   ) {
     const own = new AbortController();
     this.signal = caller && permit.timeoutMs ? AbortSignal.any([caller, own.signal]) : (caller ?? own.signal);
+    allowListeners(this.signal);
     this.signal.addEventListener("abort", this.report);
     if (permit.timeoutMs) {
       this.timer = setTimeout(() => {

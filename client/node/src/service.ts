@@ -31,32 +31,38 @@ export class Service {
   ) {}
 
   /** Runs `call` unless the breaker rejects it, and reports the outcome. A rejection is a `RejectedError`. */
-  async guard<T, F = never>(call: (call: Call) => T | PromiseLike<T>, options: GuardOptions<F> = {}): Promise<T | F> {
-    const { signal } = options;
-    signal?.throwIfAborted();
+  guard<T, F = never>(call: (call: Call) => T | PromiseLike<T>, options?: GuardOptions<F>): Promise<T | F> {
+    // This is no async function, which would cost each call a second promise.
     const permit = this.permit();
-    let limit: Limit | undefined;
+    const signal = options?.signal;
+    const fail = (error: unknown): Promise<F> => this.fail(permit, error, options ?? {});
     try {
+      signal?.throwIfAborted();
       const acquiring = permit.acquire();
-      if (acquiring) await waitForPermit(permit, acquiring, signal);
-      limit = signal || permit.timeoutMs ? new Limit(permit, signal) : undefined;
-      const result = permit.run(call, new RunningCall(permit.mayRetry, limit?.signal));
-      const value = await (limit ? untilAborted(result, limit.signal) : result);
-      permit.report(outcomeOfValue(value));
-      return value;
+      const isPlain = !acquiring && !signal && !permit.timeoutMs;
+      const result = isPlain
+        ? permit.run(call, new RunningCall(permit.mayRetry))
+        : runLimited(permit, call, acquiring, signal);
+      return Promise.resolve(result).then((value) => {
+        permit.report(outcomeOfValue(value));
+        return value;
+      }, fail);
     } catch (error) {
-      let outcome = outcomeOfError(error);
-      try {
-        outcome = options.classify?.(error) ?? outcome;
-      } finally {
-        permit.report(outcome);
-      }
-      const hasFailed = isFailure(outcome) && !(signal?.aborted && outcome.result !== "timeout");
-      if (!options.fallback || !(hasFailed || outcome.result === "cancelled")) throw error;
-      return await this.fallBack(error, options.fallback);
-    } finally {
-      limit?.release();
+      return fail(error);
     }
+  }
+
+  private async fail<F>(permit: Permit, error: unknown, { classify, fallback, signal }: GuardOptions<F>): Promise<F> {
+    let outcome = outcomeOfError(error);
+    try {
+      // A rejection is not the application's to classify.
+      if (outcome.result !== "cancelled") outcome = classify?.(error) ?? outcome;
+    } finally {
+      permit.report(outcome);
+    }
+    const hasFailed = isFailure(outcome) && !(signal?.aborted && outcome.result !== "timeout");
+    if (!fallback || !(hasFailed || outcome.result === "cancelled")) throw error;
+    return this.fallBack(error, fallback);
   }
 
   /** @internal */
@@ -77,11 +83,26 @@ export class Service {
   }
 }
 
+async function runLimited<T>(
+  permit: Permit,
+  call: (call: Call) => T | PromiseLike<T>,
+  acquiring: Promise<void> | undefined,
+  signal: AbortSignal | undefined,
+): Promise<T> {
+  if (acquiring) await waitForPermit(permit, acquiring, signal);
+  const limit = new Limit(permit, signal);
+  try {
+    return await untilAborted(permit.run(call, new RunningCall(permit.mayRetry, limit.signal)), limit.signal);
+  } finally {
+    limit.release();
+  }
+}
+
 /** Creates a signal only on demand, because that costs more than the rest of a call. */
 class RunningCall implements Call {
   constructor(
     readonly mayRetry: boolean,
-    private limit: AbortSignal | undefined,
+    private limit?: AbortSignal,
   ) {}
 
   get signal(): AbortSignal {

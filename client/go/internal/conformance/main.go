@@ -24,6 +24,7 @@ type application struct {
 	fake     *breakerd.Fake
 	released chan struct{}
 	held     sync.WaitGroup
+	services sync.Map
 }
 
 func main() {
@@ -70,8 +71,14 @@ func (a *application) run(words []string) (answer any) {
 	return answer
 }
 
+// service keeps its results, as an application does.
+func (a *application) service(name string) *breakerd.Service {
+	service, _ := a.services.LoadOrStore(name, a.client.Service(name))
+	return service.(*breakerd.Service)
+}
+
 func (a *application) call(ctx context.Context, names []string, action string, isOutermost bool) error {
-	_, err := breakerd.Do(ctx, a.client.Service(names[0]), func(ctx context.Context) (_ any, err error) {
+	_, err := breakerd.Do(ctx, a.service(names[0]), func(ctx context.Context) (_ any, err error) {
 		switch {
 		case len(names) > 1:
 			if err = a.call(ctx, names[1:], action, false); err == nil && action == "twice" {
@@ -102,7 +109,7 @@ func (a *application) burst(name string, calls int) (started int) {
 		go func() {
 			defer a.held.Done()
 			hold := func(context.Context) (any, error) { decisions <- 1; return <-a.released, nil }
-			if _, err := breakerd.Do(context.Background(), a.client.Service(name), hold); err != nil {
+			if _, err := breakerd.Do(context.Background(), a.service(name), hold); err != nil {
 				decisions <- 0
 			}
 		}()

@@ -1,0 +1,68 @@
+//! The line protocol. The conformance suite tests it with the libraries; these are the cases that need time or malice.
+
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::mail::LineExchange;
+use crate::socket::line_codec;
+
+impl Stand {
+    /// Sends lines with spaces in place of tabs, and returns the fields of the replies.
+    fn lines(&mut self, client: &Client, lines: &[&str], is_heartbeat_due: bool) -> Vec<Vec<String>> {
+        let requests = lines.iter().map(|line| line_codec::parse(&line.replace(' ', "\t")).unwrap()).collect();
+        let (replies, mut replied) = oneshot::channel();
+        let exchange = LineExchange { requests, is_heartbeat_due, changed: Arc::default(), replies };
+        self.driver.apply(self.now, Mail::Lines { connection: client.id, exchange });
+        let mut text = String::new();
+        replied.try_recv().unwrap().iter().for_each(|reply| line_codec::write(reply, &mut text));
+        text.lines().map(|line| line.split('\t').map(str::to_owned).collect()).collect()
+    }
+
+    fn verbs(&mut self, client: &Client, lines: &[&str], is_heartbeat_due: bool) -> Vec<String> {
+        self.lines(client, lines, is_heartbeat_due).into_iter().map(|mut fields| fields.remove(0)).collect()
+    }
+}
+
+#[test]
+fn changes_between_two_turns_are_one_decision_before_the_answers() {
+    let mut stand = Stand::new();
+    let (client, mut operator) = (stand.connect(Some(USER)), stand.connect(Some(OPERATOR)));
+    assert_eq!(stand.verbs(&client, &["acquire payments/a 0"], false), ["decision", "granted"]);
+    for action in [WireAction::ForceOpen, WireAction::ForceClose, WireAction::ForceOpen] {
+        stand.ask(&mut operator, operate(S, action));
+    }
+    let replies = stand.lines(&client, &["sync"], false);
+    let [decision, synced] = &replies[..] else { panic!("{replies:?}") };
+    assert_eq!([1, 3, 8, 9].map(|field| &decision[field]), ["payments/a", "0", S, "forced_open"]);
+    assert_eq!(synced, &["synced"]);
+}
+
+#[test]
+fn an_idle_service_is_forgotten_unless_calls_are_in_flight() {
+    let mut stand = Stand::new();
+    let client = stand.connect(Some(USER));
+    stand.lines(&client, &["acquire idle 0", "acquire busy 0", "used busy 1 0 1"], false);
+    stand.pass(59 * SECOND);
+    assert_eq!(stand.verbs(&client, &[], true), ["heartbeat"]);
+    stand.pass(SECOND);
+    assert_eq!(stand.lines(&client, &[], true), [&["forget", "idle"][..], &["heartbeat"]]);
+}
+
+#[test]
+fn a_ticket_of_another_connection_uses_no_permit() {
+    let mut stand = Stand::new();
+    let (first, second) = (stand.connect(Some(USER)), stand.connect(Some(USER)));
+    let ticket = stand.lines(&first, &["acquire payments 0"], false)[1][2].clone();
+    stand.lines(&second, &[&format!("report payments {ticket} failure")], false);
+    let service = stand.driver.engine.services().view(S).unwrap();
+    assert_eq!((service.in_flight, service.breaker.tally(stand.now).counts().failed), (1, 1));
+}
+
+#[test]
+fn an_invalid_name_costs_only_its_own_lines() {
+    let mut stand = Stand::new();
+    let client = stand.connect(Some(USER));
+    let lines = ["used * 1", "succeeded *  1", "acquire * 0", "succeeded payments  7 10,20,30", "sync"];
+    assert_eq!(stand.verbs(&client, &lines, false), ["error", "synced"]);
+    assert_eq!(stand.driver.engine.services().view(S).unwrap().breaker.tally(stand.now).counts().total, 7);
+}
