@@ -126,3 +126,21 @@ func TestUnsentOutcomesAreBounded(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestTheCallersOwnErrorsAreNoFailures(t *testing.T) {
+	fake, sibling := breakerd.NewFake(), errors.New("another goroutine failed")
+	ctx, cancel := context.WithCancelCause(context.Background())
+	call := func(ctx context.Context) (int, error) { cancel(sibling); return 0, context.Cause(ctx) }
+	_, err := breakerd.DoWithFallback(ctx, fake.Service("pay"), call, func(error) (int, error) { return 0, nil })
+	if !errors.Is(err, sibling) {
+		t.Errorf("the fallback has hidden the cancellation: %v", err)
+	}
+	request := httptest.NewRequest(http.MethodGet, "http://pay/", nil)
+	request.Header.Set("X", "a\n")
+	if _, err = (&breakerd.Transport{Client: fake.Client}).RoundTrip(request); err == nil {
+		t.Error("an invalid header was sent")
+	}
+	if got := results(fake, "pay"); got != "abandoned " {
+		t.Errorf("the outcomes are %q", got)
+	}
+}

@@ -15,7 +15,7 @@ func Do[T any](ctx context.Context, service *Service, call func(context.Context)
 	if plain := service.beginPlain(ctx); plain != nil {
 		defer plain.report(&outcome)
 		result, err = call(plain)
-		outcome = outcomeOf(responseIn(&result), err)
+		outcome = outcomeOf(ctx, responseIn(&result), err)
 		return result, err
 	}
 	permit, err := service.Acquire(ctx)
@@ -29,7 +29,7 @@ func Do[T any](ctx context.Context, service *Service, call func(context.Context)
 	defer func() { permit.Report(outcome); cancel() }()
 	result, err = call(ctx)
 	response := responseIn(&result)
-	outcome = outcomeOf(response, err)
+	outcome = outcomeOf(ctx, response, err)
 	if permit.Timeout() > 0 && err == nil && response != nil && response.Body != nil {
 		// The caller still has to read the body.
 		response.Body, cancel = &body{ReadCloser: response.Body, ctx: ctx, permit: permit, cancel: cancel}, func() {}
@@ -45,9 +45,13 @@ func responseIn(result any) *http.Response {
 	return nil
 }
 
-func outcomeOf(response *http.Response, err error) Outcome {
+func outcomeOf(ctx context.Context, response *http.Response, err error) Outcome {
 	if err == nil && response != nil {
 		return OutcomeOfStatus(response.StatusCode, response.Header)
+	}
+	// net/http returns the cause of a cancellation, such as the error of another goroutine in an errgroup.
+	if err != nil && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
+		return OutcomeOfError(ctx.Err())
 	}
 	return OutcomeOfError(err)
 }
@@ -62,7 +66,7 @@ func DoWithFallback[T any](
 		return result, nil
 	}
 	var rejected *RejectedError
-	if !errors.As(err, &rejected) && !OutcomeOfError(err).isFailure() {
+	if !errors.As(err, &rejected) && !outcomeOf(ctx, nil, err).isFailure() {
 		return result, err
 	}
 	result, err = fallback(err)

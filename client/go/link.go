@@ -27,19 +27,21 @@ type link struct {
 	linesReceived, unsentLines, unguarded, outcomesLost atomic.Int64
 	hasWarned                                           atomic.Bool
 
-	mutex     sync.Mutex
-	tallies   map[string]*tally
-	listed    []*tally
-	unsent    []byte      // The lines of questions.
-	questions []*question // Unanswered, in order.
-	problem   string      // Why calls do not wait for the agent. Empty if they do.
-	lastError time.Duration
+	mutex      sync.Mutex
+	tallies    map[string]*tally
+	listed     []*tally
+	unsent     []byte      // The lines of questions.
+	questions  []*question // Unanswered, in order.
+	problem    string      // Why calls do not wait for the agent. Empty if they do.
+	lastError  time.Duration
+	isWatching bool
 }
 
 // question is a request that the agent answers.
 type question struct {
 	tally    *tally
-	answer   chan fields // Receives nil if the connection ends.
+	turns    int
+	answer   chan fields // Receives nil if there is none.
 	isClosed atomic.Bool // Set by the answer or by the caller's departure, whichever is first.
 }
 
@@ -126,31 +128,51 @@ func (l *link) ask(ctx context.Context, t *tally, line string) fields {
 		return nil
 	}
 	l.unsent, l.questions = append(l.unsent, line...), append(l.questions, q)
+	if !l.isWatching {
+		l.isWatching = true
+		go l.watch()
+	}
 	l.mutex.Unlock()
 	signal(l.urgent)
+	select {
+	case answer := <-q.answer:
+		return answer
+	case <-ctx.Done():
+		q.giveUp()
+		return <-q.answer
+	}
+}
+
+// watch ends the waits that last too long, for as long as there are any. With a timer for each call, a burst would starve
+// the connection's reader, which would look like the agent's silence.
+func (l *link) watch() {
 	turn := time.NewTicker(max(l.options.Deadline/silentTurns, 1))
 	defer turn.Stop()
-	seen, silent := l.linesReceived.Load(), 0
-	for turns := 0; turns < turnsMax && silent < silentTurns && ctx.Err() == nil; turns++ {
-		select {
-		case answer := <-q.answer:
-			return answer
-		case <-ctx.Done():
-		case <-turn.C:
-		}
+	for seen, silent, isWatching := l.linesReceived.Load(), 0, true; isWatching; {
+		<-turn.C
+		l.mutex.Lock()
 		if silent++; l.linesReceived.Load() != seen {
 			seen, silent = l.linesReceived.Load(), 0
 		}
+		if silent >= silentTurns && len(l.questions) > 0 && l.problem == "" {
+			l.problem = notResponding
+		}
+		for _, q := range l.questions {
+			if q.turns++; q.turns >= turnsMax || l.problem != "" {
+				q.giveUp()
+			}
+		}
+		isWatching = len(l.questions) > 0 && l.problem == ""
+		l.isWatching = isWatching
+		l.mutex.Unlock()
 	}
-	if q.isClosed.Swap(true) {
-		return <-q.answer
+}
+
+// giveUp ends the wait without an answer, unless it has already ended.
+func (q *question) giveUp() {
+	if !q.isClosed.Swap(true) {
+		q.answer <- nil
 	}
-	l.mutex.Lock()
-	if silent >= silentTurns && l.problem == "" && l.linesReceived.Load() == seen {
-		l.problem = notResponding
-	}
-	l.mutex.Unlock()
-	return nil
 }
 
 // receive handles a line from the agent.
@@ -193,9 +215,7 @@ func (l *link) lose(problem string) {
 		t.decision.Store(nil)
 	}
 	for _, q := range l.questions {
-		if !q.isClosed.Swap(true) {
-			q.answer <- nil
-		}
+		q.giveUp()
 	}
 	l.problem, l.unsent, l.questions = problem, nil, nil
 }

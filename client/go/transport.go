@@ -7,6 +7,7 @@ import (
 	"mime"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -66,6 +67,8 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		rest.cancel()
 	} else {
 		rest.ReadCloser, response.Body = response.Body, rest
+		// A body that is never closed must not hold its permit for good.
+		context.AfterFunc(ctx, func() { _ = rest.fail(ctx.Err(), "") })
 	}
 	return response, nil
 }
@@ -90,6 +93,9 @@ func isStream(response *http.Response) bool {
 		return response.StatusCode == http.StatusSwitchingProtocols
 	}
 }
+
+// invalidRequest matches the errors with which net/http refuses to send a request. They have no types.
+var invalidRequest = regexp.MustCompile(`^(net/http: invalid (header|trailer|method)|unsupported protocol scheme|http: no Host)`)
 
 // body ends a call with its response.
 type body struct {
@@ -127,6 +133,8 @@ func (b *body) fail(err error, kind string) error {
 		outcome = Outcome{Result: Timeout}
 	case b.ctx.Err() != nil:
 		outcome = Outcome{Result: Abandoned}
+	case invalidRequest.MatchString(err.Error()):
+		outcome = Outcome{Result: Cancelled}
 	case outcome.Result == Failure:
 		outcome.Kind = kind
 	}

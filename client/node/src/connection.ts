@@ -3,6 +3,7 @@
 import { lstatSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { isAbsolute, join } from "node:path";
+import { performance } from "node:perf_hooks";
 import { clearInterval, clearTimeout, setInterval, setTimeout } from "node:timers";
 import { StringDecoder } from "node:string_decoder";
 
@@ -13,6 +14,7 @@ export const NOT_RESPONDING = "the agent does not respond; check it with `breake
 const CHECK_MS = 250;
 /** Three heartbeats. */
 const SILENT_CHECKS = 6;
+const HELLO_MS = 1000;
 const PAUSE_MIN_MS = 50;
 const PAUSE_MAX_MS = 1000;
 
@@ -51,7 +53,7 @@ export class Connection {
   close(): void {
     this.isClosed = true;
     clearTimeout(this.retry);
-    this.socket?.destroy();
+    this.socket?.destroySoon();
     this.listener.lose("the client is closed");
   }
 
@@ -60,6 +62,8 @@ export class Connection {
     const decoder = new StringDecoder();
     let [problem, partial, silent, isConnected] = ["the agent closed the connection", "", 0, false];
     let greeting = Buffer.alloc(0);
+    let isHelloLate = false;
+    const began = performance.now();
     const end = (why: string): void => {
       problem = why;
       socket.destroy();
@@ -69,7 +73,7 @@ export class Connection {
       if (++silent > SILENT_CHECKS) end(NOT_RESPONDING);
     }, CHECK_MS).unref();
     socket.on("connect", () => {
-      isConnected = true;
+      [isConnected, isHelloLate] = [true, performance.now() - began > HELLO_MS];
       socket.write(HELLO);
     });
     socket.on("data", (data: Buffer) => {
@@ -93,6 +97,11 @@ export class Connection {
       clearInterval(watchdog);
       this.isGreeted = false;
       if (this.isClosed) return;
+      // A blocked event loop made the agent wait too long for the hello, so this says nothing about the agent.
+      if (isHelloLate && greeting.length === 0) {
+        this.connect();
+        return;
+      }
       if (!isConnected && others.length > 0) {
         this.connect(others, failures);
         return;

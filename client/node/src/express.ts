@@ -2,12 +2,14 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 
-import { ABANDONED, CANCELLED, isFailure, isStream, outcomeOfStatus } from "./outcome";
+import { ABANDONED, CANCELLED, isFailure, isStream, type Outcome, outcomeOfStatus } from "./outcome";
 import type { Permit } from "./permit";
 import { RejectedError } from "./rejected";
 import type { Service } from "./service";
 
 type Next = (error?: unknown) => void;
+
+const BROKEN_OFF: Outcome = { result: "failure", kind: "connection_closed" };
 
 export interface RouteOptions<Request, Response> {
   /** Answers a rejected request. The default sends a 503 with `Retry-After`. */
@@ -57,9 +59,15 @@ function observe(response: ServerResponse, permit: Permit): void {
     return response;
   };
   response.once("close", () => {
-    if (response.headersSent) report();
+    if (isBrokenOff(response)) permit.report(permit.hasInnerRejection ? CANCELLED : BROKEN_OFF);
+    else if (response.headersSent) report();
     else permit.report(ABANDONED);
   });
+}
+
+/** Whether the application destroyed the response before its end. A client that disconnects is no failure. */
+function isBrokenOff({ writableEnded, errored, req: { socket } }: ServerResponse): boolean {
+  return !writableEnded && (errored != null || !(socket.readableEnded || socket.errored));
 }
 
 function sendUnavailable(response: ServerResponse, { retryAfterMs }: RejectedError): void {

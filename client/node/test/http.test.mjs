@@ -21,6 +21,7 @@ async function start(context, routes) {
 }
 
 test("a route counts by its status", async (context) => {
+  const leave = new AbortController();
   const { url, results } = await start(context, (app, fake) => {
     fake.openBreaker("other");
     app.use(guardRoute(fake.service("pay")));
@@ -30,10 +31,10 @@ test("a route counts by its status", async (context) => {
     app.get("/stream", (request, response) =>
       response.writeHead(200, { "Content-Type": "text/event-stream" }).write("\n"),
     );
-    app.get("/hang", (request) => request.socket.destroy());
+    app.get("/hang", () => leave.abort());
   });
   for (const path of ["ok", "bug", "other", "missing", "stream"]) await fetch(`${url}/${path}`);
-  await assert.rejects(fetch(`${url}/hang`));
+  await assert.rejects(fetch(`${url}/hang`, { signal: leave.signal }));
   assert.deepEqual(await results(5), ["success", "failure", "ignored", "success", "abandoned"]);
 });
 
@@ -66,4 +67,16 @@ test("a response keeps its properties, and counts although nobody reads it", asy
   await assert.rejects(get(url, { method: "no method" }), TypeError);
   await assert.rejects(get(`${url}/hang`, { signal: AbortSignal.timeout(20) }), { name: "TimeoutError" });
   assert.deepEqual(await results(3), ["success", "success", "timeout"]);
+});
+
+test("a response that the application breaks off is a failure, unlike one that the client leaves", async (context) => {
+  const { url, results } = await start(context, (app, fake) => {
+    app.use(guardRoute(fake.service("pay")));
+    app.get("/broken", (request, response, next) => response.write("x", () => next(new Error("db"))));
+    app.get("/endless", (request, response) => response.write("x"));
+  });
+  await assert.rejects(fetch(`${url}/broken`).then((response) => response.text()));
+  assert.deepEqual(await results(1), ["failure"]);
+  await (await fetch(`${url}/endless`)).body.cancel();
+  assert.deepEqual(await results(2), ["failure", "success"]);
 });

@@ -47,7 +47,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
                 }
             }
             ["burst", name, calls] => {
-                answer = burst(&client, name, calls.parse()?, &release, &mut held).await.to_string()
+                answer = burst(&client, name, calls.parse()?, &release, &mut held).await.to_string();
             }
             ["release"] => {
                 release.send_replace(());

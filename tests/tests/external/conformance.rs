@@ -2,6 +2,8 @@
 //!
 //! `tests/second-tier conformance::go` runs those of one language.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
+
 mod agent_loss;
 mod application;
 mod calls;

@@ -1,5 +1,7 @@
 //! The examples of the Java, Node and Go libraries, as built from their packages outside the repository.
 
+#![allow(clippy::unwrap_used, reason = "helpers of tests fail like the tests themselves")]
+
 use std::process::{Child, Command, Stdio};
 
 use breaker_client::State;

@@ -97,9 +97,10 @@ final class Connection implements Runnable {
     for (int silent = 0; !isClosed; ) {
       if (read(channel)) {
         silent = 0;
+        checked = System.nanoTime();
       } else if (System.nanoTime() - checked >= CHECK_NANOS) {
         checked = System.nanoTime();
-        if (++silent > SILENT_CHECKS) {
+        if (++silent >= SILENT_CHECKS) {
           throw new IOException(NOT_RESPONDING);
         }
       }
@@ -111,7 +112,8 @@ final class Connection implements Runnable {
         channel.write(outgoing);
       }
       key.interestOps(SelectionKey.OP_READ | (outgoing.hasRemaining() ? SelectionKey.OP_WRITE : 0));
-      long wait = isGreeted && !outgoing.hasRemaining() ? Math.min(outbox.nanosUntilDue(), CHECK_NANOS) : CHECK_NANOS;
+      long untilCheck = checked + CHECK_NANOS - System.nanoTime();
+      long wait = isGreeted && !outgoing.hasRemaining() ? Math.min(outbox.nanosUntilDue(), untilCheck) : untilCheck;
       if (wait > 0) {
         selector.select(ready -> {}, 1 + TimeUnit.NANOSECONDS.toMillis(wait));
       }

@@ -1,5 +1,6 @@
 package breakerd;
 
+import java.time.Duration;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
@@ -53,8 +54,13 @@ public final class Service {
 
   /** Like {@link #execute(Action)}, with a fallback. */
   public <T, E extends Throwable> T execute(Action<T, E> call, Function<Throwable, ? extends T> fallback) throws E {
+    return recover(() -> execute(call), fallback);
+  }
+
+  /** Applies a fallback to code that guards its calls itself, such as a cache that must not store the fallback's result. */
+  public <T, E extends Throwable> T recover(Action<T, E> guarded, Function<Throwable, ? extends T> fallback) throws E {
     try {
-      return execute(call);
+      return guarded.run();
     } catch (Throwable error) {
       if (!needsFallback(error)) {
         throw error;
@@ -83,30 +89,33 @@ public final class Service {
       after(rejected.waitNanos).execute(() -> result.completeExceptionally(rejected));
       return result;
     }
+    permit.timeout().ifPresent(timeout -> failAfter(timeout, result));
     CompletionStage<T> started = start(() -> permit.run(call::get));
     started.whenCompleteAsync((value, error) -> {
       permit.report(error == null ? Classifier.ofValue(value) : Outcome.ofException(unwrap(error)));
       complete(result, value, error);
     }, after(permit.waitNanos));
-    if (!result.isDone()) {
-      permit.timeout().ifPresent(timeout -> result.orTimeout(timeout.toNanos(), TimeUnit.NANOSECONDS));
-      result.exceptionally(error -> {
-        permit.report(Outcome.ofException(error));
-        if (started instanceof Future<?> future) {
-          future.cancel(true);
-        }
-        return null;
-      });
-    }
+    result.exceptionally(error -> {
+      permit.report(Outcome.ofException(error));
+      if (started instanceof Future<?> future) {
+        future.cancel(true);
+      }
+      return null;
+    });
     return result;
   }
 
   /** Like {@link #callAsync(Supplier)}, with a fallback. */
   public <T> CompletableFuture<T> callAsync(
       Supplier<? extends CompletionStage<T>> call, Function<Throwable, ? extends CompletionStage<T>> fallback) {
-    CompletableFuture<T> guarded = callAsync(call);
-    CompletableFuture<T> result = guarded.exceptionallyCompose(error -> needsFallback(error)
-        ? start(() -> fallback.apply(error)).whenComplete((value, failed) -> fellBack(error, failed == null))
+    return recoverAsync(callAsync(call), fallback);
+  }
+
+  /** Like {@link #recover}, for a result that completes later. */
+  public <T> CompletableFuture<T> recoverAsync(
+      CompletableFuture<T> guarded, Function<Throwable, ? extends CompletionStage<T>> fallback) {
+    CompletableFuture<T> result = guarded.exceptionallyCompose(error -> needsFallback(unwrap(error))
+        ? start(() -> fallback.apply(unwrap(error))).whenComplete((value, failed) -> fellBack(unwrap(error), failed == null))
         : guarded);
     result.whenComplete((value, error) -> guarded.cancel(true));
     return result;
@@ -142,6 +151,13 @@ public final class Service {
     } catch (Throwable error) {
       return CompletableFuture.failedFuture(error);
     }
+  }
+
+  /** Unlike {@code orTimeout}, it does not run the caller's continuations on the JVM's only timer thread. */
+  private static void failAfter(Duration timeout, CompletableFuture<?> result) {
+    CompletableFuture<Boolean> timer = new CompletableFuture<Boolean>().orTimeout(timeout.toNanos(), TimeUnit.NANOSECONDS);
+    timer.exceptionallyAsync(result::completeExceptionally);
+    result.whenComplete((value, error) -> timer.complete(false));
   }
 
   private static <T> boolean complete(CompletableFuture<T> future, T value, Throwable error) {

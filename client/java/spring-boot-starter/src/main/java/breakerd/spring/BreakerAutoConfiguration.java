@@ -4,6 +4,7 @@ import breakerd.BreakerClient;
 import java.nio.file.Path;
 import java.time.Duration;
 import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -27,8 +28,15 @@ public class BreakerAutoConfiguration {
   }
 
   @Bean
-  static GuardedPostProcessor breakerGuardedPostProcessor(ObjectProvider<BreakerClient> client, Environment environment) {
-    return new GuardedPostProcessor(new GuardedAdvice(client, environment));
+  static GuardedPostProcessor breakerOuterPostProcessor(
+      ObjectProvider<BreakerClient> client, Environment environment, ConfigurableListableBeanFactory beans) {
+    return new GuardedPostProcessor(new GuardedAdvice(client, environment), beans, true);
+  }
+
+  @Bean
+  static GuardedPostProcessor breakerInnerPostProcessor(
+      ObjectProvider<BreakerClient> client, Environment environment, ConfigurableListableBeanFactory beans) {
+    return new GuardedPostProcessor(new GuardedAdvice(client, environment), beans, false);
   }
 
   @Configuration(proxyBeanMethods = false)

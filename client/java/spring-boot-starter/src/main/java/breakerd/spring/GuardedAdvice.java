@@ -4,11 +4,10 @@ import breakerd.Action;
 import breakerd.BreakerClient;
 import breakerd.Service;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Function;
-import java.util.function.Supplier;
-import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.ObjectProvider;
@@ -18,13 +17,22 @@ import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.core.env.Environment;
 import org.springframework.util.ReflectionUtils;
 
-/** Guards the calls of {@link Guarded} methods. */
-final class GuardedAdvice implements MethodInterceptor {
+/**
+ * Guards the calls of {@link Guarded} methods. The outer advice surrounds a transaction, so that a fallback cannot commit
+ * half of a failed call. A cached method is guarded by the inner advice, because a cache hit is not a call to the service.
+ */
+final class GuardedAdvice {
   private final ObjectProvider<BreakerClient> client;
   private final Environment environment;
   private final Map<MethodClassKey, Guard> guards = new ConcurrentHashMap<>();
 
-  private record Guard(Service service, GuardedMethod method) {}
+  private record Guard(Service service, GuardedMethod method) {
+    Object call(MethodInvocation invocation) throws Throwable {
+      return method.isAsync()
+          ? service.callAsync(() -> stage(unchecked(invocation::proceed)))
+          : service.execute(invocation::proceed);
+    }
+  }
 
   GuardedAdvice(ObjectProvider<BreakerClient> client, Environment environment) {
     this.client = client;
@@ -39,22 +47,34 @@ final class GuardedAdvice implements MethodInterceptor {
     }
   }
 
-  @Override
-  public Object invoke(MethodInvocation invocation) throws Throwable {
-    Class<?> type = AopUtils.getTargetClass(invocation.getThis());
-    Guard guard = guards.computeIfAbsent(new MethodClassKey(invocation.getMethod(), type), key -> {
-      GuardedMethod found = GuardedMethod.of(type, AopUtils.getMostSpecificMethod(invocation.getMethod(), type), environment);
-      return new Guard(client.getObject().service(found.service()), found);
-    });
-    Service service = guard.service();
+  Object invokeOuter(MethodInvocation invocation) throws Throwable {
+    Guard guard = find(invocation);
     GuardedMethod method = guard.method();
+    Action<Object, Throwable> call = method.isCached() ? invocation::proceed : () -> guard.call(invocation);
+    if (!method.hasFallback()) {
+      return call.run();
+    }
     Function<Throwable, Object> fallback =
         error -> unchecked(() -> method.fallBack(invocation.getThis(), invocation.getArguments(), error));
     if (!method.isAsync()) {
-      return method.hasFallback() ? service.execute(invocation::proceed, fallback) : service.execute(invocation::proceed);
+      return guard.service().recover(call, fallback);
     }
-    Supplier<CompletionStage<Object>> call = () -> stage(unchecked(invocation::proceed));
-    return method.hasFallback() ? service.callAsync(call, fallback.andThen(GuardedAdvice::stage)) : service.callAsync(call);
+    CompletionStage<Object> started = stage(call.run());
+    CompletableFuture<Object> result = started == null ? CompletableFuture.completedFuture(null) : started.toCompletableFuture();
+    return guard.service().recoverAsync(result, fallback.andThen(GuardedAdvice::stage));
+  }
+
+  Object invokeInner(MethodInvocation invocation) throws Throwable {
+    Guard guard = find(invocation);
+    return guard.method().isCached() ? guard.call(invocation) : invocation.proceed();
+  }
+
+  private Guard find(MethodInvocation invocation) {
+    Class<?> type = AopUtils.getTargetClass(invocation.getThis());
+    return guards.computeIfAbsent(new MethodClassKey(invocation.getMethod(), type), key -> {
+      GuardedMethod found = GuardedMethod.of(type, AopUtils.getMostSpecificMethod(invocation.getMethod(), type), environment);
+      return new Guard(client.getObject().service(found.service()), found);
+    });
   }
 
   @SuppressWarnings("unchecked")

@@ -7,15 +7,18 @@ import java.util.Comparator;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.Future;
 import org.springframework.aop.support.AopUtils;
+import org.springframework.cache.annotation.AnnotationCacheOperationSource;
 import org.springframework.core.ReactiveAdapterRegistry;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.env.Environment;
 import org.springframework.util.ClassUtils;
+import org.springframework.util.CollectionUtils;
 import org.springframework.util.ReflectionUtils;
 
 /** A {@link Guarded} method, and its fallbacks from the most specific exception type to the least. */
-record GuardedMethod(String service, boolean isAsync, List<Method> fallbacks) {
+record GuardedMethod(String service, boolean isAsync, boolean isCached, List<Method> fallbacks) {
   /** Reads the annotation, and throws if the method cannot be guarded as it says. */
   static GuardedMethod of(Class<?> type, Method method, Environment environment) {
     Guarded guarded = AnnotatedElementUtils.findMergedAnnotation(method, Guarded.class);
@@ -23,7 +26,8 @@ record GuardedMethod(String service, boolean isAsync, List<Method> fallbacks) {
     boolean isAsync = result == CompletionStage.class || result == CompletableFuture.class;
     require((method.getModifiers() & (Modifier.PRIVATE | Modifier.STATIC | Modifier.FINAL)) == 0, method,
         "a proxy cannot intercept a private, static or final method");
-    require(isAsync || ReactiveAdapterRegistry.getSharedInstance().getAdapter(result) == null, method,
+    boolean isReactive = ReactiveAdapterRegistry.getSharedInstance().getAdapter(result) != null;
+    require(isAsync || !isReactive && !Future.class.isAssignableFrom(result), method,
         "its result completes later, so it must be a CompletionStage or a CompletableFuture");
     List<Method> fallbacks = Arrays.stream(ReflectionUtils.getUniqueDeclaredMethods(type))
         .filter(other -> other.getName().equals(guarded.fallback()) && !other.equals(method) && fits(other, method))
@@ -31,7 +35,8 @@ record GuardedMethod(String service, boolean isAsync, List<Method> fallbacks) {
         .toList();
     require(guarded.fallback().isEmpty() || !fallbacks.isEmpty(), method, "there is no method " + guarded.fallback()
         + " with the same result and the same parameters, optionally followed by an exception");
-    return new GuardedMethod(environment.resolveRequiredPlaceholders(guarded.service()), isAsync, fallbacks);
+    boolean isCached = !CollectionUtils.isEmpty(new AnnotationCacheOperationSource(false).getCacheOperations(method, type));
+    return new GuardedMethod(environment.resolveRequiredPlaceholders(guarded.service()), isAsync, isCached, fallbacks);
   }
 
   boolean hasFallback() {

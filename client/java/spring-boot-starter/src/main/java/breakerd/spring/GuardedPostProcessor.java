@@ -1,27 +1,43 @@
 package breakerd.spring;
 
+import breakerd.BreakerClient;
+import org.aopalliance.intercept.MethodInterceptor;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.framework.autoproxy.AbstractBeanFactoryAwareAdvisingPostProcessor;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.aop.support.annotation.AnnotationMatchingPointcut;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 
-/** Puts a proxy around each bean with a {@link Guarded} method. It needs no AspectJ. */
+/** Adds the outer or the inner advice to each bean with a {@link Guarded} method. It needs no AspectJ. */
 final class GuardedPostProcessor extends AbstractBeanFactoryAwareAdvisingPostProcessor {
   private static final long serialVersionUID = 1L;
 
   private final transient GuardedAdvice advice;
+  private final transient ConfigurableListableBeanFactory beans;
 
-  GuardedPostProcessor(GuardedAdvice advice) {
+  GuardedPostProcessor(GuardedAdvice advice, ConfigurableListableBeanFactory beans, boolean isOuter) {
     this.advice = advice;
-    advisor = new DefaultPointcutAdvisor(new AnnotationMatchingPointcut(null, Guarded.class, true), advice);
+    this.beans = beans;
+    MethodInterceptor interceptor = isOuter ? advice::invokeOuter : advice::invokeInner;
+    advisor = new DefaultPointcutAdvisor(new AnnotationMatchingPointcut(null, Guarded.class, true), interceptor);
     setProxyTargetClass(true);
-    // Outside of a transaction, so that a fallback cannot commit half of a failed call.
-    setBeforeExistingAdvisors(true);
+    setBeforeExistingAdvisors(isOuter);
+    // Before the processor of @Async, whose advice then comes first: the guard must run on the executor's thread.
+    setOrder(LOWEST_PRECEDENCE - 1);
   }
 
   @Override
   public Object postProcessAfterInitialization(Object bean, String beanName) {
-    advice.validate(AopProxyUtils.ultimateTargetClass(bean));
+    Class<?> type = AopProxyUtils.ultimateTargetClass(bean);
+    if (beforeExistingAdvisors) {
+      advice.validate(type);
+      if (isEligible(type)) {
+        // The client must outlive the bean, whose methods may be called during shutdown.
+        for (String client : beans.getBeanNamesForType(BreakerClient.class, false, false)) {
+          beans.registerDependentBean(client, beanName);
+        }
+      }
+    }
     return super.postProcessAfterInitialization(bean, beanName);
   }
 }
