@@ -12,7 +12,7 @@
 # The agent's identity. Changes require a restart.
 node:
   # The agent's name in the cluster: 1 to 253 of A-Z a-z 0-9 . _ - and unique
-  # per host. Default: the host name. Short names keep gossip small.
+  # per host. Default: the host name.
   #   id: web-07
   # The host's failure domain, such as a rack or an availability zone.
   #   zone: eu-1a
@@ -88,6 +88,24 @@ gossip:
   interval: 500ms
   # The file with the encryption keys; generate one with "breakerd keygen".
   #   keyring: /etc/breakerd/keyring
+
+# Makes this agent a gateway, which links its cluster, as one pool, with the
+# pools of other regions. Set it on two or three hosts of each pool, and leave it
+# out on all others.
+fleet:
+  # The name of this pool: 1 to 64 of A-Z a-z 0-9 . _ -. It must be the same on
+  # the pool's gateways, and unique in the fleet.
+  #   pool: eu-west
+  # The UDP address to listen on for other gateways. Default: 127.0.0.1:7375.
+  #   listen: 10.0.0.7:7375
+  # The address at which other gateways reach this one. Default: the listen
+  # address. Required with 0.0.0.0.
+  #   advertise: 203.0.113.7:7375
+  # Gateways to join through, as host:port, at most 100. List one of each pool.
+  #   seeds: [gateway.us-east.example.org:7375]
+  # The file with the gateways' keys; generate one with "breakerd keygen". Any
+  # address but loopback requires it.
+  #   keyring: /etc/breakerd/fleet-keyring
 
 # Cluster-wide decisions: a service that fails on many hosts opens on all of
 # them, and is probed one call at a time. This requires gossip. Except for
@@ -179,6 +197,11 @@ defaults:
     # without affecting calls, and applies to a path regardless of its
     # ancestors' policies.
     enforce: 100%
+
+    # Whether all pools of a fleet call the same service, such as a payment
+    # provider. After it trips in one pool, the others trip at their first
+    # failures, and their ramps allow for each other. Set it on the gateways too.
+    global: false
 
     # How failures are detected: fixed (by failure_threshold and error_rate) or
     # adaptive (by a rise above the service's learned baseline; the fixed limits

@@ -238,7 +238,13 @@ impl World {
 }
 
 /// The defaults.
-const BAR: Criteria = Criteria { threshold: Rate::percent(50), minimum: 20, shortest_span: 2, guards: Guards::ON };
+const BAR: Criteria = Criteria {
+    threshold: Rate::percent(50),
+    minimum: 20,
+    shortest_span: 2,
+    guards: Guards::ON,
+    is_corroborated: false,
+};
 
 /// From a call to the counters that hold it.
 const DELAY: Duration = Duration::from_millis(10);

@@ -149,6 +149,7 @@ impl World {
         let baseline = Duration::from_secs_f64(probes.into_iter().fold(f64::MAX, f64::min) * 1.3);
         for host in 0..case.hosts {
             let start = RampStart {
+                is_shared: false,
                 share: RampStart::first_share(Duration::from_secs_f64(case.away), demand, None),
                 steps: None,
                 baseline,

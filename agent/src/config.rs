@@ -24,6 +24,7 @@ use self::yaml::tree::{Node, Scalar};
 
 pub use self::amend::{AmendError, Amended, amended_file};
 pub use self::host::cluster::{ClusterSettings, RECOVERY_MAX, RECOVERY_MIN, Sustained};
+pub use self::host::fleet::FleetSettings;
 pub use self::host::gossip::{GossipSettings, INTERVAL_MAX, INTERVAL_MIN, SEEDS_MAX, Seed};
 pub use self::host::http::{HttpSettings, HttpSocket};
 pub use self::host::proxies::{ProxyDoor, ProxySettings};
@@ -63,6 +64,8 @@ pub struct Config {
     /// The integration with proxies on this host.
     pub proxies: ProxySettings,
     pub gossip: GossipSettings,
+    /// Set on a gateway.
+    pub fleet: Option<FleetSettings>,
     /// How it judges together with others.
     pub cluster: ClusterSettings,
     /// Whether calls may be made to fail on purpose.
@@ -123,7 +126,7 @@ impl Config {
     pub fn load_tree(node: &Node, file: &str) -> Result<Self, ConfigErrors> {
         let mut findings = Findings::default();
         let config = Self::read(node, file, &mut findings);
-        config.gossip.check(&mut findings);
+        config.check_gossip(&mut findings);
         findings.finish(file).map(|()| config)
     }
 
@@ -146,7 +149,7 @@ impl Config {
         self.http.apply(overrides, &mut findings);
         self.gossip.apply(overrides, &mut findings);
         if findings.count() == 0 {
-            self.gossip.check(&mut findings);
+            self.check_gossip(&mut findings);
         }
         findings.finish(&self.file).map(|()| self)
     }
@@ -216,6 +219,11 @@ impl Config {
         self.services.effective(service).monitoring
     }
 
+    fn check_gossip(&self, findings: &mut Findings) {
+        self.gossip.check("gossip", findings);
+        self.fleet.iter().for_each(|fleet| fleet.check(&self.gossip, findings));
+    }
+
     fn read(node: &Node, file: &str, findings: &mut Findings) -> Self {
         let top = Found::top(node).section_among(KEYS, IN_A_POLICY, findings);
         let defaults = top.found("defaults");
@@ -236,6 +244,7 @@ impl Config {
             http: HttpSettings::read(top.found("http").as_ref(), findings),
             proxies: ProxySettings::read(top.found("proxies").as_ref(), findings),
             gossip: GossipSettings::read(top.found("gossip").as_ref(), findings),
+            fleet: FleetSettings::read(top.found("fleet").as_ref(), findings),
             cluster: ClusterSettings::read(top.found("cluster").as_ref(), findings),
             drills: Sourced::read(&top, "drills", Drills::Off, findings, |word| word),
             unknown_services: Sourced::read(&top, "unknown_services", UnknownServices::Admit, findings, |word| word),
@@ -295,6 +304,7 @@ const KEYS: &[&str] = &[
     "http",
     "proxies",
     "gossip",
+    "fleet",
     "cluster",
     "circuit_breaker",
     "defaults",

@@ -22,6 +22,7 @@ pub mod checks;
 pub mod cluster;
 pub mod digest;
 pub mod drill;
+pub mod fleet;
 pub mod fnv;
 pub mod guards;
 pub mod judgement;

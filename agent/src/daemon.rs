@@ -6,21 +6,20 @@
 //! If the driver or the server dies, the agent stops with an error and its supervisor starts a new one. If gossip dies,
 //! it is restarted in place, and breakers keep working meanwhile.
 
+mod gateway;
+mod gossip_supervisor;
 mod persistence;
 mod tuning;
 mod upkeep;
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use breaker_client::wire::GossipHealth;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::checks::{self, Pinger};
@@ -30,8 +29,8 @@ use crate::core::guards::Guards;
 use crate::counters::Counters;
 use crate::datagram::Datagrams;
 use crate::driver::{self, Driver, Identity, LogFilter, Outlets};
-use crate::gossip::{self, AlertSource, GossipSetup, Membership, QuestionSource};
-use crate::mail::{ALERTS_MAX, GossipNews, MAILBOX_MAX, Mail, PINGS_MAX, Published, QUESTIONS_MAX};
+use crate::gossip::Membership;
+use crate::mail::{ALERTS_MAX, MAILBOX_MAX, PINGS_MAX, Published, QUESTIONS_MAX};
 use crate::notices::Notices;
 use crate::observe::Observer;
 use crate::page::Page;
@@ -42,6 +41,8 @@ use crate::socket::session::Links;
 use crate::views::Views;
 use crate::{http, proxies};
 
+use self::gateway::FleetGossip;
+use self::gossip_supervisor::GossipSupervisor;
 pub use self::persistence::Persistence;
 use self::tuning::tune;
 pub use self::upkeep::{Reload, Runner, Watchdog};
@@ -53,6 +54,8 @@ pub struct Seams<L> {
     pub listener: L,
     /// `None` for a standalone agent.
     pub gossip: Option<GossipSeam>,
+    /// The gossip between gateways; `None` on other hosts.
+    pub fleet: Option<GossipSeam>,
     pub identity: Identity,
     /// Started together with the agent.
     pub clock: Clock,
@@ -114,6 +117,7 @@ pub async fn run<L: Listener>(
     let Seams {
         listener,
         gossip,
+        fleet,
         identity,
         clock,
         guards,
@@ -158,6 +162,9 @@ pub async fn run<L: Listener>(
         .with_counters(counters.clone(), gossip.as_ref().map(|seam| seam.datagrams.clone()))
         .with_notices(notices.clone());
     let state = state.with_keys(gossip.as_ref().and_then(|seam| seam.keys.clone()));
+    let fleet = config.fleet.as_ref().zip(fleet);
+    let (fleet, gateway) = fleet.map(|(settings, seam)| FleetGossip::new(settings, seam, &identity, clock)).unzip();
+    let state = state.with_gateway(gateway);
     let (state, saver) = match memory {
         Some(Persistence { loaded, away, saver }) => (state.restored(loaded, away), Some(saver)),
         None => (state, None),
@@ -195,7 +202,7 @@ pub async fn run<L: Listener>(
     let mut talk = JoinSet::new();
     if let Some(seam) = gossip {
         let gossip = GossipSupervisor {
-            config,
+            settings: config.gossip.clone(),
             seam,
             identity,
             counters,
@@ -208,6 +215,9 @@ pub async fn run<L: Listener>(
         };
         talk.spawn(gossip.keep_running(stop.clone()));
     }
+    if let Some(fleet) = fleet {
+        talk.spawn(fleet.run(mailbox.clone(), stop.clone()));
+    }
     drop(mailbox);
 
     let died = tokio::select! {
@@ -218,7 +228,7 @@ pub async fn run<L: Listener>(
     };
     stop.cancel();
     let ended = timeout(STOP_MAX, async {
-        tokio::join!(server.join_next(), talk.join_next(), web.join_next(), beside.join_next());
+        tokio::join!(server.join_next(), talk.join_all(), web.join_next(), beside.join_next());
         drained.cancel();
         // The mailbox closes when its last sender is dropped. The driver still applies the remaining mail.
         driver.join_next().await;
@@ -228,77 +238,6 @@ pub async fn run<L: Listener>(
         tracing::warn!(within = ?STOP_MAX, "shutdown timed out");
     }
     died.map_or(Ok(()), Err)
-}
-
-/// Everything needed to start and restart gossip.
-struct GossipSupervisor {
-    config: Arc<Config>,
-    seam: GossipSeam,
-    identity: Identity,
-    counters: Arc<Counters>,
-    notices: Arc<Notices>,
-    published: watch::Receiver<Published>,
-    alerts: AlertSource,
-    questions: QuestionSource,
-    clock: Clock,
-    mailbox: mpsc::Sender<Mail>,
-}
-
-impl GossipSupervisor {
-    /// Runs gossip until `stop` is cancelled. Gossip handles its own failures; if the task dies anyway, it is restarted
-    /// with a higher incarnation.
-    async fn keep_running(self, stop: CancellationToken) {
-        let incarnation = Arc::new(AtomicU64::new(self.identity.incarnation));
-        // Invert the seed to get a different random stream from the driver's.
-        let mut rng = StdRng::from_seed(self.identity.seed.map(|byte| !byte));
-        loop {
-            let setup = self.setup(&incarnation, &mut rng);
-            let datagrams = self.seam.datagrams.clone();
-            let mut life =
-                spawn_owned(gossip::run(setup, datagrams, self.published.clone(), self.mailbox.clone(), stop.clone()));
-            match life.join_next().await {
-                Some(Err(death)) if !stop.is_cancelled() => {
-                    tracing::error!(%death, "gossip failed and is restarting; breakers keep working");
-                }
-                _ => return,
-            }
-            let raised = incarnation.fetch_add(1, Ordering::Relaxed) + 1;
-            (self.seam.on_incarnation)(raised);
-            let news = GossipNews::Health { health: GossipHealth::Degraded, incarnation: raised };
-            if self.mailbox.send(Mail::Gossip(news)).await.is_err() {
-                return;
-            }
-            stop.run_until_cancelled(sleep(RESTART_PAUSE)).await;
-        }
-    }
-
-    fn setup(&self, incarnation: &Arc<AtomicU64>, rng: &mut StdRng) -> GossipSetup {
-        let gossip = &self.config.gossip;
-        let mut seed = [0; 32];
-        rng.fill_bytes(&mut seed);
-        let (highest, keep) = (incarnation.clone(), self.seam.on_incarnation.clone());
-        GossipSetup {
-            node: self.identity.node.clone(),
-            zone: self.identity.zone.clone(),
-            cluster: gossip.cluster.value.as_str().to_owned(),
-            advertise: self.seam.advertise,
-            seeds: gossip.seeds.value.iter().map(|seed| seed.as_str().to_owned()).collect(),
-            interval: gossip.interval.value,
-            keyring: self.seam.keys.as_ref().map(Ring::keyring),
-            incarnation: incarnation.load(Ordering::Relaxed),
-            seed,
-            on_incarnation: Box::new(move |raised| {
-                highest.store(raised, Ordering::Relaxed);
-                keep(raised);
-            }),
-            counters: self.counters.clone(),
-            notices: self.notices.clone(),
-            alerts: self.alerts.clone(),
-            questions: self.questions.clone(),
-            clock: self.clock,
-            membership: self.seam.membership.clone(),
-        }
-    }
 }
 
 impl DaemonError {
@@ -321,6 +260,3 @@ fn spawn_owned(task: impl Future<Output = ()> + Send + 'static) -> JoinSet<()> {
 /// Longest time a stop may take: sessions drain for 2 s, goodbyes take half a second, and a service manager waits for
 /// five.
 pub const STOP_MAX: Duration = Duration::from_secs(4);
-
-/// The pause before a dead gossip task is restarted.
-const RESTART_PAUSE: Duration = Duration::from_secs(1);

@@ -19,6 +19,7 @@ mod drills;
 mod effects;
 mod engine;
 mod events;
+mod fleet;
 mod history;
 mod in_flight;
 mod keys;
@@ -69,6 +70,7 @@ use checks::HealthChecks;
 use convert::member_list::MemberList;
 use engine::Engine;
 use events::Events;
+use fleet::Gateway;
 use history::{Histories, PendingQuery};
 use in_flight::InFlight;
 use in_flight::waiting::WaitingCalls;
@@ -80,6 +82,8 @@ use reload::{ReplyTo, Rollout};
 use restart::Saving;
 use subscriptions::Subscriptions;
 use views::AwaitedPages;
+
+pub use fleet::GatewayOutlets;
 
 /// The identity of this agent for one run.
 #[derive(Clone, Debug, Default)]
@@ -157,6 +161,8 @@ pub struct Driver {
     /// When an override was last refused at the limit.
     overrides_refused_at: Option<MonoTime>,
     replicator: Replicator,
+    /// Set if this agent links its pool with others.
+    gateway: Option<Gateway>,
     saving: Saving,
     acknowledgements: Acknowledgements,
     /// The gossip keys, if any are configured.
@@ -264,6 +270,7 @@ impl Driver {
             overrides: OverrideRegister::default(),
             overrides_refused_at: None,
             replicator: Replicator::default(),
+            gateway: None,
             saving: Saving::default(),
             acknowledgements: Acknowledgements::default(),
             keys: None,
@@ -387,6 +394,7 @@ impl Driver {
             Mail::Proxy(proxy, mail) => self.serve_proxy(now, proxy, mail),
             Mail::View(mail) => self.serve_view(now, mail),
             Mail::Gossip(news) => self.receive(now, news),
+            Mail::Fleet(news) => self.receive_from_fleet(now, news),
         }
         self.carry_out(now);
     }
@@ -410,6 +418,7 @@ impl Driver {
             beat,
             rollout,
             self.acknowledgements.deadline(),
+            self.gateway.as_ref().and_then(Gateway::deadline),
         ]
         .into_iter()
         .flatten()
@@ -436,6 +445,7 @@ impl Driver {
         if now >= self.engine.publish_at {
             self.publish(now);
         }
+        self.summarize_if_due(now);
         self.acknowledge(now);
     }
 

@@ -6,10 +6,11 @@
 //! members and their values), and sends the changes to the driver without waiting for it. Each incarnation also runs
 //! `Dispatch`, the alert plane, for news that cannot wait for chitchat. With static membership, chitchat does not run.
 //!
-//! Only `chitchat_node`, `socket` and the files that bound its member list (`gate`, `listing`, `roster`) import chitchat.
+//! Only `chitchat_node`, `socket` and the files that handle its member list (`roster`, `abbreviation`) import chitchat.
 //!
 //! **Invariant:** every task here is noticed when it dies; nothing here decides anything about a breaker.
 
+mod abbreviation;
 mod alerts;
 mod driver_news;
 mod membership;
@@ -26,6 +27,7 @@ mod wire;
 pub use setup::{AlertSource, GivenPeer, GossipSetup, Membership, QuestionSource};
 pub use wire::digest::LABEL_MAX;
 // The parsers, for the fuzz targets.
+pub use abbreviation::{Abbreviator, Expanded, Question};
 pub use roster::listing::Listing;
 pub use wire::compact::{compress, decompress};
 pub use wire::entry::KeyValue;
@@ -253,6 +255,7 @@ impl Gossip {
         self.pace.note(HeartbeatSample { at: now, heartbeat });
         if self.peers.show(&mut self.members, now) {
             tasks.update_members(&self.members);
+            chitchat.abbreviate_for(self.peers.abbreviating());
             self.driver.members_changed();
         }
         self.seek(chitchat, now);

@@ -22,6 +22,7 @@ use crate::core::cluster::overrides::{ClusterOverride, Replication, Subject};
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{Alert, FailureDigest, HostStatus, PeerReport};
 use crate::core::drill::DrillStatus;
+use crate::core::fleet::{Outages, PoolReport};
 use crate::core::members::{AgentInfo, MemberView};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::proxy::ProxyId;
@@ -110,6 +111,8 @@ pub enum Mail {
     View(ViewMail),
     /// News from the cluster.
     Gossip(GossipNews),
+    /// News from the cluster of gateways.
+    Fleet(GossipNews),
 }
 
 /// What the driver sends to peers on the query plane.
@@ -118,6 +121,8 @@ pub enum ToPeers {
     Question(PeerQuestion),
     Replication { to: Vec<SocketAddr>, message: Box<Replication> },
     Report { to: SocketAddr, message: Box<ReportMessage> },
+    Pool { to: Vec<SocketAddr>, report: Box<PoolReport> },
+    Outages { to: Vec<SocketAddr>, outages: Outages },
 }
 
 /// Asks all peers for their history of one service, or of all.
@@ -234,6 +239,10 @@ pub enum GossipNews {
     Replication { from: SocketAddr, message: Box<Replication> },
     /// A peer's question for a cluster view, or its answer.
     HostReport { from: SocketAddr, message: Box<ReportMessage> },
+    /// Another gateway's summary of its pool.
+    Pool(Box<PoolReport>),
+    /// The outages of global services in other pools, from a gateway of this one.
+    Outages { from: SocketAddr, outages: Outages },
     /// A peer's keys.
     Keys { host: HostId, status: KeyringStatus },
     /// A peer's ping results for an unhealthy service; `None` withdraws them.
@@ -277,6 +286,8 @@ pub struct Published {
     pub drill: Option<DrillStatus>,
     /// Its keys; `None` if it gossips without.
     pub keys: Option<PublishedKeys>,
+    /// The summary of its pool, published only to other gateways.
+    pub pool: Option<PoolReport>,
 }
 
 /// The keys to gossip with.

@@ -21,6 +21,7 @@ pub enum Source {
     Configuration,
     Limits,
     Gossip,
+    Fleet,
     Overrides,
     HealthChecks,
 }
@@ -30,9 +31,15 @@ struct NoticeLog {
     current: BTreeMap<Source, Vec<Reason>>,
     /// When each code was last logged.
     logged: BTreeMap<String, MonoTime>,
+    is_silent: bool,
 }
 
 impl Notices {
+    /// Notices that are not logged, because their reader raises its own.
+    pub fn silent() -> Self {
+        Self(Mutex::new(NoticeLog { is_silent: true, ..NoticeLog::default() }))
+    }
+
     /// Returns the current notices.
     pub fn list(&self) -> Vec<Reason> {
         self.lock().current.values().flatten().cloned().collect()
@@ -40,11 +47,11 @@ impl Notices {
 
     /// Replaces the notices of one source, and logs the new ones.
     pub fn update(&self, source: Source, notices: Vec<Reason>, now: MonoTime) {
-        let NoticeLog { current, logged } = &mut *self.lock();
+        let NoticeLog { current, logged, is_silent } = &mut *self.lock();
         let previous = current.entry(source).or_default();
         for notice in &notices {
             let is_new = previous.iter().all(|before| before.code != notice.code);
-            if is_new && logged.get(&notice.code).is_none_or(|at| now.since(*at) >= LOG_INTERVAL) {
+            if is_new && !*is_silent && logged.get(&notice.code).is_none_or(|at| now.since(*at) >= LOG_INTERVAL) {
                 tracing::warn!(code = notice.code, "{}", notice.text);
                 logged.insert(notice.code.clone(), now);
             }

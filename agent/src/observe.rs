@@ -7,6 +7,7 @@
 
 use crate::core::breaker::notice::{HostNotice, Notice};
 use crate::core::digest::PeerReport;
+use crate::core::fleet::Outages;
 use crate::core::name::ServiceName;
 use crate::core::time::MonoTime;
 
@@ -19,6 +20,8 @@ pub enum Observed<'a> {
     Host(&'a HostNotice),
     /// A peer's failure digest was received.
     Report(&'a PeerReport),
+    /// A gateway has reported the outages of global services in other pools.
+    OtherPools(&'a Outages),
 }
 
 /// Called for each event, with the time on the agent's clock.

@@ -7,6 +7,7 @@
 mod history;
 mod hosts;
 mod material;
+mod pools;
 mod rounds;
 mod service;
 mod services;

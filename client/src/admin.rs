@@ -205,6 +205,16 @@ impl Client {
         Ok(Applied::new(&members, &unconfirmed, &notices))
     }
 
+    /// Like [`Client::apply`] for the whole cluster, whose gateways then forward the action to all other pools. The
+    /// result counts only the hosts of this pool.
+    ///
+    /// # Errors
+    /// [`AskError`] if there is no answer, or the cluster has no gateway.
+    pub async fn apply_to_fleet(&self, operation: Operation) -> Result<Applied, AskError> {
+        let reason = Some(operation.reason.unwrap_or_default() + crate::wire::FLEET_SUFFIX);
+        self.apply(Operation { reason, ..operation }, Reach::Cluster).await
+    }
+
     /// Returns the members that have not confirmed the action, and the agent's protocol version.
     async fn send_operation(&self, operation: Operation, reach: Reach) -> Result<(Vec<Member>, u16), AskError> {
         let Operation { service, action, lasting, reason } = operation;

@@ -4,6 +4,7 @@
 //! because the enums of the binary protocol cannot grow (`agent/docs/socket.md`).
 
 mod history;
+mod pools;
 mod services;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::text::plural;
 
 pub use history::{HistoryView, Impact, IncidentSummary, Period, ServiceImpact, Step};
+pub use pools::{PoolService, PoolSummary};
 pub use services::{
     CallCounts, Caller, ClusterEvent, HostLane, HostSummary, HostsView, Rates, ServiceSummary, ServiceView,
     ServicesView, StateChange, Traffic, Verdict, VerdictCounts,

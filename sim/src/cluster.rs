@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use breaker_agent::config::{Config, Given, GivenBy, Overrides};
+use breaker_agent::config::{Config, FleetSettings, Given, GivenBy, Overrides};
 use breaker_agent::gossip::GivenPeer;
 use breaker_agent::seal::keyring::Keyring;
 use breaker_agent::storage::MemoryDisk;
@@ -16,10 +16,11 @@ use futures_util::future::try_join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::fabric::{self, Clocks, Ended, Fabric, Machine, Traffic, host_name};
+use crate::fabric::{self, Clocks, Ended, Fabric, Machine, Traffic, node_name};
 use crate::host::{AgentSetup, Host, HostContext, Setup};
 use crate::news::News;
 use crate::plan::{Endpoint, FaultKind, Mode, Run, Scenario};
+use crate::topology::Topology;
 use crate::trace::Recorder;
 use crate::world::World;
 
@@ -45,13 +46,17 @@ impl Cluster {
             kind: run.fabric,
             seed: rng.random(),
             link: scenario.link,
+            topology: scenario.topology.clone(),
+            places: scenario.places(),
             hosts: scenario.hosts(),
             services: scenario.services.keys().map(String::as_str).collect(),
             longest: scenario.duration + LONGER,
             clocks: if pauses { Clocks::Own } else { Clocks::Shared },
         };
         let mut fabric = Fabric::new(&plan, recorder);
-        let keyring = Arc::new(Mutex::new(Keyring::generate(&mut rng)));
+        let pools = scenario.topology.pools.len();
+        let keyrings: Vec<_> = (0..pools.max(1)).map(|_| Arc::new(Mutex::new(Keyring::generate(&mut rng)))).collect();
+        let fleet_keyring = (pools > 0).then(|| Keyring::generate(&mut rng));
         let services = scenario.services.keys().cloned();
         let addresses = services.map(|name| (name.clone(), fabric.port(&Endpoint::Service(name)).calls_address()));
         let news = News::default();
@@ -68,9 +73,10 @@ impl Cluster {
             let agent = match run.mode {
                 Mode::Oracle | Mode::Unguarded | Mode::ShortBreaker | Mode::Throttle | Mode::Aimd => None,
                 Mode::Gossip | Mode::Local | Mode::Steps => Some(AgentSetup {
-                    config: Arc::new(config_of(number, &scenario.agent, run.mode, &fabric)?),
+                    config: Arc::new(config_of(number, scenario, run.mode, &fabric)?),
                     zone: scenario.zone_of(number).map(str::to_owned),
-                    keyring: Arc::clone(&keyring),
+                    keyring: Arc::clone(&keyrings[scenario.topology.pool_of(number).unwrap_or(0)]),
+                    fleet_keyring: fleet_keyring.clone(),
                     given: given.clone(),
                     guards: run.scenario.guards,
                     clock_ahead_ms: scenario.clock_ahead_ms(number),
@@ -100,32 +106,49 @@ impl Cluster {
 }
 
 /// Returns the configuration that a user would give this host.
-fn config_of(host: usize, config: &Config, mode: Mode, fabric: &Fabric) -> Result<Config, Box<dyn Error>> {
+fn config_of(host: usize, scenario: &Scenario, mode: Mode, fabric: &Fabric) -> Result<Config, Box<dyn Error>> {
     let given = |text: String| Given { text, by: GivenBy::CommandLine };
     let address = |host| fabric.port(&Endpoint::Host(host)).gossip_address().to_string();
-    let mut config = config.clone();
+    let mut config = scenario.agent.clone();
     let is_on = config.gossip.on.value && mode != Mode::Local;
     // The keyring file is not read: the agent gets its keys directly. Peers use its listen address.
     config.gossip.keyring.value = Some(PathBuf::from("in-memory"));
     config.gossip.advertise.value = None;
-    let seeds = if is_on { SEEDS.min(fabric.hosts()) } else { 0 };
+    config.fleet = if is_on { gateway_settings(host, &scenario.topology, fabric)? } else { None };
+    let seeds = scenario.cluster_of(host).take(if is_on { SEEDS } else { 0 });
     Ok(config.apply(&Overrides {
         socket: None,
-        node_id: Some(given(host_name(host))),
+        node_id: Some(given(node_name(host))),
         gossip_listen: Some(given(if is_on { address(host) } else { "off".to_owned() })),
-        seeds: (0..seeds).map(|host| given(address(host))).collect(),
+        seeds: seeds.map(|host| given(address(host))).collect(),
         http_listen: None,
     })?)
+}
+
+/// Returns the `fleet` section of a gateway. Its seeds are the first gateway of each pool.
+fn gateway_settings(
+    host: usize,
+    topology: &Topology,
+    fabric: &Fabric,
+) -> Result<Option<FleetSettings>, Box<dyn Error>> {
+    let Some(pool) = topology.pool_of(host).filter(|_| topology.gateways().any(|gateway| gateway == host)) else {
+        return Ok(None);
+    };
+    let address = |host| fabric.port(&Endpoint::Host(host)).fleet_address().to_string();
+    let seeds: Vec<_> = topology.pools.iter().map(|pool| address(pool.hosts.start)).collect();
+    let (pool, listen) = (&topology.pools[pool].name, address(host));
+    let text = format!("fleet: {{pool: {pool:?}, listen: {listen:?}, seeds: {seeds:?}, keyring: in-memory}}");
+    Ok(Config::load(&text, "gateway")?.fleet)
 }
 
 /// Returns a static peer list if there are too many hosts for discovery by gossip.
 fn given(scenario: &Scenario, fabric: &Fabric) -> Option<Arc<[GivenPeer]>> {
     let peer = |host| GivenPeer {
-        node: host_name(host),
+        node: node_name(host),
         zone: scenario.zone_of(host).map(str::to_owned),
         address: fabric.port(&Endpoint::Host(host)).gossip_address(),
     };
-    (scenario.hosts() > POOL_MAX).then(|| (0..scenario.hosts()).map(peer).collect())
+    (scenario.cluster_of(0).len() > POOL_MAX).then(|| (0..scenario.hosts()).map(peer).collect())
 }
 
 /// All services on one machine.

@@ -199,7 +199,7 @@ impl<'a> Engine<'a> {
     }
 
     fn read_meter(&mut self, now: Duration) {
-        let others = self.run.scenario.hosts().saturating_sub(1);
+        let others = self.tripped_cluster().len().saturating_sub(1);
         let Self { meter, cluster, .. } = self;
         if meter.settled.is_none() && now >= SETTLES {
             meter.settled = Some((now, cluster.traffic()));
@@ -303,16 +303,23 @@ impl<'a> Engine<'a> {
         }
     }
 
+    /// The hosts of the cluster in which the first breaker tripped.
+    fn tripped_cluster(&self) -> std::ops::Range<usize> {
+        self.run.scenario.cluster_of(self.cluster.news.origin().unwrap_or(0))
+    }
+
     /// How the first news of the run spread, if it did.
     fn spread(&self) -> BTreeMap<String, Option<f64>> {
-        let hosts = self.run.scenario.hosts();
-        let spread = self.cluster.news.spread(hosts.saturating_sub(1));
+        let (hosts, cluster) = (self.run.scenario.hosts(), self.tripped_cluster());
+        let spread = self.cluster.news.spread(cluster.len().saturating_sub(1));
+        let in_fleet = self.cluster.news.spread_to((0..hosts).filter(|host| !cluster.contains(host)));
         let cost = self.meter.reported.zip(self.meter.known).map(|(reported, known)| known.since(reported));
         let per_host = |count: u64| count as f64 / hosts.max(1) as f64;
         [
             ("spread_p50_ms", spread.map(|spread| spread.known_ms.p50 as f64)),
             ("spread_p99_ms", spread.map(|spread| spread.known_ms.p99 as f64)),
             ("spread_max_ms", spread.map(|spread| spread.known_ms.max as f64)),
+            ("fleet_spread_ms", in_fleet.map(|took| took.as_millis() as f64)),
             ("spread_datagrams_per_host", cost.map(|cost| per_host(cost.sent))),
             ("spread_bytes_per_host", cost.map(|cost| per_host(cost.sent_bytes))),
         ]

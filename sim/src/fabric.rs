@@ -36,6 +36,7 @@ use self::network::{EndpointId, Network, Plane};
 use self::under_turmoil::Turmoil;
 pub use crate::plan::FabricKind;
 use crate::plan::{Endpoint, FaultKind, Link};
+use crate::topology::{Place, Topology};
 use crate::trace::Recorder;
 
 /// The result of a machine's software.
@@ -52,6 +53,9 @@ pub struct Plan<'a> {
     /// The network's random seed.
     pub seed: u64,
     pub link: Link,
+    pub topology: Topology,
+    /// Where the hosts are, and then the services. Empty if all are in one place.
+    pub places: Vec<Place>,
     /// How many hosts there are.
     pub hosts: usize,
     /// The names of the services, each once.
@@ -110,6 +114,9 @@ impl Fabric {
             endpoint_ids.insert(Endpoint::Host(host), seat);
             addresses.insert(SocketId { seat, plane: Plane::Gossip }, SocketAddr::new(ip, GOSSIP_PORT));
             addresses.insert(SocketId { seat, plane: Plane::Calls }, SocketAddr::new(ip, CALLS_PORT));
+            if plan.topology.gateways().any(|gateway| gateway == host) {
+                addresses.insert(SocketId { seat, plane: Plane::Fleet }, SocketAddr::new(ip, FLEET_PORT));
+            }
             names.push((Endpoint::Host(host), host_name(host)));
         }
         for (port, service) in (CALLS_PORT..).zip(&plan.services) {
@@ -119,7 +126,8 @@ impl Fabric {
             names.push((Endpoint::Service((*service).to_owned()), (*service).to_owned()));
         }
         let seeds: Vec<_> = names.iter().map(|_| rng.random()).collect();
-        let network = Network::new(plan.link, endpoint_ids.clone());
+        let network =
+            Network::new(plan.link, endpoint_ids.clone()).with_distances(plan.topology.clone(), plan.places.clone());
         let medium = Arc::new(Medium::new(plan.kind, Clock::default(), network, addresses, &seeds));
         let port = |(endpoint, name): (Endpoint, String)| {
             let port = Port::new(&name, endpoint_ids[&endpoint], Arc::clone(&medium), recorder.clone());
@@ -168,15 +176,11 @@ impl Fabric {
                     (Machine::Services, Endpoint::Service(_)) => true,
                     (Machine::Host(_), Endpoint::Service(_)) | (Machine::Services, Endpoint::Host(_)) => false,
                 };
-                let socket_ids =
-                    self.ports.iter().filter(|(endpoint, _)| here(endpoint)).flat_map(|(endpoint, port)| {
-                        let planes: &[Plane] = match endpoint {
-                            Endpoint::Host(_) => &[Plane::Gossip, Plane::Calls],
-                            Endpoint::Service(_) => &[Plane::Calls],
-                        };
-                        planes.iter().map(|plane| port.socket_id(*plane))
-                    });
-                turmoil.add(&machine.name(), socket_ids.collect(), software);
+                let ports = self.ports.iter().filter(|(endpoint, _)| here(endpoint));
+                let socket_ids = ports.flat_map(|(_, port)| {
+                    [Plane::Gossip, Plane::Fleet, Plane::Calls].map(|plane| port.socket_id(plane))
+                });
+                turmoil.add(&machine.name(), socket_ids.filter(|id| self.medium.has(*id)).collect(), software);
             }
         }
     }
@@ -278,9 +282,14 @@ impl std::fmt::Display for Unpausable {
 
 impl Error for Unpausable {}
 
-/// The name of a host, which is its agent's id too.
+/// The name of a host in scenarios and results.
 pub fn host_name(number: usize) -> String {
     format!("h{number}")
+}
+
+/// The id of a host's agent: a name as a cloud provider assigns them.
+pub fn node_name(number: usize) -> String {
+    format!("ip-10-{}-{}-{}.eu-west-1.compute.internal", number * 37 % 251, number * 91 % 241, number % 250)
 }
 
 /// The step of simulated time: the resolution of tokio's timers, and the shortest link delay.
@@ -294,6 +303,9 @@ const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 1);
 
 /// The default gossip port.
 const GOSSIP_PORT: u16 = 7373;
+
+/// The default port of a gateway.
+const FLEET_PORT: u16 = 7375;
 
 /// The port where hosts receive responses, and the first of the services' ports, one each. Thousands may follow.
 const CALLS_PORT: u16 = 10_000;

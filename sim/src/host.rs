@@ -41,7 +41,7 @@ use rand::{Rng, RngExt, SeedableRng};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::fabric::{Clock, Ended, Port};
+use crate::fabric::{Clock, Ended, Port, node_name};
 use crate::listener::{self, Dialer};
 use crate::news::News;
 use crate::outcome::Remembered;
@@ -87,6 +87,8 @@ pub struct AgentSetup {
     pub zone: Option<String>,
     /// The keyring that a new host is provisioned with. Operators update it when they rotate the keys.
     pub keyring: Arc<Mutex<Keyring>>,
+    /// The gateways' keyring, in a fleet.
+    pub fleet_keyring: Option<Keyring>,
     /// The static peer list, including this host; `None` for discovery by gossip.
     pub given: Option<Arc<[GivenPeer]>>,
     /// Which protections are on.
@@ -320,6 +322,7 @@ impl Host {
         let seams = Seams {
             listener,
             gossip,
+            fleet: agent.config.fleet.as_ref().map(|_| self.fleet(agent)).transpose()?,
             identity,
             clock,
             guards,
@@ -374,18 +377,30 @@ impl Host {
     }
 
     fn gossip(&self, agent: &AgentSetup) -> io::Result<GossipSeam> {
-        let highest = Arc::clone(&self.highest);
         let keyring = self.lock().keyring.get_or_insert_with(|| agent.provisioned().clone()).clone();
         let keys = self.setup.disk.as_ref().map_or_else(|| Ring::of(&keyring), |disk| disk.keys(&keyring));
         Ok(GossipSeam {
             datagrams: Arc::new(self.port.bind_gossip()?),
             advertise: self.port.gossip_address(),
             keys: Some(keys),
-            on_incarnation: Arc::new(move |raised| {
-                highest.fetch_max(raised, Ordering::Relaxed);
-            }),
-            membership: agent.membership(self.port.name()),
+            on_incarnation: self.incarnation_keeper(),
+            membership: agent.membership(&node_name(self.number)),
         })
+    }
+
+    fn fleet(&self, agent: &AgentSetup) -> io::Result<GossipSeam> {
+        Ok(GossipSeam {
+            datagrams: self.port.bind_fleet()?,
+            advertise: self.port.fleet_address(),
+            keys: agent.fleet_keyring.as_ref().map(Ring::of),
+            on_incarnation: self.incarnation_keeper(),
+            membership: Membership::Gossiped,
+        })
+    }
+
+    fn incarnation_keeper(&self) -> Arc<dyn Fn(u64) + Send + Sync> {
+        let highest = Arc::clone(&self.highest);
+        Arc::new(move |raised| _ = highest.fetch_max(raised, Ordering::Relaxed))
     }
 
     fn observer(&self, incarnation: u64) -> Observer {
@@ -431,7 +446,7 @@ impl Host {
         let mut seed = [0; 32];
         state.rng.fill_bytes(&mut seed);
         Identity {
-            node: self.port.name().to_owned(),
+            node: node_name(self.number),
             zone: agent.zone.clone(),
             seed,
             incarnation,

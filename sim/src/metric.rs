@@ -73,6 +73,7 @@ pub const METRICS: &[Metric] = &[
     millis("spread_p50_ms"),
     millis("spread_p99_ms"),
     millis("spread_max_ms"),
+    millis("fleet_spread_ms"),
     number("spread_datagrams_per_host"),
     number("spread_bytes_per_host"),
 ];

@@ -14,7 +14,7 @@ use breaker_agent::core::digest::PeerReport;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::observe::Observed;
 
-use crate::fabric::host_name;
+use crate::fabric::node_name;
 
 /// Tracks how the run's first trip spreads. Clones share the state.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +26,8 @@ struct Story {
     service: ServiceName,
     tripped: Duration,
     known: BTreeMap<usize, Duration>,
+    /// When hosts learned from a gateway that the service has tripped in another pool.
+    known_in_fleet: BTreeMap<usize, Duration>,
 }
 
 /// How fast and how far the trip spread.
@@ -47,11 +49,19 @@ impl News {
                     service: service.clone(),
                     tripped: at,
                     known: BTreeMap::new(),
+                    known_in_fleet: BTreeMap::new(),
                 });
             }
             Observed::Report(peer_report) => {
                 if let Some(story) = self.lock().as_mut().filter(|story| story.is_reported_by(peer_report)) {
                     story.known.entry(host).or_insert(at);
+                }
+            }
+            Observed::OtherPools(outages) => {
+                let has_tripped =
+                    |story: &&mut Story| outages.get(&story.service).is_some_and(|of| of.tripped_pools > 0);
+                if let Some(story) = self.lock().as_mut().filter(has_tripped) {
+                    story.known_in_fleet.entry(host).or_insert(at);
                 }
             }
             Observed::Service(..) | Observed::Host(_) => {}
@@ -65,6 +75,19 @@ impl News {
         let after = story.known.values().map(|at| at.saturating_sub(story.tripped).as_millis());
         let known_ms = Percentiles::of(after.map(|ms| u64::try_from(ms).unwrap_or(u64::MAX)));
         Some(Spread { known_ms, hosts: story.known.len() })
+    }
+
+    /// The host that tripped first.
+    pub fn origin(&self) -> Option<usize> {
+        self.lock().as_ref().map(|story| story.host)
+    }
+
+    /// How long it took until all these hosts of other pools knew of the trip, if they all did.
+    pub fn spread_to(&self, hosts: impl Iterator<Item = usize>) -> Option<Duration> {
+        let story = self.lock();
+        let story = story.as_ref()?;
+        let times: Option<Vec<_>> = hosts.map(|host| story.known_in_fleet.get(&host)).collect();
+        Some(times?.into_iter().max()?.saturating_sub(story.tripped))
     }
 
     /// Returns whether any breaker has tripped.
@@ -104,7 +127,7 @@ impl Story {
     fn is_reported_by(&self, peer_report: &PeerReport) -> bool {
         let digest = &peer_report.digest;
         let is_open = digest.flags.standing || digest.state == StateKind::Open;
-        is_open && digest.service == self.service && peer_report.host.as_str() == host_name(self.host)
+        is_open && digest.service == self.service && peer_report.host.as_str() == node_name(self.host)
     }
 }
 

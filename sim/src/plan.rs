@@ -7,6 +7,8 @@ use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
 use breaker_client::wire::Action;
 
+use crate::topology::Topology;
+
 /// What happens to a cluster, fully described but for the seed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Scenario {
@@ -17,6 +19,7 @@ pub struct Scenario {
     pub zones: Vec<Zone>,
     /// The links between hosts, and between hosts and services.
     pub link: Link,
+    pub topology: Topology,
     /// The agent's configuration. The simulator overrides its identity, addresses and seeds.
     pub agent: Config,
     /// The services, by name.

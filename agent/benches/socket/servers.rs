@@ -48,6 +48,7 @@ pub(crate) fn agent(socket: PathBuf, config: Config) {
             operators: BTreeSet::new(),
         };
         let seams = Seams {
+            fleet: None,
             listener,
             gossip: None,
             identity,

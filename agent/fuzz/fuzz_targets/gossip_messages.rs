@@ -3,13 +3,21 @@
 #![no_main]
 
 use breaker_agent::core::fnv::Fnv;
-use breaker_agent::gossip::{Listing, compress, decompress};
+use breaker_agent::core::time::MonoTime;
+use breaker_agent::gossip::{Abbreviator, Expanded, Listing, compress, decompress};
 use breaker_agent::seal::{MESSAGE_MAX, Plane};
 use breaker_fuzz::{Agent, block_on, pieces};
 
 fn state(input: &[u8]) {
     assert_eq!(decompress(&compress(input)).as_deref(), Ok(input));
+    if let Ok(Some(Expanded { message, question: Some(question) })) = Abbreviator::default().decode(input) {
+        question.answer(&message);
+    }
     let Ok(message) = decompress(input) else { return };
+    let mut abbreviator = Abbreviator::default();
+    abbreviator.encode(&message, true, MonoTime::START);
+    let abbreviated = abbreviator.encode(&message, true, MonoTime::from_millis(10_000));
+    assert!(abbreviator.decode(&abbreviated).is_ok());
     assert!(message.len() <= MESSAGE_MAX);
     assert_eq!(decompress(&compress(&message)).as_ref(), Ok(&message));
     assert!(Listing::read(&message).is_none_or(|listing| listing.to_bytes() == message));

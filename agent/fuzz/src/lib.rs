@@ -71,6 +71,7 @@ impl Agent {
             operators: Default::default(),
         };
         let seams = Seams {
+            fleet: None,
             listener: Connections(accepted),
             gossip: Some(gossip),
             identity,

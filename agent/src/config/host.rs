@@ -5,6 +5,7 @@
 //! 1.2 would take the middle one for six hundred and sixty.
 
 pub(super) mod cluster;
+pub(super) mod fleet;
 pub(super) mod gossip;
 pub(super) mod http;
 pub(super) mod proxies;

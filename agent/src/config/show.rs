@@ -14,12 +14,12 @@ use serde_json::json;
 
 use crate::core::name::ServiceName;
 
-use super::Config;
 use super::host::source::{Source, Sourced};
 use super::policy::layer::{Layer, Origin, Row};
 use super::policy::services::{NamedLayer, TUNED_LAYER};
 use super::secrets::redacted;
 use super::yaml::setting::{ScalarSetting, Setting, Shown};
+use super::{Config, FleetSettings};
 
 mod text;
 
@@ -151,6 +151,13 @@ impl Config {
             page.push_setting(&["gossip", "keyring"], &file, &gossip.keyring, path);
         } else {
             page.push_setting(&["gossip"], &file, &gossip.on, |_off| Shown::Plain("off".to_owned()));
+        }
+        if let Some(FleetSettings { pool, gossip }) = &self.fleet {
+            page.push_setting(&["fleet", "pool"], &file, pool, ScalarSetting::shown);
+            page.push_setting(&["fleet", "listen"], &file, &gossip.listen, ScalarSetting::shown);
+            page.push_setting(&["fleet", "advertise"], &file, &gossip.advertise, optional);
+            page.push_setting(&["fleet", "seeds"], &file, &gossip.seeds, Setting::shown);
+            page.push_setting(&["fleet", "keyring"], &file, &gossip.keyring, path);
         }
         let cluster = &self.cluster;
         page.push_setting(&["cluster", "authority"], &file, &cluster.authority, ScalarSetting::shown);

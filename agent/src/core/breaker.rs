@@ -129,6 +129,8 @@ pub struct RampInputs {
     pub demand: u64,
     /// Whether a probe failed after one that succeeded.
     pub are_probes_mixed: bool,
+    /// Whether other pools recover too.
+    pub is_shared: bool,
     pub guards: Guards,
 }
 

@@ -23,10 +23,11 @@ use std::time::Duration;
 
 use super::breaker::notice::HostNotice;
 use super::digest::{HostView, PeerReport};
+use super::fleet::{OtherPools, Outage};
 use super::judgement::Judgement;
 use super::name::ServiceName;
 use super::services::SlotId;
-use super::services::{OpeningView, Services};
+use super::services::{OpeningView, Service, Services};
 use super::time::MonoTime;
 use decision::EligibleCallers;
 use outlier::Health;
@@ -42,6 +43,7 @@ pub use settings::{Authority, ClusterSettings};
 pub struct Cluster {
     pub(super) settings: ClusterSettings,
     pub(super) peers: Peers,
+    pub(super) other_pools: OtherPools,
     health: Health,
     /// Whether it hears fewer than half of all hosts, itself among them.
     is_isolated: bool,
@@ -77,7 +79,8 @@ impl Cluster {
     /// Judges a service by all that is known now.
     pub fn judge(&mut self, now: MonoTime, services: &Services, slot: SlotId) -> Option<ClusterDecision> {
         let service = services.at(slot);
-        if self.peers.of(&service.name).is_none() && self.settings.guards.quorum {
+        let is_alone = self.peers.of(&service.name).is_none() && self.settings.guards.quorum;
+        if is_alone && self.outage_elsewhere(now, service).tripped_pools == 0 {
             return None;
         }
         let callers = EligibleCallers::of(self, now, &service.name, services);
@@ -133,6 +136,11 @@ impl Cluster {
     fn fit_callers(&self, now: MonoTime, name: &ServiceName) -> impl Iterator<Item = CallingPeer<'_>> + use<'_> {
         let callers = self.peers.callers(now, name);
         callers.filter(|caller| !(caller.is_overridden() || self.settings.guards.sick_host && caller.is_outlier()))
+    }
+
+    /// What other pools report of a service, if its policy declares it global.
+    fn outage_elsewhere(&self, now: MonoTime, service: &Service) -> Outage {
+        if service.breaker.policy().is_global { self.other_pools.outage(now, &service.name) } else { Outage::default() }
     }
 
     /// Whether this host is excluded because it fails where others do not.

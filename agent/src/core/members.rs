@@ -47,6 +47,8 @@ pub struct AgentInfo {
     pub allows_drills: bool,
     /// Whether its last save failed.
     pub is_unsaved: bool,
+    /// Whether it links its pool with others.
+    pub is_gateway: bool,
     /// By how many seconds its wall clock is ahead of the cluster time. Zero within the tolerance.
     pub clock_skew_s: i64,
 }

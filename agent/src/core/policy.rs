@@ -42,6 +42,8 @@ pub struct Policy {
     pub max_concurrent: Option<u64>,
     /// The share of refusals that is enforced.
     pub enforce: Rate,
+    /// Whether all pools of a fleet call the same service, so that its trip in one is evidence in the others.
+    pub is_global: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -344,6 +346,7 @@ impl Default for Policy {
             timeout: None,
             max_concurrent: None,
             enforce: Rate::ALL,
+            is_global: false,
         }
     }
 }

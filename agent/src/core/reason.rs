@@ -62,6 +62,9 @@ pub enum Reason {
     /// Peer reports lowered the threshold for local calls.
     #[error("{failed} of {calls} calls failed on this host, and {failing_hosts} of {callers} hosts see failures")]
     ClusterHastened { failed: u32, calls: u32, failing_hosts: u32, callers: u32 },
+    /// A global service has tripped elsewhere, which lowered the threshold for this pool's calls.
+    #[error("{failed} of {calls} calls failed in this pool, and it is open in {}", many(.pools, "other pool"))]
+    FleetHastened { failed: u64, calls: u64, pools: u32, is_opening: bool },
     #[error("recovering: {} % of calls are allowed", .share.ppm().div_ceil(10_000))]
     Ramping { share: Rate },
     #[error("at capacity, with {} in flight from this host", many(.in_flight, "call"))]
@@ -130,6 +133,7 @@ impl Reason {
             Self::ClusterOpened { .. } => "cluster_opened",
             Self::ClusterAdopted { .. } => "cluster_adopted",
             Self::ClusterHastened { .. } => "cluster_hastened",
+            Self::FleetHastened { .. } => "fleet_hastened",
             Self::NotOurProbe { .. } => "not_our_probe",
             Self::Ramping { .. } => "ramping",
             Self::RampBusy { .. } => "ramp_busy",

@@ -18,12 +18,16 @@ impl Driver {
                 self.engine.counters.alerts_heard_age_us.add(super::convert::encoding::micros(peer_report.age));
             }
             self.engine.observe(now, Observed::Report(peer_report));
+            self.gateway.iter_mut().for_each(|gateway| gateway.note_digest(now, &peer_report.digest));
         }
         let Some(news) = self.receive_for_drill(now, news) else { return };
         let (registry, mut context) = self.engine.context(now);
         match news {
             // Already consumed by `receive_for_drill`.
             GossipNews::Drill { .. } => {}
+            // Only the gateways' cluster carries these.
+            GossipNews::Pool(_) => {}
+            GossipNews::Outages { from, outages } => self.receive_outages(now, Some(from), outages),
             GossipNews::Override { relay, cluster_override } => {
                 self.receive_legacy_override(now, &relay, *cluster_override);
             }

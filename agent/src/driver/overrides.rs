@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use breaker_client::wire::{Action as WireAction, Deploy, Event, Failure, FailureCode, Request, Response};
+use breaker_client::wire::{
+    Action as WireAction, Deploy, Event, FLEET_SUFFIX, Failure, FailureCode, Request, Response,
+};
 
 use super::convert::answers;
 use super::convert::encoding::millis;
@@ -29,11 +31,15 @@ impl Driver {
         else {
             return Err(answers::failure(FailureCode::InvalidArgument, "the request is not an override".to_owned()));
         };
-        let (command, local_override) = command(&self.engine, now, asker, action, for_ms, reason.as_deref())?;
+        let fleet_reason =
+            reason.as_deref().and_then(|reason| reason.strip_suffix(FLEET_SUFFIX)).filter(|_| is_for_cluster);
+        let reason = fleet_reason.map_or(reason.as_deref(), |reason| Some(reason).filter(|reason| !reason.is_empty()));
+        let (command, local_override) = command(&self.engine, now, asker, action, for_ms, reason)?;
+        let host = if fleet_reason.is_some() { self.fleet_host()? } else { self.engine.me() };
         let cluster_override = ClusterOverride {
             service: answers::name(&service)?,
             number: 0,
-            host: self.engine.me(),
+            host,
             uid: local_override.uid,
             command,
             reason: local_override.reason.clone(),

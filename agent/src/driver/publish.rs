@@ -41,14 +41,27 @@ impl Driver {
         let (pings, checks) = (self.health_checks.checks.published(), self.health_checks.checks.marks());
         let (proxies, waits) = (self.proxy_states(now), self.warnings.waits(now));
         let (settings, drill) = (self.settings(), self.drills.status());
-        let published =
-            Published { digests, host, agent, overrides, settings, pings, checks, waits, proxies, drill, keys };
+        let published = Published {
+            digests,
+            host,
+            agent,
+            overrides,
+            settings,
+            pings,
+            checks,
+            waits,
+            proxies,
+            drill,
+            keys,
+            pool: None,
+        };
         self.engine.outlets.published.send_if_modified(|before| {
             let modified = !is_equivalent(before, &published);
             *before = published;
             modified
         });
         self.check_limits(now);
+        self.maintain_fleet(now);
         self.engine.published_at = now;
         self.engine.publish_at = now + PUBLISH_EVERY;
     }
@@ -60,6 +73,7 @@ impl Driver {
             overrides: self.overrides.checksum(),
             allows_drills: self.engine.config.drills.value != Drills::Off,
             is_unsaved: self.saving.has_failed(),
+            is_gateway: self.gateway.is_some(),
             clock_skew_s: self.clock_skew_s(now),
         }
     }

@@ -176,6 +176,7 @@ impl PeerTable {
                 (PeerChange::Drill, peer) => {
                     Some(GossipNews::Drill { host: node.clone(), status: peer.and_then(|peer| peer.drill.clone()) })
                 }
+                (PeerChange::Pool, peer) => peer.and_then(|peer| peer.pool.clone()).map(GossipNews::Pool),
                 (PeerChange::Checks, peer) => {
                     Some(GossipNews::Checks { host: node.clone(), marks: peer.map(Peer::checks).unwrap_or_default() })
                 }
@@ -220,6 +221,12 @@ impl PeerTable {
     /// Addresses of live peers.
     pub(super) fn live(&self) -> impl Iterator<Item = SocketAddr> {
         self.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::Live).map(|(_, peer)| peer.address)
+    }
+
+    /// Addresses of the live peers that read abbreviated messages.
+    pub(super) fn abbreviating(&self) -> BTreeSet<SocketAddr> {
+        let peers = self.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::Live && peer.reads_marks);
+        peers.map(|(_, peer)| peer.address).collect()
     }
 
     /// Returns the live peers whose cluster-wide settings differ from `ours`, with their values.

@@ -28,6 +28,7 @@ use crate::core::checks::Pings;
 use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, Flags, Phase, Stay};
 use crate::core::drill::DrillStatus;
+use crate::core::fleet::PoolReport;
 use crate::core::members::AgentInfo;
 use crate::core::name::ServiceName;
 use crate::core::recovery::probes::Probes;
@@ -53,6 +54,7 @@ pub(super) struct Publisher {
     checks: TrackedMap<usize, Vec<u8>>,
     proxies: TrackedValue<BTreeMap<ProxyKind, ProxyState>>,
     waits: TrackedValue<Waits>,
+    pool: TrackedValue<PoolReport>,
     drill: TrackedValue<Option<DrillStatus>>,
     /// When the last writes were made, the newest last.
     recent: VecDeque<MonoTime>,
@@ -95,6 +97,7 @@ pub(super) enum Write {
     Proxies(BTreeMap<ProxyKind, ProxyState>),
     /// Which services wait for which others.
     Waits(Waits),
+    Pool(PoolReport),
     Drill(Option<DrillStatus>),
 }
 
@@ -105,7 +108,7 @@ impl Write {
             Self::Digest { digest, held } => is_entry(digest, *held),
             Self::ClusterOverride { .. } | Self::Keys(_) | Self::Drill(_) => true,
             Self::Agent(_) | Self::Delete(_) | Self::Host(_) | Self::DropOverride(_) | Self::Settings(_) => false,
-            Self::Pings(..) | Self::Checks(..) | Self::Proxies(_) | Self::Waits(_) => false,
+            Self::Pings(..) | Self::Checks(..) | Self::Proxies(_) | Self::Waits(_) | Self::Pool(_) => false,
         }
     }
 }
@@ -159,6 +162,7 @@ impl Publisher {
             Some(published.waits.clone()).filter(|waits| !waits.is_empty() || self.waits.written.is_some());
         self.drill.wanted =
             Some(published.drill.clone()).filter(|drill| drill.is_some() || self.drill.written.is_some());
+        self.pool.wanted.clone_from(&published.pool);
         self.keys.wanted = published.keys.as_ref().map(|keys| keys.ring.status(keys.passes_on));
         let chosen = self.choose(published);
         let left_out = published.digests.len() - chosen.len();
@@ -183,6 +187,7 @@ impl Publisher {
             .or_else(|| self.overrides.next(now))
             .or_else(|| self.keys.next().map(Write::Keys))
             .or_else(|| self.drill.next().map(Write::Drill))
+            .or_else(|| self.pool.next().map(Write::Pool))
             .or_else(|| self.host_if(Need::Urgent, now))
             .or_else(|| self.pings.next().map(|(service, pings)| Write::Pings(service, pings)))
             .or_else(|| self.withdrawal())
@@ -212,6 +217,7 @@ impl Publisher {
         self.checks.restart();
         self.proxies.written = None;
         self.waits.written = None;
+        self.pool.written = None;
         self.drill.written = None;
     }
 

@@ -1,5 +1,5 @@
 //! The query plane: direct messages that replicate overrides, query the history of the whole cluster, and carry the
-//! reports of cluster views.
+//! reports of cluster views and the urgent news of a fleet.
 //!
 //! The driver repeats replication messages that get lost, and views repeat their questions. A history query goes to
 //! every live peer. Peers that do not answer within [`ANSWERED_WITHIN`] are left out. The answers are only displayed,
@@ -23,6 +23,7 @@ use super::QuestionSource;
 use super::alerts::{ClusterTag, Neighbour};
 use super::socket::Inbound;
 use super::wire::digest::{decode, encode};
+use super::wire::fleet::{WireOutages, WirePool};
 use super::wire::overrides::WireReplication;
 use crate::core::name::ServiceName;
 use crate::history::host_report::ReportMessage;
@@ -48,6 +49,8 @@ enum QueryMessage {
     IncidentsAnswer { number: u64, page: IncidentsPage },
     Replication(WireReplication),
     Report(Box<ReportMessage>),
+    Pool(WirePool),
+    Outages(WireOutages),
 }
 
 /// A query that awaits answers.
@@ -78,6 +81,10 @@ impl QueryTask {
                     }
                     ToPeers::Replication { to, message } => {
                         self.send(&to, &QueryMessage::Replication(WireReplication::of(*message))).await;
+                    }
+                    ToPeers::Pool { to, report } => self.send(&to, &QueryMessage::Pool(WirePool::of(&report))).await,
+                    ToPeers::Outages { to, outages } => {
+                        self.send(&to, &QueryMessage::Outages(WireOutages::of(&outages))).await;
                     }
                     ToPeers::Report { to, message } => self.send(&[to], &QueryMessage::Report(message)).await,
                 },
@@ -143,6 +150,16 @@ impl QueryTask {
             }
             Ok(QueryMessage::Report(message)) => {
                 let _ = self.news.try_send(Mail::Gossip(GossipNews::HostReport { from: received.from, message }));
+            }
+            Ok(QueryMessage::Pool(report)) => {
+                if let Ok(report) = report.into_report() {
+                    let _ = self.news.try_send(Mail::Gossip(GossipNews::Pool(Box::new(report))));
+                }
+            }
+            Ok(QueryMessage::Outages(outages)) => {
+                if let Ok(outages) = outages.into_outages() {
+                    let _ = self.news.try_send(Mail::Gossip(GossipNews::Outages { from: received.from, outages }));
+                }
             }
             Err(_malformed) => {}
         }

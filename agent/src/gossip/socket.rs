@@ -3,6 +3,7 @@
 //! Chitchat opens and owns one socket per incarnation, but the sealed transport outlives it. Messages arrive through a
 //! bounded inbox that [`Demultiplexer`] fills, because the other planes share the transport.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,9 +13,10 @@ use chitchat::{ChitchatMessage, Deserializable, Serializable};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 
+use super::abbreviation::{Abbreviator, Expanded, Question};
 use super::own_pause::{InputAge, OwnPause};
 use super::roster::gate::{Echo, Gate};
-use super::wire::compact::{compress, decompress};
+use super::wire::compact::EMPTY_ACK;
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
 use crate::seal::{Plane, Received, Refusal, SealedTransport};
@@ -31,9 +33,14 @@ pub(super) struct SealedSocket {
     pub(super) inbox: mpsc::Receiver<Received>,
     pub(super) gate: Arc<Gate>,
     /// The message at the gate. Chitchat cancels `recv` whenever its timer fires, which must not lose it.
-    pub(super) unread: Option<Received>,
+    pub(super) unread: Option<(SocketAddr, Expanded)>,
+    pub(super) abbreviator: Abbreviator,
+    /// The live peers that read abbreviated messages.
+    pub(super) abbreviating: watch::Receiver<BTreeSet<SocketAddr>>,
     /// For the answer to the last message, which is the next one that chitchat sends.
     pub(super) echo: Echo,
+    /// The last message, if it was an abbreviated SYN.
+    pub(super) question: Option<Question>,
     /// The number of exchanges completed. After each, the peer has our state.
     pub(super) exchanges: watch::Sender<u64>,
     pub(super) own_pause: Arc<OwnPause>,
@@ -114,9 +121,26 @@ impl Transport for ChitchatTransport {
 }
 
 impl SealedSocket {
-    /// Decodes a message and passes it through the gate. Trailing bytes are rejected.
-    async fn read(&self, small: &[u8]) -> Option<(ChitchatMessage, Echo)> {
-        let (message, echo) = self.gate.filter(decompress(small).ok()?, self.transport.now()).await;
+    /// Waits for the next message that can be expanded.
+    async fn next_expanded(&mut self) -> anyhow::Result<(SocketAddr, Expanded)> {
+        loop {
+            let received = self.inbox.recv().await.ok_or_else(|| anyhow::anyhow!("the transport is no longer read"))?;
+            match self.abbreviator.decode(&received.message) {
+                Ok(Some(expanded)) => return Ok((received.from, expanded)),
+                Ok(None) => {}
+                Err(_) => self.reject(received.from),
+            }
+        }
+    }
+
+    fn reject(&self, from: SocketAddr) {
+        self.counters.gossip_unreadable.one();
+        self.transport.refuse(from, Refusal::NotUnderstood);
+    }
+
+    /// Passes a message through the gate and parses it. Trailing bytes are rejected.
+    async fn read(&self, message: &[u8]) -> Option<(ChitchatMessage, Echo)> {
+        let (message, echo) = self.gate.filter(message, self.transport.now()).await;
         let mut bytes = message.as_slice();
         let message = ChitchatMessage::deserialize(&mut bytes).ok()?;
         bytes.is_empty().then_some((message, echo))
@@ -127,15 +151,20 @@ impl SealedSocket {
 impl Socket for SealedSocket {
     /// Never fails: an unsent message counts as lost, and gossip retries anyway.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        let echo = std::mem::take(&mut self.echo);
+        let (echo, question, now) = (std::mem::take(&mut self.echo), self.question.take(), self.transport.now());
         // After a pause chitchat makes up for the turns it missed, all in a moment.
-        if self.own_pause.look(self.transport.now()) == InputAge::Stale {
+        if self.own_pause.look(now) == InputAge::Stale {
             self.counters.gossip_away_unsent.one();
             return Ok(());
         }
         let ends_exchange = matches!(message, ChitchatMessage::Ack { .. });
-        let small = compress(&echo.add_to(message.serialize_to_vec()));
-        let refused = self.transport.send(Plane::State, to, &small).await.is_err();
+        let message = echo.add_to(message.serialize_to_vec());
+        let encoded = match question {
+            Some(question) => question.answer(&message),
+            None => self.abbreviator.encode(&message, self.abbreviating.borrow().contains(&to), now),
+        };
+        // No peer waits for an ACK, so an empty one is not sent.
+        let refused = message != EMPTY_ACK && self.transport.send(Plane::State, to, &encoded).await.is_err();
         if ends_exchange && !refused {
             self.exchanges.send_modify(|ended| *ended += 1);
         }
@@ -144,21 +173,20 @@ impl Socket for SealedSocket {
 
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         loop {
-            if self.unread.is_none() {
-                self.unread = self.inbox.recv().await;
-            }
-            let received = self.unread.as_ref().ok_or_else(|| anyhow::anyhow!("the transport is no longer read"))?;
-            let (from, read) = (received.from, self.read(&received.message).await);
-            self.unread = None;
+            let Some((from, expanded)) = &self.unread else {
+                self.unread = Some(self.next_expanded().await?);
+                continue;
+            };
+            let (from, read) = (*from, self.read(&expanded.message).await);
+            let question = self.unread.take().and_then(|(_, expanded)| expanded.question);
             let Some((message, echo)) = read else {
-                self.counters.gossip_unreadable.one();
-                self.transport.refuse(from, Refusal::NotUnderstood);
+                self.reject(from);
                 continue;
             };
             if let Some(theirs) = other_cluster(&message, &self.cluster) {
                 self.transport.refuse(from, Refusal::OtherCluster(theirs));
             }
-            self.echo = echo;
+            (self.echo, self.question) = (echo, question);
             return Ok((from, message));
         }
     }

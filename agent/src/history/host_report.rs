@@ -3,7 +3,7 @@
 //! These types travel on the query plane, encoded by position. Once released they cannot change: a new field needs a
 //! new message in `gossip/queries.rs`.
 
-use breaker_client::views::{Impact, Period, ServiceImpact, StateChange};
+use breaker_client::views::{Impact, Period, PoolSummary, ServiceImpact, StateChange};
 use breaker_client::wire::{Event, Operator, ProxyKind, ProxyState, Recovery, State, Stretch};
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +58,8 @@ pub struct ReportPage {
     pub services: Vec<ServiceReport>,
     pub detail: Option<ServiceDetail>,
     pub history: Option<HostHistory>,
+    /// The pools of the fleet, on a gateway's first page.
+    pub pools: Vec<PoolSummary>,
     pub next: Option<Cursor>,
 }
 

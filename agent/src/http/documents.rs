@@ -107,6 +107,9 @@ pub(super) struct Operate {
     /// Whether it applies to all hosts, including those that start later, instead of this one alone.
     #[serde(default)]
     pub(super) cluster: bool,
+    /// Whether it applies to all hosts of all pools. The answer counts only the hosts of this pool.
+    #[serde(default)]
+    pub(super) fleet: bool,
     /// The duration in milliseconds. Default: until another action. Not allowed for force_close and reset.
     #[schemars(with = "Option<f64>", range(min = 1))]
     pub(super) for_ms: Option<Millis>,

@@ -17,7 +17,7 @@ use breaker_client::documents::{
     OperatedDocument, unsaved,
 };
 use breaker_client::queries::Selection;
-use breaker_client::wire::{BatchEntry, CallReport, Hold, Pick, Request, Response, WithPeers};
+use breaker_client::wire::{BatchEntry, CallReport, FLEET_SUFFIX, Hold, Pick, Request, Response, WithPeers};
 use tokio::time::timeout;
 
 use super::admission::ENVOY_RUNTIME;
@@ -147,10 +147,12 @@ async fn operate(
     Extension(asker): Extension<Asker>,
     wanted: Result<Json<Operate>, JsonRejection>,
 ) -> Result<Answer, Problem> {
-    let Operate { service, action, cluster, for_ms, reason } = body(wanted)?;
+    let Operate { service, action, cluster, fleet, for_ms, reason } = body(wanted)?;
+    let cluster = cluster || fleet;
     let for_ms = for_ms.map(Millis::whole);
     let details = context.queries(asker).details(Selection::One(&service)).await?;
-    let (named, why) = (service.clone(), reason.clone());
+    let why = if fleet { Some(reason.clone().unwrap_or_default() + FLEET_SUFFIX) } else { reason.clone() };
+    let named = service.clone();
     let request = if cluster {
         Request::Order { service: named, action, for_ms, reason: why }
     } else {

@@ -8,6 +8,7 @@ use breaker_client::views::{Caller, ClusterEvent, HostLane, ServiceView, StateCh
 use breaker_client::wire::{Event, Quantiles, ShareChange, State};
 
 use super::material::{Material, Sighting, first_few};
+use super::pools::pools;
 use super::summary::{Row, rows};
 use super::traffic::{self, at};
 use super::wording::with_dependency;
@@ -39,6 +40,7 @@ pub(super) fn view(material: &Material<'_>, name: &str) -> ServiceView {
         instances: rows.iter().take(INSTANCES_MAX).map(|row| row.summary(timeline, LISTED_BUCKETS)).collect(),
         callers: callers(&details),
         events: events(&details),
+        pools: pools(material),
     }
 }
 

@@ -4,6 +4,7 @@ use breaker_client::views::{ServicesView, VerdictCounts};
 
 use super::hosts;
 use super::material::Material;
+use super::pools::pools;
 use super::summary::{Row, rows};
 use crate::history::host_report::LISTED_BUCKETS;
 
@@ -18,6 +19,7 @@ pub(super) fn view(material: &Material<'_>, filter: &str, limit: usize) -> Servi
     ServicesView {
         coverage: material.coverage(),
         notices: hosts::cluster_notices(material),
+        pools: pools(material),
         counts,
         matching: matching.len() as u64,
         services: matching.into_iter().take(limit).map(|row| row.summary(timeline, LISTED_BUCKETS)).collect(),

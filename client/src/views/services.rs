@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Coverage, some_of};
+use super::{Coverage, PoolSummary, some_of};
 use crate::text::{brief, plural};
 use crate::wire::{HostProxy, Presence, Quantiles, State};
 
@@ -14,6 +14,9 @@ pub struct ServicesView {
     pub coverage: Coverage,
     /// Problems of agents and proxies, as sentences.
     pub notices: Vec<String>,
+    /// The pools of the fleet; empty if the cluster has no gateway.
+    #[serde(default)]
+    pub pools: Vec<PoolSummary>,
     /// The number of services with each verdict, regardless of the filter and the limit.
     pub counts: VerdictCounts,
     /// The number of services that match the filter, regardless of the limit.
@@ -153,6 +156,9 @@ pub struct ServiceView {
     pub callers: Vec<Caller>,
     /// Its latest events, newest first.
     pub events: Vec<ClusterEvent>,
+    /// The pools of the fleet, each with this service if its breaker is not closed there.
+    #[serde(default)]
+    pub pools: Vec<PoolSummary>,
 }
 
 /// A service on one host.

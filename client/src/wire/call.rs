@@ -180,6 +180,9 @@ const RETRY_AFTER_PREFIX: &str = "\u{1f}retry_after_ms=";
 /// Ends the kind of a late report. Since version 17.
 const LATE_SUFFIX: &str = "\u{1f}late=1";
 
+/// Ends the reason of an `Order` that is for all pools of a fleet. An agent that has no fleets rejects such a reason.
+pub const FLEET_SUFFIX: &str = "\u{1f}fleet=1";
+
 /// The most class names of a report that the agent reads.
 pub const CLASSES_MAX: usize = 32;
 

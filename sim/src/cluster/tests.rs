@@ -10,6 +10,7 @@ use crate::plan::{FabricKind, Link, Zone};
 fn run(hosts: usize, agent: &str) -> Run {
     let zone = |name: &str, hosts| Zone { name: Some(name.to_owned()), hosts };
     let scenario = Scenario {
+        topology: Default::default(),
         guards: Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,
@@ -28,6 +29,8 @@ fn run(hosts: usize, agent: &str) -> Run {
 
 fn fabric(run: &Run) -> Fabric {
     let plan = fabric::Plan {
+        topology: Default::default(),
+        places: Vec::new(),
         kind: run.fabric,
         seed: 1,
         link: run.scenario.link,
@@ -40,14 +43,14 @@ fn fabric(run: &Run) -> Fabric {
 }
 
 fn config(agent: &str, hosts: usize, mode: Mode) -> Config {
-    let config = Config::load(agent, "agent").unwrap();
-    config_of(1, &config, mode, &fabric(&run(hosts, agent))).unwrap()
+    let run = run(hosts, agent);
+    config_of(1, &run.scenario, mode, &fabric(&run)).unwrap()
 }
 
 #[test]
 fn a_scenarios_configuration_gets_what_differs_from_host_to_host() {
     let config = config("gossip: {interval: 200ms, cluster: blue}", 5, Mode::Gossip);
-    assert_eq!(config.node.id.value.as_ref().unwrap().as_str(), "h1");
+    assert_eq!(config.node.id.value.as_ref().unwrap().as_str(), node_name(1));
     assert_eq!(config.gossip.listen.value.to_string(), "192.168.0.2:7373");
     assert_eq!(
         (config.gossip.interval.value, config.gossip.cluster.value.as_str()),
@@ -84,7 +87,7 @@ fn a_pool_finds_itself_and_one_host_more_is_given_everybody() {
     assert!(of(POOL_MAX).is_none());
     let all = of(POOL_MAX + 1).unwrap();
     assert_eq!(all.len(), POOL_MAX + 1);
-    assert_eq!((all[0].node.as_str(), all[0].zone.as_deref()), ("h0", Some("east")));
-    assert_eq!((all[500].node.as_str(), all[500].zone.as_deref()), ("h500", Some("west")));
+    assert_eq!((all[0].node.as_str(), all[0].zone.as_deref()), (node_name(0).as_str(), Some("east")));
+    assert_eq!((all[500].node.as_str(), all[500].zone.as_deref()), (node_name(500).as_str(), Some("west")));
     assert_eq!(all[500].address.to_string(), "192.168.1.245:7373");
 }

@@ -28,6 +28,7 @@ fn plan(fabric: FabricKind, hosts: usize, faults: Vec<Fault>) -> Run {
         hosts: Vec::new(),
     };
     let scenario = Scenario {
+        topology: Default::default(),
         guards: Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,

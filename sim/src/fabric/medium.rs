@@ -128,6 +128,10 @@ impl Medium {
         *self.addresses.get(&socket_id).expect("invariant: sockets are made with the medium")
     }
 
+    pub(super) fn has(&self, socket_id: SocketId) -> bool {
+        self.addresses.contains_key(&socket_id)
+    }
+
     /// Runs `ask` on the network model.
     pub(super) fn network<R>(&self, ask: impl FnOnce(&mut Network) -> R) -> R {
         ask(&mut self.lock().network)
@@ -160,7 +164,7 @@ impl Medium {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "message too long"));
         }
         let mut state = self.lock();
-        if from.plane == Plane::Gossip && state.network.refuses_gossip(from.seat) {
+        if from.plane != Plane::Calls && state.network.refuses_gossip(from.seat) {
             return Err(dead());
         }
         // As in UDP, a datagram to an unknown address is lost silently.
@@ -204,7 +208,7 @@ impl Medium {
     pub(super) fn arrive(&self, to: SocketAddr, letter: Packet) {
         let Some(socket_id) = self.socket_ids.get(&to) else { return };
         let mut state = self.lock();
-        if socket_id.plane == Plane::Gossip && state.network.refuses_gossip(socket_id.seat) {
+        if socket_id.plane != Plane::Calls && state.network.refuses_gossip(socket_id.seat) {
             return;
         }
         let queue = state.queue(*socket_id);
@@ -225,7 +229,7 @@ impl Medium {
         loop {
             {
                 let mut state = self.lock();
-                if at.plane == Plane::Gossip && state.network.refuses_gossip(at.seat) {
+                if at.plane != Plane::Calls && state.network.refuses_gossip(at.seat) {
                     state.queue(at).waiting.iter_mut().for_each(VecDeque::clear);
                     return Err(dead());
                 }
@@ -310,7 +314,7 @@ impl Plane {
     /// thousand calls in flight each.
     pub(super) const fn queue_max(self) -> usize {
         match self {
-            Self::Gossip => 90,
+            Self::Gossip | Self::Fleet => 90,
             Self::Calls => 1 << 20,
         }
     }

@@ -4,8 +4,8 @@
 //! hits, because a fault with no effect tests nothing. Gossip datagrams can be lost, duplicated or delayed. Calls model
 //! lossless streams, so only partitions affect them.
 //!
-//! A delay is uniform between the link's bounds plus what faults add, and is rounded to the fabric's step by chance (up
-//! with the probability of the fraction), so that the mean stays right; it is one step at least.
+//! A delay is uniform between the link's bounds plus what the distance and faults add. It is rounded to the fabric's
+//! step by chance (up with the probability of the fraction), so that the mean stays right; it is one step at least.
 //!
 //! **Invariant:** it draws only for faults that hold, in order of their index, from the sender's own generator: what
 //! happens to one host's datagrams does not depend on how many another one sends.
@@ -18,6 +18,7 @@ use rand::rngs::StdRng;
 
 use super::STEP;
 use crate::plan::{Cuts, Endpoint, FaultKind, Link};
+use crate::topology::{Place, Topology};
 
 /// An endpoint's number: hosts first, then services in order of name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +29,8 @@ pub(super) struct EndpointId(pub(super) usize);
 pub(super) enum Plane {
     /// Between agents.
     Gossip,
+    /// Between gateways. Faults of gossip affect it too.
+    Fleet,
     /// Between callers and services.
     Calls,
 }
@@ -52,6 +55,8 @@ pub(super) enum Delivery {
 #[derive(Clone, Debug)]
 pub(super) struct Network {
     link: Link,
+    topology: Topology,
+    places: Vec<Place>,
     endpoint_ids: BTreeMap<Endpoint, EndpointId>,
     faults: BTreeMap<usize, NetworkFault>,
     struck: BTreeMap<usize, u64>,
@@ -83,7 +88,13 @@ enum Effect {
 impl Network {
     /// A network where nothing is wrong.
     pub(super) fn new(link: Link, endpoint_ids: BTreeMap<Endpoint, EndpointId>) -> Self {
-        Self { link, endpoint_ids, faults: BTreeMap::new(), struck: BTreeMap::new() }
+        let (topology, places) = Default::default();
+        Self { link, topology, places, endpoint_ids, faults: BTreeMap::new(), struck: BTreeMap::new() }
+    }
+
+    /// Adds the latencies between the endpoints' places.
+    pub(super) fn with_distances(self, topology: Topology, places: Vec<Place>) -> Self {
+        Self { topology, places, ..self }
     }
 
     /// Activates a fault, and returns whether it is a network fault.
@@ -129,8 +140,10 @@ impl Network {
 
     /// What becomes of a datagram.
     pub(super) fn passage(&mut self, route: Route, rng: &mut StdRng) -> Delivery {
-        let mut is_lost = route.plane == Plane::Gossip && strikes(self.link.loss, rng);
-        let (mut held, mut is_doubled) = (Duration::ZERO, false);
+        let mut is_lost = route.plane != Plane::Calls && strikes(self.link.loss, rng);
+        let places = self.places.get(route.from.0).zip(self.places.get(route.to.0));
+        let mut held = places.map_or(Duration::ZERO, |(from, to)| self.topology.distance(from, to));
+        let mut is_doubled = false;
         for (index, fault) in &self.faults {
             let Some(effect) = fault.effect(route, rng) else { continue };
             *self.struck.entry(*index).or_default() += 1;
@@ -187,7 +200,7 @@ impl Network {
 impl NetworkFault {
     /// What it does to a datagram on this route, if it strikes.
     fn effect(&self, route: Route, rng: &mut StdRng) -> Option<Effect> {
-        let is_gossip = route.plane == Plane::Gossip;
+        let is_gossip = route.plane != Plane::Calls;
         match self {
             Self::Partition(group_of, cuts) => {
                 let is_spared = *cuts == if is_gossip { Cuts::Calls } else { Cuts::Gossip };

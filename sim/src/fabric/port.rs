@@ -1,8 +1,8 @@
-//! A network endpoint and its two sockets: one for gossip, one for calls.
+//! A network endpoint and its sockets: one for gossip, one for calls, and a third on a gateway.
 //!
 //! The port survives agent restarts. It counts gossip datagrams and writes them to the trace. To test replay
 //! protection, it records the last datagrams of one incarnation and redelivers them to the next. It also counts the
-//! distinct genuine datagrams per incarnation, which is the most that the agent may accept. Both sockets implement the
+//! distinct genuine datagrams per incarnation, which is the most that the agent may accept. All sockets implement the
 //! agent's [`Datagrams`], and gossip carries the real wire bytes.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -61,8 +61,8 @@ pub struct Wire {
     port: Arc<Port>,
 }
 
-/// The socket of calls, of a service or of the callers on a host.
-struct CallSocket {
+/// A socket whose traffic is neither counted nor traced: that of calls, or a gateway's.
+struct PlainSocket {
     medium: Arc<Medium>,
     socket_id: SocketId,
 }
@@ -103,9 +103,26 @@ impl Port {
     /// # Errors
     /// If it is bound already.
     pub fn bind_calls(&self) -> io::Result<Arc<dyn Datagrams>> {
-        let socket_id = self.socket_id(Plane::Calls);
+        self.bind_plain(Plane::Calls)
+    }
+
+    /// Where other gateways reach it, if it is one.
+    pub fn fleet_address(&self) -> SocketAddr {
+        self.medium.address(self.socket_id(Plane::Fleet))
+    }
+
+    /// Binds a gateway's socket.
+    ///
+    /// # Errors
+    /// If it is bound already.
+    pub fn bind_fleet(&self) -> io::Result<Arc<dyn Datagrams>> {
+        self.bind_plain(Plane::Fleet)
+    }
+
+    fn bind_plain(&self, plane: Plane) -> io::Result<Arc<dyn Datagrams>> {
+        let socket_id = self.socket_id(plane);
         self.medium.bind(socket_id)?;
-        Ok(Arc::new(CallSocket { medium: Arc::clone(&self.medium), socket_id }))
+        Ok(Arc::new(PlainSocket { medium: Arc::clone(&self.medium), socket_id }))
     }
 
     /// Redelivers the previous incarnation's datagrams.
@@ -199,7 +216,7 @@ impl Drop for Wire {
 }
 
 #[async_trait]
-impl Datagrams for CallSocket {
+impl Datagrams for PlainSocket {
     async fn send_to(&self, datagram: &[u8], to: SocketAddr) -> io::Result<()> {
         self.medium.send(self.socket_id, to, datagram).map(drop)
     }
@@ -218,7 +235,7 @@ impl Datagrams for CallSocket {
     }
 }
 
-impl Drop for CallSocket {
+impl Drop for PlainSocket {
     fn drop(&mut self) {
         self.medium.unbind(self.socket_id);
     }

@@ -29,7 +29,17 @@ fn with_clocks(clocks: Clocks, kind: FabricKind, link_ms: RangeInclusive<u64>) -
         loss: 0.0,
     };
     let (services, longest) = (vec!["db", "web"], Duration::from_secs(100));
-    let plan = Plan { kind, seed: 1, link, hosts: 3, services, longest, clocks };
+    let plan = Plan {
+        topology: Default::default(),
+        places: Vec::new(),
+        kind,
+        seed: 1,
+        link,
+        hosts: 3,
+        services,
+        longest,
+        clocks,
+    };
     Fabric::new(&plan, &Recorder::hashing())
 }
 
@@ -368,7 +378,17 @@ fn the_same_seed_gives_the_same_delays_and_losses() {
         let heard = |seed: u64| {
             let link = Link { latency_min: millis(1), latency_max: millis(30), loss: 0.3 };
             let (services, longest) = (Vec::new(), Duration::from_secs(10));
-            let plan = Plan { kind, seed, link, hosts: 2, services, longest, clocks: Clocks::Shared };
+            let plan = Plan {
+                topology: Default::default(),
+                places: Vec::new(),
+                kind,
+                seed,
+                link,
+                hosts: 2,
+                services,
+                longest,
+                clocks: Clocks::Shared,
+            };
             let mut fabric = Fabric::new(&plan, &Recorder::hashing());
             run_speaker(&mut fabric, 0, 1, millis(3));
             let notes = run_listener(&mut fabric, 1);

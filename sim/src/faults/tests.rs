@@ -90,6 +90,7 @@ fn a_rolling_restart_takes_every_host_in_turn_and_then_is_over() {
 
 fn run(hosts: usize, fabric: FabricKind, faults: Vec<Fault>) -> Run {
     let scenario = Scenario {
+        topology: Default::default(),
         guards: Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,

@@ -53,7 +53,7 @@ impl Host {
         let work = async {
             match &task.command {
                 Command::ClusterOverride { action, service } => {
-                    self.override_cluster(&client, &task, *action, service).await;
+                    self.override_cluster(agent, &client, &task, *action, service).await;
                 }
                 Command::Reload => {
                     if answered(async || client.reload().await).await.is_ok() {
@@ -71,13 +71,17 @@ impl Host {
         }
     }
 
-    /// Each attempt is an order of its own, because one without an answer may have taken effect.
-    async fn override_cluster(&self, client: &Client, task: &Task, action: Action, service: &str) {
+    /// Each attempt is an order of its own, because one without an answer may have taken effect. In a fleet it is for
+    /// all pools.
+    async fn override_cluster(&self, agent: &AgentSetup, client: &Client, task: &Task, action: Action, service: &str) {
         let world = &self.around.world;
         let attempt = async || {
             let cluster_override = world.overridden(self.number, service, action, task.lasting);
             let operation = Operation { service: service.to_owned(), action, lasting: task.lasting, reason: None };
-            let answer = client.operate_on(operation, Reach::Cluster).await;
+            let answer = match agent.fleet_keyring {
+                Some(_) => client.apply_to_fleet(operation).await.map(drop),
+                None => client.operate_on(operation, Reach::Cluster).await,
+            };
             match answer {
                 Ok(()) => world.replied(cluster_override, Reply::Accepted),
                 Err(AskError::Failed(_)) => world.replied(cluster_override, Reply::Refused),

@@ -8,6 +8,8 @@ use crate::trace::Recorder;
 fn host(chance: u64) -> Host {
     let link = Link { latency_min: Duration::ZERO, latency_max: Duration::ZERO, loss: 0.0 };
     let plan = Plan {
+        topology: Default::default(),
+        places: Vec::new(),
         kind: FabricKind::Memory,
         seed: 1,
         link,
@@ -18,6 +20,7 @@ fn host(chance: u64) -> Host {
     };
     let fabric = Fabric::new(&plan, &Recorder::hashing());
     let scenario = Scenario {
+        topology: Default::default(),
         guards: Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,
@@ -44,6 +47,7 @@ fn host(chance: u64) -> Host {
 
 fn agent() -> AgentSetup {
     AgentSetup {
+        fleet_keyring: None,
         config: Arc::default(),
         zone: Some("east".to_owned()),
         keyring: Arc::new(Mutex::new(Keyring::generate(&mut StdRng::seed_from_u64(1)))),
@@ -63,7 +67,7 @@ fn each_life_has_the_next_incarnation_and_draws_anew() {
     let (first_host, same, other) = (host(1), host(1), host(2));
     let (first, second) = (next_life(&first_host), next_life(&first_host));
     assert_eq!((first.incarnation, second.incarnation), (1, 2));
-    assert_eq!((first.node.as_str(), first.zone.as_deref()), ("h0", Some("east")));
+    assert_eq!((first.node.as_str(), first.zone.as_deref()), (node_name(0).as_str(), Some("east")));
     assert_ne!(first.seed, second.seed);
     assert_eq!(first.seed, next_life(&same).seed);
     assert_ne!(first.seed, next_life(&other).seed);

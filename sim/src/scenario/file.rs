@@ -27,6 +27,7 @@ mod expect;
 mod faults;
 mod groups;
 mod hosts;
+mod pools;
 mod scalar;
 mod services;
 mod set;

@@ -64,9 +64,10 @@ pub(super) fn opened_by(changed: &Transition) -> Option<OpenedBy> {
         | Reason::Rate { .. }
         | Reason::Count { .. }
         | Reason::AverageResponseTime { .. } => Some(OpenedBy::Policy),
-        Reason::ClusterOpened { .. } | Reason::ClusterAdopted { .. } | Reason::ClusterHastened { .. } => {
-            Some(OpenedBy::Cluster)
-        }
+        Reason::ClusterOpened { .. }
+        | Reason::ClusterAdopted { .. }
+        | Reason::ClusterHastened { .. }
+        | Reason::FleetHastened { .. } => Some(OpenedBy::Cluster),
         _ => None,
     }
 }

@@ -34,6 +34,7 @@ pub(crate) struct Roster {
     /// Whether agents gossip and follow the cluster's orders.
     pub(crate) follows_overrides: bool,
     zones: Vec<Option<String>>,
+    pools: Vec<Option<usize>>,
     paths: Vec<PathSpec>,
     lines: Vec<(PathId, Callers)>,
 }
@@ -95,6 +96,7 @@ impl Roster {
             follows_overrides: run.mode.is_clustered()
                 && scenario.agent.gossip.on.value
                 && scenario.agent.cluster.authority.value == Authority::Authoritative,
+            pools: (0..scenario.hosts()).map(|host| scenario.topology.pool_of(host)).collect(),
             zones: (0..scenario.hosts()).map(|host| scenario.zone_of(host).map(str::to_owned)).collect(),
             paths: paths.collect(),
             lines: lines.collect(),
@@ -131,6 +133,11 @@ impl Roster {
 
     pub(crate) fn zone(&self, host: usize) -> Option<&str> {
         self.zones.get(host)?.as_deref()
+    }
+
+    /// The index of a host's pool; `None` outside of a fleet.
+    pub(crate) fn pool(&self, host: usize) -> Option<usize> {
+        *self.pools.get(host)?
     }
 
     pub(crate) fn name(&self, path: PathId) -> &str {

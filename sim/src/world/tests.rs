@@ -17,7 +17,7 @@ use breaker_client::Standing;
 use super::calls::{AttemptOutcome, Close};
 use super::ledger::Reported;
 use super::*;
-use crate::fabric::host_name;
+use crate::fabric::node_name;
 use crate::plan::{Callers, Cuts, FabricKind, Fault, FaultKind, Link, Mode, Scenario, Service, Shape, Zone};
 
 /// A world with methods to drive it.
@@ -44,6 +44,7 @@ pub(crate) fn run(hosts: usize, services: &[&str], faults: Vec<Fault>) -> Run {
         hosts: Vec::new(),
     };
     let scenario = Scenario {
+        topology: Default::default(),
         guards: Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,
@@ -158,7 +159,7 @@ impl Stand {
         let stay = Stay { number, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
         let mut digest = FailureDigest::of(ServiceName::parse(service).unwrap(), StateKind::Open);
         digest.stay = Some(stay);
-        let host_id = HostId::new(&host_name(of));
+        let host_id = HostId::new(&node_name(of));
         let peer_report = PeerReport { host: host_id, incarnation: 1, age: Duration::ZERO, digest };
         self.world.observe(host, 1, self.now(), Observed::Report(&peer_report));
         self

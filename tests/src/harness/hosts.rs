@@ -6,6 +6,7 @@
 
 use std::io::Write;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 
@@ -74,12 +75,45 @@ impl Hosts {
         Self::on(Between::namespaces(), configs)
     }
 
+    /// Two pools in namespaces, with keys of their own: `eu` has the gateways a and b, and `us` has the gateway c and d.
+    ///
+    /// # Panics
+    /// As [`Hosts::start`].
+    pub fn two_pools(config: &str) -> Self {
+        let (between, folder) = (Between::namespaces(), Folder::new());
+        let [eu, us, fleet] = ["eu", "us", "fleet"].map(|name| keyring(&folder, name));
+        let address = |host| SocketAddr::new(between.address(host).ip(), FLEET_PORT);
+        let start = |host: usize| {
+            let (pool, hosts, ring) = if host < 2 { ("eu", 0..2, &eu) } else { ("us", 2..4, &us) };
+            let (listen, seed, fleet) = (address(host), address(if host < 2 { 2 } else { 0 }), fleet.display());
+            let gateway =
+                format!("fleet: {{pool: {pool}, listen: \"{listen}\", seeds: [\"{seed}\"], keyring: {fleet}}}");
+            let config = format!("{config}\n{}", if host < 3 { &gateway } else { "" });
+            between.plan(host, hosts, NODES[host], ring, &config).start()
+        };
+        let agents: Vec<_> = (0..NODES.len()).map(start).collect();
+        wait_for("each pool's hosts to see each other", || agents.chunks(2).all(is_whole).then_some(()));
+        Self { agents, between, _folder: folder }
+    }
+
+    /// Cuts or restores the link between the gateways of [`Hosts::two_pools`].
+    ///
+    /// # Panics
+    /// If the routes cannot be changed.
+    pub fn set_pools_linked(&self, is_linked: bool) {
+        for (from, to) in [(0, 2), (1, 2), (2, 0), (2, 1)] {
+            let (verb, to) = (if is_linked { "del" } else { "add" }, self.between.address(to).ip().to_string());
+            let status = self.command(from, Path::new("ip")).args(["route", verb, "blackhole", &to]).status();
+            assert!(status.is_ok_and(|status| status.success()), "cannot {verb} a route to {to}");
+        }
+    }
+
     fn on(between: Between, configs: &[&str]) -> Self {
         let folder = Folder::new();
         let ring = keyring(&folder, "ring");
         let nodes = NODES.iter().zip(configs).enumerate();
         let plan = |(number, (node, config)): (usize, (&&str, &&str))| {
-            between.plan(number, configs.len(), node, &ring, config)
+            between.plan(number, 0..configs.len(), node, &ring, config)
         };
         let agents = nodes.map(|one| plan(one).start());
         let hosts = Self { agents: agents.collect(), between, _folder: folder };
@@ -194,10 +228,10 @@ impl Between {
         }
     }
 
-    fn plan(&self, host: usize, of: usize, node: &str, ring: &Path, config: &str) -> Plan {
+    fn plan(&self, host: usize, pool: Range<usize>, node: &str, ring: &Path, config: &str) -> Plan {
         let (advertise, interval, ring) = (self.address(host), INTERVAL.as_millis(), ring.display());
         let seeds: Vec<String> =
-            (0..of).filter(|other| *other != host).map(|other| format!("\"{}\"", self.address(other))).collect();
+            pool.filter(|other| *other != host).map(|other| format!("\"{}\"", self.address(other))).collect();
         let (listen, seeds) = (self.listen(host), seeds.join(", "));
         let gossip = format!(
             "gossip: {{listen: \"{listen}\", advertise: \"{advertise}\", interval: {interval}ms, keyring: {ring}, seeds: [{seeds}]}}"
@@ -237,3 +271,5 @@ const SPACES: u8 = 6;
 
 /// Where agents in namespaces gossip: the default.
 const PORT: u16 = 7_373;
+
+const FLEET_PORT: u16 = 7_375;

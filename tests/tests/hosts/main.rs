@@ -23,6 +23,7 @@ macro_rules! on_each_ground {
     )+};
 }
 
+mod fleet;
 mod ground;
 mod outage;
 mod restart;

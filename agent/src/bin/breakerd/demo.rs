@@ -117,6 +117,7 @@ fn agent(
     let mut seed = [0; 32];
     SysRng.try_fill_bytes(&mut seed)?;
     let seams = Seams {
+        fleet: None,
         listener: UnixSocket::bind(&ListenPath::given(socket.to_path_buf()), access)?,
         gossip: Some(GossipSeam {
             datagrams,

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use breaker_agent::checks;
 use breaker_agent::clock::{self, Clock};
-use breaker_agent::config::{Config, Given, GivenBy, Overrides, Source};
+use breaker_agent::config::{Config, FleetSettings, Given, GivenBy, GossipSettings, Overrides, Source};
 use breaker_agent::core::guards::Guards;
 use breaker_agent::daemon::{self, GossipSeam, Reload, Runner, Seams};
 use breaker_agent::datagram::{Datagrams, Udp};
@@ -27,7 +27,7 @@ use breaker_agent::driver::{Identity, LogFilter};
 use breaker_agent::gossip::{self, Membership};
 use breaker_agent::http::Doors;
 use breaker_agent::page::Page;
-use breaker_agent::seal::keyring::{Exposure, Keyring};
+use breaker_agent::seal::keyring::{Exposure, Keyring, Ring};
 use breaker_agent::socket::access::who_may_connect;
 use breaker_agent::socket::accounts;
 use breaker_agent::socket::listener::{Access, UnixSocket};
@@ -129,6 +129,7 @@ pub(crate) fn run(
         let http = http::doors(&config, &listener, access)?;
         let proxies = proxies::doors(&config.proxies)?;
         let gossip = gossip_seam(&config, &path).await?;
+        let fleet = fleet_seam(&config, &path).await?;
         let mut seed = [0; 32];
         SysRng.try_fill_bytes(&mut seed)?;
         let born_ms = clock::wall_ms();
@@ -156,6 +157,7 @@ pub(crate) fn run(
             Seams {
                 listener,
                 gossip,
+                fleet,
                 identity,
                 clock: Clock::of_host(),
                 guards: Guards::ON,
@@ -232,10 +234,25 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
              --gossip-listen, or run without gossip with --gossip-listen off"
         )
     })?;
-    let bound = datagrams.local_addr()?;
-    let advertise = config.gossip.advertise.value.unwrap_or(bound);
+    Ok(Some(seam(&config.gossip, datagrams, keys, socket)?))
+}
+
+async fn fleet_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam>, Box<dyn Error>> {
+    let Some(FleetSettings { gossip, pool }) = &config.fleet else { return Ok(None) };
+    let keys = gossip.keyring.value.as_deref().map(keyring).transpose()?.as_ref().map(Ring::of);
+    let listen = gossip.listen.value;
+    let datagrams = Udp::bind(listen)
+        .await
+        .map_err(|error| format!("cannot listen for gateways on {listen}: {error}; choose another fleet.listen"))?;
+    let seam = seam(gossip, datagrams, keys, socket)?;
+    tracing::info!(pool = pool.value.as_str(), address = %seam.advertise, "this agent is a gateway");
+    Ok(Some(seam))
+}
+
+fn seam(settings: &GossipSettings, datagrams: Udp, keys: Option<Ring>, socket: &Path) -> std::io::Result<GossipSeam> {
+    let advertise = settings.advertise.value.unwrap_or(datagrams.local_addr()?);
     let path = incarnation_file(socket);
-    Ok(Some(GossipSeam {
+    Ok(GossipSeam {
         datagrams: Arc::new(datagrams),
         advertise,
         keys,
@@ -245,7 +262,7 @@ async fn gossip_seam(config: &Config, socket: &Path) -> Result<Option<GossipSeam
             }
         }),
         membership: Membership::Gossiped,
-    }))
+    })
 }
 
 /// Describes the operators' changes to the configured keyring, if the files are readable.

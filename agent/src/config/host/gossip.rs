@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::PlainName;
 use super::source::{Flag, Overrides, Source, Sourced};
 use crate::config::yaml::error::Findings;
-use crate::config::yaml::section::Found;
+use crate::config::yaml::section::{Found, Section};
 use crate::config::yaml::setting::{ScalarSetting, Setting, Shown, Wrong, texts};
 use crate::config::yaml::tree::{Scalar, ScalarKind, Value, quoted};
 use crate::config::yaml::unit::{Between, millis};
@@ -54,9 +54,7 @@ impl GossipSettings {
             return settings;
         }
         let section = found.section(KEYS, findings);
-        settings.listen = Sourced::read(&section, "listen", settings.listen.value, findings, |address| address);
-        settings.advertise = Sourced::read(&section, "advertise", None, findings, Some);
-        settings.seeds = Sourced::read(&section, "seeds", Vec::new(), findings, |seeds| seeds);
+        settings.read_addresses(&section, findings);
         settings.cluster = Sourced::read(&section, "cluster", settings.cluster.value, findings, |name| name);
         settings.interval = Sourced::read(
             &section,
@@ -65,8 +63,15 @@ impl GossipSettings {
             findings,
             |Between::<{ millis(INTERVAL_MIN) }, { millis(INTERVAL_MAX) }>(interval)| interval,
         );
-        settings.keyring = Sourced::read(&section, "keyring", None, findings, |KeyringPath(path)| Some(path));
         settings
+    }
+
+    /// Reads the keys that the gossip of a pool and of a fleet have in common.
+    pub(super) fn read_addresses(&mut self, section: &Section<'_>, findings: &mut Findings) {
+        self.listen = Sourced::read(section, "listen", self.listen.value, findings, |address| address);
+        self.advertise = Sourced::read(section, "advertise", None, findings, Some);
+        self.seeds = Sourced::read(section, "seeds", Vec::new(), findings, |seeds| seeds);
+        self.keyring = Sourced::read(section, "keyring", None, findings, |KeyringPath(path)| Some(path));
     }
 
     pub(crate) fn apply(&mut self, overrides: &Overrides, findings: &mut Findings) {
@@ -91,41 +96,37 @@ impl GossipSettings {
         }
     }
 
-    /// Reports settings that contradict each other.
-    pub(crate) fn check(&self, findings: &mut Findings) {
+    /// Reports settings that contradict each other. `section` is where they are written.
+    pub(crate) fn check(&self, section: &str, findings: &mut Findings) {
         if !self.on.value {
             return;
         }
-        let listen = (self.listen.source, "gossip.listen", self.listen.value);
-        let advertise = self.advertise.value.map(|address| (self.advertise.source, "gossip.advertise", address));
+        let listen = (self.listen.source, "listen", self.listen.value);
+        let advertise = self.advertise.value.map(|address| (self.advertise.source, "advertise", address));
+        let mut complain =
+            |source: Source, key: &str, what| source.complain(findings, &format!("{section}.{key}"), what);
         if let Some((source, key, address)) = advertise
             && (address.ip().is_unspecified() || address.port() == 0)
         {
-            source.complain(findings, key, format!("{address} is not reachable by peers"));
+            complain(source, key, format!("{address} is not reachable by peers"));
         } else if advertise.is_none() && self.listen.value.ip().is_unspecified() {
             let what =
-                format!("with {}, set gossip.advertise to the address at which peers reach this agent", listen.2);
-            listen.0.complain(findings, listen.1, what);
+                format!("with {}, set {section}.advertise to the address at which peers reach this agent", listen.2);
+            complain(listen.0, listen.1, what);
         }
         let seeds = self.seeds.value.iter().filter_map(Seed::address);
-        let called = seeds.map(|address| (self.seeds.source, "gossip.seeds", address));
-        for (source, key, address) in advertise.into_iter().chain(called) {
-            if self.listen.value.ip().is_loopback() && !address.ip().is_loopback() {
-                let what = format!("{address} is not on loopback, but gossip.listen ({}) is", listen.2);
-                source.complain(findings, key, what);
+        let called = seeds.map(|address| (self.seeds.source, "seeds", address));
+        let addresses = advertise.into_iter().chain(called).chain([listen]);
+        for (source, key, address) in addresses.filter(|(.., address)| !address.ip().is_loopback()) {
+            if self.listen.value.ip().is_loopback() {
+                complain(source, key, format!("{address} is not on loopback, but {section}.listen ({}) is", listen.2));
             }
-            self.needs_key(findings, source, key, address);
-        }
-        let (source, key, address) = listen;
-        self.needs_key(findings, source, key, address);
-    }
-
-    fn needs_key(&self, findings: &mut Findings, source: Source, key: &str, address: SocketAddr) {
-        if self.keyring.value.is_none() && !address.ip().is_loopback() {
-            let what = format!(
-                "{address} is not on loopback and requires a gossip.keyring (generate one with breakerd keygen)"
-            );
-            source.complain(findings, key, what);
+            if self.keyring.value.is_none() {
+                let what = format!(
+                    "{address} is not on loopback and requires a {section}.keyring (generate one with breakerd keygen)"
+                );
+                complain(source, key, what);
+            }
         }
     }
 }

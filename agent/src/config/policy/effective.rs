@@ -67,6 +67,7 @@ impl Effective {
         layer.timeout = unwritten(policy.timeout);
         layer.max_concurrent = unwritten(policy.max_concurrent.map(Count));
         layer.enforce = unwritten(policy.enforce);
+        layer.global = unwritten(policy.is_global);
         layer.detection = unwritten(policy.detection);
         layer.ramp = unwritten(policy.ramp.clone());
         layer.latency_warn = unwritten(policy.latency_warn);
@@ -120,6 +121,7 @@ fn policy(layer: &Layer) -> Policy {
         timeout: or(&layer.timeout, default.timeout),
         max_concurrent: or(&layer.max_concurrent, None).map(|most| most.0),
         enforce: or(&layer.enforce, default.enforce),
+        is_global: or(&layer.global, default.is_global),
         detection: or(&layer.detection, default.detection),
         latency_warn: or(&layer.latency_warn, default.latency_warn),
         latency_critical: or(&layer.latency_critical, default.latency_critical),

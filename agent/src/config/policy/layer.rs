@@ -110,6 +110,7 @@ layer! {
     timeout: Option<Duration> = ["timeout"];
     max_concurrent: Option<Calls> = ["max_concurrent"];
     enforce: Rate = ["enforce"];
+    global: bool = ["global"];
     detection: Option<Sensitivity> = ["detection"];
     ramp: RampPlan = ["ramp"];
     tune: Option<Tuning> = ["tune"];

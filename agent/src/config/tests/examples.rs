@@ -125,7 +125,7 @@ fn the_example_file_mentions_every_key() {
 fn every_key_of_a_policy_reaches_it() {
     let policy = policy_of(
         "{failure_threshold: off, recovery_timeout: 1m, exceptions: [timeout, connect, http_503], ignore: [validation],
-          timeout: 2s, max_concurrent: 300, enforce: 12.5%, detection: {false_trip_every: 90d, deploy_failures: 1}, ramp: off,
+          timeout: 2s, max_concurrent: 300, enforce: 12.5%, global: true, detection: {false_trip_every: 90d, deploy_failures: 1}, ramp: off,
           latency: {warn: {p95: 500ms}, critical: {p99: 2s}},
           sliding_window: {type: time, size: 30s, buckets: 60, minimum_throughput: 7},
           failure_criteria: {error_rate: off, slow_call_rate: 0.1%, slow_call_duration: 250ms, timeout_rate: 33.3333%,
@@ -168,6 +168,7 @@ fn every_key_of_a_policy_reaches_it() {
         timeout: Some(SECONDS(2)),
         max_concurrent: Some(300),
         enforce: Rate::from_ppm(125_000).unwrap(),
+        is_global: true,
         detection: Some(Sensitivity { false_trip_every: SECONDS(90 * 86_400), deploy_failures: 1 }),
         latency_warn: Some(LatencyLimit { quantile: Quantile::P95, at_most: Duration::from_millis(500) }),
         latency_critical: Some(LatencyLimit { quantile: Quantile::P99, at_most: SECONDS(2) }),

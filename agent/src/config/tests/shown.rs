@@ -41,6 +41,7 @@ circuit_breaker:
   timeout: off                                  # default
   max_concurrent: off                           # default
   enforce: 100%                                 # default
+  global: false                                 # default
   detection: fixed                              # default
   ramp: adaptive                                # default
   tune: off                                     # default

@@ -140,6 +140,7 @@ impl Breaker {
             steps,
             baseline,
             before: self.before.latency,
+            is_shared: back.is_shared,
             failing: self.before.failing,
             harmless: RampStart::harmless_share(demand),
             dwell,

@@ -5,6 +5,8 @@
 //! enough peers are in. It enters none while it is overridden or its own calls succeed, and never re-enters a number it
 //! has left. The exception is an opening left without probes: the host rejoins it as soon as a call fails.
 //!
+//! If a global service has tripped in another pool, a few failures on two hosts suffice ([`Criteria::corroborated`]).
+//!
 //! **Invariant:** a host moves to higher numbers only, and leaves the last one only by closing it.
 
 use std::collections::BTreeMap;
@@ -37,6 +39,8 @@ pub(super) struct EligibleCallers<'a> {
     /// Whether its own calls count.
     is_fit: bool,
     criteria: Criteria,
+    /// The other pools in which the service has tripped, if it is global.
+    tripped_pools: u32,
     numbers: OpeningNumbers,
     cutoff: Cutoff,
     /// How many are in each opening, this host included.
@@ -86,7 +90,10 @@ impl<'a> EligibleCallers<'a> {
             *inside.entry(number).or_default() += 1;
         }
         let (criteria, cutoff) = (criteria(now, &cluster.settings, service), numbers.cutoff(now));
-        Self { cluster, callers, own, opening, is_fit, criteria, numbers, cutoff, inside }
+        // A ramp has failures by design, and other pools may just be slower to recover.
+        let is_settled = |service: &&Service| service.breaker.ramp().is_none();
+        let tripped_pools = service.filter(is_settled).map_or(0, |of| cluster.outage_elsewhere(now, of).tripped_pools);
+        Self { cluster, callers, own, opening, is_fit, criteria, tripped_pools, numbers, cutoff, inside }
     }
 
     /// Returns the action that the current evidence calls for, if any.
@@ -112,7 +119,15 @@ impl<'a> EligibleCallers<'a> {
         if !self.may_trip() && adopted.is_none() {
             return None;
         }
-        let judged = self.judged();
+        let mut judged = self.judged();
+        if self.tripped_pools > 0 && !judged.trips {
+            let corroborated = self.judged_by(&self.criteria.corroborated());
+            if corroborated.trips && !corroborated.first_hand_good && self.are_first_failures(&corroborated) {
+                return self.follow_other_pools(corroborated);
+            }
+            // Peers stop calling after a few failures, so the usual span would reach back to successes before the outage.
+            judged = Judgement { trips: false, ..corroborated };
+        }
         if judged.first_hand_good {
             return None;
         }
@@ -127,6 +142,26 @@ impl<'a> EligibleCallers<'a> {
                 enter((number, WayIn::Adopted), judged)
             }
         }
+    }
+
+    /// Whether hardly any call failed before the judged ones. Background errors would meet the lowered criteria by chance.
+    fn are_first_failures(&self, judged: &Judgement) -> bool {
+        let minute = self.judged_by(&Criteria { shortest_span: SPANS - 1, ..self.criteria });
+        minute.failed.saturating_sub(judged.failed) <= minute.calls / BACKGROUND_ONE_IN
+    }
+
+    /// An opening needs two callers and an authoritative cluster. Otherwise a host with failures trips its own breaker.
+    fn follow_other_pools(&self, judged: Judgement) -> Option<ClusterDecision> {
+        let pools = self.tripped_pools;
+        if self.cluster.settings.authority == Authority::Authoritative && judged.callers as usize >= QUORUM_MIN {
+            let (number, how) = self.to_enter();
+            return Some(ClusterDecision::Enter(OpeningEntry {
+                tripped_pools: pools,
+                ..self.entering(number, how, judged)
+            }));
+        }
+        let reason = Reason::FleetHastened { failed: judged.failed, calls: judged.calls, pools, is_opening: false };
+        (self.own_calls(judged.span).failed > 0).then_some(ClusterDecision::Trip(reason))
     }
 
     /// If peers may only accelerate a trip, at least two local calls must fail, at the threshold rate.
@@ -149,7 +184,7 @@ impl<'a> EligibleCallers<'a> {
     fn may_trip(&self) -> bool {
         let own = self.is_fit && self.fails_here();
         let failing = self.callers.iter().filter(|caller| caller.fails(self.cutoff));
-        let needed = if self.criteria.guards.quorum { QUORUM_MIN } else { 1 };
+        let needed = if self.criteria.guards.quorum && self.tripped_pools == 0 { QUORUM_MIN } else { 1 };
         failing.take(needed).count() + usize::from(own) >= needed
     }
 
@@ -198,13 +233,14 @@ impl<'a> EligibleCallers<'a> {
     }
 
     /// Returns the highest enterable opening with enough callers in it: a quorum, or two if local calls have failed
-    /// since it began. This host counts too if it is in a lower opening or returns to one closed by hand. Otherwise a
-    /// cluster of two could never adopt.
+    /// since it began or another pool has tripped. This host counts too if it is in a lower opening or returns to one
+    /// closed by hand. Otherwise a cluster of two could never adopt.
     fn to_adopt(&self) -> Option<u64> {
         let is_enough = |number: &u64| {
             let (there, all) = self.count(|caller| caller.stay().is_some_and(|stay| stay.number == *number));
             let is_with = self.is_fit && (self.opening.is_some() || *number <= self.numbers.left);
-            there + usize::from(is_with) >= if self.fails_since(*number) { QUORUM_MIN } else { quorum(all) }
+            let is_plausible = self.tripped_pools > 0 || self.fails_since(*number);
+            there + usize::from(is_with) >= if is_plausible { QUORUM_MIN } else { quorum(all) }
         };
         self.enterable().rev().filter(|_| self.criteria.guards.adoption).find(is_enough)
     }
@@ -239,7 +275,7 @@ impl<'a> EligibleCallers<'a> {
         let before = self.opening.map(|opening| opening.entering.on_hearsay);
         let on_hearsay = before.unwrap_or(!own_failed);
         let hosts = u32::try_from(self.inside.get(&number).copied().unwrap_or(0)).unwrap_or(u32::MAX);
-        OpeningEntry { number, how, hosts, judged, on_hearsay, been: self.been(number) }
+        OpeningEntry { number, how, hosts, judged, on_hearsay, been: self.been(number), tripped_pools: 0 }
     }
 
     /// The own calls of a span.
@@ -304,8 +340,17 @@ fn criteria(now: MonoTime, settings: &ClusterSettings, service: Option<&Service>
         Some(tolerance) => (threshold.max(tolerance.rate), minimum.max(tolerance.run)),
         None => (threshold, minimum),
     };
-    Criteria { threshold, minimum, shortest_span: settings.shortest_span, guards: settings.guards }
+    Criteria {
+        threshold,
+        minimum,
+        shortest_span: settings.shortest_span,
+        guards: settings.guards,
+        is_corroborated: false,
+    }
 }
+
+/// Failures are a pool's first if at most one in so many of its earlier calls failed.
+const BACKGROUND_ONE_IN: u64 = 50;
 
 /// One local failure is not a trend, whatever peers report.
 const OWN_FAILURES_MIN: u32 = 2;

@@ -278,6 +278,17 @@ impl OverrideRegister {
         is_override || shard.pending.contains(subject) || shard.local.contains_key(subject)
     }
 
+    /// All cluster-wide overrides, ended ones included.
+    pub fn entries(&self, now: MonoTime) -> impl Iterator<Item = ClusterOverride> {
+        self.shards.iter().flat_map(|shard| shard.entries.values()).map(move |entry| entry.override_at(now))
+    }
+
+    /// Merges the fleet-wide overrides of another register, and returns those that changed this one.
+    pub fn merge_fleet_wide(&mut self, now: MonoTime, other: &Self) -> Vec<ClusterOverride> {
+        let fleet_wide = other.entries(now).filter(|entry| entry.fleet_host().is_some());
+        fleet_wide.filter(|entry| self.merge_override(now, entry.clone())).collect()
+    }
+
     /// The subjects of all deploys, ended ones included.
     pub fn deploys(&self) -> Vec<Subject> {
         let subjects = self.shards.iter().flat_map(|shard| shard.entries.keys().chain(shard.local.keys()));

@@ -252,7 +252,8 @@ impl Participant<'_> {
 
     /// Adjusts the ramp, and reports it to peers.
     pub fn steer(&mut self) -> Option<Notice> {
-        let last_contact = self.cluster.peer_ramps(self.now, &self.service.name);
+        let mut last_contact = self.cluster.peer_ramps(self.now, &self.service.name);
+        last_contact.extend(self.cluster.fleet_ramp(self.now, self.service));
         let notice = self.service.breaker.steer(self.now, &last_contact, self.rng);
         let ramps = self.service.breaker.ramp().is_some();
         if ramps && self.service.evidence.polled.is_none_or(|at| self.now.since(at) >= REPORT_EVERY) {

@@ -55,6 +55,8 @@ pub struct Criteria {
     /// The shortest span judged: an index into the spans.
     pub shortest_span: usize,
     pub guards: Guards,
+    /// Whether two failing hosts suffice, or the only caller.
+    pub is_corroborated: bool,
 }
 
 /// Judges, on a host of this zone: over the zone if it has enough callers, else over all.
@@ -100,6 +102,12 @@ impl Scope {
 }
 
 impl Criteria {
+    /// The criteria for a global service that has tripped in another pool: four failures in six calls, without a margin.
+    pub fn corroborated(self) -> Self {
+        let (threshold, guards) = (self.threshold.max(Rate::percent(60)), Guards { margin: false, ..self.guards });
+        Self { threshold, minimum: self.minimum.min(6), guards, is_corroborated: true, ..self }
+    }
+
     /// Returns how many of `calls` must fail for a trip.
     fn failed_needed(&self, calls: u64) -> u64 {
         let at_threshold = u64::from(self.threshold.ppm()).saturating_mul(calls);

@@ -16,7 +16,7 @@ use crate::core::calls::spans::{SPANS, aged};
 use crate::core::digest::{FailureDigest, Flags};
 use crate::core::name::ServiceName;
 use crate::core::policy::Recovery;
-use crate::core::recovery::ramp::PeerRamp;
+use crate::core::recovery::ramp::{Delays, PeerRamp, SPAN};
 use crate::core::services::opening::Opening;
 use crate::core::services::{Elsewhere, Service};
 use crate::core::time::MonoTime;
@@ -113,12 +113,30 @@ impl Cluster {
     pub(crate) fn ramp_inputs(&self, now: MonoTime, service: &Service, fastest: Option<Duration>) -> RampInputs {
         let theirs = self.peer_digests(now, &service.name).map(|(digest, _)| u64::from(digest.demand));
         let demand = u64::from(service.breaker.demand.rate(now)) + theirs.sum::<u64>();
+        // The other pools' ramps go to the same service.
+        let elsewhere = self.outage_elsewhere(now, service).demand;
         RampInputs {
             baseline: fastest.unwrap_or_default(),
-            demand,
+            demand: demand.saturating_add(elsewhere),
             are_probes_mixed: false,
+            is_shared: elsewhere > 0,
             guards: self.settings.guards,
         }
+    }
+
+    /// The latest calls of this host's ramp and of the peers that it hears.
+    pub fn pool_delays(&self, now: MonoTime, name: &ServiceName, service: Option<&Service>) -> Delays {
+        let own = service.and_then(|service| Some(service.breaker.ramp()?.seen(now))).unwrap_or_default();
+        self.peer_ramps(now, name).iter().filter(|peer| peer.age < SPAN).fold(own, |all, peer| all + peer.seen)
+    }
+
+    /// The ramps of a global service in the other pools, as if they were one more peer. Without them, a pool with few
+    /// calls would notice too late that all pools together overload the service.
+    pub(super) fn fleet_ramp(&self, now: MonoTime, service: &Service) -> Option<PeerRamp> {
+        let ramp = service.breaker.ramp().filter(|_| service.breaker.policy().is_global)?;
+        let (seen, age) = self.other_pools.delays(now, &service.name)?;
+        // Their baseline reflects their distance from the service.
+        Some(PeerRamp { share: ramp.share(), seen, baseline: ramp.baseline(), age })
     }
 
     /// Returns the reports of ramping peers.

@@ -104,7 +104,7 @@ impl Ramp {
             credit: start.credit % Rate::ALL.ppm(),
             out: Outstanding::default(),
             refusals: Refusals::default(),
-            baseline: RampBaseline::of(start.baseline, start.before, start.failing),
+            baseline: RampBaseline::of(&start),
             recent: Trailing::default(),
             successes: 0,
             is_failing: false,

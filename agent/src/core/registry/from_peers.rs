@@ -1,9 +1,12 @@
 //! Routes what gossip brings to the cluster, and the decisions of the cluster to the services.
 
+use ::core::net::SocketAddr;
+
 use super::Registry;
 use crate::core::calls::spans::SPANS;
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, HostStatus, HostView, PeerReport};
+use crate::core::fleet::Outages;
 use crate::core::name::{HostId, ServiceName};
 use crate::core::services::Context;
 use crate::core::services::SlotId;
@@ -27,6 +30,15 @@ impl Registry {
                 self.consider(context, slot);
             }
         }
+    }
+
+    /// Takes a gateway's list of outages in other pools, and judges the services that have tripped there.
+    pub fn receive_outages(&mut self, context: &mut Context<'_>, gateway: Option<SocketAddr>, outages: Outages) {
+        self.advance(context);
+        let tripped = outages.iter().filter(|(_, outage)| outage.tripped_pools > 0);
+        let slots: Vec<_> = tripped.filter_map(|(service, _)| self.services.find(service.as_str())).collect();
+        self.cluster.other_pools.receive(context.now, gateway, outages);
+        slots.into_iter().for_each(|slot| self.consider(context, slot));
     }
 
     /// Withdraws a peer's report: the service is plainly healthy there, or the peer is gone.

@@ -45,6 +45,8 @@ pub struct OpeningEntry {
     pub on_hearsay: bool,
     /// How long ago the first peer entered it.
     pub been: Duration,
+    /// The other pools whose trip was needed to reach the judgement.
+    pub tripped_pools: u32,
 }
 
 /// A host's stay in an opening, for display.
@@ -113,6 +115,9 @@ impl OpeningEntry {
     pub fn reason(&self) -> Reason {
         let Judgement { failed, calls, failing_hosts, callers, span, .. } = self.judged;
         match self.how {
+            _ if self.tripped_pools > 0 => {
+                Reason::FleetHastened { failed, calls, pools: self.tripped_pools, is_opening: true }
+            }
             WayIn::Started | WayIn::Joined => {
                 Reason::ClusterOpened { number: self.number, failed, calls, failing_hosts, callers, span }
             }

@@ -85,7 +85,7 @@ impl OwnEvidence {
         let failures = match breaker.reason() {
             Some(Reason::ConsecutiveFailures { .. } | Reason::Count { .. } | Reason::Unusual { .. }) => true,
             Some(Reason::Rate { of: RateOf::Failures | RateOf::Timeouts | RateOf::Kind(_), .. }) => true,
-            Some(Reason::ClusterHastened { .. }) => true,
+            Some(Reason::ClusterHastened { .. } | Reason::FleetHastened { is_opening: false, .. }) => true,
             // It reopens for the reason it had before.
             Some(Reason::ProbeFailed | Reason::ProbeLeaseOver | Reason::MaxWaitOver) => return self.standing,
             _ => false,

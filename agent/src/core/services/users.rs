@@ -133,8 +133,13 @@ impl Users {
 
     /// The service's own breaker has changed its state; the last call was that of `by`.
     pub fn follow(&mut self, now: MonoTime, by: Caller, change: &Transition) {
-        let by_others =
-            matches!(change.reason, Reason::Operator(_) | Reason::ClusterHastened { .. } | Reason::ChecksFail { .. });
+        let by_others = matches!(
+            change.reason,
+            Reason::Operator(_)
+                | Reason::ClusterHastened { .. }
+                | Reason::FleetHastened { is_opening: false, .. }
+                | Reason::ChecksFail { .. }
+        );
         match change.to {
             StateKind::Open if !by_others => self.opened(now, change.from, by),
             StateKind::HalfOpen | StateKind::Ramping => {}

@@ -27,7 +27,12 @@ impl Driver {
                 ReportPage { history, ..ReportPage::default() }
             }
         };
-        ReportPage { bucket_elapsed_ms: millis(self.activity.elapsed(now)), ..page }
+        let pools = match scope {
+            Scope::Services if page.host.is_some() => self.pool_summaries(now, None),
+            Scope::Service(service) => self.pool_summaries(now, Some(service)),
+            Scope::Services | Scope::History { .. } => Vec::new(),
+        };
+        ReportPage { bucket_elapsed_ms: millis(self.activity.elapsed(now)), pools, ..page }
     }
 
     fn services_page(&self, clock: ReportClock, from: &Cursor) -> ReportPage {

@@ -7,6 +7,7 @@
 //! - It has no leave message, so we use a key.
 //! - Its timer catches up on every missed turn. So a long pause restarts it, and a short one briefly mutes its socket.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,15 +19,16 @@ use tokio::task::JoinSet;
 use super::seeds::{Seed, Seeds, resolve};
 use crate::core::time::MonoTime;
 use crate::counters::Counters;
+use crate::gossip::abbreviation::Abbreviator;
 use crate::gossip::own_pause::OwnPause;
 use crate::gossip::peers::{NodeIdentity, NodeRef, NodeValue, NodeVersions, PeerTable};
 use crate::gossip::publisher::Write;
 use crate::gossip::roster::gate::{Echo, Gate};
 use crate::gossip::socket::{ChitchatTransport, SealedSocket};
 use crate::gossip::wire::entry::{
-    AGENT, BYE, DRILL, HOST, KEYS, PROXIES, SETTINGS, WAITS, agent_value, checks_key, checks_value, digest_key,
-    digest_value, drill_value, host_value, keys_value, override_key, override_value, pings_key, pings_value,
-    proxies_value, value_bytes, waits_value,
+    AGENT, BYE, DRILL, HOST, KEYS, MARKS, POOL, PROXIES, SETTINGS, WAITS, agent_value, checks_key, checks_value,
+    digest_key, digest_value, drill_value, host_value, keys_value, override_key, override_value, pings_key,
+    pings_value, pool_value, proxies_value, value_bytes, waits_value,
 };
 use crate::gossip::wire::heartbeat::{HeartbeatPace, HeartbeatSample};
 use crate::seal::{Received, SealedTransport};
@@ -48,6 +50,7 @@ pub(crate) struct ChitchatNode {
     tasks: JoinSet<()>,
     exchanges: watch::Receiver<u64>,
     gate: Arc<Gate>,
+    abbreviating: watch::Sender<BTreeSet<SocketAddr>>,
     resolved: watch::Receiver<Vec<Seed>>,
     counters: Arc<Counters>,
 }
@@ -59,25 +62,30 @@ impl ChitchatNode {
         let (exchanges, exchanges_ended) = watch::channel(0);
         let id = ChitchatId::new(me.node.as_str(), me.incarnation, me.address);
         let gate = Arc::new(Gate::new(id, cluster.clone(), interval, Arc::clone(&counters)));
+        let abbreviating = watch::Sender::default();
         let socket = SealedSocket {
             cluster,
             transport,
             inbox,
             gate: Arc::clone(&gate),
             unread: None,
+            abbreviator: Abbreviator::default(),
+            abbreviating: abbreviating.subscribe(),
             echo: Echo::default(),
+            question: None,
             exchanges,
             own_pause,
             counters: Arc::clone(&counters),
         };
-        let handle = spawn_chitchat(gate.config(&seeds.addresses), Vec::new(), &ChitchatTransport::new(socket))
+        let values = vec![(MARKS.to_owned(), "1".to_owned())];
+        let handle = spawn_chitchat(gate.config(&seeds.addresses), values, &ChitchatTransport::new(socket))
             .await
             .map_err(|error| error.to_string())?;
         gate.attach(handle.chitchat()).await;
         let mut tasks = JoinSet::new();
         let (resolver, resolved) = watch::channel(Vec::new());
         tasks.spawn(resolve(seeds.names, me.address, resolver));
-        Ok(Self { handle, tasks, exchanges: exchanges_ended, gate, resolved, counters })
+        Ok(Self { handle, tasks, exchanges: exchanges_ended, gate, abbreviating, resolved, counters })
     }
 
     /// Waits until one of the tasks ends and returns the reason.
@@ -102,6 +110,11 @@ impl ChitchatNode {
     /// The number of running hosts that do not fit in the member list.
     pub(crate) fn excluded(&self, now: MonoTime) -> usize {
         self.gate.excluded(now)
+    }
+
+    /// Sets the peers that get abbreviated messages.
+    pub(crate) fn abbreviate_for(&self, peers: BTreeSet<SocketAddr>) {
+        self.abbreviating.send_replace(peers);
     }
 
     /// Writes values for peers to read.
@@ -134,6 +147,7 @@ impl ChitchatNode {
                         Write::Pings(service, None) => state.delete(&pings_key(service)),
                         Write::Proxies(proxies) => state.set(PROXIES, proxies_value(proxies)),
                         Write::Waits(waits) => state.set(WAITS, waits_value(waits)),
+                        Write::Pool(report) => state.set(POOL, pool_value(report)),
                         Write::Drill(status) => state.set(DRILL, drill_value(status.as_ref())),
                         Write::Checks(list, marks) => state.set(checks_key(*list), checks_value(marks)),
                         Write::DropOverride(subject) => state.delete(&override_key(subject)),

@@ -15,6 +15,7 @@ use crate::core::cluster::overrides::{ClusterOverride, LEGACY_OVERRIDES_MAX, Sub
 use crate::core::cluster::peers::Channel;
 use crate::core::digest::{FailureDigest, HostStatus, Liveness, PeerReport};
 use crate::core::drill::DrillStatus;
+use crate::core::fleet::PoolReport;
 use crate::core::members::{MemberView, PeerAgent};
 use crate::core::name::{HostId, ServiceName};
 use crate::core::time::MonoTime;
@@ -51,6 +52,10 @@ pub(super) struct Peer {
     pub(super) proxies: BTreeMap<ProxyKind, ProxyState>,
     pub(super) waits: Waits,
     pub(super) drill: Option<Box<DrillStatus>>,
+    /// Its pool's summary, if this is the gateways' cluster.
+    pub(super) pool: Option<Box<PoolReport>>,
+    /// Whether it reads abbreviated messages.
+    pub(super) reads_marks: bool,
     pub(super) is_present: bool,
 }
 
@@ -97,6 +102,7 @@ pub(super) enum PeerChange {
     /// Which services wait for which others.
     Waits,
     Drill,
+    Pool,
 }
 
 impl PendingDigest {
@@ -125,6 +131,8 @@ impl Peer {
             proxies: BTreeMap::new(),
             waits: Waits::new(),
             drill: None,
+            pool: None,
+            reads_marks: false,
             is_present: true,
         }
     }
@@ -198,6 +206,11 @@ impl Peer {
                     changed.insert(PeerChange::Checks);
                     self.checks.insert(list, marks);
                 }
+                Ok(KeyValue::Pool(report)) => {
+                    self.pool = Some(report);
+                    changed.insert(PeerChange::Pool);
+                }
+                Ok(KeyValue::Marks) => self.reads_marks = true,
                 Ok(KeyValue::Bye) => self.liveness = Liveness::Left,
                 Ok(KeyValue::Unknown) => {}
                 Err(Malformed) => counters.gossip_malformed_values.one(),

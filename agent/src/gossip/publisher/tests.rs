@@ -44,6 +44,7 @@ fn writes(publisher: &mut Publisher, now: MonoTime) -> Vec<String> {
         Write::DropOverride(subject) => format!("-{}", subject.service),
         Write::Pings(service, pings) => format!("{service} {}", pings.map_or(0, |pings| pings.failed)),
         Write::Proxies(_) => "proxies".to_owned(),
+        Write::Pool(_) => "pool".to_owned(),
         Write::Waits(_) => "waits".to_owned(),
         Write::Drill(_) => "drill".to_owned(),
         Write::Checks(list, marks) => format!("checks {list} {}", marks.len()),

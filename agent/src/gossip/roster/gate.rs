@@ -75,9 +75,9 @@ impl Gate {
     }
 
     /// Returns the message for chitchat to read instead of `message`. It is cancel-safe.
-    pub(crate) async fn filter(&self, message: Vec<u8>, now: MonoTime) -> (Vec<u8>, Echo) {
-        let Some(mut listing) = Listing::read(&message).filter(|listing| !listing.is_foreign(&self.cluster)) else {
-            return (message, Echo::default());
+    pub(crate) async fn filter(&self, message: &[u8], now: MonoTime) -> (Vec<u8>, Echo) {
+        let Some(mut listing) = Listing::read(message).filter(|listing| !listing.is_foreign(&self.cluster)) else {
+            return (message.to_vec(), Echo::default());
         };
         let mut chitchat = self.chitchat.wait().await.lock().await;
         let mut roster = self.roster();

@@ -35,7 +35,7 @@ impl<'a> Listing<'a> {
 
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut message = [&MAGIC[..], &[self.kind]].concat();
-        let count = u16::try_from(self.list.len()).expect("invariant: a message or a roster has under 2,000 entries");
+        let count = u16::try_from(self.list.len()).expect("invariant: a message or a roster has under 4,000 entries");
         count.serialize(&mut message);
         for Listed { id, heartbeat, forgotten, newest } in &self.list {
             id.serialize(&mut message);

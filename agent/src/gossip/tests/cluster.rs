@@ -253,6 +253,8 @@ impl Seen {
             | GossipNews::Proxies { .. }
             | GossipNews::Waits { .. }
             | GossipNews::HostReport { .. }
+            | GossipNews::Pool(_)
+            | GossipNews::Outages { .. }
             | GossipNews::Drill { .. } => {}
             GossipNews::Withdrawn { host, service } => drop(self.heard.remove(&(host.as_str().to_owned(), service))),
             GossipNews::Status { host, incarnation, status } => {

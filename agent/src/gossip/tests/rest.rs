@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use super::cluster::{Agent, key};
-use super::fabric::Fabric;
+use super::fabric::{Fabric, random_names};
 
 /// Bytes sent per second and host in an idle cluster that has been up for a while.
 #[allow(clippy::print_stderr, reason = "a figure for whoever runs the test by itself")]
-async fn bytes_at_rest(hosts: u16, seconds: u64) -> u64 {
+async fn bytes_at_rest(hosts: u16, name_len: usize, seconds: u64) -> u64 {
     let fabric = Fabric::default();
-    let mut agents: Vec<_> = (0..hosts)
-        .map(|number| {
-            Agent::start_at(&fabric, &format!("web-{number:03}"), number + 1, 1, Some(key(1)), &["127.0.0.1:1"])
-        })
+    let mut agents: Vec<_> = (1..=hosts)
+        .zip(random_names(hosts.into(), 1))
+        .map(|(port, name)| Agent::start_at(&fabric, &name[..name_len], port, 1, Some(key(1)), &["127.0.0.1:1"]))
         .collect();
     let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
     while agents.iter_mut().any(|agent| agent.now().members.len() < usize::from(hosts) - 1) {
@@ -32,7 +31,7 @@ async fn bytes_at_rest(hosts: u16, seconds: u64) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn twenty_hosts_at_rest_send_little() {
-    let bytes = bytes_at_rest(20, 10).await;
-    assert!(bytes <= 5_000, "{bytes} bytes a second");
+async fn twenty_hosts_at_rest_send_little_whatever_their_names() {
+    let (short, long) = (bytes_at_rest(20, 5, 10).await, bytes_at_rest(20, 60, 10).await);
+    assert!(short <= 2_500 && long <= short + short / 20, "{short} and {long} bytes a second");
 }

@@ -1,6 +1,6 @@
 //! The wire format of what an agent publishes about itself: a value of the state plane, validated once when read.
 //!
-//! It is the first value that an agent writes. A peer with other values and without this one is of an older release.
+//! An agent writes it before its host status. A peer with a host status and without this value is of an older release.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::core::members::AgentInfo;
 pub(crate) struct WireAgent {
     full_name: Option<String>,
     overrides: u64,
-    /// Bit 0: drills are allowed; bit 1: the last save failed. Other bits are ignored.
+    /// Bit 0: drills are allowed; bit 1: the last save failed; bit 2: it is a gateway. Other bits are ignored.
     flags: u8,
     clock_skew_s: i64,
 }
@@ -23,7 +23,7 @@ impl WireAgent {
         Self {
             full_name: info.full_name.as_deref().map(str::to_owned),
             overrides: info.overrides,
-            flags: u8::from(info.allows_drills) | u8::from(info.is_unsaved) << 1,
+            flags: u8::from(info.allows_drills) | u8::from(info.is_unsaved) << 1 | u8::from(info.is_gateway) << 2,
             clock_skew_s: info.clock_skew_s,
         }
     }
@@ -33,7 +33,14 @@ impl WireAgent {
         if full_name.as_ref().is_some_and(|name| name.chars().any(char::is_control)) {
             return Err(Malformed);
         }
-        let (allows_drills, is_unsaved) = (flags & 1 != 0, flags & 2 != 0);
-        Ok(AgentInfo { full_name: full_name.map(Arc::from), overrides, allows_drills, is_unsaved, clock_skew_s })
+        let (allows_drills, is_unsaved, is_gateway) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0);
+        Ok(AgentInfo {
+            full_name: full_name.map(Arc::from),
+            overrides,
+            allows_drills,
+            is_unsaved,
+            is_gateway,
+            clock_skew_s,
+        })
     }
 }

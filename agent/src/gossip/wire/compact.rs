@@ -10,11 +10,12 @@
 //! compact    1 | kind, 1 | count | entries | what follows the list
 //! entry      shared, rest of the id | generation | family and port | address | heartbeat | forgotten, newest version
 //! ```
-//! Numbers are LEB128; signed ones zigzag. Any message reads back to the byte, or it is sent whole.
+//! Numbers are [variable-length](super::varint). Any message reads back to the byte, or it is sent whole.
 //!
 //! **Invariant:** no input decompresses to more than [`MESSAGE_MAX`] bytes.
 
 use super::digest::Malformed;
+use super::varint::{ByteReader, put, unzigzag, zigzag};
 use crate::seal::MESSAGE_MAX;
 
 pub fn compress(message: &[u8]) -> Vec<u8> {
@@ -48,9 +49,6 @@ enum IpOctets {
     V4([u8; 4]),
     V6([u8; 16]),
 }
-
-/// Reads bytes off a slice.
-struct ByteReader<'a>(&'a [u8]);
 
 fn compress_list(message: &[u8]) -> Option<Vec<u8>> {
     let mut reader = ByteReader(message.strip_prefix(&MAGIC)?);
@@ -186,68 +184,20 @@ impl<'a> ByteReader<'a> {
         let newest = self.number()?.wrapping_add(forgotten);
         Some(Incarnation { id: &[], generation, address, port, heartbeat, forgotten, newest })
     }
-
-    fn take(&mut self, len: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(len)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.take(N)?.try_into().ok()
-    }
-
-    fn byte(&mut self) -> Option<u8> {
-        self.array().map(|[byte]| byte)
-    }
-
-    fn u16(&mut self) -> Option<u16> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_le_bytes)
-    }
-
-    fn number(&mut self) -> Option<u64> {
-        let mut number = 0;
-        for shift in (0..u64::BITS).step_by(7) {
-            let byte = self.byte()?;
-            number |= u64::from(byte & 0x7F) << shift;
-            if byte & 0x80 == 0 {
-                return Some(number);
-            }
-        }
-        None
-    }
-
-    fn number_apart(&mut self, before: u64) -> Option<u64> {
-        self.number().map(|apart| unzigzag(apart).wrapping_add(before))
-    }
-}
-
-fn put(small: &mut Vec<u8>, mut number: u64) {
-    while number > 0x7F {
-        small.push(number as u8 & 0x7F | 0x80);
-        number >>= 7;
-    }
-    small.push(number as u8);
-}
-
-/// Small differences to either side become small numbers.
-fn zigzag(apart: u64) -> u64 {
-    apart << 1 ^ (apart.cast_signed() >> 63).cast_unsigned()
-}
-
-fn unzigzag(number: u64) -> u64 {
-    number >> 1 ^ (number & 1).wrapping_neg()
 }
 
 const WHOLE: u8 = 0;
 const COMPACT: u8 = 1;
 
+/// The forms of [abbreviated](crate::gossip::abbreviation) messages, which contain one of the above.
+pub(crate) const ABBREVIATED_SYN: u8 = 2;
+pub(crate) const ABBREVIATED_SYN_ACK: u8 = 3;
+
 /// What each message of chitchat 0.11 begins with, its version included.
 pub(crate) const MAGIC: [u8; 3] = [0x53, 0xB0, 0];
+
+/// An ACK without values.
+pub(crate) const EMPTY_ACK: [u8; 5] = [MAGIC[0], MAGIC[1], MAGIC[2], 2, 0];
 
 /// The kinds that begin with a list.
 pub(crate) const SYN: u8 = 0;

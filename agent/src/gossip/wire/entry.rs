@@ -13,6 +13,8 @@
 //! proxies          the state of its proxies
 //! waits            which services it sees waiting for which slow ones
 //! drill            its drill status
+//! pool             between gateways: the summary of its pool
+//! marks            the agent reads abbreviated messages; the value is ignored
 //! bye              the agent is leaving; the value is ignored
 //! ```
 //! The encoded types are private mirrors of the core's, so the core may change; the wire format may only gain keys. A
@@ -30,6 +32,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::agent_info::WireAgent;
 use super::digest::{Malformed, WireDigest, decode, encode};
 use super::drill::WireDrill;
+use super::fleet::WirePool;
 use super::heartbeat::{Stamp, WireStamp};
 use super::host_status::{RoundedStatus, WireHost};
 use super::keys::WireKeys;
@@ -39,6 +42,7 @@ use crate::core::checks::{Mark, Pings};
 use crate::core::cluster::overrides::{ClusterOverride, Subject};
 use crate::core::digest::{FailureDigest, HostStatus};
 use crate::core::drill::DrillStatus;
+use crate::core::fleet::PoolReport;
 use crate::core::members::AgentInfo;
 use crate::core::name::ServiceName;
 use crate::core::warnings::Waits;
@@ -76,6 +80,10 @@ pub enum KeyValue {
         list: usize,
         marks: BTreeSet<Mark>,
     },
+    /// A gateway's summary of its pool.
+    Pool(Box<PoolReport>),
+    /// The agent reads abbreviated messages.
+    Marks,
     /// The agent is leaving.
     Bye,
     /// A key of a later version.
@@ -87,6 +95,8 @@ impl KeyValue {
         match key {
             HOST => Ok(Self::Host(read::<WireHost>(value, HOST_VALUE_MAX)?.into_status()?)),
             AGENT => Ok(Self::Agent(read::<WireAgent>(value, AGENT_VALUE_MAX)?.into_info()?)),
+            POOL => Ok(Self::Pool(Box::new(read::<WirePool>(value, POOL_VALUE_MAX)?.into_report()?))),
+            MARKS => Ok(Self::Marks),
             BYE => Ok(Self::Bye),
             SETTINGS if value.len() <= SETTINGS_MAX => Ok(Self::Settings(value.into())),
             SETTINGS => Err(Malformed),
@@ -162,6 +172,10 @@ pub(crate) fn pings_value(pings: Pings) -> String {
 
 pub(crate) fn proxies_value(proxies: &BTreeMap<ProxyKind, ProxyState>) -> String {
     write(proxies)
+}
+
+pub(crate) fn pool_value(report: &PoolReport) -> String {
+    write(&WirePool::of(report))
 }
 
 pub(crate) fn waits_value(waits: &Waits) -> String {
@@ -264,6 +278,14 @@ pub(crate) const DRILL: &str = "drill";
 
 /// Longest `drill` value in base64: the marks of 256 hosts, the longest name and the longest reason.
 const DRILL_VALUE_MAX: usize = 3_200;
+
+pub(crate) const POOL: &str = "pool";
+
+/// Longest `pool` value in base64: 64 services with the longest names and numbers.
+const POOL_VALUE_MAX: usize = 24_000;
+
+/// The key that announces support for abbreviated messages.
+pub(crate) const MARKS: &str = "marks";
 
 /// The key that says goodbye.
 pub(crate) const BYE: &str = "bye";

@@ -8,6 +8,7 @@ import { chart, lane } from "./charts.js";
 import { byId, element, fill, fillTable, serviceLink, timeOf } from "./dom.js";
 import { duration, latency, number, percent, plural, someOf } from "./format.js";
 import { offerOverrides } from "./override.js";
+import { drawPools } from "./pools.js";
 import { RATE_TITLES, badges, drawRows, rateCells, since } from "./services.js";
 
 const POLICY_EVERY_MS = 15000;
@@ -48,6 +49,7 @@ function draw(view) {
   const { summary, coverage, instances, latency: quantiles } = view;
   fill("title", summary.service, " ", ...badges(summary));
   fill("facts", ...facts(view).map(([title, ...value]) => element("div", element("dt", title), element("dd", ...value))));
+  drawPools("service-pools", view.pools);
   const percentiles = Object.entries(quantiles ?? {}).map(([name, us]) => `${name.slice(0, 3)} ${latency(us)}`);
   fill("quantiles", quantiles && `last 1–2 minutes: ${percentiles.join(", ")}`);
   const period = element("span.period", element("span", "5 minutes ago"), element("span", "now"));

@@ -6,6 +6,7 @@ import { get } from "./api.js";
 import { sparkline } from "./charts.js";
 import { byId, element, figure, fill, fillTable, serviceLink, timeOf } from "./dom.js";
 import { all, duration, number, percent, plural, someOf } from "./format.js";
+import { drawPools } from "./pools.js";
 
 /** A shape for each verdict, so that colour is not the only sign. */
 const SIGNS = { down: "■", degraded: "▲", recovering: "◢", overridden: "✕", healthy: "●" };
@@ -37,7 +38,7 @@ export function servicesPage(refreshSoon) {
  * @param {ServicesView} view
  * @param {string} filter
  */
-function draw({ counts, notices, services, matching }, filter) {
+function draw({ counts, notices, pools, services, matching }, filter) {
   const verdicts = Object.entries(counts);
   const count = (/** @type {[string, number]} */ [verdict, n]) =>
     element(n > 0 ? `span.${verdict}` : "span.none", element("b", number(n)), ` ${verdict}`);
@@ -46,6 +47,7 @@ function draw({ counts, notices, services, matching }, filter) {
   document.title = worst ? `${worst[1]} ${worst[0]} · breakerd` : "breakerd";
   fill("notices", ...notices.map((notice) => element("li", notice)));
   byId("notices").hidden = notices.length === 0;
+  drawPools("pools", pools);
   drawRows("services", "Service", services);
   const none = filter ? "No service matches." : "No service has been called yet.";
   const more = `The ${LIMIT} most urgent of ${number(matching)} services. Search to find the others.`;

@@ -39,7 +39,17 @@ export interface Summary {
   traffic: Traffic;
 }
 
+export interface Pool {
+  pool: string;
+  is_own: boolean;
+  unreachable_ms: number | null;
+  hosts: number;
+  services: { service: string; verdict: Verdict; hosts: number; affected: number; lasted_ms: number | null }[];
+  omitted: number;
+}
+
 export interface ServicesView {
+  pools: Pool[];
   coverage: Coverage;
   notices: string[];
   counts: Record<Verdict, number>;
@@ -57,6 +67,7 @@ export interface Lane {
 }
 
 export interface ServiceView {
+  pools: Pool[];
   coverage: Coverage;
   summary: Summary;
   trip_reason: string | null;

@@ -272,6 +272,9 @@ pub(crate) struct OverrideArgs {
     /// Apply to all hosts, including those that start later
     #[arg(long)]
     pub(crate) cluster: bool,
+    /// Apply to all hosts of all pools
+    #[arg(long)]
+    pub(crate) fleet: bool,
 }
 
 /// A deploy.
@@ -299,6 +302,9 @@ pub(crate) struct Done {
     /// Apply to all hosts, including those that start later
     #[arg(long)]
     pub(crate) cluster: bool,
+    /// Apply to all hosts of all pools
+    #[arg(long)]
+    pub(crate) fleet: bool,
 }
 
 /// Returns a shell's completion script.
@@ -354,7 +360,16 @@ impl Verb {
             Self::Deploy(deploy) => !deploy.here,
             _ => false,
         };
-        if cluster { Reach::Cluster } else { Reach::Host }
+        if cluster || self.is_for_fleet() { Reach::Cluster } else { Reach::Host }
+    }
+
+    /// Whether it is to be done in the other pools too.
+    pub(crate) fn is_for_fleet(&self) -> bool {
+        match self {
+            Self::ForceOpen(held) | Self::Disable(held) | Self::MetricsOnly(held) => held.fleet,
+            Self::ForceClose(done) | Self::Reset(done) => done.fleet,
+            _ => false,
+        }
     }
 }
 

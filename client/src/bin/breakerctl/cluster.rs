@@ -26,7 +26,7 @@ pub(crate) async fn status(client: &Client, service: Option<&str>, output: &Outp
 
 /// The headline and as many services as fit in `lines` lines.
 pub(crate) fn all(view: &ServicesView, screen: Screen, lines: usize) -> String {
-    let ServicesView { coverage, notices, counts, matching, services } = view;
+    let ServicesView { coverage, notices, pools, counts, matching, services } = view;
     let VerdictCounts { down, degraded, recovering, overridden, healthy } = counts;
     let ink = if coverage.answered < coverage.hosts { Ink::Warning } else { Ink::Normal };
     let stale = (coverage.age_ms >= STALE_MS).then(|| format!(", up to {} old", brief(coverage.age_ms)));
@@ -36,6 +36,7 @@ pub(crate) fn all(view: &ServicesView, screen: Screen, lines: usize) -> String {
         "{down} down, {degraded} degraded, {recovering} recovering, {overridden} overridden, {healthy} healthy"
     ));
     text.extend(notices.iter().map(|notice| screen.inked(notice, Ink::Warning)));
+    text += &super::pools::lines(pools, "All breakers are", screen);
     if services.is_empty() {
         return text + &screen.sentence("No service has been called yet.");
     }
@@ -78,6 +79,7 @@ fn one(view: &ServiceView, screen: Screen) -> String {
         ("callers", (!callers.is_empty()).then(|| callers.join(", "))),
     ];
     text.extend(facts.into_iter().filter_map(|(title, fact)| Some(screen.fact(title, &fact?))));
+    text += &super::pools::lines(&view.pools, "Its breaker is", screen);
     if !view.hosts.is_empty() {
         text.extend(["\n".to_owned(), hosts(&view.hosts).render(screen)]);
     }
@@ -192,6 +194,7 @@ mod tests {
         ServicesView {
             coverage: Coverage { node: "web-1".into(), hosts: 4, answered: 3, missing, ..Coverage::default() },
             notices: Vec::new(),
+            pools: Vec::new(),
             counts: VerdictCounts { down: 1, healthy, ..VerdictCounts::default() },
             matching: healthy + 1,
             services: std::iter::once(down).chain((0..healthy).map(other)).collect(),

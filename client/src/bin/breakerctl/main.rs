@@ -20,6 +20,7 @@ mod incidents;
 mod keys;
 mod members;
 mod output;
+mod pools;
 mod report;
 mod run;
 mod screen;

@@ -23,6 +23,7 @@ use super::args::{self, Cli, Format, Report, Verb};
 use super::details::StatusView;
 use super::exit::{CliError, Exit};
 use super::output::{Output, Reader};
+use super::screen::Screen;
 use super::view::FULLY_ENFORCED_PPM;
 use super::{
     access, cluster, details, drill, history, incidents, keys, members, report, status, status_detail, top, view,
@@ -233,11 +234,22 @@ async fn report(client: &Client, args: &Report, output: &Output) -> Result<Exit,
 
 async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let operation = verb.operation().expect("invariant: the verbs that are left are operations");
-    let request = client.apply(operation.clone(), verb.reach());
+    let request = async {
+        let operation = operation.clone();
+        if verb.is_for_fleet() {
+            client.apply_to_fleet(operation).await
+        } else {
+            client.apply(operation, verb.reach()).await
+        }
+    };
     let (details, applied) = with_details(client, &operation.service, request, output).await?;
     let operated = view::operated_document(&operation, details.services.first());
     let enforced_ppm = details.services.first().map_or(FULLY_ENFORCED_PPM, |details| details.enforced_ppm);
-    let text = |screen| view::operated(&operation, verb.reach(), &applied, enforced_ppm, screen);
+    let text = |screen: Screen| {
+        let forwarded = "Gateways forward it to the other pools. Check them with `breakerctl status --cluster`.";
+        let forwarded = if verb.is_for_fleet() { screen.sentence(forwarded) } else { String::new() };
+        view::operated(&operation, verb.reach(), &applied, enforced_ppm, screen) + &forwarded
+    };
     output.answer(text, &AppliedDocument { operated, applied: &applied })?;
     if let Some(why) = &applied.isolated {
         output.note(&format!(

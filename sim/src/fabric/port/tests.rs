@@ -11,6 +11,8 @@ use crate::plan::{Endpoint, FaultKind, Link};
 fn fabric() -> Fabric {
     let link = Link { latency_min: Duration::from_millis(1), latency_max: Duration::from_millis(1), loss: 0.0 };
     let plan = Plan {
+        topology: Default::default(),
+        places: Vec::new(),
         kind: FabricKind::Memory,
         seed: 1,
         link,

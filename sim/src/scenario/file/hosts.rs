@@ -13,6 +13,7 @@ use breaker_agent::config::yaml::tree::{Scalar, Value, quoted};
 
 use super::scalar::{count_of, percentage_of};
 use crate::plan::{Endpoint, Zone};
+use crate::topology::Pool;
 
 /// The hosts, zones and services that a scenario can name.
 #[derive(Debug)]
@@ -44,6 +45,12 @@ impl Endpoints {
             first += hosts;
         }
         Self { hosts: first, zones: ranges, services: services.cloned().collect() }
+    }
+
+    /// Lets a pool's name stand for its hosts.
+    pub(super) fn with_pools(mut self, pools: &[Pool]) -> Self {
+        self.zones.extend(pools.iter().map(|pool| (pool.name.clone(), pool.hosts.clone())));
+        self
     }
 
     pub(super) fn hosts(&self) -> usize {

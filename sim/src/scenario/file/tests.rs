@@ -2,6 +2,7 @@
 
 mod faulty;
 mod limits;
+mod pools;
 mod properties;
 mod sets;
 mod values;

@@ -11,10 +11,12 @@ use breaker_agent::config::yaml::tree::{Node, Value, quoted};
 use breaker_agent::core::guards::Guards;
 
 use super::hosts::{Endpoints, REST, host_number};
+use super::pools::{self, WrittenPool};
 use super::scalar::{count, duration, plain_duration, share, switch, word};
 use super::services::{self, required};
 use super::{Changes, agent, expect, faults};
 use crate::plan::{Callers, FaultKind, Link, Scenario, Zone};
+use crate::topology::Topology;
 
 /// Reads a whole tree. The result is meaningless if any error was reported.
 pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) -> Option<Scenario> {
@@ -23,15 +25,20 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
     let name = required(&whole, &top, "name", findings).and_then(|found| plain_name(&found, findings));
     let duration = required(&whole, &top, "duration", findings).and_then(|found| duration(&found, findings));
     let zones = zones(&whole, &top, changes.hosts, findings);
-    let link = top.found("link").map_or(Some(LINK), |found| link(&found, findings));
+    let link = top.found("link").map_or(Some((LINK, Topology::default())), |found| link(&found, findings));
     let agent = top.found("agent").map(|found| agent::agent(&found, findings)).unwrap_or_default();
     let expect = top.found("expect").map(|found| expect::expect(&found, findings)).unwrap_or_default();
     let (guards, gone_guards) = top.found("guards").map(|found| guards(&found, findings)).unwrap_or_default();
+    let ((written_pools, zones), (link, mut topology)) = (zones?, link?);
+    if let Some(found) = top.found("pools") {
+        topology.pools = pools::with_hosts(&found, &written_pools, &zones, findings);
+    }
     let mut scenario = Scenario {
         name: name?,
         duration: duration?,
-        zones: zones?,
-        link: link?,
+        zones,
+        link,
+        topology,
         agent,
         services: [].into(),
         callers: Vec::new(),
@@ -42,6 +49,7 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
         saved_state: false,
     };
     let places = services_and_callers(&top, &mut scenario, findings);
+    pools::place_services(&written_pools, &mut scenario.topology.pools, &places, findings);
     let stage = faults::Stage { endpoints: &places, duration: scenario.duration, seed: changes.seed };
     scenario.faults = top.found("faults").map(|found| faults::faults(&found, stage, findings)).unwrap_or_default();
     let has_operators = scenario.faults.iter().any(|fault| matches!(fault.what, FaultKind::Operator { .. }));
@@ -51,9 +59,11 @@ pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) 
 
 /// Callers are read first, because a service's size can be relative to its demand.
 fn services_and_callers(top: &Section<'_>, scenario: &mut Scenario, findings: &mut Findings) -> Endpoints {
-    let zones: Vec<_> = scenario.zones.iter().filter_map(|zone| zone.name.as_deref()).collect();
+    let pools = &scenario.topology.pools;
+    let zones = scenario.zones.iter().filter_map(|zone| zone.name.as_deref());
+    let zones: Vec<_> = zones.chain(pools.iter().map(|pool| pool.name.as_str())).collect();
     let names = top.found("services").map(|found| services::names(&found, &zones, findings)).unwrap_or_default();
-    let places = Endpoints::new(&scenario.zones, names.keys());
+    let places = Endpoints::new(&scenario.zones, names.keys()).with_pools(pools);
     let errors = findings.count();
     scenario.callers =
         top.found("callers").map(|found| services::callers(&found, &places, findings)).unwrap_or_default();
@@ -77,9 +87,39 @@ fn is_plain(text: &str) -> bool {
     (1..=NAME_MAX).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
 }
 
-/// The zones, or the one that has no name.
-fn zones(whole: &Found<'_>, top: &Section<'_>, wanted: Option<usize>, findings: &mut Findings) -> Option<Vec<Zone>> {
-    let mut zones = match (top.found("hosts"), top.found("zones")) {
+/// Whether it can name a zone or a pool.
+pub(super) fn is_group_name(text: &str) -> bool {
+    is_plain(text) && host_number(text).is_none() && text != REST
+}
+
+/// The pools, if there are any, and the zones or the one that has no name.
+fn zones<'a>(
+    whole: &Found<'_>,
+    top: &Section<'a>,
+    wanted: Option<usize>,
+    findings: &mut Findings,
+) -> Option<(Vec<WrittenPool<'a>>, Vec<Zone>)> {
+    let (pools, mut zones) = match (top.found("pools"), top.found("hosts").or_else(|| top.found("zones"))) {
+        (None, _) => (Vec::new(), zones_of_cluster(whole, top, findings)?),
+        (Some(found), None) => pools::read(&found, findings)?,
+        (Some(_), Some(other)) => {
+            other.complain(findings, "with pools, expected hosts and zones inside each pool");
+            return None;
+        }
+    };
+    if let Some(wanted) = wanted {
+        if wanted < zones.len() {
+            let places = format!("{} zones need one host each, but only {wanted} hosts are requested", zones.len());
+            top.found("zones").or_else(|| top.found("pools"))?.complain(findings, places);
+            return None;
+        }
+        spread(&mut zones, wanted);
+    }
+    Some((pools, zones))
+}
+
+fn zones_of_cluster(whole: &Found<'_>, top: &Section<'_>, findings: &mut Findings) -> Option<Vec<Zone>> {
+    Some(match (top.found("hosts"), top.found("zones")) {
         (Some(found), None) => vec![Zone { name: None, hosts: count(&found, findings, &(1..=HOSTS_MAX))? }],
         (None, Some(found)) => named_zones(&found, findings)?,
         (Some(_), Some(zones)) => {
@@ -92,22 +132,13 @@ fn zones(whole: &Found<'_>, top: &Section<'_>, wanted: Option<usize>, findings: 
             whole.complain(findings, "expected the key hosts or zones");
             return None;
         }
-    };
-    if let Some(wanted) = wanted {
-        if wanted < zones.len() {
-            let places = format!("{} zones need one host each, but only {wanted} hosts are requested", zones.len());
-            top.found("zones")?.complain(findings, places);
-            return None;
-        }
-        spread(&mut zones, wanted);
-    }
-    Some(zones)
+    })
 }
 
-fn named_zones(found: &Found<'_>, findings: &mut Findings) -> Option<Vec<Zone>> {
+pub(super) fn named_zones(found: &Found<'_>, findings: &mut Findings) -> Option<Vec<Zone>> {
     let mut zones = Vec::new();
     for (key, below) in found.entries(findings) {
-        if !is_plain(&key.text) || host_number(&key.text).is_some() || key.text == REST {
+        if !is_group_name(&key.text) {
             let what = "expected a zone's name of letters, digits, dots, dashes or underscores, and not that of a host";
             findings.add(key.position, &below.key, format!("{what}, got {}", quoted(&key.text)));
             return None;
@@ -139,12 +170,20 @@ fn spread(zones: &mut [Zone], wanted: usize) {
     }
 }
 
-fn link(found: &Found<'_>, findings: &mut Findings) -> Option<Link> {
-    let section = found.section(&["latency", "loss"], findings);
+fn link(found: &Found<'_>, findings: &mut Findings) -> Option<(Link, Topology)> {
+    let section = found.section(&["latency", "loss", "between_zones", "between_pools"], findings);
+    let [between_zones, between_pools] = ["between_zones", "between_pools"]
+        .map(|key| section.found(key).map_or(Some(Duration::ZERO), |found| distance(&found, findings)));
     let latency = section.found("latency").map(|found| latency(&found, findings));
     let loss = section.found("loss").map_or(Some(LINK.loss), |found| share(&found, findings));
     let (latency_min, latency_max) = latency.unwrap_or(Some((LINK.latency_min, LINK.latency_max)))?;
-    Some(Link { latency_min, latency_max, loss: loss? })
+    let topology = Topology { pools: Vec::new(), between_zones: between_zones?, between_pools: between_pools? };
+    Some((Link { latency_min, latency_max, loss: loss? }, topology))
+}
+
+fn distance(found: &Found<'_>, findings: &mut Findings) -> Option<Duration> {
+    let parse = |text: &str| plain_duration(text).filter(|latency| *latency <= LATENCY_MAX);
+    word(found, findings, "a latency such as 40ms, up to 10s", |scalar| parse(&scalar.text))
 }
 
 /// `1ms..3ms`, or one that never varies.
@@ -191,6 +230,7 @@ const KEYS: &[&str] = &[
     "duration",
     "hosts",
     "zones",
+    "pools",
     "link",
     "agent",
     "services",

@@ -82,6 +82,7 @@ fn run(rate: f64, retries: u32, faults: Vec<FaultKind>) -> Run {
     };
     let fault = |what| Fault { at: Duration::ZERO, lasts: None, what };
     let scenario = Scenario {
+        topology: Default::default(),
         guards: breaker_agent::core::guards::Guards::ON,
         gone_guards: Vec::new(),
         saved_state: false,

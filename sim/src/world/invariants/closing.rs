@@ -209,8 +209,13 @@ impl Invariant for OneNumber {
     }
 }
 
+/// The openings of the pool that has the most.
 fn numbers(facts: &Facts, path: PathId) -> BTreeSet<u64> {
-    facts.truth.live().filter_map(|host| facts.agents.number(host, path)).collect()
+    let mut pools: BTreeMap<_, BTreeSet<u64>> = BTreeMap::new();
+    for host in facts.truth.live() {
+        pools.entry(facts.roster.pool(host)).or_default().extend(facts.agents.number(host, path));
+    }
+    pools.into_values().max_by_key(BTreeSet::len).unwrap_or_default()
 }
 
 /// The time a restarted or isolated host needs to regain contact.

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::fabric::host_name;
+use crate::fabric::{host_name, node_name};
 use crate::world::facts::{Facts, WorldEvent};
 use crate::world::truth::Window;
 
@@ -29,9 +29,10 @@ impl Invariant for AllReachEachOther {
         if !roster.follows_overrides || !is_settled(host) || truth.is_network_troubled(Window::before(at, SETTLING)) {
             return None;
         }
-        let mut peers = truth.live().filter(|peer| peer != host).filter(is_settled).map(host_name);
-        let missing = peers.find(|peer| !status.live_peers.contains(peer))?;
-        Some(format!("{} does not list {missing} as live", host_name(*host)))
+        let mut peers =
+            truth.live().filter(|peer| peer != host && roster.pool(*peer) == roster.pool(*host)).filter(is_settled);
+        let missing = peers.find(|peer| !status.live_peers.contains(&node_name(*peer)))?;
+        Some(format!("{} does not list {} as live", host_name(*host), host_name(missing)))
     }
 }
 

@@ -55,7 +55,8 @@ impl Invariant for ProbeBudget {
             ClusterNotice::Probe { .. } => {
                 let isolated = facts.agents.host(*host).is_some_and(|agent| agent.isolated_since.is_some());
                 let alone = vec![Some(*host)];
-                let group = if isolated { alone } else { facts.truth.group(*host, Window::moment(at)) };
+                let mut group = if isolated { alone } else { facts.truth.group(*host, Window::moment(at)) };
+                group.push(facts.roster.pool(*host));
                 return self.probe(facts, at, *path, &group);
             }
             _ => {}

@@ -3,8 +3,10 @@
 //! "Few" is three times the minimum throughput or a quarter second of demand, whichever is more, plus the calls in
 //! flight when the service died or when 99 % refused. Failed calls are retried at once, so the call rate is demand
 //! times attempts. Only an isolated outage is judged: no other fault during it or in the minute before, and all hosts
-//! running and known to each other. A scenario's own bound on failed calls replaces this one.
+//! running and known to each other. A scenario's own bound on failed calls replaces this one. In a fleet, each pool
+//! has a minimum of its own.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::plan::FaultKind;
@@ -107,7 +109,9 @@ impl TotalOutage {
         let attempts = f64::from(1 + facts.roster.retries(self.service));
         let rate = facts.roster.callers(self.service).values().sum::<f64>() * attempts;
         let minimum = facts.roster.minimum(self.service) as f64;
-        let most = (3.0 * minimum).max(DETECTION * rate) + (self.in_flight + in_flight) as f64;
+        let pools: BTreeSet<_> =
+            facts.roster.callers(self.service).keys().map(|host| facts.roster.pool(*host)).collect();
+        let most = (3.0 * minimum * pools.len() as f64).max(DETECTION * rate) + (self.in_flight + in_flight) as f64;
         (failed as f64 > most).then(|| {
             let (name, from) = (facts.roster.name(self.service), self.from.as_secs_f64());
             let end = if matches!(self.end, OutageProgress::Refused { .. }) {

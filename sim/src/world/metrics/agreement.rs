@@ -1,7 +1,7 @@
 //! Since when all live hosts agree after the last fault, and when there is nothing more to learn from a run.
 //!
-//! Hosts agree about a service when all its callers are in the same opening, or all in none and closed. It is looked at
-//! once a bin.
+//! Hosts agree about a service when all its callers in a pool are in the same opening, or all in none and closed. It is
+//! looked at once a bin.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,8 +44,9 @@ impl Agreement {
 
 pub(super) fn agree(facts: &Facts, path: PathId) -> bool {
     let callers = facts.roster.callers(path).keys().copied().filter(|host| facts.truth.is_live(*host));
-    let stands = callers.map(|host| facts.agents.at(host, path).map_or(Stand::Closed, stand));
-    stands.collect::<BTreeSet<_>>().len() <= 1
+    let stand_of = |host| (facts.roster.pool(host), facts.agents.at(host, path).map_or(Stand::Closed, stand));
+    let stands: BTreeSet<_> = callers.map(stand_of).collect();
+    stands.iter().zip(stands.iter().skip(1)).all(|(a, b)| a.0 != b.0)
 }
 
 pub(super) fn stand(breaker: &BreakerState) -> Stand {

@@ -11,7 +11,7 @@ use breaker_agent::core::breaker::notice::{ClusterNotice, Notice, WayIn};
 use breaker_agent::core::breaker::state::StateKind;
 use breaker_agent::core::digest::PeerReport;
 
-use crate::fabric::host_name;
+use crate::fabric::node_name;
 
 use super::super::facts::{Facts, WorldEvent};
 use super::{Part, nearly_all};
@@ -44,7 +44,7 @@ impl Alert {
                     Notice::Changed(changed) if changed.to == StateKind::Open && is_alone => None,
                     _ => return,
                 };
-                let (node, service) = (host_name(*host), facts.roster.name(*path).to_owned());
+                let (node, service) = (node_name(*host), facts.roster.name(*path).to_owned());
                 let heard = BTreeSet::new();
                 self.trip = Some(Trip { at, host: *host, node, service, number, heard, known: None });
             }
@@ -85,7 +85,11 @@ impl Trip {
 
     fn receive(&mut self, facts: &Facts, at: Duration, host: usize) {
         self.heard.insert(host);
-        let others: Vec<usize> = facts.truth.live().filter(|other| *other != self.host).collect();
+        let others: Vec<usize> = facts
+            .truth
+            .live()
+            .filter(|other| *other != self.host && facts.roster.pool(*other) == facts.roster.pool(self.host))
+            .collect();
         let of_them = others.iter().filter(|other| self.heard.contains(other)).count();
         if nearly_all(Part { of_them, all: others.len() }) {
             self.known = Some(at);

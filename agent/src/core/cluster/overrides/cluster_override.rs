@@ -91,6 +91,17 @@ impl ClusterOverride {
         Subject { service: self.service.clone(), is_deploy: self.command == Command::Deploy }
     }
 
+    /// The `host` of an override that `node` issues for all pools. No node id has a colon, and agents that know nothing
+    /// of fleets keep the mark.
+    pub fn host_for_fleet(node: &str) -> HostId {
+        HostId::new(&format!("{FLEET_PREFIX}{node}"))
+    }
+
+    /// The host where it was issued, if it is for all pools.
+    pub fn fleet_host(&self) -> Option<&str> {
+        self.host.as_str().strip_prefix(FLEET_PREFIX)
+    }
+
     /// The higher stamp wins. The other fields only break ties, in the same way on all hosts.
     pub(super) fn rank(&self) -> (u64, &HostId, Command, Option<Duration>) {
         (self.number, &self.host, self.command, self.lasting)
@@ -104,7 +115,8 @@ impl ClusterOverride {
     /// Returns the action that applies it on a host, as a cluster-wide override.
     pub fn action(&self, now: MonoTime) -> Action {
         let given = self.reason.as_deref().map(|reason| format!("{reason} ")).unwrap_or_default();
-        let reason = Some(Arc::from(format!("{given}(cluster-wide, from {})", self.host)));
+        let (scope, host) = self.fleet_host().map_or(("cluster", self.host.as_str()), |host| ("fleet", host));
+        let reason = Some(Arc::from(format!("{given}({scope}-wide, from {host})")));
         self.command.action(LocalOverride { reason, ..self.local_override(now) })
     }
 
@@ -138,3 +150,5 @@ impl Entry {
 
 /// The delay before an override is marked as expired. It lets each host end the override on its own timer first.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
+
+const FLEET_PREFIX: &str = "fleet:";

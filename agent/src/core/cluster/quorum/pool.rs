@@ -74,7 +74,8 @@ impl<'a> Witnesses<'a> {
 
     /// Counts the hosts whose own breaker is Open on its failures.
     pub(super) fn standing(&self, index: usize) -> Quorum {
-        self.agreement(index, |heard| heard.standing)
+        // Two open breakers are no evidence against the other callers' successes, whatever another pool reports.
+        self.agreement(index, |heard| heard.standing && !self.criteria.is_corroborated)
     }
 
     /// Counts the matching hosts, and how many are needed to represent a quorum. A host that calls once in n spans
@@ -93,7 +94,11 @@ impl<'a> Witnesses<'a> {
         });
         let (hosts, all) = stand_for.fold((0, 0), |(hosts, all): (u64, u64), one| (hosts + 1, all.saturating_add(one)));
         let alike = of_all.saturating_mul(hosts.max(1)).div_ceil(all.max(PARTS));
-        let needed = if self.criteria.guards.quorum { alike.max(QUORUM_MIN as u64) } else { 1 };
+        let needed = match self.criteria {
+            Criteria { guards, .. } if !guards.quorum => 1,
+            Criteria { is_corroborated: true, .. } => u64::from(self.count()).clamp(1, QUORUM_MIN as u64),
+            Criteria { .. } => alike.max(QUORUM_MIN as u64),
+        };
         Quorum { hosts: u32::try_from(hosts).unwrap_or(u32::MAX), needed: u32::try_from(needed).unwrap_or(u32::MAX) }
     }
 

@@ -7,7 +7,13 @@ use crate::core::calls::spans::{SPANS, Span, Spans, span};
 use crate::core::guards::Guards;
 use crate::core::policy::Rate;
 
-const BAR: Criteria = Criteria { threshold: Rate::percent(50), minimum: 20, shortest_span: 2, guards: Guards::ON };
+const BAR: Criteria = Criteria {
+    threshold: Rate::percent(50),
+    minimum: 20,
+    shortest_span: 2,
+    guards: Guards::ON,
+    is_corroborated: false,
+};
 
 /// As many calls in every span: all of them came just now.
 const fn now(calls: u32, failed: u32) -> Spans {
@@ -220,4 +226,15 @@ fn more_than_anybody_can_have_called_overflows_nothing() {
     assert!(judged(&vec![aged; 5_000]).trips);
     let more_failed_than_called = now(0, u32::MAX);
     assert_eq!(judged(&[witness(&more_failed_than_called); 3]).failed, 0);
+}
+
+#[test]
+fn after_a_trip_in_another_pool_four_failures_on_two_hosts_suffice() {
+    let trips = |witnesses: &[Witness<'_>]| judge(&BAR.corroborated(), None, witnesses).trips;
+    let (idle, failing) = (witness(&NONE), |calls| witness(&now(calls, calls)));
+    assert!(trips(&[[failing(2); 2].as_slice(), &[idle; 30]].concat()));
+    assert!(!trips(&[failing(2), failing(1)]));
+    assert!(!trips(&[failing(9), idle]), "one host does not decide for others");
+    assert!(trips(&[failing(4)]), "but the only caller decides for itself");
+    assert!(!trips(&[failing(2), failing(2), witness(&now(3, 0))]), "successes win");
 }

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use super::{Delays, Level};
+use super::{Delays, Level, RampStart};
 use crate::core::policy::Rate;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,11 +50,15 @@ struct Mean {
 impl RampBaseline {
     /// Starts from the latency of the probes and that from before the outage. Probes have the service to themselves,
     /// and a service that always handles many calls at once takes longer for each.
-    pub(super) fn of(probes: Duration, before: Duration, failing: Rate) -> Self {
+    ///
+    /// If other pools may have loaded the service first, no call since the outage shows its latency without a queue.
+    pub(super) fn of(start: &RampStart) -> Self {
+        let RampStart { baseline: probes, before, failing, .. } = *start;
+        let is_loaded = start.is_shared && !before.is_zero();
         Self {
-            time: probes.max(before),
+            time: if is_loaded { before } else { probes.max(before) },
             least: if before.is_zero() { probes / 2 } else { before },
-            fastest: Duration::MAX,
+            fastest: if is_loaded { before } else { Duration::MAX },
             calls: 0,
             light: if failing == Rate::default() {
                 (0, 0)

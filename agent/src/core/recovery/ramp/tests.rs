@@ -23,6 +23,7 @@ fn at(ms: u64) -> MonoTime {
 
 fn start(share: Rate) -> RampStart {
     RampStart {
+        is_shared: false,
         share,
         steps: None,
         baseline: Duration::from_millis(20),

@@ -13,7 +13,7 @@ fn entered() -> Opening {
     let (judged, on_hearsay, been) = (Judgement::default(), true, Duration::ZERO);
     Opening::enter(
         at(9_000),
-        OpeningEntry { number: 3, how: WayIn::Joined, hosts: 2, judged, on_hearsay, been },
+        OpeningEntry { number: 3, how: WayIn::Joined, hosts: 2, judged, on_hearsay, been, tripped_pools: 0 },
         order(),
     )
 }

@@ -21,7 +21,7 @@ fn order(stand: &Stand, host: usize, action: Action, seconds: Option<u64>, reply
 }
 
 fn status(state: State) -> Status {
-    let live_peers = ["h0", "h1", "h2"].map(str::to_owned).into();
+    let live_peers = [0, 1, 2].map(crate::fabric::node_name).into();
     Status { states: [("a".to_owned(), state)].into(), live_peers, ..Status::default() }
 }
 
@@ -98,7 +98,10 @@ fn simultaneous_orders_may_resolve_either_way_but_the_same_way_everywhere() {
 fn a_running_peer_must_be_listed() {
     for (ms, is_broken) in [(29_000, false), (30_000, true)] {
         let stand = operated(vec![]);
-        stand.until(ms).world.polled(0, &Status { live_peers: ["h1".to_owned()].into(), ..Status::default() });
+        stand
+            .until(ms)
+            .world
+            .polled(0, &Status { live_peers: [crate::fabric::node_name(1)].into(), ..Status::default() });
         assert_eq!(breaks(&stand, "L11"), is_broken, "{ms}");
     }
 }

@@ -1,0 +1,118 @@
+//! A fleet of pools. Each pool is a cluster that judges alone, and its *gateways* exchange summaries with those of the
+//! other pools.
+//!
+//! `summary` condenses a pool's failure digests into a [`PoolReport`]. [`Fleet`] is a gateway's table of these reports.
+//! From it the gateway derives the [`Outages`] of global services, which every host keeps in [`OtherPools`].
+//!
+//! **Invariant:** another pool's report never opens a breaker. It only lowers the threshold for this pool's own failures.
+
+mod other_pools;
+mod summary;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use other_pools::{OtherPools, Outage, Outages};
+pub use summary::{PoolCondition, PoolReport, PoolService, SERVICES_MAX, summarize};
+
+use super::digest::Liveness;
+use super::members::MemberView;
+use super::name::{HostId, ServiceName};
+use super::recovery::ramp::SPAN;
+use super::time::MonoTime;
+
+/// What a gateway knows of the other gateways and their pools.
+#[derive(Clone, Debug, Default)]
+pub struct Fleet {
+    reports: BTreeMap<HostId, PoolReport>,
+    /// When each report arrived.
+    received: BTreeMap<HostId, MonoTime>,
+    live: BTreeSet<HostId>,
+    /// When each pool last had a live gateway.
+    reached: BTreeMap<Arc<str>, MonoTime>,
+}
+
+impl Fleet {
+    /// Keeps a gateway's report if it is the newest. Returns whether it is.
+    pub fn receive(&mut self, now: MonoTime, report: PoolReport) -> bool {
+        let is_new = match self.reports.get(&report.gateway) {
+            Some(known) => known.version < report.version,
+            None => self.reports.len() < GATEWAYS_MAX,
+        };
+        if is_new {
+            self.received.insert(report.gateway.clone(), now);
+            self.reports.insert(report.gateway.clone(), report);
+        }
+        is_new
+    }
+
+    /// Replaces the list of gateways. A pool whose gateways have all shut down is forgotten.
+    pub fn update_members(&mut self, now: MonoTime, members: &[MemberView]) {
+        let liveness: BTreeMap<_, _> = members.iter().map(|member| (&member.node, member.liveness)).collect();
+        let mut departed = BTreeSet::new();
+        self.reports.retain(|gateway, report| match liveness.get(gateway) {
+            Some(Liveness::Left) => {
+                departed.insert(Arc::clone(&report.pool));
+                false
+            }
+            listed => listed.is_some(),
+        });
+        self.received.retain(|gateway, _| self.reports.contains_key(gateway));
+        self.live = members.iter().filter(|member| member.is_live()).map(|member| member.node.clone()).collect();
+        for report in self.reports.values() {
+            departed.remove(&report.pool);
+            if self.live.contains(&report.gateway)
+                && (self.reached.len() < GATEWAYS_MAX || self.reached.contains_key(&report.pool))
+            {
+                self.reached.insert(Arc::clone(&report.pool), now);
+            }
+        }
+        self.reached.retain(|pool, at| !departed.contains(pool) && now.since(*at) < UNREACHABLE_SHOWN);
+    }
+
+    /// The report of each pool that has a live gateway. The gateway that hears most of its pool speaks for it, so that
+    /// an isolated one hides nothing. Among equals, it is the one that knows of most trips.
+    pub fn pools(&self) -> BTreeMap<&str, &PoolReport> {
+        let mut reports: Vec<_> = self.reports.values().filter(|report| self.live.contains(&report.gateway)).collect();
+        reports.sort_by_key(|report| (report.hosts, report.services.iter().filter(|of| of.is_tripped).count()));
+        reports.into_iter().map(|report| (&*report.pool, report)).collect()
+    }
+
+    /// The pools without a live gateway, and for how long they have had none.
+    pub fn unreachable(&self, now: MonoTime) -> impl Iterator<Item = (&str, Duration)> {
+        let pools = self.pools();
+        let lost = self.reached.iter().filter(move |(pool, _)| !pools.contains_key(&***pool));
+        lost.map(move |(pool, at)| (&**pool, now.since(*at)))
+    }
+
+    /// The outages of global services in all pools but `own`.
+    pub fn outages(&self, now: MonoTime, own: &str, is_global: impl Fn(&ServiceName) -> bool) -> Outages {
+        let mut outages = Outages::new();
+        for report in self.pools().into_values().filter(|report| *report.pool != *own) {
+            let is_fresh = self.received.get(&report.gateway).is_some_and(|at| now.since(*at) < SPAN);
+            for of in
+                report.services.iter().filter(|of| of.condition != PoolCondition::Overridden && is_global(&of.service))
+            {
+                if outages.len() < SERVICES_MAX || outages.contains_key(&of.service) {
+                    let outage = outages.entry(of.service.clone()).or_default();
+                    outage.tripped_pools += u32::from(of.is_tripped);
+                    outage.demand = outage.demand.saturating_add(of.demand);
+                    if is_fresh {
+                        outage.delays = outage.delays + of.delays;
+                    }
+                }
+            }
+        }
+        outages
+    }
+}
+
+/// Most gateways: four times those of 20 pools with three each.
+pub const GATEWAYS_MAX: usize = 256;
+
+/// How long a pool that has disappeared is listed as unreachable.
+const UNREACHABLE_SHOWN: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,44 @@
+//! The other pools of a fleet as text: a line for each one that has trouble, and one for all the rest.
+
+use breaker_client::text::plural;
+use breaker_client::views::{PoolService, PoolSummary, Verdict};
+
+use super::screen::{Ink, Screen};
+use super::text::brief;
+
+/// `subject` names the breakers that the summaries cover, with its verb.
+pub(crate) fn lines(pools: &[PoolSummary], subject: &str, screen: Screen) -> String {
+    let Some(own) = pools.iter().find(|of| of.is_own) else { return String::new() };
+    let others = pools.iter().filter(|of| !of.is_own);
+    let (quiet, troubled): (Vec<_>, Vec<_>) = others.partition(|of| trouble(of).is_none());
+    let quiet: Vec<_> = quiet.iter().map(|of| of.pool.as_str()).collect();
+    let rest = match (quiet.is_empty(), troubled.is_empty()) {
+        (true, true) => " No other pool is connected.".to_owned(),
+        (true, false) => String::new(),
+        (false, _) => format!(" {subject} closed in {}.", quiet.join(", ")),
+    };
+    let troubled = troubled.into_iter().filter_map(trouble).map(|line| screen.inked(&line, Ink::Warning));
+    std::iter::once(screen.sentence(&format!("This is pool {}.{rest}", own.pool))).chain(troubled).collect()
+}
+
+fn trouble(PoolSummary { pool, unreachable_ms, services, omitted, .. }: &PoolSummary) -> Option<String> {
+    if let Some(ms) = unreachable_ms {
+        return Some(format!("Pool {pool}: unreachable for {}.", brief(*ms)));
+    }
+    let mut parts: Vec<_> = services.iter().take(NAMED_MAX).map(service).collect();
+    let more = omitted.saturating_add((services.len() - parts.len()) as u64);
+    parts.extend((more > 0).then(|| format!("{} not shown", plural(more, "service"))));
+    (!parts.is_empty()).then(|| format!("Pool {pool}: {}.", parts.join("; ")))
+}
+
+fn service(PoolService { service, verdict, hosts, affected, lasted_ms }: &PoolService) -> String {
+    let place = match verdict {
+        Verdict::Overridden => String::new(),
+        _ => format!(" on {affected} of {}", plural(*hosts, "host")),
+    };
+    let since = lasted_ms.map(|ms| format!(" (began {} ago)", brief(ms))).unwrap_or_default();
+    format!("{service} is {}{place}{since}", verdict.as_str())
+}
+
+/// Most services named for one pool.
+const NAMED_MAX: usize = 5;
