@@ -6,6 +6,7 @@
 //!
 //! **Invariant:** another pool's report never opens a breaker. It only lowers the threshold for this pool's own failures.
 
+mod names;
 mod other_pools;
 mod summary;
 
@@ -13,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use names::{Misnamed, misnamed};
 pub use other_pools::{OtherPools, Outage, Outages};
 pub use summary::{PoolCondition, PoolReport, PoolService, SERVICES_MAX, summarize};
 
@@ -47,9 +49,13 @@ impl Fleet {
         is_new
     }
 
-    /// Replaces the list of gateways. A pool whose gateways have all shut down is forgotten.
+    /// Replaces the list of gateways. A pool is forgotten once all its gateways have shut down or have returned under
+    /// another name.
     pub fn update_members(&mut self, now: MonoTime, members: &[MemberView]) {
-        let liveness: BTreeMap<_, _> = members.iter().map(|member| (&member.node, member.liveness)).collect();
+        let in_use: BTreeSet<_> = members.iter().filter(|of| of.is_live()).map(|of| of.address).collect();
+        let is_replaced = |of: &MemberView| !of.is_live() && in_use.contains(&of.address);
+        let liveness = members.iter().map(|of| (&of.node, if is_replaced(of) { Liveness::Left } else { of.liveness }));
+        let liveness: BTreeMap<_, _> = liveness.collect();
         let mut departed = BTreeSet::new();
         self.reports.retain(|gateway, report| match liveness.get(gateway) {
             Some(Liveness::Left) => {

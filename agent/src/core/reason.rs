@@ -63,7 +63,11 @@ pub enum Reason {
     #[error("{failed} of {calls} calls failed on this host, and {failing_hosts} of {callers} hosts see failures")]
     ClusterHastened { failed: u32, calls: u32, failing_hosts: u32, callers: u32 },
     /// A global service has tripped elsewhere, which lowered the threshold for this pool's calls.
-    #[error("{failed} of {calls} calls failed in this pool, and it is open in {}", many(.pools, "other pool"))]
+    #[error(
+        "{failed} of {calls} calls failed {}, and it is open in {}",
+        if *.is_opening { "in this pool" } else { "on this host" },
+        many(.pools, "other pool")
+    )]
     FleetHastened { failed: u64, calls: u64, pools: u32, is_opening: bool },
     #[error("recovering: {} % of calls are allowed", .share.ppm().div_ceil(10_000))]
     Ramping { share: Rate },

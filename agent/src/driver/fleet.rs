@@ -4,6 +4,7 @@
 //! Both are sent directly when a condition changes. The gateways' state plane repairs a lost summary, and the list of
 //! outages is repeated every second. While a global service ramps up, both also carry the delays of its calls.
 
+mod notices;
 mod overrides;
 mod views;
 
@@ -22,7 +23,7 @@ use crate::core::name::HostId;
 use crate::core::recovery::ramp::Delays;
 use crate::core::time::MonoTime;
 use crate::mail::{GossipNews, Published, ToPeers};
-use crate::notices::{Notices, Source, notice};
+use crate::notices::Notices;
 use crate::observe::Observed;
 
 /// A gateway's links to the gossip between gateways.
@@ -187,20 +188,6 @@ impl Driver {
     fn peer_gateways(&self) -> impl Iterator<Item = &MemberView> {
         let peers = self.engine.members.peers().iter().filter(|peer| peer.liveness != Liveness::Left);
         peers.filter(|peer| peer.agent.info().is_some_and(|info| info.is_gateway))
-    }
-
-    fn update_fleet_notices(&self, now: MonoTime) {
-        let notices = if let Some(gateway) = &self.gateway {
-            // The gateways' gossip names the settings of a pool.
-            let texts = gateway.outlets.notices.list().into_iter().map(|of| of.text.replace("gossip.", "fleet."));
-            let text = texts.collect::<Vec<_>>().join("; ");
-            (!text.is_empty()).then(|| notice("fleet_gossip", format!("between gateways: {text}")))
-        } else {
-            let is_cut_off = self.peer_gateways().next().is_some() && !self.peer_gateways().any(MemberView::is_live);
-            let text = "no gateway of this pool is reachable, so it works without the other pools";
-            is_cut_off.then(|| notice("gateways_unreachable", text.to_owned()))
-        };
-        self.engine.notices.update(Source::Fleet, notices.into_iter().collect(), now);
     }
 }
 

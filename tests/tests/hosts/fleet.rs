@@ -23,11 +23,11 @@ fn pools_share_outages_and_overrides_and_survive_a_cut_link() {
     let (all, failure) = (["pay", "maps", "db"], CallReport::failure("http_503"));
     wait_for("d to see eu", || pool_seen_by(&hosts.agents[3], "eu").filter(|eu| eu.hosts == 2));
 
-    // All three services fail in eu. In us, maps keeps succeeding, and the others have a few failures.
+    // All three services fail in eu. In us, maps keeps succeeding, and the others have a few failures after many successes.
     hosts.agents[..2].iter().for_each(|agent| agent.report(&all, &failure, 20));
     let is_down = |eu: &PoolSummary| eu.services.iter().filter(|of| of.verdict == Verdict::Down).count() == all.len();
     wait_for("d to see the outages", || pool_seen_by(&hosts.agents[3], "eu").filter(is_down));
-    hosts.agents[2..].iter().for_each(|agent| agent.report(&["maps"], &CallReport::success(), 50));
+    hosts.agents[2..].iter().for_each(|agent| agent.report(&["pay", "maps"], &CallReport::success(), 50));
     hosts.agents[2..].iter().for_each(|agent| agent.report(&["pay", "db"], &failure, 3));
     for agent in &hosts.agents[2..] {
         wait_for_state(agent, "pay", State::Open);
@@ -43,7 +43,9 @@ fn pools_share_outages_and_overrides_and_survive_a_cut_link() {
     hosts.set_pools_linked(false);
     wait_for("d to miss eu", || pool_seen_by(&hosts.agents[3], "eu")?.unreachable_ms);
     hosts.agents[3].ctl(&["disable", "maps", "--cluster"]).well();
-    hosts.agents[3].ctl(&["force-open", "db", "--fleet", "--reason", "migration"]).well();
+    let forced = hosts.agents[3].ctl(&["force-open", "db", "--fleet", "--reason", "migration"]).well();
+    assert!(forced.err.contains("cannot reach eu now"), "{forced:?}");
+    wait_for("c to miss eu", || hosts.agents[2].ctl(&["status"]).out.contains("reachable in eu").then_some(()));
     hosts.agents[0].kill();
     hosts.set_pools_linked(true);
     wait_for_state(&hosts.agents[1], "db", State::ForcedOpen);

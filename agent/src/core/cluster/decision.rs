@@ -5,7 +5,8 @@
 //! enough peers are in. It enters none while it is overridden or its own calls succeed, and never re-enters a number it
 //! has left. The exception is an opening left without probes: the host rejoins it as soon as a call fails.
 //!
-//! If a global service has tripped in another pool, a few failures on two hosts suffice ([`Criteria::corroborated`]).
+//! If a global service has tripped in another pool, a few failures on two hosts suffice ([`Criteria::corroborated`]), and
+//! a host trips its own breaker on a short run of them.
 //!
 //! **Invariant:** a host moves to higher numbers only, and leaves the last one only by closing it.
 
@@ -98,19 +99,23 @@ impl<'a> EligibleCallers<'a> {
 
     /// Returns the action that the current evidence calls for, if any.
     pub(super) fn decide(&self, now: MonoTime, slot: SlotId, service: &Service) -> Option<ClusterDecision> {
-        let enter = |(number, how), judged| Some(ClusterDecision::Enter(self.entering(number, how, judged)));
         let advisory = self.cluster.settings.authority == Authority::Advisory;
         if advisory || service.breaker.state().local_override().is_some() {
             return None;
         }
         if service.opening().is_some() {
-            return enter((self.to_adopt()?, WayIn::Adopted), self.judged());
+            return Some(ClusterDecision::Enter(self.entering(self.to_adopt()?, WayIn::Adopted, self.judged())));
         }
         let may_follow = service.breaker.state().kind() == StateKind::Closed
             && self.cluster.settings.authority == Authority::Authoritative;
         if let Some(along) = may_follow.then(|| self.to_ramp_along(now, service)).flatten() {
             return Some(ClusterDecision::Ramp(along));
         }
+        self.decide_by_pooled_calls(slot).or_else(|| self.trip_on_first_failures(service))
+    }
+
+    fn decide_by_pooled_calls(&self, slot: SlotId) -> Option<ClusterDecision> {
+        let enter = |(number, how), judged| Some(ClusterDecision::Enter(self.entering(number, how, judged)));
         // The only known callers may be two broken hosts, while many healthy ones publish no rate for the service.
         if self.cluster.promises.may_be_unknown(slot) && !self.fails_here() {
             return None;
@@ -150,6 +155,22 @@ impl<'a> EligibleCallers<'a> {
         minute.failed.saturating_sub(judged.failed) <= minute.calls / BACKGROUND_ONE_IN
     }
 
+    /// After a trip in another pool, a run of failures on a host that had none trips it. Pooled calls would take longer,
+    /// because their spans include the successes just before the outage.
+    fn trip_on_first_failures(&self, service: &Service) -> Option<ClusterDecision> {
+        let (run, minute) = (service.evidence.row, self.own.spans[SPANS - 1]);
+        let are_first = self.own_calls(JUST_BEFORE).failed <= run
+            && u64::from(minute.failed.saturating_sub(run)) <= u64::from(minute.calls) / BACKGROUND_ONE_IN;
+        let is_closed = service.breaker.state().kind() == StateKind::Closed;
+        (self.tripped_pools > 0 && is_closed && run.min(minute.failed) >= FIRST_FAILURES && are_first)
+            .then(|| self.trip_after_other_pools(Span { calls: run, failed: run }))
+    }
+
+    fn trip_after_other_pools(&self, own: Span) -> ClusterDecision {
+        let (failed, calls) = (own.failed.into(), own.calls.into());
+        ClusterDecision::Trip(Reason::FleetHastened { failed, calls, pools: self.tripped_pools, is_opening: false })
+    }
+
     /// An opening needs two callers and an authoritative cluster. Otherwise a host with failures trips its own breaker.
     fn follow_other_pools(&self, judged: Judgement) -> Option<ClusterDecision> {
         let pools = self.tripped_pools;
@@ -160,8 +181,7 @@ impl<'a> EligibleCallers<'a> {
                 ..self.entering(number, how, judged)
             }));
         }
-        let reason = Reason::FleetHastened { failed: judged.failed, calls: judged.calls, pools, is_opening: false };
-        (self.own_calls(judged.span).failed > 0).then_some(ClusterDecision::Trip(reason))
+        Some(self.own_calls(judged.span)).filter(|own| own.failed > 0).map(|own| self.trip_after_other_pools(own))
     }
 
     /// If peers may only accelerate a trip, at least two local calls must fail, at the threshold rate.
@@ -351,6 +371,12 @@ fn criteria(now: MonoTime, settings: &ClusterSettings, service: Option<&Service>
 
 /// Failures are a pool's first if at most one in so many of its earlier calls failed.
 const BACKGROUND_ONE_IN: u64 = 50;
+
+/// The consecutive failures that trip a host after another pool has tripped.
+const FIRST_FAILURES: u32 = 3;
+
+/// Other failures within this time show that only a share of the calls fails.
+const JUST_BEFORE: Duration = Duration::from_millis(4_096);
 
 /// One local failure is not a trend, whatever peers report.
 const OWN_FAILURES_MIN: u32 = 2;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::core::breaker::state::StateKind;
+use crate::core::calls::spans::SPANS;
 use crate::core::cluster::peers::Peers;
 use crate::core::digest::{FailureDigest, HostStatus};
 use crate::core::name::{HostId, ServiceName};
@@ -83,8 +84,14 @@ fn service<'a>(
     for digest in digests {
         callers += 1;
         let Some(digest) = digest else { continue };
-        open += u32::from(matches!(digest.state, StateKind::Open | StateKind::HalfOpen));
-        ramping += u32::from(digest.state == StateKind::Ramping);
+        // After an override has expired, a breaker is half-open without any failure.
+        let has_failed = digest.failed > 0 || digest.spans[SPANS - 1].failed > 0 || digest.stay.is_some();
+        match digest.state {
+            StateKind::Open => open += 1,
+            StateKind::HalfOpen if has_failed => open += 1,
+            StateKind::HalfOpen | StateKind::Ramping => ramping += 1,
+            _ => {}
+        }
         demand += u64::from(digest.demand);
         has_opening |= digest.stay.is_some_and(|stay| stay.is_in());
     }
@@ -119,7 +126,8 @@ impl PoolReport {
         let mut is_urgent = services.len() != self.services.len();
         for new in &mut services {
             let old = self.services.iter().find(|old| old.service == new.service);
-            new.since_ms = old.map_or(since_ms, |old| old.since_ms);
+            let is_override = |of: &PoolService| of.condition == PoolCondition::Overridden;
+            new.since_ms = old.filter(|old| is_override(old) == is_override(new)).map_or(since_ms, |old| old.since_ms);
             is_urgent |= new.delays.calls() > 0;
             is_urgent |= old.is_none_or(|old| (old.condition, old.is_tripped) != (new.condition, new.is_tripped));
         }
@@ -156,5 +164,10 @@ mod tests {
         assert_eq!(summary(&[open, None, None]), Some((PoolCondition::Degraded, false, 1, 3)));
         assert_eq!(summary(&[open]), Some((PoolCondition::Down, true, 1, 1)));
         assert_eq!(summary(&[open, ramping, ramping]), Some((PoolCondition::Recovering, false, 3, 3)));
+    }
+
+    #[test]
+    fn an_expired_override_is_not_a_trip() {
+        assert_eq!(summary(&[Some(StateKind::HalfOpen); 3]), Some((PoolCondition::Recovering, false, 3, 3)));
     }
 }

@@ -1,7 +1,7 @@
 //! A gateway's table of pools, and the outages that hosts keep.
 
 use super::*;
-use crate::core::members::PeerAgent;
+use crate::core::members::{AgentInfo, PeerAgent};
 use crate::core::recovery::ramp::Delays;
 
 fn at(seconds: u64) -> MonoTime {
@@ -33,17 +33,17 @@ fn report(gateway: &str, hosts: u32, services: &[&str]) -> PoolReport {
 }
 
 fn members(all: &[(&str, Liveness)]) -> Vec<MemberView> {
-    let member = |(node, liveness): &(&str, Liveness)| MemberView {
+    let member = |(port, (node, liveness)): (u16, &(&str, Liveness))| MemberView {
         node: HostId::new(node),
         zone: None,
-        address: ([127, 0, 0, 1], 1).into(),
+        address: ([127, 0, 0, 1], port).into(),
         incarnation: 1,
         liveness: *liveness,
         last_contact: Duration::ZERO,
         digests: 0,
         agent: PeerAgent::Unknown,
     };
-    all.iter().map(member).collect()
+    (1..).zip(all).map(member).collect()
 }
 
 fn fleet(reports: Vec<PoolReport>) -> Fleet {
@@ -114,4 +114,27 @@ fn the_delays_of_other_ramps_add_up_while_they_are_fresh() {
     let services = vec![PoolService { delays: Delays::delayed_by(500), ..down("pay") }];
     let fleet = fleet(["us1", "ap1"].map(|of| PoolReport { services: services.clone(), ..report(of, 5, &[]) }).into());
     assert_eq!([0, 1].map(|second| fleet.outages(at(second), "eu", |_| true)[&name("pay")].delays.calls()), [2, 0]);
+}
+
+#[test]
+fn a_pool_whose_gateway_returns_under_another_name_is_forgotten() {
+    let mut fleet = fleet(vec![report("su1", 5, &[])]);
+    let mut both = members(&[("su1", Liveness::Silent), ("us1", Liveness::Live)]);
+    both[1].address = both[0].address;
+    fleet.update_members(at(9), &both);
+    assert_eq!(fleet.unreachable(at(9)).count(), 0);
+}
+
+#[test]
+fn a_gateway_finds_a_pool_with_two_names_and_a_name_with_two_pools() {
+    let mut peers = members(&[("a", Liveness::Live)]);
+    peers[0].agent = PeerAgent::Current(AgentInfo { is_gateway: true, ..AgentInfo::default() });
+    let live = |names: &[&str]| members(&Vec::from_iter(names.iter().map(|name| (*name, Liveness::Live))));
+    assert_eq!(misnamed("eu", &peers, &live(&["eu:a", "us:a", "us:b"])), None);
+    assert_eq!(misnamed("eu", &peers, &live(&["ue:a"])), Some(Misnamed::Split { node: "a", pool: "ue" }));
+    assert_eq!(misnamed("eu", &peers, &live(&["eu:a", "eu:b"])), Some(Misnamed::Shared { node: "b" }));
+
+    let long = "n".repeat(200);
+    peers[0].agent = PeerAgent::Current(AgentInfo { full_name: Some(long.as_str().into()), ..AgentInfo::default() });
+    assert_eq!(misnamed("eu", &peers, &live(&[&format!("eu:{long}")])), None);
 }

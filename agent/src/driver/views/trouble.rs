@@ -7,6 +7,7 @@ use breaker_client::summary::drill_faults;
 use super::ReportClock;
 use crate::core::breaker::state::StateKind;
 use crate::core::outage::{Incident, OutageFailures};
+use crate::core::reason::Reason;
 use crate::core::services::{Service, SlotId};
 use crate::core::time::{Moment, MonoTime};
 use crate::driver::Driver;
@@ -15,6 +16,7 @@ use crate::driver::convert::{answers, drills, outages};
 use crate::history::host_report::{
     BUCKET_MS, BUCKETS, Buckets, Condition, Recovered, Timestamp, Trouble, is_failing, is_significant,
 };
+use crate::history::incidents::Origin;
 
 impl Driver {
     pub(super) fn trouble(&self, clock: ReportClock, slot: SlotId) -> Option<Trouble> {
@@ -28,10 +30,14 @@ impl Driver {
         let dependency = self.warnings.cause(now, view.name.as_str()).map(str::to_owned);
         let last_failure = failures.as_ref().map(|failures| failures.last);
         let last_attempt = view.last_asked.max(view.check_failed).max(last_failure).unwrap_or_default();
+        // A service that nobody called during its override has no incident.
+        let expiry = view.breaker.reason().filter(|reason| matches!(reason, Reason::OverrideExpired));
+        let expiry =
+            expiry.map(|reason| Origin { code: reason.code().to_owned(), text: reason.to_string(), kind: None });
         Some(Trouble {
             condition,
             since,
-            origin: incident.and_then(|incident| incident.trigger.clone()).map(outages::origin),
+            origin: incident.and_then(|incident| incident.trigger.clone()).map(outages::origin).or(expiry),
             failures: kinds.map(|(kind, calls)| ((*kind).to_owned(), *calls)).collect(),
             dependency: incident.and_then(|incident| incident.first_cause.clone()).or(dependency),
             recovery: answers::recovery(now, view),

@@ -1,8 +1,10 @@
 //! The other pools of a fleet as text: a line for each one that has trouble, and one for all the rest.
 
+use breaker_client::Client;
 use breaker_client::text::plural;
-use breaker_client::views::{PoolService, PoolSummary, Verdict};
+use breaker_client::views::{PoolService, PoolSummary, ServicesView, Verdict, ViewRequest};
 
+use super::exit::{CliError, Exit};
 use super::screen::{Ink, Screen};
 use super::text::brief;
 
@@ -19,6 +21,20 @@ pub(crate) fn lines(pools: &[PoolSummary], subject: &str, screen: Screen) -> Str
     };
     let troubled = troubled.into_iter().filter_map(trouble).map(|line| screen.inked(&line, Ink::Warning));
     std::iter::once(screen.sentence(&format!("This is pool {}.{rest}", own.pool))).chain(troubled).collect()
+}
+
+/// Says which pools a command for the fleet cannot reach now, if any.
+pub(crate) async fn out_of_reach(client: &Client) -> Result<Option<String>, CliError> {
+    let too_old = || CliError::new(Exit::Other, "the running agent is too old for --fleet; upgrade and restart it");
+    let view: ServicesView = client.view(&ViewRequest::Services { limit: 1 }).await?.ok_or_else(too_old)?;
+    let (reached, lost): (Vec<_>, Vec<_>) =
+        view.pools.iter().filter(|of| !of.is_own).partition(|of| of.unreachable_ms.is_none());
+    let lost: Vec<_> = lost.iter().map(|of| of.pool.as_str()).collect();
+    Ok(if lost.is_empty() {
+        reached.is_empty().then(|| "no other pool is reachable; each will apply this when it returns".to_owned())
+    } else {
+        Some(format!("cannot reach {} now; a pool will apply this when it returns", lost.join(", ")))
+    })
 }
 
 fn trouble(PoolSummary { pool, unreachable_ms, services, omitted, .. }: &PoolSummary) -> Option<String> {

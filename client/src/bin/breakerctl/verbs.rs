@@ -26,7 +26,7 @@ use super::output::{Output, Reader};
 use super::screen::Screen;
 use super::view::FULLY_ENFORCED_PPM;
 use super::{
-    access, cluster, details, drill, history, incidents, keys, members, report, status, status_detail, top, view,
+    access, cluster, details, drill, history, incidents, keys, members, pools, report, status, status_detail, top, view,
 };
 
 /// Creates a client from the flags.
@@ -234,6 +234,7 @@ async fn report(client: &Client, args: &Report, output: &Output) -> Result<Exit,
 
 async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, CliError> {
     let operation = verb.operation().expect("invariant: the verbs that are left are operations");
+    let delayed = if verb.is_for_fleet() { pools::out_of_reach(client).await? } else { None };
     let request = async {
         let operation = operation.clone();
         if verb.is_for_fleet() {
@@ -256,7 +257,7 @@ async fn operate(client: &Client, verb: &Verb, output: &Output) -> Result<Exit, 
             "warning: this agent has no peers, so other hosts will apply this only when it reaches them: {why}"
         ));
     }
-    if let Some(why) = &applied.unsaved {
+    for why in [&delayed, &applied.unsaved].into_iter().flatten() {
         output.note(&format!("warning: {why}"));
     }
     note_unknown(&operation.service, &details, output);
