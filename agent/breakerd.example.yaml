@@ -90,8 +90,8 @@ gossip:
   #   keyring: /etc/breakerd/keyring
 
 # Makes this agent a gateway, which links its cluster, as one pool, with the
-# pools of other regions. Set it on two or three hosts of each pool, and leave it
-# out on all others.
+# pools of other regions. Set it on two or three hosts of each pool, and leave
+# it out on all others.
 fleet:
   # The name of this pool: 1 to 64 of A-Z a-z 0-9 . _ -. It must be the same on
   # the pool's gateways, and unique in the fleet.
@@ -200,7 +200,7 @@ defaults:
 
     # Whether all pools of a fleet call the same service, such as a payment
     # provider. After it trips in one pool, the others trip at their first
-    # failures, and their ramps allow for each other. Set it on the gateways too.
+    # failures, and their ramps allow for each other. Set it on gateways too.
     global: false
 
     # How failures are detected: fixed (by failure_threshold and error_rate) or

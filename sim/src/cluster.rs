@@ -19,8 +19,8 @@ use rand::{RngExt, SeedableRng};
 use crate::fabric::{self, Clocks, Ended, Fabric, Machine, Traffic, node_name};
 use crate::host::{AgentSetup, Host, HostContext, Setup};
 use crate::news::News;
+use crate::plan::topology::Topology;
 use crate::plan::{Endpoint, FaultKind, Mode, Run, Scenario};
-use crate::topology::Topology;
 use crate::trace::Recorder;
 use crate::world::World;
 

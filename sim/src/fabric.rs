@@ -35,8 +35,8 @@ use self::memory::Memory;
 use self::network::{EndpointId, Network, Plane};
 use self::under_turmoil::Turmoil;
 pub use crate::plan::FabricKind;
+use crate::plan::topology::{Place, Topology};
 use crate::plan::{Endpoint, FaultKind, Link};
-use crate::topology::{Place, Topology};
 use crate::trace::Recorder;
 
 /// The result of a machine's software.

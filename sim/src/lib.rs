@@ -27,6 +27,5 @@ pub mod plan;
 pub mod scenario;
 pub mod seeds;
 pub mod series;
-pub mod topology;
 pub mod trace;
 pub mod world;

@@ -1,5 +1,7 @@
 //! A validated scenario as plain data: hosts, services, faults and expectations. `scenario::file` reads it from YAML.
 
+pub mod topology;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -7,7 +9,7 @@ use breaker_agent::config::Config;
 use breaker_agent::core::guards::Guards;
 use breaker_client::wire::Action;
 
-use crate::topology::Topology;
+use topology::Topology;
 
 /// What happens to a cluster, fully described but for the seed.
 #[derive(Clone, Debug, PartialEq)]

@@ -59,6 +59,9 @@ fn collect(folder: &Path, found: &mut Vec<Source>) {
     let entries = fs::read_dir(folder).expect("a folder of the workspace can be read");
     for entry in entries.filter_map(Result::ok) {
         let path = entry.path();
+        if path.ends_with("node_modules") {
+            continue;
+        }
         if path.is_dir() {
             collect(&path, found);
         } else if path.extension().is_some_and(|extension| extension == "rs") {

@@ -8,6 +8,7 @@
 
 pub mod carriers;
 mod decision;
+pub mod other_pools;
 mod outgoing;
 pub mod outlier;
 pub mod overrides;
@@ -21,9 +22,9 @@ mod settings;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use self::other_pools::{OtherPools, Outage};
 use super::breaker::notice::HostNotice;
 use super::digest::{HostView, PeerReport};
-use super::fleet::{OtherPools, Outage};
 use super::judgement::Judgement;
 use super::name::ServiceName;
 use super::services::SlotId;

@@ -2,12 +2,11 @@
 //! other pools.
 //!
 //! `summary` condenses a pool's failure digests into a [`PoolReport`]. [`Fleet`] is a gateway's table of these reports.
-//! From it the gateway derives the [`Outages`] of global services, which every host keeps in [`OtherPools`].
+//! From it the gateway derives the [`Outages`] of global services, which every host keeps in `cluster/other_pools.rs`.
 //!
 //! **Invariant:** another pool's report never opens a breaker. It only lowers the threshold for this pool's own failures.
 
 mod names;
-mod other_pools;
 mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use names::{Misnamed, misnamed};
-pub use other_pools::{OtherPools, Outage, Outages};
 pub use summary::{PoolCondition, PoolReport, PoolService, SERVICES_MAX, summarize};
 
+pub use super::cluster::other_pools::{Outage, Outages};
 use super::digest::Liveness;
 use super::members::MemberView;
 use super::name::{HostId, ServiceName};

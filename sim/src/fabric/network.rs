@@ -17,8 +17,8 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::STEP;
+use crate::plan::topology::{Place, Topology};
 use crate::plan::{Cuts, Endpoint, FaultKind, Link};
-use crate::topology::{Place, Topology};
 
 /// An endpoint's number: hosts first, then services in order of name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

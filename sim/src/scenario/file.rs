@@ -27,7 +27,6 @@ mod expect;
 mod faults;
 mod groups;
 mod hosts;
-mod pools;
 mod scalar;
 mod services;
 mod set;

@@ -1,6 +1,7 @@
 //! A gateway's table of pools, and the outages that hosts keep.
 
 use super::*;
+use crate::core::cluster::other_pools::OtherPools;
 use crate::core::members::{AgentInfo, PeerAgent};
 use crate::core::recovery::ramp::Delays;
 

@@ -12,8 +12,8 @@ use breaker_agent::config::yaml::section::Found;
 use breaker_agent::config::yaml::tree::{Scalar, Value, quoted};
 
 use super::scalar::{count_of, percentage_of};
+use crate::plan::topology::Pool;
 use crate::plan::{Endpoint, Zone};
-use crate::topology::Pool;
 
 /// The hosts, zones and services that a scenario can name.
 #[derive(Debug)]

@@ -3,6 +3,8 @@
 //! `--hosts` replaces the number of hosts, or distributes it over the zones in the file's proportions (largest
 //! remainder, no zone empty). That happens first, so that host names and shares refer to the final cluster.
 
+mod pools;
+
 use std::time::Duration;
 
 use breaker_agent::config::yaml::error::Findings;
@@ -11,12 +13,12 @@ use breaker_agent::config::yaml::tree::{Node, Value, quoted};
 use breaker_agent::core::guards::Guards;
 
 use super::hosts::{Endpoints, REST, host_number};
-use super::pools::{self, WrittenPool};
 use super::scalar::{count, duration, plain_duration, share, switch, word};
 use super::services::{self, required};
 use super::{Changes, agent, expect, faults};
+use crate::plan::topology::Topology;
 use crate::plan::{Callers, FaultKind, Link, Scenario, Zone};
-use crate::topology::Topology;
+use pools::WrittenPool;
 
 /// Reads a whole tree. The result is meaningless if any error was reported.
 pub(super) fn scenario(tree: &Node, changes: &Changes, findings: &mut Findings) -> Option<Scenario> {
@@ -88,7 +90,7 @@ fn is_plain(text: &str) -> bool {
 }
 
 /// Whether it can name a zone or a pool.
-pub(super) fn is_group_name(text: &str) -> bool {
+fn is_group_name(text: &str) -> bool {
     is_plain(text) && host_number(text).is_none() && text != REST
 }
 
@@ -135,7 +137,7 @@ fn zones_of_cluster(whole: &Found<'_>, top: &Section<'_>, findings: &mut Finding
     })
 }
 
-pub(super) fn named_zones(found: &Found<'_>, findings: &mut Findings) -> Option<Vec<Zone>> {
+fn named_zones(found: &Found<'_>, findings: &mut Findings) -> Option<Vec<Zone>> {
     let mut zones = Vec::new();
     for (key, below) in found.entries(findings) {
         if !is_group_name(&key.text) {

@@ -34,7 +34,7 @@ fn all_faults_are_listed_in_the_order_of_the_file() {
     let expected = [
         "name: expected a name of 1 to 64 letters, digits, dots, dashes or underscores, got 'a b'",
         "duration: expected a duration such as 30s, up to 24h, got '60'",
-        "lenght: unknown key, expected name, duration, hosts, zones, link, agent, services, callers, faults, expect, guards or saved_state",
+        "lenght: unknown key, expected name, duration, hosts, zones, pools, link, agent, services, callers, faults, expect, guards or saved_state",
         "hosts: expected a whole number from 1 to 1000, got 'many'",
         "link.latency: expected a latency such as 2ms or 1ms..3ms, up to 10s, got '3ms..1ms'",
         "link.loss: expected a percentage from 0% to 100% such as 30%, got '101%'",
@@ -235,7 +235,7 @@ fn bounds_of_expect_have_the_units_of_their_metrics() {
         queue_delay_max, collapse_seconds, brownout_goodput, recovered, oracle_recovered, recovered_excess, \
         lost_demand_seconds, relapses, succeeded_calls, failed_calls, timed_out_calls, rejected_calls, \
          needless_rejections, unserved_calls, served_share, cost, spared_calls, pings_per_interval, ping_gap, gossip_bytes_per_host_s, datagrams_per_host_s, digest_bytes_max, spread_p50, \
-          spread_p99, spread_max, spread_datagrams_per_host or spread_bytes_per_host"
+          spread_p99, spread_max, fleet_spread, spread_datagrams_per_host or spread_bytes_per_host"
     );
     assert_eq!(of("overshoot: -1"), "expect.overshoot: expected a number such as 1.4, got '-1'");
     let share = "expect.brownout_goodput: expected a percentage such as 80%, or a number from 0 to 1, got";

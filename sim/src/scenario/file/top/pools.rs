@@ -5,13 +5,13 @@
 use breaker_agent::config::yaml::error::Findings;
 use breaker_agent::config::yaml::section::Found;
 
-use super::hosts::{Endpoints, items};
-use super::scalar::count;
-use super::services::service_named;
-use super::top::{HOSTS_MAX, is_group_name, named_zones};
+use super::{HOSTS_MAX, is_group_name, named_zones};
 use crate::cluster::POOL_MAX;
 use crate::plan::Zone;
-use crate::topology::Pool;
+use crate::plan::topology::Pool;
+use crate::scenario::file::hosts::{Endpoints, items};
+use crate::scenario::file::scalar::count;
+use crate::scenario::file::services::service_named;
 
 /// A pool as written, before `--hosts` is applied.
 pub(super) struct WrittenPool<'a> {
