@@ -23,8 +23,8 @@ pub fn misnamed<'a>(own: &str, peers: &[MemberView], gateways: &'a [MemberView])
         if pool == own {
             return (!peers.iter().any(is_it)).then_some(Misnamed::Shared { node });
         }
-        // Hosts of different pools may have the same name, but not the same address as well.
-        let is_peer = missing.iter().any(|peer| is_it(peer) && peer.address.ip() == gateway.address.ip());
+        // Hosts of different pools may have the same name, but hardly the same start time as well.
+        let is_peer = missing.iter().any(|peer| is_it(peer) && peer.incarnation == gateway.incarnation);
         is_peer.then_some(Misnamed::Split { node, pool })
     })
 }
