@@ -61,7 +61,7 @@ class FakeClient(Client):
         """Returns how many calls to a service were rejected."""
         return self._breakers[service].rejections
 
-    def ask(self, service: Service, pick: int) -> Permit:
+    def ask(self, service: Service, pick: int) -> Permit:  # noqa: ARG002 - it overrides Client.ask
         """Decides a call, as the agent would."""
         with self._breakers_lock:
             called = self._breakers[service.path]
