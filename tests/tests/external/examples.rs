@@ -43,7 +43,9 @@ impl Drop for Shop {
 #[test]
 #[ignore = "needs the examples that tests/libraries builds"]
 fn three_applications_fall_back_together_and_return_along_the_ramp() {
-    let cluster = Cluster::start(3, &policy("recovery_timeout: 2s, ramp: {steps: [20%, 60%]}"));
+    // A step lasts a third of a second, so a slow machine needs many to see calls during the ramp.
+    let steps = Vec::from_iter((0..16).map(|step| format!("{}%", 40 + step))).join(", ");
+    let cluster = Cluster::start(3, &policy(&format!("recovery_timeout: 2s, ramp: {{steps: [{steps}]}}")));
     let payments = Web::start();
     let [mut java, mut node] = ["java", "node"].map(Command::new);
     java.args(["-XX:TieredStopAtLevel=1", "-jar"]).arg(library_program("example-java.jar"));
@@ -64,16 +66,21 @@ fn three_applications_fall_back_together_and_return_along_the_ramp() {
     });
 
     payments.be(WebHealth::Well);
-    let mut ramps = [(false, false); 3];
-    wait_until("the recovery", std::time::Duration::from_secs(120), || {
-        for ((shop, agent), (allowed, rejected)) in shops.iter().zip(&cluster.agents).zip(&mut ramps) {
-            let was_ramping = agent.service("payments").state == State::Ramping;
+    let watch_ramp = |shop: &Shop, agent: &Agent| {
+        let (mut allowed, mut rejected) = (false, false);
+        wait_until("the recovery", std::time::Duration::from_secs(120), || {
+            let state = agent.service("payments").state;
             let fallbacks = (0..10).filter(|_| shop.falls_back()).count();
-            *allowed |= was_ramping && fallbacks < 10;
-            *rejected |= was_ramping && fallbacks > 0;
+            allowed |= state == State::Ramping && fallbacks < 10;
+            rejected |= state == State::Ramping && fallbacks > 0;
+            (state == State::Closed).then_some(())
+        });
+        assert!(allowed && rejected, "the ramp allows some calls ({allowed}) and rejects some ({rejected})");
+    };
+    std::thread::scope(|scope| {
+        for (shop, agent) in shops.iter().zip(&cluster.agents) {
+            scope.spawn(move || watch_ramp(shop, agent));
         }
-        all_are(State::Closed).then_some(())
     });
-    assert_eq!(ramps, [(true, true); 3], "each ramp allows some calls and rejects some");
     wait_for("all to answer", || (!shops.iter().any(Shop::falls_back)).then_some(()));
 }
