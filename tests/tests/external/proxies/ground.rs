@@ -156,8 +156,11 @@ pub(crate) fn try_exchange(
     let request = format!("{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}{length}\r\n{body}");
     stream.write_all(request.as_bytes())?;
     let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    Ok(response)
+    match stream.read_to_string(&mut response) {
+        // A proxy that answers without reading the whole request resets the connection when it closes it.
+        Err(error) if error.kind() != std::io::ErrorKind::ConnectionReset || response.is_empty() => Err(error),
+        _ => Ok(response),
+    }
 }
 
 pub(crate) fn status_of(response: &str) -> Option<u16> {
