@@ -36,5 +36,5 @@ pub use http::{HttpClient, HttpRequest, HttpResponse};
 pub use isolation::{require_root, without_system_agent};
 pub use ledger::Ledger;
 pub use relay::{Relay, RelayedDatagram};
-pub use wait::{PATIENCE, eventually, wait_for, wait_until};
+pub use wait::{PATIENCE, eventually, flush, wait_for, wait_until};
 pub use web::{Web, WebHealth};

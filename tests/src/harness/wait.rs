@@ -7,6 +7,8 @@ use std::future::Future;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use breaker_client::Client;
+
 /// Waits until `look` finds something, for [`PATIENCE`] at most.
 ///
 /// # Panics
@@ -43,6 +45,15 @@ pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut look: 
         assert!(began.elapsed() < PATIENCE, "waited {PATIENCE:?} in vain: {what}");
         tokio::time::sleep(BETWEEN_LOOKS).await;
     }
+}
+
+/// Waits until the agent has received all reports of a client. One flush gives up after 100 ms, which a busy machine
+/// exceeds.
+///
+/// # Panics
+/// If [`PATIENCE`] ends first.
+pub async fn flush(client: &Client) {
+    eventually("the agent to receive all reports", || async { client.flush().await.ok() }).await;
 }
 
 /// How long a condition may take that is not about time: many times what it takes on a busy machine with two cores, and

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use breaker_client::wire::{CallReport, HistoryPage, IncidentsPage, Outcome, Phase, Presence, STRETCHES, State};
 use breaker_client::{Client, Connector, Options, Permit, Service};
-use breaker_tests::harness::{Agent, Cluster, PATIENCE, policy, wait_for};
+use breaker_tests::harness::{Agent, Cluster, PATIENCE, flush, policy, wait_for};
 
 const PAY: &str = "pay";
 
@@ -66,7 +66,7 @@ impl<'a> Caller<'a> {
         if let Some(permit) = self.begin().await {
             self.end(permit, call);
         }
-        self.client.flush().await.expect("the agent answers");
+        flush(&self.client).await;
     }
 
     fn phase(&self) -> Option<Phase> {
@@ -110,7 +110,8 @@ impl<'a> Caller<'a> {
 async fn call_until(callers: &mut [Caller<'_>], call: &CallReport, is_done: impl Fn(&Caller<'_>) -> bool) {
     let began = std::time::Instant::now();
     while !callers.iter().all(&is_done) {
-        assert!(began.elapsed() < PATIENCE, "{call:?} had no effect");
+        let seen = || callers.iter().map(|caller| (caller.log, caller.agent.service(PAY))).collect::<Vec<_>>();
+        assert!(began.elapsed() < PATIENCE, "{call:?} had no effect: {:?}", seen());
         for caller in &mut *callers {
             caller.call(call.clone()).await;
         }
@@ -133,7 +134,7 @@ async fn be_healthy(callers: &mut [Caller<'_>]) {
             let permit = caller.begin().await.expect("the service is healthy");
             caller.end(permit, CallReport::success().took(took));
             if call % 20 == 0 {
-                caller.client.flush().await.expect("the agent answers");
+                flush(&caller.client).await;
             }
         }
         let status = caller.agent.ctl(&["--format", "json", "status", PAY]).well().json();
@@ -192,7 +193,7 @@ fn every_view_agrees_with_the_log_of_the_callers() {
     for (index, permit) in stragglers.into_iter().enumerate() {
         callers[0].end(permit, CallReport::of(if index < 25 { Outcome::Timeout } else { Outcome::Success }));
     }
-    runtime.block_on(callers[0].client.flush()).expect("the agent answers");
+    runtime.block_on(flush(&callers[0].client));
     assert_eq!(callers[0].agent.service(PAY).window.failed, 0);
     let by_outage: u64 = callers.iter().map(|caller| caller.log.rejected).sum();
 

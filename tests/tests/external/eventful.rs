@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use breaker_client::views::{CallCounts, ServiceSummary, Verdict};
 use breaker_client::wire::{CallReport, Outcome};
 use breaker_client::{Client, Connector, Options};
-use breaker_tests::harness::{Agent, Cluster, PATIENCE, wait_for, wait_until};
+use breaker_tests::harness::{Agent, Cluster, PATIENCE, flush, wait_for, wait_until};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
@@ -42,7 +42,7 @@ async fn application(agent: &Agent, faults: &Faults, stop: &CancellationToken) -
             permit.report(failure.unwrap_or_else(CallReport::success).took(Duration::from_millis(10)));
         }
     }
-    client.flush().await.expect("the agent answers");
+    flush(&client).await;
     log
 }
 

@@ -7,7 +7,7 @@ use breaker_client::layer::BreakerLayer;
 use breaker_client::middleware::BreakerMiddleware;
 use breaker_client::wire::{CallReport, State};
 use breaker_client::{Client, Connector, EnclosingGuards, Options, blocking};
-use breaker_tests::harness::{Agent, Cluster, eventually, free_address, policy};
+use breaker_tests::harness::{Agent, Cluster, eventually, flush, free_address, policy};
 use reqwest_retry::RetryTransientMiddleware;
 use reqwest_retry::policies::ExponentialBackoff;
 use tower::{Layer, Service, ServiceExt, service_fn};
@@ -63,7 +63,7 @@ async fn nested(client: &Client, form: Form, (outer, inner): (&str, &'static str
 
 /// The calls and the failures that the agent has counted, once it has all reports.
 async fn counted(client: &Client, agent: &Agent, path: &str) -> (u64, u64) {
-    eventually("a flush", || async { client.flush().await.ok() }).await;
+    flush(client).await;
     let window = agent.service(top(path)).window;
     (window.total, window.failed)
 }

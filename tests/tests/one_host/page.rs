@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use breaker_client::wire::{Evidence, Outcome, State};
 use breaker_client::{Client, Connector, Counters, Options, Service, Standing};
-use breaker_tests::harness::{Agent, eventually, policy, wait_for};
+use breaker_tests::harness::{Agent, eventually, flush, policy, wait_for};
 use rustix::process::Signal;
 use tokio::runtime::Builder;
 
@@ -62,7 +62,7 @@ async fn what_is_flushed_is_told() {
             _ => permit.success(),
         }
         if calls % 50 == 0 {
-            client.flush().await.expect("an agent that answers");
+            flush(&client).await;
             let window = agent.service("payments").window;
             assert_eq!((window.total, window.failed), (calls, calls / 3));
         }
