@@ -253,13 +253,15 @@ impl<'a> EligibleCallers<'a> {
     }
 
     /// Returns the highest enterable opening with enough callers in it: a quorum, or two if local calls have failed
-    /// since it began or another pool has tripped. This host counts too if it is in a lower opening or returns to one
-    /// closed by hand. Otherwise a cluster of two could never adopt.
+    /// since it began or another pool has tripped. This host counts too if it is in a lower opening, returns to one
+    /// closed by hand, or is one of two callers and fails. Otherwise a cluster of two could never adopt.
     fn to_adopt(&self) -> Option<u64> {
         let is_enough = |number: &u64| {
             let (there, all) = self.count(|caller| caller.stay().is_some_and(|stay| stay.number == *number));
-            let is_with = self.is_fit && (self.opening.is_some() || *number <= self.numbers.left);
-            let is_plausible = self.tripped_pools > 0 || self.fails_since(*number);
+            let fails = self.fails_since(*number);
+            let has_entered = self.opening.is_some() || *number <= self.numbers.left;
+            let is_with = self.is_fit && (has_entered || fails && all == QUORUM_MIN);
+            let is_plausible = self.tripped_pools > 0 || fails;
             there + usize::from(is_with) >= if is_plausible { QUORUM_MIN } else { quorum(all) }
         };
         self.enterable().rev().filter(|_| self.criteria.guards.adoption).find(is_enough)

@@ -218,6 +218,21 @@ fn as_many_as_judge_together_are_joined_and_two_where_own_calls_fail() {
     assert_eq!(joins(2, Outcome::Failure), Some(4));
 }
 
+/// The peer stopped calling when it entered, so its failures have left the judged span when its report arrives late.
+#[test]
+fn a_failing_host_adopts_the_opening_of_the_only_other_caller() {
+    let stay = Stay { number: 4, phase: Phase::Open, age: Duration::ZERO, probes: Probes::default() };
+    for (outcome, adopted) in [(Outcome::Failure, Some(4)), (Outcome::Success, None)] {
+        let mut stand = host();
+        let mut report = failing(1, 1, Some(stay));
+        report.digest.spans = Spans::default();
+        receive(&mut stand, &report);
+        stand.wait_ms(300).calls(S, outcome, 2);
+        let number = stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number);
+        assert_eq!(number, adopted, "{outcome:?}");
+    }
+}
+
 /// A host that has called the service once, and `others` other services nine times.
 fn host_that_calls_more_often(others: usize) -> Stand {
     let mut stand = host();
