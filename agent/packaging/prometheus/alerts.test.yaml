@@ -267,10 +267,13 @@ tests:
       - {series: 'breakerd_notice{code="state_unsaved", instance="b"}', values: '1x10'}
       - {series: 'breakerd_notice{code="clock_skew", instance="c"}', values: '1x10'}
       - {series: 'breakerd_notice{code="health_check_cannot_start", instance="c"}', values: '1x10'}
+      - {series: 'breakerd_notice{code="pool_unreachable", instance="d"}', values: '1x10'}
+      - {series: 'breakerd_notice{code="pool_unreachable", instance="e"}', values: '_x8 1 1'}
     promql_expr_test:
       - expr: max without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 10m
         exp_samples:
+          - {labels: '{alertname="FleetLinkFailing", code="pool_unreachable", instance="d"}', value: 1}
           - {labels: '{alertname="LimitReached", code="limit_permits", instance="a"}', value: 1}
           - {labels: '{alertname="StateNotSaved", code="state_unsaved", instance="b"}', value: 1}
           - {labels: '{alertname="ClockSkew", code="clock_skew", instance="c"}', value: 1}

@@ -198,3 +198,11 @@ groups:
           summary: "The agent on {{ $labels.instance }} has detected clock skew in the cluster"
           description: "Timed cluster-wide overrides can end at the wrong time. `breakerctl status` there names the clock."
           runbook: "file:///usr/share/doc/breakerd/runbooks.md#clockskew"
+      - alert: FleetLinkFailing
+        expr: breakerd_notice{code=~"fleet_gossip|pool_unreachable|pool_misnamed|gateways_unreachable"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The agent on {{ $labels.instance }} has a problem with the links between pools: {{ $labels.code }}"
+          description: "Fleet-wide overrides and trips may not reach all pools. `breakerctl status` there shows the cause."
+          runbook: "file:///usr/share/doc/breakerd/runbooks.md#fleetlinkfailing"
