@@ -29,6 +29,12 @@ pub struct Origin {
     pub kind: Option<String>,
 }
 
+impl Origin {
+    pub fn is_override_or_expiry(&self) -> bool {
+        matches!(self.code.as_str(), "operator" | "operator_hold_over")
+    }
+}
+
 /// Merges the pages of several hosts into one.
 pub fn together(pages: Vec<IncidentsPage>) -> IncidentsPage {
     let (hosts, answered) = pages.iter().fold((0, 0), |sum, page| (sum.0 + page.hosts, sum.1 + page.answered));

@@ -110,6 +110,12 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
     let quiet = || ServiceReport { window: (0, 0), buckets: Some(Buckets::default()), ..healthy("pay") };
     let hanging = |ms| ServiceReport { window: (0, 0), ..troubled("pay", State::Closed, Condition::Hanging(9), ms) };
     let forced = || troubled("pay", State::ForcedOpen, Condition::Overridden(None), 1_000);
+    let expired = |has_failed: bool| {
+        with(troubled("pay", State::HalfOpen, Condition::Open, 1_000), |trouble| {
+            trouble.origin = Some(Origin { code: "operator_hold_over".to_owned(), text: String::new(), kind: None });
+            trouble.failures.retain(|_| has_failed);
+        })
+    };
     for (index, (reports, verdict, affected)) in [
         (vec![open("pay", 1), quiet(), quiet()], Verdict::Down, 1),
         (vec![open("pay", 1), open("pay", 1), healthy("pay")], Verdict::Down, 2),
@@ -118,6 +124,8 @@ fn the_verdict_follows_the_hosts_that_have_calls() {
         (vec![idle(), idle(), ramping()], Verdict::Recovering, 3),
         (vec![forced(), healthy("pay")], Verdict::Overridden, 1),
         (vec![forced(), open("pay", 1)], Verdict::Down, 1),
+        (vec![expired(false), quiet()], Verdict::Overridden, 1),
+        (vec![expired(true), quiet()], Verdict::Down, 1),
         (vec![failing((3, 3)), failing((2, 2))], Verdict::Down, 2),
         (vec![ServiceReport { state: State::MetricsOnly, ..failing((20, 20)) }], Verdict::Down, 1),
         (vec![hanging(30_000), quiet()], Verdict::Down, 1),

@@ -6,6 +6,7 @@ use breaker_client::wire::State;
 use super::material::{Sighting, sum};
 use super::traffic::{self, RECENT};
 use crate::history::host_report::{Condition, ServiceReport, Trouble, is_significant};
+use crate::history::incidents::Origin;
 
 pub(super) struct Judgement<'a> {
     pub(super) verdict: Verdict,
@@ -95,7 +96,13 @@ impl Affected<'_> {
     }
 
     fn is_overridden(&self) -> bool {
-        matches!(self.trouble.condition, Condition::Overridden(_) | Condition::Drill(_))
+        matches!(self.trouble.condition, Condition::Overridden(_) | Condition::Drill(_)) || self.is_after_override()
+    }
+
+    /// Whether the breaker is half-open only because a `force-open` has expired. No call has failed.
+    fn is_after_override(&self) -> bool {
+        let is_by_operator = self.trouble.origin.as_ref().is_some_and(Origin::is_override_or_expiry);
+        self.sighting.report.state == State::HalfOpen && is_by_operator && self.trouble.failures.is_empty()
     }
 }
 

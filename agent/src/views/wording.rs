@@ -62,7 +62,7 @@ fn of_outage<'a>(origin: Option<&Origin>, failures: impl Iterator<Item = (&'a st
         Some("slow_call_rate" | "average_response_time") => "high latency".to_owned(),
         Some("health_check") => "failed health checks".to_owned(),
         _ if !kinds.is_empty() => kinds.join(", "),
-        Some("operator" | "operator_hold_over") => "half-open after an override".to_owned(),
+        _ if origin.is_some_and(Origin::is_override_or_expiry) => "half-open after an override".to_owned(),
         _ => origin.and_then(|origin| origin.kind.as_deref()).map_or("failed calls".to_owned(), kind),
     }
 }
