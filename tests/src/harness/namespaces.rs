@@ -100,7 +100,10 @@ impl Network {
             self.connect(&port(number), host)?;
         }
         // Being able to create namespaces does not prove that programs can run in them.
-        self.hosts.iter().try_for_each(|host| run_checked(host.command("true".as_ref()).stdin(process::Stdio::null())))
+        self.hosts
+            .iter()
+            .try_for_each(|host| run_checked(host.command("true".as_ref()).stdin(process::Stdio::null())))?;
+        self.hosts.iter().try_for_each(Space::lengthen_datagram_queues)
     }
 
     fn connect(&self, port: &str, host: &Space) -> Result<(), String> {
@@ -132,6 +135,12 @@ impl Space {
         let mut command = program("ip");
         command.args(["netns", "exec", &self.name]).arg(path);
         command
+    }
+
+    /// Applies systemd's queue length. A new namespace has the kernel's default of 10, with which nginx loses log lines.
+    fn lengthen_datagram_queues(&self) -> Result<(), String> {
+        let setting = "/proc/sys/net/unix/max_dgram_qlen";
+        self.within(|| fs::write(setting, "512")).map_err(|error| format!("{setting}: {error}"))
     }
 
     /// Does something there, such as opening a socket: it stays there, whoever uses it.
