@@ -162,7 +162,8 @@ async fn through_agents_a_cold_service_gets_warm_again() {
     Arc::clone(&shop).is_called(&cluster.agents, address).await;
     shop.is_full().await;
     shop.goes_down();
-    let refuses = |agent: &Agent| agent.service("shop").state == State::Open;
+    // The first probe follows within a second, and the breaker stays half-open while probes fail.
+    let refuses = |agent: &Agent| matches!(agent.service("shop").state, State::Open | State::HalfOpen);
     eventually("all to refuse", || async { cluster.agents.iter().all(refuses).then_some(()) }).await;
     println!("it comes back");
     shop.comes_back_cold();
