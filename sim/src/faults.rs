@@ -217,7 +217,7 @@ impl fmt::Display for Impossible {
 impl std::error::Error for Impossible {}
 
 /// Longest time an agent takes to stop and start again: its goodbye takes half a second.
-const RESTART_MAX: Duration = Duration::from_secs(1);
+pub(crate) const RESTART_MAX: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests;

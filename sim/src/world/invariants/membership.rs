@@ -5,8 +5,10 @@
 use std::time::Duration;
 
 use crate::fabric::{host_name, node_name};
+use crate::faults::RESTART_MAX;
+use crate::plan::{Fault, FaultKind};
 use crate::world::facts::{Facts, WorldEvent};
-use crate::world::truth::Window;
+use crate::world::truth::{Truth, Window};
 
 use super::Invariant;
 
@@ -25,7 +27,9 @@ impl Invariant for AllReachEachOther {
     fn see(&mut self, facts: &Facts, at: Duration, what: &WorldEvent<'_>) -> Option<String> {
         let WorldEvent::Polled { host, status } = what else { return None };
         let Facts { truth, roster, .. } = facts;
-        let is_settled = |host: &usize| truth.is_live(*host) && truth.host(*host).since + SETTLING <= at;
+        let is_settled = |host: &usize| {
+            truth.is_live(*host) && truth.host(*host).since + SETTLING <= at && !is_stopping(truth, *host, at)
+        };
         if !roster.follows_overrides || !is_settled(host) || truth.is_network_troubled(Window::before(at, SETTLING)) {
             return None;
         }
@@ -34,6 +38,16 @@ impl Invariant for AllReachEachOther {
         let missing = peers.find(|peer| !status.live_peers.contains(&node_name(*peer)))?;
         Some(format!("{} does not list {} as live", host_name(*host), host_name(missing)))
     }
+}
+
+/// Whether an agent was told to stop a moment ago. It announces that it leaves, and runs a little longer.
+fn is_stopping(truth: &Truth, host: usize, at: Duration) -> bool {
+    let told_at = |fault: &Fault| match &fault.what {
+        FaultKind::Leave { hosts } => hosts.contains(&host).then_some(fault.at),
+        FaultKind::RollingRestart { every } => Some(fault.at + *every * u32::try_from(host).ok()?),
+        _ => None,
+    };
+    truth.faults().filter_map(|(fault, ..)| told_at(fault)).any(|told| Window::before(at, RESTART_MAX).has(told))
 }
 
 /// The time for the failure detector to trust a peer again after a long silence.

@@ -105,3 +105,19 @@ fn a_running_peer_must_be_listed() {
         assert_eq!(breaks(&stand, "L11"), is_broken, "{ms}");
     }
 }
+
+#[test]
+fn a_peer_that_is_shutting_down_need_not_be_listed() {
+    let rolling = FaultKind::RollingRestart { every: Duration::from_secs(5) };
+    for (what, ms, is_broken) in [
+        (FaultKind::Leave { hosts: vec![2] }, 40_100, false),
+        (FaultKind::Leave { hosts: vec![1] }, 40_100, true),
+        (rolling.clone(), 49_000, true),
+        (rolling, 50_100, false),
+    ] {
+        let stand = operated(vec![fault(40, 51, what.clone())]);
+        let without_h2 = Status { live_peers: [crate::fabric::node_name(1)].into(), ..Status::default() };
+        stand.until(ms).world.polled(0, &without_h2);
+        assert_eq!(breaks(&stand, "L11"), is_broken, "{what:?} at {ms}");
+    }
+}
