@@ -27,6 +27,14 @@ final class Classifier {
   private static final Set<String> RESPONSES = Set.of(
       "java.net.http.HttpResponse", "org.springframework.http.ResponseEntity", "okhttp3.Response", "retrofit2.Response");
 
+  /** Spring Security has denied the caller. Its other exceptions may mean that an identity provider is down. */
+  private static final Set<String> DENIALS = Set.of(
+      "org.springframework.security.access.AccessDeniedException",
+      "org.springframework.security.authentication.AccountStatusException",
+      "org.springframework.security.authentication.AuthenticationCredentialsNotFoundException",
+      "org.springframework.security.authentication.BadCredentialsException",
+      "org.springframework.security.authentication.InsufficientAuthenticationException");
+
   private static final ClassValue<Boolean> IS_RESPONSE = new ClassValue<>() {
     @Override
     protected Boolean computeValue(Class<?> type) {
@@ -64,6 +72,9 @@ final class Classifier {
         return Outcome.CANCELLED;
       }
       for (Class<?> type = cause.getClass(); type != Object.class; type = type.getSuperclass()) {
+        if (DENIALS.contains(type.getName())) {
+          return Outcome.IGNORED;
+        }
         classes.add(type.getSimpleName());
       }
       // Libraries implement their timeouts by cancelling the request or by closing its socket.

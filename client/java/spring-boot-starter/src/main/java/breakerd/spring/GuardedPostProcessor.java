@@ -2,6 +2,7 @@ package breakerd.spring;
 
 import breakerd.BreakerClient;
 import org.aopalliance.intercept.MethodInterceptor;
+import org.springframework.aop.framework.Advised;
 import org.springframework.aop.framework.AopProxyUtils;
 import org.springframework.aop.framework.autoproxy.AbstractBeanFactoryAwareAdvisingPostProcessor;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
@@ -38,6 +39,10 @@ final class GuardedPostProcessor extends AbstractBeanFactoryAwareAdvisingPostPro
         }
       }
     }
-    return super.postProcessAfterInitialization(bean, beanName);
+    Object result = super.postProcessAfterInitialization(bean, beanName);
+    if (beforeExistingAdvisors && result instanceof Advised proxy && proxy.indexOf(advisor) >= 0) {
+      AdviceOrder.place(advisor, proxy);
+    }
+    return result;
   }
 }

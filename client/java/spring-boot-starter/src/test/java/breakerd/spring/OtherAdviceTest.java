@@ -9,13 +9,21 @@ import breakerd.Outcome.Result;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Executor;
+import org.aopalliance.intercept.MethodInterceptor;
 import org.junit.jupiter.api.Test;
+import org.springframework.aop.Advisor;
+import org.springframework.aop.ProxyMethodInvocation;
+import org.springframework.aop.support.NameMatchMethodPointcutAdvisor;
+import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.cache.CacheManager;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Role;
+import org.springframework.core.Ordered;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.scheduling.annotation.EnableAsync;
 
@@ -31,8 +39,37 @@ class OtherAdviceTest {
       .withBean("taskExecutor", Executor.class, () -> submitted::add);
 
   @EnableAsync
-  @EnableCaching
+  @EnableCaching(order = 0)
   static class Features {}
+
+  /** Has the order of resilience4j's retry, and a fallback of its own. */
+  static class Retries {
+    @Bean
+    @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+    static Advisor retry() {
+      NameMatchMethodPointcutAdvisor advisor = new NameMatchMethodPointcutAdvisor((MethodInterceptor) invocation -> {
+        for (int attempt = 1; ; attempt++) {
+          try {
+            return ((ProxyMethodInvocation) invocation).invocableClone().proceed();
+          } catch (IllegalStateException error) {
+            if (attempt == 2) {
+              return "unknown";
+            }
+          }
+        }
+      });
+      advisor.setMappedName("level");
+      advisor.setOrder(Ordered.LOWEST_PRECEDENCE - 5);
+      return advisor;
+    }
+  }
+
+  static class Stock {
+    @Guarded(service = "stock")
+    public String level() {
+      throw new IllegalStateException();
+    }
+  }
 
   static class Prices {
     @Cacheable("prices")
@@ -62,6 +99,14 @@ class OtherAdviceTest {
       fake.closeBreaker("prices");
       assertThat(List.of(prices.price("tea"), prices.price("rice"))).containsOnly("exact");
       assertThat(fake.outcomes("prices")).hasSize(2);
+    });
+  }
+
+  @Test
+  void eachAttemptOfRetryCounts() {
+    runner.withUserConfiguration(Retries.class).withBean(Stock.class).run(context -> {
+      assertThat(context.getBean(Stock.class).level()).isEqualTo("unknown");
+      assertThat(fake.outcomes("stock")).extracting(Outcome::result).containsExactly(Result.FAILURE, Result.FAILURE);
     });
   }
 

@@ -1,0 +1,54 @@
+package breakerd.spring;
+
+import java.util.Arrays;
+import java.util.stream.Stream;
+import org.springframework.aop.Advisor;
+import org.springframework.aop.framework.Advised;
+import org.springframework.aop.framework.AopProxyUtils;
+import org.springframework.core.Ordered;
+
+/** Places the guard and its fallback among the other advice of a bean. */
+final class AdviceOrder {
+  /** The order of resilience4j's {@code CircuitBreaker} aspect, which runs inside its {@code Retry}. */
+  private static final int ORDER = Ordered.LOWEST_PRECEDENCE - 4;
+
+  private AdviceOrder() {}
+
+  /** Moves the guard to its place. If the proxy wraps another one that checks access, that place is in the other one. */
+  static void place(Advisor guard, Advised proxy) {
+    Advised owner = proxy;
+    for (Object bean = proxy; bean instanceof Advised inner; bean = AopProxyUtils.getSingletonTarget(bean)) {
+      if (Arrays.stream(inner.getAdvisors()).anyMatch(AdviceOrder::checksAccess)) {
+        owner = inner;
+      }
+    }
+    proxy.removeAdvisor(guard);
+    owner.addAdvisor(position(owner.getAdvisors()), guard);
+  }
+
+  /** The guard follows all access checks, whatever their order, because a fallback must not answer a denied call. */
+  private static int position(Advisor[] advisors) {
+    int position = advisors.length;
+    while (position > 0 && !checksAccess(advisors[position - 1])) {
+      position--;
+    }
+    while (position < advisors.length && precedesGuard(advisors[position])) {
+      position++;
+    }
+    return position;
+  }
+
+  private static boolean checksAccess(Advisor advisor) {
+    return isFrom(advisor, "org.springframework.security.");
+  }
+
+  /** A transaction or a cache would take the fallback's result for that of the call. */
+  private static boolean precedesGuard(Advisor advisor) {
+    return advisor instanceof Ordered ordered && ordered.getOrder() <= ORDER
+        && !isFrom(advisor, "org.springframework.transaction.") && !isFrom(advisor, "org.springframework.cache.");
+  }
+
+  private static boolean isFrom(Advisor advisor, String prefix) {
+    return Stream.of(advisor, advisor.getAdvice()).anyMatch(part -> part.getClass().getName().startsWith(prefix));
+  }
+}
