@@ -9,8 +9,11 @@ use std::time::Duration;
 use breaker_client::wire::State;
 use breaker_tests::harness::{Agent, Folder, keyring, member, wait_for, wait_until};
 
-/// Own breakers that never trip: what opens is the cluster's doing.
-const POLICY: &str = "circuit_breaker: {failure_threshold: off, failure_criteria: {error_rate: off}}";
+/// No host makes enough calls in this window to trip by itself, so only the cluster opens the service.
+const POLICY: &str = "circuit_breaker: {failure_threshold: off, sliding_window: {size: 1ms}}";
+
+/// The coverage of a cluster view if the release has no views. Its failure digests then stand in for its reports.
+const WITHOUT_OLD_AGENTS: &str = "2 of 4 hosts (no answer from old-a, old-b)";
 
 /// Each agent has a call made that ends so, unless it refuses it.
 fn call(agents: &[Agent], how: &str) {
@@ -37,16 +40,22 @@ fn released(commit: &str) -> PathBuf {
 #[test]
 #[ignore = "needs the agent of release 29c3c7d"]
 fn agents_of_29c3c7d_trip_and_recover_with_current_ones() {
-    trip_and_recover_together("29c3c7d");
+    trip_and_recover_together("29c3c7d", WITHOUT_OLD_AGENTS);
 }
 
 #[test]
 #[ignore = "needs the agent of release acdfae3"]
 fn agents_of_acdfae3_trip_and_recover_with_current_ones() {
-    trip_and_recover_together("acdfae3");
+    trip_and_recover_together("acdfae3", WITHOUT_OLD_AGENTS);
 }
 
-fn trip_and_recover_together(commit: &str) {
+#[test]
+#[ignore = "needs the agent of release bae63d9"]
+fn agents_of_bae63d9_trip_and_recover_with_current_ones() {
+    trip_and_recover_together("bae63d9", "4 of 4 hosts");
+}
+
+fn trip_and_recover_together(commit: &str, coverage: &str) {
     let before = released(commit);
     let folder = Folder::new();
     let ring = keyring(&folder, "ring");
@@ -70,10 +79,10 @@ fn trip_and_recover_together(commit: &str) {
         opened.iter().all(Option::is_some).then_some(opened)
     });
     assert_eq!(opened, [Some(1); 4], "one opening for all");
-    let view = wait_for("the failure digests of the old agents to stand in for their reports", || {
-        Some(agents[1].cluster_view()).filter(|view| view.coverage.answered == 2 && view.services[0].affected == 4)
+    wait_for(&format!("a view of {coverage} in which all are affected"), || {
+        let view = agents[1].cluster_view();
+        (view.coverage.describe() == coverage && view.services[0].affected == 4).then_some(())
     });
-    assert_eq!(view.coverage.describe(), "2 of 4 hosts (no answer from old-a, old-b)");
     assert!(agents[0].ctl(&["top"]).well().out.contains("down for"), "an old agent has its own status");
 
     wait_until("all to let calls through again", Duration::from_secs(60), || {
@@ -86,7 +95,17 @@ fn trip_and_recover_together(commit: &str) {
 #[test]
 #[ignore = "needs the agent of release acdfae3"]
 fn overrides_pass_between_agents_of_acdfae3_and_current_ones() {
-    let old = member("old", None, &[], "").run_by(&released("acdfae3")).start();
+    exchange_overrides("acdfae3");
+}
+
+#[test]
+#[ignore = "needs the agent of release bae63d9"]
+fn overrides_pass_between_agents_of_bae63d9_and_current_ones() {
+    exchange_overrides("bae63d9");
+}
+
+fn exchange_overrides(commit: &str) {
+    let old = member("old", None, &[], "").run_by(&released(commit)).start();
     let new = member("new", None, &[old.gossip_address()], "").start();
     let all_are = |agents: &[&Agent], state| {
         wait_for("all to follow", || agents.iter().all(|agent| agent.service("pay").state == state).then_some(()));
@@ -102,7 +121,7 @@ fn overrides_pass_between_agents_of_acdfae3_and_current_ones() {
         agent.ctl(&[verb, "pay", "--cluster", "--reason", "upgrade"]).well();
         all_are(&[&old, &new], state);
     }
-    let late_old = member("late-old", None, &[new.gossip_address()], "").run_by(&released("acdfae3")).start();
+    let late_old = member("late-old", None, &[new.gossip_address()], "").run_by(&released(commit)).start();
     let late_new = member("late-new", None, &[old.gossip_address()], "").start();
     all_are(&[&late_old, &late_new], State::ForcedOpen);
     late_new.ctl(&["disable", "pay", "--cluster", "--for", "5s"]).well();

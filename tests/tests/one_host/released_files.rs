@@ -1,6 +1,6 @@
 //! Files that a released agent wrote open whole in this one.
 //!
-//! `tests/data/acdfae3` has the state, key and incarnation files that the agent of that commit left at shutdown, and the
+//! `tests/data/COMMIT` has the state, key and incarnation files that the agent of that commit left at shutdown, and the
 //! keyring and configuration that it ran with. `answers.json` has what that release then showed after a restart, by
 //! `breakerctl` command. Never regenerate these files: add a directory for a new release.
 
@@ -14,21 +14,38 @@ use breaker_tests::tidy::root;
 use rustix::process::Signal;
 use serde_json::Value;
 
-fn fixture(name: &str) -> PathBuf {
-    root().join("tests/data/acdfae3").join(name)
+struct Release {
+    commit: &'static str,
+    /// When its files were written, in seconds since 1970.
+    saved_at: i64,
 }
 
-fn read(name: &str) -> String {
-    fs::read_to_string(fixture(name)).expect("the fixture is there")
-}
+const ACDFAE3: Release = Release { commit: "acdfae3", saved_at: 1_798_229_880 };
+const BAE63D9: Release = Release { commit: "bae63d9", saved_at: 1_798_372_876 };
 
-/// An agent whose directory has the released files.
-fn plan() -> Plan {
-    let plan = member("web-07", Some(&fixture("keyring")), &[], &read("breakerd.yaml"));
-    for kind in ["state", "keys", "incarnation"] {
-        plan.folder().write(&format!("a.{kind}"), read(&format!("agent.{kind}")));
+impl Release {
+    fn fixture(&self, name: &str) -> PathBuf {
+        root().join("tests/data").join(self.commit).join(name)
     }
-    plan
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.fixture(name)).expect("the fixture is there")
+    }
+
+    /// An agent whose directory has the released files.
+    fn plan(&self) -> Plan {
+        let plan = member("web-07", Some(&self.fixture("keyring")), &[], &self.read("breakerd.yaml"));
+        for kind in ["state", "keys", "incarnation"] {
+            let bytes = fs::read(self.fixture(&format!("agent.{kind}"))).expect("the fixture is there");
+            plan.folder().write(&format!("a.{kind}"), bytes);
+        }
+        plan
+    }
+
+    fn answer(&self, command: &str) -> Value {
+        let answers: Value = serde_json::from_str(&self.read("answers.json")).expect("the answers are JSON");
+        answers.get(command).expect(command).clone()
+    }
 }
 
 fn restart(agent: &mut Agent) {
@@ -38,17 +55,17 @@ fn restart(agent: &mut Agent) {
 }
 
 /// Asserts that the agent answers a command as the release did. It may add fields.
-fn assert_same_answer(agent: &Agent, command: &str) {
-    let released: Value = serde_json::from_str(&read("answers.json")).expect("the answers are JSON");
+fn assert_same_answer(agent: &Agent, release: &Release, command: &str) {
     let words: Vec<&str> = ["--format", "json"].into_iter().chain(command.split(' ')).collect();
-    assert_contains(&agent.ctl(&words).well().json(), released.get(command).expect(command), command);
+    assert_contains(&agent.ctl(&words).well().json(), &release.answer(command), command);
 }
 
 fn assert_contains(current: &Value, released: &Value, path: &str) {
     match released {
         Value::Object(fields) => {
-            // `at` is derived from an age, and `ago_ms` is checked where the clock is set.
-            for (key, value) in fields.iter().filter(|(key, _)| !["at", "ago_ms"].contains(&key.as_str())) {
+            // Points in time are derived from ages, and `ago_ms` is checked where the clock is set.
+            for (key, value) in fields.iter().filter(|(key, _)| !["at", "started_at", "ago_ms"].contains(&key.as_str()))
+            {
                 assert_contains(&current[key], value, &format!("{path}.{key}"));
             }
         }
@@ -64,10 +81,21 @@ fn assert_contains(current: &Value, released: &Value, path: &str) {
     }
 }
 
-/// Checks what does not depend on the age of the files.
 #[test]
 fn overrides_keys_and_records_of_acdfae3_are_kept() {
-    let mut agent = plan().start();
+    let agent = assert_kept(&ACDFAE3);
+    let previous = fs::read_to_string(agent.plan().folder().join("a.state.v1")).expect("it is kept for a downgrade");
+    assert_eq!(previous, ACDFAE3.read("agent.state"));
+}
+
+#[test]
+fn overrides_keys_and_records_of_bae63d9_are_kept() {
+    assert_kept(&BAE63D9);
+}
+
+/// Checks what does not depend on the age of the files.
+fn assert_kept(release: &Release) -> Agent {
+    let mut agent = release.plan().start();
     for _ in 0..2 {
         let billing = agent.service("billing").operator.expect("it has an override");
         assert!(billing.reason.is_some_and(|reason| reason.starts_with("database moves")));
@@ -76,33 +104,39 @@ fn overrides_keys_and_records_of_acdfae3_are_kept() {
         let states = ["billing", "mail", "läger", "cart", "sms"].map(|service| agent.service(service).state);
         assert_eq!(states, [State::ForcedOpen, State::ForcedOpen, State::MetricsOnly, State::Closed, State::Closed]);
         assert_eq!((agent.service("ledger").granted, agent.service("ledger").rejected), (5, 2));
-        ["keys list", "drills"].into_iter().for_each(|command| assert_same_answer(&agent, command));
-        assert!(agent.status().agent.incarnation > read("agent.incarnation").trim().parse().expect("a number"));
+        ["keys list", "drills"].into_iter().for_each(|command| assert_same_answer(&agent, release, command));
+        assert!(agent.status().agent.incarnation > release.read("agent.incarnation").trim().parse().expect("a number"));
         assert!(!agent.log().contains("damaged"), "{}", agent.log());
         restart(&mut agent);
     }
-    let previous = fs::read_to_string(agent.plan().folder().join("a.state.v1")).expect("it is kept for a downgrade");
-    assert_eq!(previous, read("agent.state"));
+    agent
 }
 
 #[test]
 #[ignore = "needs faketime"]
 fn at_the_time_of_the_files_every_answer_is_that_of_acdfae3() {
+    assert_same_answers(&ACDFAE3);
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn at_the_time_of_the_files_every_answer_is_that_of_bae63d9() {
+    assert_same_answers(&BAE63D9);
+}
+
+fn assert_same_answers(release: &Release) {
+    let age = |answer: Value| answer["incidents"][0]["incident"]["ago_ms"].as_u64().expect("it has an age");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970").as_secs();
-    let mut agent = plan().clock_offset(SAVED_AT + 1 - i64::try_from(now).expect("it fits")).start();
+    let mut agent = release.plan().clock_offset(release.saved_at + 1 - i64::try_from(now).expect("it fits")).start();
     for _ in 0..2 {
         for command in ["status", "events", "incidents --here", "history --here", "drills", "keys list"] {
-            assert_same_answer(&agent, command);
+            assert_same_answer(&agent, release, command);
         }
-        let incidents = agent.ctl(&["--format", "json", "incidents", "--here"]).well().json();
-        let ago_ms = incidents["incidents"][0]["incident"]["ago_ms"].as_u64().expect("it has an age");
-        assert!(ago_ms.abs_diff(65_099) < DRIFT_MAX_MS, "{ago_ms}");
+        let ago_ms = age(agent.ctl(&["--format", "json", "incidents", "--here"]).well().json());
+        assert!(ago_ms.abs_diff(age(release.answer("incidents --here"))) < DRIFT_MAX_MS, "{ago_ms}");
         restart(&mut agent);
     }
 }
-
-/// When the files were written, in seconds since 1970.
-const SAVED_AT: i64 = 1_798_229_880;
 
 /// How much longer a start and a restart may take here than when the answers were recorded.
 const DRIFT_MAX_MS: u64 = 30_000;
