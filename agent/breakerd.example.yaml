@@ -109,7 +109,8 @@ fleet:
 
 # Cluster-wide decisions: a service that fails on many hosts opens on all of
 # them, and is probed one call at a time. This requires gossip. Except for
-# authority, use the same settings on all hosts.
+# authority, use the same settings on all hosts. A policy's own cluster section
+# replaces authority and recovery_timeout for its services.
 cluster:
   # The effect of peers' reports on this host: authoritative (they open
   # services), accelerate (the local breaker trips sooner) or advisory (this
@@ -162,7 +163,8 @@ defaults:
 
     # How long the breaker stays Open after the first trip, up to a year. A
     # longer time delays recovery; a shorter one probes a failing service more
-    # often. It also caps Retry-After.
+    # often. It also caps Retry-After. When the cluster trips, the wait is
+    # cluster.recovery_timeout instead.
     #   recovery_timeout: 30s  # default
 
     # The number of successful probes that closes the breaker, 1 to 10000. One
@@ -292,6 +294,16 @@ defaults:
       # Random shortening of a period d, so that hosts do not probe together:
       # equal (d/2 to d), full (0 to d) or none.
       #   jitter: equal  # default
+
+    # Replaces keys of the top-level cluster section for this service.
+    cluster:
+      # Whether peers' reports open this service (authoritative), make its local
+      # breaker trip sooner (accelerate) or have no effect (advisory). Only the
+      # top-level key decides whether this host follows cluster-wide overrides.
+      #   authority: advisory
+      # How long the cluster rejects calls to this service before it probes:
+      # 100ms to 1h. Use the same value on all hosts.
+      #   recovery_timeout: 5s
 
     # Whether the agent tunes this policy from the service's recent incidents,
     # as `breakerctl advise` would: off, auto, or within bounds:

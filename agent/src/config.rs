@@ -23,7 +23,7 @@ use self::yaml::setting::{ScalarSetting, Shown, Wrong, one_word_of};
 use self::yaml::tree::{Node, Scalar};
 
 pub use self::amend::{AmendError, Amended, amended_file};
-pub use self::host::cluster::{ClusterSettings, RECOVERY_MAX, RECOVERY_MIN, Sustained};
+pub use self::host::cluster::{ClusterSettings, Sustained};
 pub use self::host::fleet::FleetSettings;
 pub use self::host::gossip::{GossipSettings, INTERVAL_MAX, INTERVAL_MIN, SEEDS_MAX, Seed};
 pub use self::host::http::{HttpSettings, HttpSocket};
@@ -33,6 +33,7 @@ pub use self::host::token::Token;
 pub use self::host::{NodeSettings, Owner, PlainName, Principal, SocketMode, SocketSettings};
 pub use self::policy::fallback::{Fallback, Monitoring};
 pub use self::policy::health_check::{HealthCheck, Ping, RequestHead, Server, Statuses, Tls};
+pub use self::policy::keywords::{RECOVERY_MAX, RECOVERY_MIN};
 pub use self::policy::tuning::Tuning;
 pub use self::schema::schema;
 pub use self::secrets::redact_errors;

@@ -44,6 +44,29 @@ pub struct Policy {
     pub enforce: Rate,
     /// Whether all pools of a fleet call the same service, so that its trip in one is evidence in the others.
     pub is_global: bool,
+    /// What peer reports may do to this service; `None` for the agent's setting. It does not affect overrides.
+    pub authority: Option<Authority>,
+    /// How long an opening is Open; `None` for the agent's setting.
+    pub opening_wait: Option<Duration>,
+}
+
+/// What peer reports may do on this host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Authority {
+    /// Open services.
+    #[default]
+    Authoritative,
+    /// Make the own breaker trip sooner.
+    Accelerate,
+    /// Nothing: this host sends and displays evidence, but never joins an opening.
+    Advisory,
+}
+
+impl Authority {
+    /// Whether overrides from other hosts take effect on this one.
+    pub fn follows_overrides(self) -> bool {
+        self == Self::Authoritative
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -347,6 +370,8 @@ impl Default for Policy {
             max_concurrent: None,
             enforce: Rate::ALL,
             is_global: false,
+            authority: None,
+            opening_wait: None,
         }
     }
 }

@@ -2,21 +2,21 @@
 //!
 //! They apply to the whole agent and should match on all hosts, or hosts would disagree about the same evidence. Only
 //! `authority` can differ without harm to others. The cluster's name is `gossip.cluster`. Without gossip these settings
-//! have no effect.
+//! have no effect. A policy can replace `authority` and `recovery_timeout` for its services.
 //!
 //! Hosts publish counts for fixed spans, each four times the previous one, so only those spans can be chosen.
 
 use std::time::Duration;
 
 use crate::core::calls::spans::{SPANS, span};
-use crate::core::cluster::Authority;
+use crate::core::policy::Authority;
 
 use super::source::Sourced;
+use crate::config::policy::keywords::OpeningWait;
 use crate::config::yaml::error::Findings;
 use crate::config::yaml::section::{Found, one_of};
-use crate::config::yaml::setting::{ScalarSetting, Shown, Wrong, one_word_of};
+use crate::config::yaml::setting::{ScalarSetting, Shown, Wrong};
 use crate::config::yaml::tree::{Scalar, Value};
-use crate::config::yaml::unit::{Between, millis};
 
 /// How this agent judges together with others.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,8 +25,8 @@ pub struct ClusterSettings {
     pub authority: Sourced<Authority>,
     /// The shortest span judged. Shorter opens sooner, with fewer failed calls, and also on a blip as short.
     pub sustained: Sourced<Sustained>,
-    /// How long an opening refuses before its first probe, half of it jitter; [`RECOVERY_MIN`] to [`RECOVERY_MAX`]. One
-    /// probe at a time goes for the whole cluster, so that a short one harms nobody.
+    /// How long an opening refuses before its first probe, half of it jitter. One probe at a time goes for the whole
+    /// cluster, so that a short one harms nobody.
     pub recovery_timeout: Sourced<Duration>,
 }
 
@@ -45,13 +45,8 @@ impl ClusterSettings {
         let section = found.section(KEYS, findings);
         settings.authority = Sourced::read(&section, "authority", settings.authority.value, findings, |word| word);
         settings.sustained = Sourced::read(&section, "sustained", settings.sustained.value, findings, |span| span);
-        settings.recovery_timeout = Sourced::read(
-            &section,
-            "recovery_timeout",
-            RECOVERY,
-            findings,
-            |Between::<{ millis(RECOVERY_MIN) }, { millis(RECOVERY_MAX) }>(timeout)| timeout,
-        );
+        settings.recovery_timeout =
+            Sourced::read(&section, "recovery_timeout", RECOVERY, findings, |wait: OpeningWait| wait.0);
         settings
     }
 }
@@ -93,14 +88,6 @@ impl ScalarSetting for Sustained {
     }
 }
 
-one_word_of! {
-    Authority {
-        "authoritative" => Authority::Authoritative,
-        "accelerate" => Authority::Accelerate,
-        "advisory" => Authority::Advisory
-    }
-}
-
 const KEYS: &[&str] = &["authority", "sustained", "recovery_timeout"];
 
 /// 64 ms: a blip shorter than half of it opens nothing, and one that opens a service costs few more calls than itself.
@@ -108,9 +95,3 @@ const SUSTAINED: Sustained = Sustained(1);
 
 /// Many hiccups are over by the first probe. A longer wait would extend the outage, and probes are few.
 const RECOVERY: Duration = Duration::from_millis(100);
-
-/// Shortest time in Open: below this the news of an opening would not be everywhere before it ends.
-pub const RECOVERY_MIN: Duration = Duration::from_millis(100);
-
-/// Longest time in Open. Refusing a service for more than an hour takes an operator's override.
-pub const RECOVERY_MAX: Duration = Duration::from_secs(60 * 60);

@@ -1,4 +1,4 @@
-//! Settings that only policies have: sizes and types of windows, kinds of failure, and the words of the core's
+//! The values of policy keys: sizes and types of windows, kinds of failure, and the words of the core's
 //! own enums.
 //!
 //! A window's size says by itself what the window holds: a duration is a time, a whole number a count.
@@ -8,12 +8,16 @@ use std::time::Duration;
 
 use crate::core::name::invisible_in;
 use crate::core::outcome::Kind;
-use crate::core::policy::{AfterMaxWait, Jitter, Recovery};
+use crate::core::policy::{AfterMaxWait, Authority, Jitter, Recovery};
 
 use crate::config::yaml::error::Findings;
 use crate::config::yaml::section::{Found, one_of};
 use crate::config::yaml::setting::{FewCalls, ScalarSetting, Setting, Shown, Wrong, one_word_of, texts};
 use crate::config::yaml::tree::{Scalar, ScalarKind, quoted};
+use crate::config::yaml::unit::{Between, millis};
+
+/// How long an opening is Open.
+pub(crate) type OpeningWait = Between<{ millis(RECOVERY_MIN) }, { millis(RECOVERY_MAX) }>;
 
 /// How long or how many calls a window is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +84,11 @@ impl Setting for Vec<Kind> {
 }
 
 one_word_of! {
+    Authority {
+        "authoritative" => Authority::Authoritative,
+        "accelerate" => Authority::Accelerate,
+        "advisory" => Authority::Advisory
+    }
     Jitter { "equal" => Jitter::Equal, "full" => Jitter::Full, "none" => Jitter::None }
     AfterMaxWait { "open" => AfterMaxWait::Open, "closed" => AfterMaxWait::Closed }
     Recovery { "adaptive" => Recovery::Adaptive, "fixed" => Recovery::Fixed }
@@ -91,3 +100,9 @@ pub(crate) const BUCKET_MIN: Duration = Duration::from_millis(1);
 
 /// Most kinds in `exceptions` or `ignore`: the list is searched at every failure.
 pub(crate) const LISTED_KINDS_MAX: usize = 100;
+
+/// Shortest time in Open: below this the news of an opening would not be everywhere before it ends.
+pub const RECOVERY_MIN: Duration = Duration::from_millis(100);
+
+/// Longest time in Open. Refusing a service for more than an hour takes an operator's override.
+pub const RECOVERY_MAX: Duration = Duration::from_secs(60 * 60);

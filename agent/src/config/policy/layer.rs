@@ -13,11 +13,13 @@ use std::time::Duration;
 
 use crate::core::name::invisible_in;
 use crate::core::outcome::Kind;
-use crate::core::policy::{AfterMaxWait, BUCKETS_MAX, Jitter, LatencyLimit, RampPlan, Rate, Recovery, Sensitivity};
+use crate::core::policy::{
+    AfterMaxWait, Authority, BUCKETS_MAX, Jitter, LatencyLimit, RampPlan, Rate, Recovery, Sensitivity,
+};
 
 use super::fallback::Fallback;
 use super::health_check::CheckTemplate;
-use super::keywords::{WindowSize, WindowType};
+use super::keywords::{OpeningWait, WindowSize, WindowType};
 use super::tuning::Tuning;
 use crate::config::yaml::error::{Findings, Position};
 use crate::config::yaml::foreign::Elsewhere;
@@ -86,7 +88,7 @@ macro_rules! layer {
                 }
             }
 
-            /// Such a kind would never match a call.
+            /// The values that this layer has, in display order.
             pub(crate) fn rows(&self) -> Vec<Row> {
                 let mut rows = Vec::new();
                 $(if let Some(written) = &self.$field {
@@ -127,6 +129,8 @@ layer! {
     multiplier: Multiplier = ["backoff", "multiplier"];
     backoff_max: Duration = ["backoff", "max"];
     jitter: Jitter = ["backoff", "jitter"];
+    authority: Authority = ["cluster", "authority"];
+    opening_wait: OpeningWait = ["cluster", "recovery_timeout"];
     latency_warn: Option<LatencyLimit> = ["latency", "warn"];
     latency_critical: Option<LatencyLimit> = ["latency", "critical"];
     metrics_enabled: bool = ["monitoring", "metrics_enabled"];

@@ -132,7 +132,7 @@ fn every_key_of_a_policy_reaches_it() {
             failure_count: 9, average_response_time: 800ms, sustained: 256ms,
             kinds: {connect: {rate: 5%, count: 3}, TimeoutException: {rate: off, count: 4}}},
           half_open: {permits: 6, permit_lease: 3s, max_wait: 1h30m, after_max_wait: closed},
-          backoff: {multiplier: 1.25, max: 5m, jitter: full}}",
+          backoff: {multiplier: 1.25, max: 5m, jitter: full}, cluster: {authority: accelerate, recovery_timeout: 4s}}",
     );
     let kind = |text| Kind::parse(text).unwrap();
     let expected = Policy {
@@ -169,6 +169,8 @@ fn every_key_of_a_policy_reaches_it() {
         max_concurrent: Some(300),
         enforce: Rate::from_ppm(125_000).unwrap(),
         is_global: true,
+        authority: Some(Authority::Accelerate),
+        opening_wait: Some(SECONDS(4)),
         detection: Some(Sensitivity { false_trip_every: SECONDS(90 * 86_400), deploy_failures: 1 }),
         latency_warn: Some(LatencyLimit { quantile: Quantile::P95, at_most: Duration::from_millis(500) }),
         latency_critical: Some(LatencyLimit { quantile: Quantile::P99, at_most: SECONDS(2) }),

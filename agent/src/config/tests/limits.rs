@@ -34,6 +34,8 @@ fn numbers_have_their_ranges() {
     between("{recovery_timeout: 1y}", "{recovery_timeout: 31557601s}");
     between("{recovery_timeout: 30s, backoff: {max: 30s}}", "{recovery_timeout: 30s, backoff: {max: 29999ms}}");
     between("{timeout: 2s, half_open: {permit_lease: 2s}}", "{timeout: 2s, half_open: {permit_lease: 1999ms}}");
+    between("{cluster: {recovery_timeout: 100ms}}", "{cluster: {recovery_timeout: 99ms}}");
+    between("{cluster: {recovery_timeout: 1h}}", "{cluster: {recovery_timeout: 3601s}}");
     between("{enforce: 100%}", "{enforce: 100.0001%}");
     between("{enforce: 0%}", "{enforce: -1%}");
     for wrong in ["+5", "05", "0x5", "5.0", "1_000", "-5", "1e3", "99999999999999999999"] {

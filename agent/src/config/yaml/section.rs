@@ -118,7 +118,7 @@ impl<'a> Found<'a> {
             // `timeouts: {…}` is not `timeout`.
             let is_one_word = |word| elsewhere.paths.iter().any(|path| **path == [word]);
             let is_misspelt = near(&key.text, known).is_some_and(|word| !is_one_word(word));
-            let is_answered = !is_misspelt && found.answer_below(elsewhere, findings);
+            let is_answered = !is_misspelt && found.answer_below(&key.text, elsewhere, findings);
             if !is_answered {
                 let instead = instead(key, found.node, known, elsewhere);
                 findings.add(key.position, &found.key, format!("unknown key, {instead}"));
@@ -127,18 +127,20 @@ impl<'a> Found<'a> {
         Section { key: self.key.clone(), entries }
     }
 
-    /// Reports misplaced and foreign keys in this map, recursively. Returns whether there were any.
-    fn answer_below(&self, elsewhere: Elsewhere<'_>, findings: &mut Findings) -> bool {
+    /// Reports misplaced and foreign keys in this map, whose key is `name`, recursively. Returns whether there were any.
+    fn answer_below(&self, name: &str, elsewhere: Elsewhere<'_>, findings: &mut Findings) -> bool {
         let Value::Map(entries) = &self.node.value else { return false };
         let mut any = false;
         for (key, node) in entries {
             let found = self.below(&key.text, node);
-            any |= match foreign(key, node, elsewhere).or_else(|| belongs(&key.text, elsewhere)) {
+            // The map's name decides between `recovery_timeout` and `cluster.recovery_timeout`.
+            let in_section = belongs(&joined(name, &key.text), elsewhere);
+            any |= match foreign(key, node, elsewhere).or(in_section).or_else(|| belongs(&key.text, elsewhere)) {
                 Some(known) => {
                     findings.add(key.position, &found.key, format!("unknown key, {known}"));
                     true
                 }
-                None => found.answer_below(elsewhere, findings),
+                None => found.answer_below(&key.text, elsewhere, findings),
             };
         }
         any

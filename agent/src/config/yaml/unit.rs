@@ -42,6 +42,7 @@ impl ScalarSetting for Duration {
 }
 
 /// A duration within inclusive bounds, which are given in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Between<const MIN_MS: u64, const MAX_MS: u64>(pub(crate) Duration);
 
 impl<const MIN_MS: u64, const MAX_MS: u64> ScalarSetting for Between<MIN_MS, MAX_MS> {
