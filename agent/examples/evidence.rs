@@ -239,6 +239,7 @@ impl World {
 
 /// The defaults.
 const BAR: Criteria = Criteria {
+    trips_by_rate: true,
     threshold: Rate::percent(50),
     minimum: 20,
     shortest_span: 2,

@@ -4,7 +4,7 @@
 //! [`Breaker::admission`] only checks, and [`Breaker::grant`] reserves. [`Breaker::settle`] records the outcome. Every
 //! grant carries the generation of its state, and outcomes of an older generation are not counted (resilience4j, Polly
 //! and Sentinel let late outcomes of Closed decide HalfOpen). A HalfOpen permit is reserved by the grant and released
-//! by exactly one settlement, so the limit is never exceeded. Open is timed from its transition, and no outcome ends
+//! by exactly one settlement; only a probe round exceeds the limit. Open is timed from its transition, and no outcome ends
 //! it. Reading never changes anything.
 //!
 //! **Invariant:** `generation` changes with every change of state and with nothing else.
@@ -270,8 +270,10 @@ impl Breaker {
             return (Grant::Ramped(self.ramped), None);
         }
         let notice = matches!(self.state, State::Open { until } if now >= until).then(|| self.half_open(now));
-        if let State::HalfOpen { out, pace, .. } = &mut self.state {
+        if let State::HalfOpen { out, pace, deadline, .. } = &mut self.state {
             *out += 1;
+            let latest = now + self.policy.half_open.max_wait;
+            *deadline = Some(deadline.map_or(latest, |deadline| deadline.min(latest)));
             // The whole wait has passed without many calls, so the backoff applies again.
             if !self.early.is_earned() {
                 *pace = Pace::Once;

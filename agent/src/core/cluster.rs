@@ -7,6 +7,7 @@
 //! possible are judged again, every tenth of a second. An agent at rest does not wake for this.
 
 pub mod carriers;
+mod criteria;
 mod decision;
 pub mod other_pools;
 mod outgoing;
@@ -35,9 +36,10 @@ use outlier::Health;
 use peers::{CallingPeer, Peers};
 use published_rates::Promises;
 
+pub use super::policy::Authority;
 pub use decision::ClusterDecision;
 pub use participant::{Participant, SideEffect};
-pub use settings::{Authority, ClusterSettings};
+pub use settings::ClusterSettings;
 
 /// What an agent needs to judge together with others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,17 +80,20 @@ impl Cluster {
     }
 
     /// Judges a service by all that is known now.
-    pub fn judge(&mut self, now: MonoTime, services: &Services, slot: SlotId) -> Option<ClusterDecision> {
+    pub fn judge(&mut self, now: MonoTime, services: &mut Services, slot: SlotId) -> Option<ClusterDecision> {
         let service = services.at(slot);
         let is_alone = self.peers.of(&service.name).is_none() && self.settings.guards.quorum;
         if is_alone && self.outage_elsewhere(now, service).tripped_pools == 0 {
+            services.at_mut(slot).evidence.tripping_since = None;
             return None;
         }
-        let callers = EligibleCallers::of(self, now, &service.name, services);
+        let mut callers = EligibleCallers::of(self, now, &service.name, services);
+        let tripping_since = callers.apply_sustained(now, service);
         let decision = callers.decide(now, slot, service);
-        if callers.may_change() {
+        if callers.may_change() || tripping_since.is_some() {
             self.judge_soon(now, slot);
         }
+        services.at_mut(slot).evidence.tripping_since = tripping_since;
         decision
     }
 

@@ -45,6 +45,10 @@ guards! {
     alerts,
     /// Probes are a budget of the whole cluster, claimed one by one.
     probe_budget,
+    /// While probes end without a verdict, more calls are admitted at once.
+    fresh_evidence,
+    /// Each host of an opening gets probes, and leaves if they succeed.
+    own_probes,
     /// A call that takes too long counts before it ends.
     early_signal,
     /// A ramp limits the calls in flight in proportion to its level.

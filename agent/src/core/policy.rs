@@ -243,15 +243,6 @@ impl Verdict {
         let (Self::Permits(wanted) | Self::Successes(wanted)) = self;
         wanted
     }
-
-    /// Returns how many consecutive shared probes must succeed. Rates do not apply, because they need one host's
-    /// outcomes. A few successes are enough, because the ramp follows.
-    pub fn in_a_row(self) -> u64 {
-        match self {
-            Self::Successes(wanted) => wanted,
-            Self::Permits(wanted) => wanted.min(3),
-        }
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

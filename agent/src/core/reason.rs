@@ -30,6 +30,8 @@ pub enum Reason {
     ProbingEarly,
     #[error("{} succeeded", many(.probes, "probe"))]
     ProbesSucceeded { probes: u64 },
+    #[error("no probe failed within max_wait")]
+    NoFailures,
     #[error("the service asked callers to wait (Retry-After)")]
     RetryAfter,
     #[error("degraded: about {percent} % of calls fail; calls are allowed, retries are not")]
@@ -124,6 +126,7 @@ impl Reason {
             Self::RecoveryTimeoutOver => "recovery_timeout_over",
             Self::ProbingEarly => "probing_early",
             Self::ProbesSucceeded { .. } => "probes_succeeded",
+            Self::NoFailures => "no_failures",
             Self::RetryAfter => "retry_after",
             Self::Degraded { .. } => "degraded",
             Self::ProbeFailed => "probe_failed",

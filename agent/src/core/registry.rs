@@ -11,6 +11,7 @@ mod admin;
 mod changes;
 mod from_peers;
 mod health_checks;
+mod probe_rounds;
 mod report;
 mod unused;
 
@@ -98,6 +99,8 @@ pub struct Granted {
     pub slow: Option<Duration>,
     /// Whether the call may be tried again.
     pub may_retry: bool,
+    /// Whether the called service is in shadow mode.
+    pub is_shadowed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,6 +10,7 @@ mod disuse;
 pub mod index;
 pub mod opening;
 mod outlook;
+pub mod own_probes;
 pub mod own_report;
 mod path;
 pub mod permits;

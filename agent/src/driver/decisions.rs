@@ -10,6 +10,7 @@ use breaker_client::wire::{
 
 use super::convert::{answers, encoding, evidence};
 use super::{Asker, Driver};
+use crate::core::policy::Rate;
 use crate::core::services::users::Caller;
 use crate::core::services::{Outlook, PermitPurpose, SlotId};
 use crate::core::time::MonoTime;
@@ -140,7 +141,7 @@ impl Driver {
         Decision {
             share_ppm: outlook.share.ppm(),
             permits: if outlook.needs_permit { Permits::Needed } else { Permits::Needless },
-            retry: self.retry(outlook.by.as_str(), outlook.may_retry),
+            retry: self.retry(outlook.by.as_str(), outlook.may_retry, outlook.enforced == Rate::percent(0)),
             state: encoding::state(outlook.state),
             evidence,
             generation: 0,
@@ -148,9 +149,9 @@ impl Driver {
         }
     }
 
-    /// Whether calls may be retried, as the protocol says it.
-    pub(super) fn retry(&self, service: &str, may_retry: bool) -> Retry {
-        if may_retry && self.warnings.allows_retries(service) { Retry::Yes } else { Retry::No }
+    /// Whether calls may be retried, as the protocol says it. In shadow mode, a warning does not forbid that.
+    pub(super) fn retry(&self, service: &str, may_retry: bool, is_shadowed: bool) -> Retry {
+        if may_retry && (is_shadowed || self.warnings.allows_retries(service)) { Retry::Yes } else { Retry::No }
     }
 
     /// The number that identifies a service in its slot. Numbers start at a random offset in each run, so that a client

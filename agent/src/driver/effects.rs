@@ -35,7 +35,7 @@ impl Driver {
             self.record_notice(now, service, notice);
             self.engine.log_service_notice(service, notice);
         }
-        let events: Vec<Event> = notices.iter().map(|(service, notice)| event(service, notice)).collect();
+        let events: Vec<Event> = notices.iter().filter_map(|(service, notice)| event(service, notice)).collect();
         self.announce(now, &events);
     }
 
@@ -111,7 +111,9 @@ impl Engine {
     }
 
     fn log_opening_step(&mut self, service: &ServiceName, step: &ClusterNotice) {
-        self.publish_soon();
+        if !matches!(step, ClusterNotice::ExtraProbe { .. }) {
+            self.publish_soon();
+        }
         match step {
             ClusterNotice::Entered { number, from, how, on_hearsay, .. } => {
                 let counter = match how {
@@ -127,6 +129,7 @@ impl Engine {
                 self.counters.probes_claimed.one();
                 tracing::debug!(%service, number, probe, "probe claimed");
             }
+            ClusterNotice::ExtraProbe { number } => tracing::debug!(%service, number, "extra probe granted"),
             ClusterNotice::Probed { number, probe, good } => {
                 tracing::debug!(%service, number, probe, good, "probe finished");
             }
@@ -170,9 +173,9 @@ impl Connection {
     }
 }
 
-fn event(service: &ServiceName, notice: &Notice) -> Event {
+fn event(service: &ServiceName, notice: &Notice) -> Option<Event> {
     let service = service.to_string();
-    match notice {
+    Some(match notice {
         Notice::Changed(change) => Event::Transition {
             service,
             from: encoding::state(change.from),
@@ -190,6 +193,6 @@ fn event(service: &ServiceName, notice: &Notice) -> Event {
             },
         },
         Notice::Exceeded(reason) => Event::Exceeded { service, reason: encoding::reason(reason) },
-        Notice::Cluster(step) => evidence::event(service, step),
-    }
+        Notice::Cluster(step) => evidence::event(service, step)?,
+    })
 }

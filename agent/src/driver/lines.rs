@@ -141,7 +141,7 @@ impl Driver {
         let Some(service) = services.get(located.slot) else { return located };
         let path = services.path(located.slot);
         let slow = path.slots().iter().find_map(|slot| services.at(*slot).breaker.policy().slow_limits().next());
-        Located { timeout: service.breaker.policy().timeout, slow, ..located }
+        Located { timeout: service.call_timeout(), slow, ..located }
     }
 
     fn report_line(&mut self, turn: Turn, service: &str, ticket: Option<Ticket>, mut call: CallReport, repeat: u32) {

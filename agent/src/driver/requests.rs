@@ -132,7 +132,10 @@ impl Driver {
         Ok(match answer {
             Ok(Answer::Granted(granted)) => {
                 self.engine.counters.calls_granted.one();
-                Response::Granted(answers::permit(&granted, self.retry(service, granted.may_retry)))
+                Response::Granted(answers::permit(
+                    &granted,
+                    self.retry(service, granted.may_retry, granted.is_shadowed),
+                ))
             }
             Ok(Answer::Rejected(rejected)) => {
                 self.engine.counters.calls_rejected.one();
@@ -183,10 +186,13 @@ impl Driver {
             .current_mut()
             .map(|drill| drill.ended(&mut context, permit, service.as_str(), call, now.since(since)));
         let (call, out) = ended.as_ref().map_or((call, now.since(since)), |(call, out)| (call, *out));
+        // The registry tells an abandoned call from a cancelled one, so it gets the outcome as it was reported.
+        let abandoned = (call.outcome == Outcome::Abandoned)
+            .then(|| Call { duration: call.duration.or(Some(out)), ..call.clone() });
         let call = self.engine.services().interpret(now, service.as_str(), call, out);
         let before = HealthBefore::of(self.engine.services(), now, service.as_str(), &call);
         let (registry, mut context) = self.engine.context_for(now, asker.caller());
-        let fate = registry.report(&mut context, permit, &call).ok()?;
+        let fate = registry.report(&mut context, permit, abandoned.as_ref().unwrap_or(&call)).ok()?;
         self.watch_latency(now, asker, service.as_str(), &call, 1);
         if is_unenforced {
             let took = call.duration.unwrap_or(out);

@@ -26,7 +26,9 @@ struct Pair {
 
 impl Pair {
     fn new(policy: Policy, open_ends: OpenEnds) -> Self {
-        let settings = Settings { services_max: 1, permits_max: 10_000, open_ends, ..settings() };
+        let mut settings = Settings { services_max: 1, permits_max: 10_000, open_ends, ..settings() };
+        // The model is the state machine alone. `rules/inconclusive_probes.rs` covers the calls beyond its limit.
+        settings.cluster.guards.fresh_evidence = false;
         Self { real: Stand::with(policy.clone(), settings), model: Model::new(policy, open_ends) }
     }
 
@@ -137,7 +139,7 @@ impl Pair {
             State::Open { until } => Some(*until),
             State::HalfOpen { deadline, out, .. } => {
                 prop_assert_eq!(*out, model.out());
-                Some(*deadline)
+                *deadline
             }
             state => state.local_override().and_then(|local_override| local_override.until),
         };

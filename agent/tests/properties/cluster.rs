@@ -1,6 +1,8 @@
 //! What hosts do together, against laws and in whole outages.
 
 mod alone;
+mod application;
+mod caller_shapes;
 mod knowledge;
 mod numbers;
 mod operators;
@@ -10,5 +12,6 @@ mod paths;
 mod probing;
 mod ramps;
 mod strategies;
+mod uneven_hosts;
 mod unused;
 mod world;

@@ -68,6 +68,7 @@ fn any_witness() -> impl Strategy<Value = OwnedWitness> {
 fn any_bar() -> impl Strategy<Value = Criteria> {
     let threshold = prop_oneof![Just(50), 1_u32..=100].prop_map(Rate::percent);
     (threshold, 1_u64..60, 0..SPANS, any::<[bool; 4]>()).prop_map(|(threshold, minimum, shortest_span, on)| Criteria {
+        trips_by_rate: true,
         is_corroborated: false,
         threshold,
         minimum,

@@ -55,6 +55,8 @@ pub(crate) struct Model {
     failed_at: MonoTime,
     /// How long answers took.
     answers_ms: Vec<u64>,
+    succeeded_at: MonoTime,
+    left_closed_at: MonoTime,
     entered: MonoTime,
     /// For each condition, since when it holds.
     since: Vec<Option<MonoTime>>,
@@ -93,6 +95,8 @@ impl Model {
             run: 0,
             failed_at: MonoTime::START,
             answers_ms: Vec::new(),
+            succeeded_at: MonoTime::START,
+            left_closed_at: MonoTime::START,
             entered: MonoTime::START,
             since: vec![None; 8],
             openings: 0,
@@ -173,6 +177,9 @@ impl Model {
         if let Some(since) = self.healthy_since.take_if(|_| leaves_closed) {
             let healthy = now.since(since).as_millis() / self.policy.recovery_timeout.as_millis();
             self.openings = self.openings.saturating_sub(healthy as u32);
+        }
+        if leaves_closed {
+            self.left_closed_at = now;
         }
         (self.state, self.until) = (to, until);
         if from != to {
@@ -394,7 +401,7 @@ impl Model {
         if used || holder == DETACHED && until <= now {
             return Disposition::Unknown;
         }
-        let call = self.interpret(call, now.since(self.permits[at].since));
+        let call = self.interpret(now, call, now.since(self.permits[at].since));
         let permit = &mut self.permits[at];
         permit.used = true;
         match permit.how {
@@ -406,7 +413,7 @@ impl Model {
 
     pub(crate) fn report_unasked(&mut self, now: MonoTime, call: Done) -> Disposition {
         self.advance(now);
-        let call = self.interpret(call, Duration::ZERO);
+        let call = self.interpret(now, call, Duration::ZERO);
         match self.state {
             StateKind::Closed | StateKind::MetricsOnly => self.take_in(now, call),
             _ => late(call),
@@ -422,20 +429,26 @@ impl Model {
         }
     }
 
-    /// What a caller's giving up means: a timeout after three times what calls usually take.
-    fn interpret(&mut self, call: Done, out: Duration) -> Done {
+    /// What a caller's giving up means: a timeout after three times what calls usually take, or less for a probe.
+    fn interpret(&mut self, now: MonoTime, call: Done, out: Duration) -> Done {
+        if call.outcome == Outcome::Success {
+            self.succeeded_at = now;
+        }
         match (call.outcome, call.ms) {
             (Outcome::Success | Outcome::Ignored, Some(ms)) => self.answers_ms.push(ms),
             (Outcome::Abandoned, ms) => {
                 let waited = ms.unwrap_or(out.as_millis() as u64);
                 let mut last = self.answers_ms[self.answers_ms.len().saturating_sub(16)..].to_vec();
                 last.sort_by(|a, b| b.cmp(a));
-                let patience = match last[..] {
+                let usual = |times: u64| match last[..] {
                     [] => 100,
-                    [longest, ..] if last.len() < 8 => (longest * 3).max(100),
-                    _ => (last[2] * 3).max(25),
+                    [longest, ..] if last.len() < 8 => (longest * times).max(100),
+                    _ => (last[2] * times).max(25),
                 };
-                let outcome = if waited >= patience { Outcome::Timeout } else { Outcome::Cancelled };
+                let began = now.before(Duration::from_millis(waited));
+                let is_probe = self.state == StateKind::HalfOpen && began >= self.left_closed_at.max(self.succeeded_at);
+                let hangs = waited >= usual(3) || is_probe && waited > usual(1);
+                let outcome = if hangs { Outcome::Timeout } else { Outcome::Cancelled };
                 return Done { outcome, ms: Some(waited), ..call };
             }
             _ => {}

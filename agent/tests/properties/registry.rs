@@ -6,6 +6,7 @@ use breaker_agent::core::breaker::Admission;
 use breaker_agent::core::breaker::state::{Action, State, StateKind};
 use breaker_agent::core::cluster::ClusterSettings;
 use breaker_agent::core::digest::FailureDigest;
+use breaker_agent::core::guards::Guards;
 use breaker_agent::core::name::ServiceName;
 use breaker_agent::core::policy::{Jitter, Policy, Verdict};
 use breaker_agent::core::registry::{Answer, Settings};
@@ -27,12 +28,14 @@ pub(crate) fn any_steps() -> impl Strategy<Value = Steps> {
 
 fn any_settings() -> impl Strategy<Value = Settings> {
     let ends = prop_oneof![Just(OpenEnds::OnAcquire), Just(OpenEnds::InTime)];
-    (1_usize..8, 1_usize..10, ends).prop_map(|(services_max, permits_max, open_ends)| Settings {
-        services_max,
-        permits_max,
-        open_ends,
-        index_seed: 3,
-        cluster: ClusterSettings::alone(),
+    (1_usize..8, 1_usize..10, ends, any::<bool>()).prop_map(|(services_max, permits_max, open_ends, fresh_evidence)| {
+        Settings {
+            services_max,
+            permits_max,
+            open_ends,
+            index_seed: 3,
+            cluster: ClusterSettings { guards: Guards { fresh_evidence, ..Guards::ON }, ..ClusterSettings::alone() },
+        }
     })
 }
 
@@ -122,7 +125,8 @@ fn check(stand: &Stand, settings: &Settings) -> Result<(), TestCaseError> {
         }
         let (Verdict::Permits(limit) | Verdict::Successes(limit)) = view.breaker.policy().half_open.verdict;
         if let State::HalfOpen { out, probes, .. } = view.breaker.state() {
-            prop_assert!(out + probes.counts().total <= limit);
+            // Only probes without a verdict make room beyond the limit.
+            prop_assert!(settings.cluster.guards.fresh_evidence || out + probes.counts().total <= limit);
         }
     }
     Ok(())

@@ -228,5 +228,5 @@ fn what_was_cancelled_or_ignored_without_an_answer_is_no_sign_of_life() {
         stand.wait_ms(15_000).call_of(S, &call);
         assert_eq!(stand.state(S), StateKind::HalfOpen, "{call:?}");
     }
-    assert_eq!(stand.at_ms(60_000).advance().state(S), StateKind::Open);
+    assert_eq!(stand.at_ms(60_000).advance().state(S), StateKind::HalfOpen);
 }

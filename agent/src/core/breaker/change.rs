@@ -26,7 +26,7 @@ impl Breaker {
     pub fn deadline(&self) -> Option<MonoTime> {
         match &self.state {
             State::Closed => self.sustained.deadline(&self.policy).into_iter().chain(self.degraded_until()).min(),
-            State::HalfOpen { deadline, .. } => Some(*deadline),
+            State::HalfOpen { deadline, .. } => *deadline,
             State::Open { .. } | State::Together { .. } => None,
             State::Ramping(ramp) => self.sustained.deadline(&self.policy).into_iter().chain([ramp.next_look()]).min(),
             State::MetricsOnly { local_override, is_notified: false } => {
@@ -147,13 +147,24 @@ impl Breaker {
         // Probes that were in flight together fail as one.
         if !matches!(*pace, Pace::Paused(until) if now < until) {
             let until = now + self.backoff.repeat(&self.policy, rng);
-            (*pace, *deadline) = (Pace::Paused(until), until + self.policy.half_open.max_wait);
+            (*pace, *deadline) = (Pace::Paused(until), Some(until + self.policy.half_open.max_wait));
             self.early.failed(now, rng);
         }
         if let Some(baseline) = &mut self.baseline {
             baseline.confirm_trip();
         }
         None
+    }
+
+    /// Suspends HalfOpen's `max_wait` until the next probe, if it has passed and would reopen the breaker.
+    pub fn suspend_max_wait(&mut self, now: MonoTime) {
+        let recovers = self.all_went_well() || self.is_untried_after_override();
+        if let State::HalfOpen { deadline, out, overdue, .. } = &mut self.state
+            && self.policy.half_open.after_max_wait == AfterMaxWait::Open
+            && !(recovers && *out + *overdue == 0)
+        {
+            deadline.take_if(|deadline| *deadline <= now);
+        }
     }
 
     /// If Open, stays Open for at least one `recovery_timeout` from now.
@@ -305,7 +316,7 @@ impl Breaker {
         if self.state.kind() == StateKind::HalfOpen {
             return None;
         }
-        let deadline = now + self.policy.half_open.max_wait;
+        let deadline = Some(now + self.policy.half_open.max_wait);
         let probes = Tally::new(self.policy.conditions.kinds.len());
         let blame = Blame::default();
         let pace = if reason == Reason::ProbingEarly { Pace::Early } else { Pace::Once };

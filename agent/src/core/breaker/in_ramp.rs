@@ -9,7 +9,7 @@ use rand_core::Rng;
 
 use super::notice::Notice;
 use super::state::State;
-use super::{Breaker, RampInputs, Settled};
+use super::{Breaker, Grant, RampInputs, Settled};
 use crate::core::calls::counts::Classified;
 use crate::core::policy::{RampPlan, Rate, Recovery};
 use crate::core::reason::Reason;
@@ -94,6 +94,13 @@ impl Breaker {
     fn enter_ramp(&mut self, now: MonoTime, start: RampStart, reason: Reason) -> Option<Notice> {
         self.empty();
         self.enter(now, State::Ramping(Box::new(Ramp::begin(now, start))), reason)
+    }
+
+    /// Ends a call of the ramp whose permit was returned unused.
+    pub fn return_to_ramp(&mut self, now: MonoTime, grant: Grant) {
+        if let (State::Ramping(ramp), Grant::Ramped(number)) = (&mut self.state, grant) {
+            ramp.returned(now, number.into());
+        }
     }
 
     pub(super) fn settle_ramped(&mut self, now: MonoTime, number: u32, call: Classified, rng: &mut dyn Rng) -> Settled {

@@ -50,6 +50,8 @@ pub enum ClusterNotice {
     HalfOpen { number: u64 },
     /// A probe was claimed and granted on this host.
     Probe { number: u64, probe: u32 },
+    /// A probe was granted on a turn that this host has kept. It takes nothing from the cluster's budget.
+    ExtraProbe { number: u64 },
     /// A probe of this host came to an end.
     Probed { number: u64, probe: u32, good: bool },
     /// It left the opening.

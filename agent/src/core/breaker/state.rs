@@ -17,8 +17,8 @@ pub enum State {
         until: MonoTime,
     },
     HalfOpen {
-        /// When it ends without a verdict.
-        deadline: MonoTime,
+        /// When it ends without a verdict; `None` until the next probe, if all so far were cancelled.
+        deadline: Option<MonoTime>,
         /// Probes in flight.
         out: u64,
         /// Probes that take longer than their lease: their callers still wait, and others may go in their place.

@@ -63,8 +63,18 @@ impl AnswerTimes {
         Call { outcome: self.given_up_after(waited), duration: Some(waited), ..call.clone() }
     }
 
+    /// Whether a probe that was abandoned after `waited` shows that the service still hangs. The usual latency is
+    /// enough, because the service is already known to be sick, unless it answered another call meanwhile.
+    pub fn is_hung_probe(&self, now: MonoTime, waited: Duration) -> bool {
+        waited > self.usual_times(1) && self.succeeded <= now.before(waited)
+    }
+
     /// How long a caller must wait for an abandoned call to count as a timeout.
     pub fn patience(&self) -> Duration {
+        self.usual_times(SEVERAL)
+    }
+
+    fn usual_times(&self, factor: u32) -> Duration {
         let known = usize::from(self.seen).min(KEPT);
         let mut sorted = self.latest;
         let sorted = &mut sorted[..known];
@@ -72,7 +82,7 @@ impl AnswerTimes {
         // With few samples, the longest is the best estimate.
         let (slow, least) = if known < KEPT / 2 { (0, UNKNOWN) } else { (SLOW_ONES, SOON) };
         let baseline = sorted.iter().rev().nth(slow).map_or(Duration::ZERO, |us| Duration::from_micros((*us).into()));
-        (baseline * SEVERAL).max(least)
+        (baseline * factor).max(least)
     }
 }
 

@@ -15,14 +15,14 @@ use std::time::Duration;
 
 use super::peers::{CallingPeer, Cutoff, OpeningNumbers};
 use super::quorum::{Criteria, QUORUM_MIN, Witness, judge, quorum};
-use super::{Authority, Cluster, ClusterSettings};
+use super::{Authority, Cluster, criteria};
 use crate::core::breaker::notice::WayIn;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, Span, index_of, span};
 use crate::core::digest::Phase;
 use crate::core::judgement::{Judgement, Scope};
 use crate::core::name::ServiceName;
-use crate::core::policy::{DEFAULT_ERROR_RATE, Policy, Rate};
+use crate::core::policy::{Policy, Rate};
 use crate::core::reason::Reason;
 use crate::core::services::SlotId;
 use crate::core::services::opening::{Opening, OpeningEntry};
@@ -40,6 +40,8 @@ pub(super) struct EligibleCallers<'a> {
     /// Whether its own calls count.
     is_fit: bool,
     criteria: Criteria,
+    authority: Authority,
+    opening_wait: Duration,
     /// The other pools in which the service has tripped, if it is global.
     tripped_pools: u32,
     numbers: OpeningNumbers,
@@ -90,28 +92,72 @@ impl<'a> EligibleCallers<'a> {
         for number in callers.iter().filter_map(|caller| caller.stay()).map(|stay| stay.number).chain(ours) {
             *inside.entry(number).or_default() += 1;
         }
-        let (criteria, cutoff) = (criteria(now, &cluster.settings, service), numbers.cutoff(now));
+        let (default, breaker) = (Policy::default(), service.map(|service| &service.breaker));
+        let (settings, policy) = (&cluster.settings, breaker.map_or(&default, |breaker| breaker.policy()));
+        let (criteria, cutoff) = (criteria::of(now, settings, policy, breaker), numbers.cutoff(now));
+        let (authority, opening_wait) = (settings.authority_over(policy), settings.opening_wait(policy));
         // A ramp has failures by design, and other pools may just be slower to recover.
         let is_settled = |service: &&Service| service.breaker.ramp().is_none();
         let tripped_pools = service.filter(is_settled).map_or(0, |of| cluster.outage_elsewhere(now, of).tripped_pools);
-        Self { cluster, callers, own, opening, is_fit, criteria, tripped_pools, numbers, cutoff, inside }
+        Self {
+            cluster,
+            callers,
+            own,
+            opening,
+            is_fit,
+            criteria,
+            authority,
+            opening_wait,
+            tripped_pools,
+            numbers,
+            cutoff,
+            inside,
+        }
+    }
+
+    /// Keeps the pooled rate from tripping until it has held for the policy's `sustained`. Returns since when it has
+    /// held. Standing hosts have already waited that long.
+    pub(super) fn apply_sustained(&mut self, now: MonoTime, service: &Service) -> Option<MonoTime> {
+        let sustained = service.breaker.policy().conditions.sustained?;
+        let is_corroborated = || self.tripped_pools > 0 && self.judged_by(&self.criteria.corroborated()).trips;
+        let holds = self.opening.is_none() && self.may_trip() && (self.judged().trips || is_corroborated());
+        let since = holds.then(|| service.evidence.tripping_since.unwrap_or(now));
+        self.criteria.trips_by_rate &= since.is_some_and(|since| now.since(since) >= sustained);
+        since
     }
 
     /// Returns the action that the current evidence calls for, if any.
     pub(super) fn decide(&self, now: MonoTime, slot: SlotId, service: &Service) -> Option<ClusterDecision> {
-        let advisory = self.cluster.settings.authority == Authority::Advisory;
+        let advisory = self.authority == Authority::Advisory;
         if advisory || service.breaker.state().local_override().is_some() {
             return None;
         }
         if service.opening().is_some() {
             return Some(ClusterDecision::Enter(self.entering(self.to_adopt()?, WayIn::Adopted, self.judged())));
         }
-        let may_follow = service.breaker.state().kind() == StateKind::Closed
-            && self.cluster.settings.authority == Authority::Authoritative;
+        let may_follow =
+            service.breaker.state().kind() == StateKind::Closed && self.authority == Authority::Authoritative;
         if let Some(along) = may_follow.then(|| self.to_ramp_along(now, service)).flatten() {
             return Some(ClusterDecision::Ramp(along));
         }
+        if self.has_recovered_alone(service) {
+            return None;
+        }
         self.decide_by_pooled_calls(slot).or_else(|| self.trip_on_first_failures(service))
+    }
+
+    /// Whether this host has had only successes since a recent opening, while most failing peers never recovered. Their
+    /// failures are then their own. If it followed them, its probes would end each of their openings again.
+    fn has_recovered_alone(&self, service: &Service) -> bool {
+        let has_succeeded = service.evidence.left_after_success || self.own.spans[SPANS - 1].calls > 0;
+        let is_recent = self.cutoff.closed_ago < span(SPANS - 1);
+        if !(self.criteria.guards.own_probes && is_recent && has_succeeded) || self.fails_here() {
+            return false;
+        }
+        let since_close = self.callers.iter().map(|caller| caller.spans(self.cutoff).0[SPANS - 1]);
+        let failing: Vec<Span> = since_close.filter(|calls| calls.failed > 0).collect();
+        let has_not_recovered = |of: &&Span| self.criteria.threshold.is_reached_by(of.failed.into(), of.calls.into());
+        failing.iter().filter(has_not_recovered).count() * 2 > failing.len()
     }
 
     fn decide_by_pooled_calls(&self, slot: SlotId) -> Option<ClusterDecision> {
@@ -136,7 +182,7 @@ impl<'a> EligibleCallers<'a> {
         if judged.first_hand_good {
             return None;
         }
-        match self.cluster.settings.authority {
+        match self.authority {
             Authority::Accelerate if judged.trips => self.trip_sooner(&judged),
             Authority::Accelerate | Authority::Advisory => None,
             Authority::Authoritative if judged.trips => enter(self.to_enter(), judged),
@@ -162,7 +208,9 @@ impl<'a> EligibleCallers<'a> {
         let are_first = self.own_calls(JUST_BEFORE).failed <= run
             && u64::from(minute.failed.saturating_sub(run)) <= u64::from(minute.calls) / BACKGROUND_ONE_IN;
         let is_closed = service.breaker.state().kind() == StateKind::Closed;
-        (self.tripped_pools > 0 && is_closed && run.min(minute.failed) >= FIRST_FAILURES && are_first)
+        let conditions = &service.breaker.policy().conditions;
+        let trips_on_runs = conditions.failure_threshold.is_some() && conditions.sustained.is_none();
+        (self.tripped_pools > 0 && is_closed && trips_on_runs && run.min(minute.failed) >= FIRST_FAILURES && are_first)
             .then(|| self.trip_after_other_pools(Span { calls: run, failed: run }))
     }
 
@@ -174,7 +222,7 @@ impl<'a> EligibleCallers<'a> {
     /// An opening needs two callers and an authoritative cluster. Otherwise a host with failures trips its own breaker.
     fn follow_other_pools(&self, judged: Judgement) -> Option<ClusterDecision> {
         let pools = self.tripped_pools;
-        if self.cluster.settings.authority == Authority::Authoritative && judged.callers as usize >= QUORUM_MIN {
+        if self.authority == Authority::Authoritative && judged.callers as usize >= QUORUM_MIN {
             let (number, how) = self.to_enter();
             return Some(ClusterDecision::Enter(OpeningEntry {
                 tripped_pools: pools,
@@ -310,7 +358,7 @@ impl<'a> EligibleCallers<'a> {
         let stays = self.callers.iter().filter_map(|caller| Some((caller.stay()?, caller.latest?.1)));
         let there = stays.filter(|(stay, _)| stay.number == number);
         let been = there.map(|(stay, age)| {
-            let open = if stay.phase == Phase::Open { Duration::ZERO } else { self.cluster.settings.recovery_timeout };
+            let open = if stay.phase == Phase::Open { Duration::ZERO } else { self.opening_wait };
             stay.age.saturating_add(age).saturating_add(open)
         });
         been.max().unwrap_or_default()
@@ -350,24 +398,6 @@ impl<'a> EligibleCallers<'a> {
             in_opening: caller.stay().is_some(),
             myself: false,
         }
-    }
-}
-
-fn criteria(now: MonoTime, settings: &ClusterSettings, service: Option<&Service>) -> Criteria {
-    let default = Policy::default();
-    let policy = service.map_or(&default, |service| service.breaker.policy());
-    let threshold = policy.conditions.error_rate.unwrap_or(DEFAULT_ERROR_RATE);
-    let minimum = policy.minimum_throughput;
-    let (threshold, minimum) = match service.and_then(|service| service.breaker.tolerance(now)) {
-        Some(tolerance) => (threshold.max(tolerance.rate), minimum.max(tolerance.run)),
-        None => (threshold, minimum),
-    };
-    Criteria {
-        threshold,
-        minimum,
-        shortest_span: settings.shortest_span,
-        guards: settings.guards,
-        is_corroborated: false,
     }
 }
 

@@ -101,7 +101,7 @@ impl Cluster {
                 standing: service.evidence.is_standing(&service.breaker),
                 outlier: self.health.is_outlier(),
                 isolated: self.is_isolated,
-                advisory: self.settings.authority == Authority::Advisory,
+                advisory: self.settings.authority_over(service.breaker.policy()) == Authority::Advisory,
                 wanted: service.is_wanted(now),
                 waiting: service.breaker.waits_until(now).is_some(),
             },

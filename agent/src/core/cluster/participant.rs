@@ -17,10 +17,12 @@ use crate::core::breaker::notice::{ClusterNotice, Notice, WayIn};
 use crate::core::breaker::{Disposition, Grant, RampInputs};
 use crate::core::calls::counts::{Classified, Sample};
 use crate::core::digest::{PeerReport, Urgency};
+use crate::core::policy::{AfterMaxWait, HalfOpen};
 use crate::core::reason::Reason;
 use crate::core::recovery::probe_order::ProbeOrder;
 use crate::core::services::Service;
 use crate::core::services::opening::{Opening, OpeningEntry};
+use crate::core::services::own_probes::is_good_probe;
 use crate::core::time::MonoTime;
 
 /// A service with the cluster that it takes part in, for the time of one operation.
@@ -72,8 +74,8 @@ impl Participant<'_> {
         before.into_iter().for_each(|left| numbers.leave(left));
         self.service.users.closed(now);
         self.service.evidence.opening = Some(Box::new(opening));
-        let notice =
-            self.service.breaker.join(now, entering.reason(), entering.been, cluster.settings.recovery_timeout);
+        let wait = cluster.settings.opening_wait(self.service.breaker.policy());
+        let notice = self.service.breaker.join(now, entering.reason(), entering.been, wait);
         let OpeningEntry { how, on_hearsay, judged, .. } = entering;
         let entered = ClusterNotice::Entered { number, from: before, how, on_hearsay, judged };
         self.changes.push(SideEffect::Step(entered));
@@ -89,7 +91,9 @@ impl Participant<'_> {
         let (number, fastest) = (opening.number(), opening.probes.fastest());
         let are_probes_mixed = opening.probes.history().is_mixed();
         opening.close(self.now);
+        let has_succeeded = opening.own.successes > 0;
         self.service.evidence.forget();
+        self.service.evidence.left_after_success = has_succeeded;
         self.cluster.peers.numbers_mut(&self.service.name).close(self.now, number);
         let left = ClusterNotice::Left { number, reason: reason.clone() };
         self.changes.push(SideEffect::Step(left));
@@ -98,7 +102,31 @@ impl Participant<'_> {
         self.changes.push(SideEffect::Shared(notice));
     }
 
-    /// Leaves the opening because an operator closed the service. Peers are not told that it closed.
+    /// Leaves the opening on this host's evidence alone. It continues for the peers, so they are not told that it closed.
+    fn leave_alone(&mut self, reason: Reason) {
+        self.leave(reason);
+        self.service.evidence.opening = None;
+    }
+
+    /// Closes on this host alone, because `half_open.max_wait` has passed without a verdict.
+    pub fn close_without_verdict(&mut self, reason: Reason) {
+        if self.service.opening().is_some() {
+            self.leave_by_hand(reason.clone());
+        }
+        self.changes.push(SideEffect::Own(self.service.breaker.close_unused(self.now, reason)));
+    }
+
+    /// Applies the timers that only matter to a call.
+    pub fn asked(&mut self) {
+        self.half_open_if_over();
+        let HalfOpen { max_wait, after_max_wait, .. } = self.service.breaker.policy().half_open;
+        let awaited_since = self.service.opening().and_then(|opening| opening.own.awaited_since);
+        if after_max_wait == AfterMaxWait::Closed && awaited_since.is_some_and(|since| self.now >= since + max_wait) {
+            self.close_without_verdict(Reason::MaxWaitOver);
+        }
+    }
+
+    /// Leaves the opening because an operator or a timer closed the service. Peers are not told that it closed.
     pub fn leave_by_hand(&mut self, reason: Reason) {
         self.service.evidence.forget();
         self.cluster.peers.close_by_hand(self.now, &self.service.name);
@@ -146,13 +174,13 @@ impl Participant<'_> {
             self.service.evidence.opening = None;
             return;
         }
-        let (been, whole) = (opening.been(self.now), self.cluster.settings.recovery_timeout);
+        let (been, whole) = (opening.been(self.now), self.cluster.settings.opening_wait(self.service.breaker.policy()));
         let notice = self.service.breaker.join(self.now, opening.entering.reason(), been, whole);
         self.changes.push(SideEffect::Shared(notice));
     }
 
     /// Begins shared probing if the opening's Open has expired.
-    pub fn half_open_if_over(&mut self) {
+    fn half_open_if_over(&mut self) {
         let Some(change) = self.service.breaker.probe_together(self.now) else { return };
         let number = self.service.opening().map_or(0, Opening::number);
         self.changes.push(SideEffect::Step(ClusterNotice::HalfOpen { number }));
@@ -161,12 +189,19 @@ impl Participant<'_> {
         self.decide_by_probes();
     }
 
-    /// Claims the next probe for a call that is let through.
+    /// Grants a probe: on a turn that this host has kept, or else by claiming the next one.
     #[cold]
     pub fn grant_probe(&mut self) -> Grant {
         let Some(opening) = self.service.evidence.opening.as_mut() else { return Grant::Unenforced };
         self.cluster.probes = self.cluster.probes.wrapping_add(1);
         let serial = self.cluster.probes;
+        opening.own.granted_at = Some(self.now);
+        opening.own.awaited_since.get_or_insert(self.now);
+        if self.service.round.has_room(self.now) {
+            opening.probes.start_unclaimed(serial);
+            self.changes.push(SideEffect::Step(ClusterNotice::ExtraProbe { number: opening.number() }));
+            return Grant::Probe(serial);
+        }
         let probe = opening.probes.claim(self.now, serial);
         let notice = ClusterNotice::Probe { number: opening.number(), probe };
         self.changes.push(SideEffect::Step(notice));
@@ -174,48 +209,43 @@ impl Participant<'_> {
         Grant::Probe(serial)
     }
 
-    /// Records the outcome of a shared probe, and returns how it was counted. Its service is `levels_below` this one.
+    /// Records the outcome of a shared probe, and returns how it was counted.
     #[cold]
-    pub fn settle_probe(&mut self, serial: u32, judged: Classified, levels_below: usize) -> Disposition {
-        let judged = match judged {
-            Classified::Vanished(lineage) => Classified::Counts(Sample::lease_over(lineage)),
-            judged => judged,
+    pub fn settle_probe(&mut self, serial: u32, judged: Classified) -> Disposition {
+        let is_probing = self.service.opening().is_some();
+        let policy = self.service.breaker.policy();
+        let sample = match judged {
+            Classified::Counts(sample) => Some(sample),
+            Classified::Vanished(lineage) => Some(Sample::lease_over(lineage)),
+            Classified::Answered | Classified::Nowhere => None,
         };
-        let returned = self
-            .service
-            .evidence
-            .opening
-            .as_mut()
-            .and_then(|opening| Some((opening.probes.returned(serial)?, opening)));
+        // Any answer shows that the service is up, but its latency may not be typical.
+        let good = sample.map_or(judged == Classified::Answered, |sample| is_good_probe(policy, sample));
+        let returned = self.service.evidence.opening.as_mut().and_then(|opening| {
+            if good {
+                opening.probes.claim_if_unclaimed(self.now, serial);
+            }
+            Some((opening.probes.returned(serial)?, opening))
+        });
         let Some((probe, opening)) = returned else {
-            return if matches!(judged, Classified::Counts(_)) { Disposition::Dropped } else { Disposition::Nowhere };
-        };
-        let (fate, good, took) = match judged {
-            Classified::Counts(sample) if !sample.is_host_fault() => {
-                (Disposition::Probe(sample), !sample.is_failure(), sample.duration())
-            }
-            // Any answer shows that the service is up, but its latency may not be typical.
-            Classified::Answered => (Disposition::Answered, true, None),
-            Classified::Nowhere => {
-                opening.probes.hand_over(probe, levels_below);
-                return Disposition::Nowhere;
-            }
-            Classified::Counts(_) | Classified::Vanished(_) => return Disposition::Nowhere,
+            return if sample.is_some() { Disposition::Dropped } else { Disposition::Nowhere };
         };
         if good {
-            opening.probes.succeeded(probe, took);
-        } else if let Disposition::Probe(sample) = fate
-            && opening.blame.excuses(sample.lineage)
-        {
+            opening.probes.succeeded(probe, sample.and_then(Sample::duration));
+            if is_probing && self.cluster.settings.guards.own_probes {
+                self.service.round.keep_turn();
+            }
+        } else if sample.is_none_or(|sample| sample.is_host_fault() || opening.blame.excuses(sample.lineage)) {
             return Disposition::Nowhere;
         } else {
             opening.probes.failed(probe);
         }
+        opening.own.record(policy, good, sample);
         let notice = ClusterNotice::Probed { number: opening.number(), probe, good };
         self.changes.push(SideEffect::Step(notice));
         self.decide_by_probes();
         self.changes.push(SideEffect::Alert(Urgency::Opening));
-        fate
+        sample.map_or(Disposition::Answered, Disposition::Probe)
     }
 
     /// Merges a peer's probe results for this host's opening.
@@ -229,9 +259,11 @@ impl Participant<'_> {
         }
     }
 
-    /// Leaves the opening once enough probes of any hosts have succeeded, and this host's waits are over.
+    /// Leaves the opening once enough probes have succeeded, of all hosts or of this one, and its waits are over.
     fn decide_by_probes(&mut self) {
-        let needed = self.service.breaker.policy().half_open.verdict.in_a_row();
+        let (policy, may_leave_alone) = (self.service.breaker.policy(), self.cluster.settings.guards.own_probes);
+        let needed = policy.half_open.verdict.probes();
+        let own = self.service.opening().and_then(|opening| opening.own.passed(policy)).filter(|_| may_leave_alone);
         let reported = self.cluster.peers.of(&self.service.name).into_iter().flat_map(|known| known.peer_reports());
         let (may_degrade, must_wait) =
             (self.service.breaker.may_degrade(), self.service.breaker.retry_at(self.now).is_some());
@@ -240,13 +272,16 @@ impl Participant<'_> {
         let number = opening.number();
         let good = opening.probes.pool(stays.filter(|stay| stay.number == number).map(|stay| &stay.probes));
         let good = if may_degrade && good > 0 { good.max(opening.probes.history().successes()) } else { good };
-        if good < needed || must_wait {
+        if good < needed && own.is_none() || must_wait {
             return;
         }
         match self.service.breaker.state().refuses_until() {
             Some(until) if self.now < until => {}
             Some(_) => self.half_open_if_over(),
-            None => self.leave(Reason::ProbesSucceeded { probes: good }),
+            None => match own.filter(|_| good < needed) {
+                Some(probes) => self.leave_alone(Reason::ProbesSucceeded { probes }),
+                None => self.leave(Reason::ProbesSucceeded { probes: good }),
+            },
         }
     }
 

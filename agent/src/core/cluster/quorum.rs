@@ -50,6 +50,8 @@ pub struct Witness<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Criteria {
     pub threshold: Rate,
+    /// Whether the pooled rate can trip. Otherwise it takes a quorum of standing hosts.
+    pub trips_by_rate: bool,
     /// Fewest pooled calls for which a rate is defined.
     pub minimum: u64,
     /// The shortest span judged: an index into the spans.
@@ -70,7 +72,7 @@ pub fn judge(criteria: &Criteria, zone: Option<&str>, witnesses: &[Witness<'_>])
     // The shortfall to the minimum counts as successes.
     let failed_needed = criteria.failed_needed(pool.calls.max(criteria.minimum));
     let (failing, standing) = (callers.failing(index), callers.standing(index));
-    let by_rate = pool.failed >= failed_needed && failing.is_reached();
+    let by_rate = criteria.trips_by_rate && pool.failed >= failed_needed && failing.is_reached();
     let Quorum { hosts, needed } = if !by_rate && standing.is_reached() { standing } else { failing };
     // Standing hosts say nothing about the last moments, in which even a busy host may have had too few calls.
     let is_good = callers.first_hand_good(index) || !by_rate && callers.has_only_successes(index.max(RECENT));

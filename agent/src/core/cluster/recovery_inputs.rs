@@ -2,22 +2,25 @@
 //!
 //! Probes are a budget of the whole cluster. The next one goes to a real call on the host that is first in the order of
 //! probers, among those in the same opening whose callers want it; should that one not take it, twice as many hosts may every
-//! tenth of a second. An outlier probes nothing.
+//! tenth of a second. That favours busy hosts, so one that has had no probe for long takes one out of turn. An outlier
+//! probes nothing.
 
 use std::time::Duration;
 
 use super::Cluster;
 use super::outlier::{SEEN_IN, too_many};
 use super::peers::{CallingPeer, Cutoff};
-use super::quorum::QUORUM_MIN;
+use super::quorum::{QUORUM_MIN, quorum};
 use crate::core::breaker::RampInputs;
 use crate::core::breaker::state::StateKind;
 use crate::core::calls::spans::{SPANS, aged};
 use crate::core::digest::{FailureDigest, Flags};
+use crate::core::judgement::Scope;
 use crate::core::name::ServiceName;
 use crate::core::policy::Recovery;
 use crate::core::recovery::ramp::{Delays, PeerRamp, SPAN};
 use crate::core::services::opening::Opening;
+use crate::core::services::own_probes::own_probe_interval;
 use crate::core::services::{Elsewhere, Service};
 use crate::core::time::MonoTime;
 
@@ -38,8 +41,10 @@ impl Cluster {
         // If Open has expired with no acquire since, HalfOpen would begin with this call.
         let is_open = service.breaker.state().refuses_until().is_some();
         let due = if is_open { now } else { opening.probes.due(service.breaker.since()) };
-        if now < due {
-            return Err(Some(due));
+        let own_turn = self.own_turn(now, service, opening);
+        let earliest = |at: MonoTime| own_turn.map_or(at, |own| own.min(at));
+        if now < earliest(due) {
+            return Err(Some(earliest(due)));
         }
         let (order, probe) = (opening.order, opening.probes.next());
         let mine = (order.rank(probe, &self.settings.me), &self.settings.me);
@@ -48,38 +53,55 @@ impl Cluster {
             let before = || (order.rank(probe, caller.host), caller.host) < mine;
             !caller.is_outlier() && self.may_probe(*caller, opening) && before()
         });
-        let at = due + opening.probes.wait_of(ahead.count());
+        let at = earliest(due + opening.probes.wait_of(ahead.count()));
         if now < at { Err(Some(at)) } else { Ok(()) }
     }
 
-    /// Whether the service has asked this host or two of its peers to wait; if so, until when, if known. One peer may
-    /// have a rate limit of its own.
-    pub(crate) fn retry_turn(&self, now: MonoTime, service: &Service) -> Result<(), Option<MonoTime>> {
-        if let Some(at) = service.breaker.retry_at(now) {
-            return Err(Some(at));
-        }
+    /// When this host may probe out of turn. The first time differs between hosts, because they enter together.
+    fn own_turn(&self, now: MonoTime, service: &Service, opening: &Opening) -> Option<MonoTime> {
+        let interval = own_probe_interval(self.fit_callers(now, &service.name).count() + 1);
+        let first = || {
+            let per_mille = 750 + (opening.order.rank(0, &self.settings.me) % 250) as u32;
+            let wait = self.settings.opening_wait(service.breaker.policy());
+            now.before(opening.been(now)) + wait + interval * per_mille / 1_000
+        };
+        self.settings.guards.own_probes.then(|| opening.own.granted_at.map_or_else(first, |at| at + interval))
+    }
+
+    /// Whether the service has asked a quorum of callers to wait. Fewer may have rate limits of their own. Even a quorum
+    /// may, so it binds this host for no longer than one wait can last.
+    pub(crate) fn waits_with_peers(&self, now: MonoTime, service: &Service, opening: &Opening) -> bool {
         let policy = service.breaker.policy();
-        let digests = self.peer_digests(now, &service.name);
-        let waiting = digests.filter(|(digest, age)| digest.flags.waiting && *age < policy.recovery_timeout);
-        if policy.recovery == Recovery::Adaptive && waiting.take(QUORUM_MIN).count() == QUORUM_MIN {
-            Err(None)
-        } else {
-            Ok(())
+        let unprobed_for = opening.own.granted_at.map_or(opening.been(now), |at| now.since(at));
+        if policy.recovery == Recovery::Fixed || unprobed_for >= policy.recovery_timeout * 11 / 10 {
+            return false;
         }
+        // Each pair counts the waiting peers and all callers, this host included.
+        let (mut zone, mut all) = ((0, 1), (0, 1));
+        for caller in self.fit_callers(now, &service.name) {
+            let waits =
+                caller.latest.is_some_and(|(latest, age)| latest.digest.flags.waiting && age < policy.recovery_timeout);
+            all = (all.0 + usize::from(waits), all.1 + 1);
+            if caller.status.zone == self.settings.zone {
+                zone = (zone.0 + usize::from(waits), zone.1 + 1);
+            }
+        }
+        let (waiting, callers) = if Scope::of(zone.1, all.1) == Scope::Zone { zone } else { all };
+        waiting >= quorum(callers)
     }
 
     /// Whether a peer may take the next probe. It must have demand, and be in this opening or failing and about to
     /// enter it.
     fn may_probe(&self, caller: CallingPeer<'_>, opening: &Opening) -> bool {
         let Some((latest, _)) = caller.latest.filter(|_| !caller.is_overridden()) else { return false };
-        let Flags { wanted, advisory, .. } = latest.digest.flags;
+        let Flags { wanted, advisory, waiting, .. } = latest.digest.flags;
         let number = opening.number();
         let is_there = match &latest.digest.stay {
             Some(stay) if stay.is_in() => stay.number == number,
             Some(stay) if stay.number >= number => false,
             Some(_) | None => caller.fails(Cutoff::NONE),
         };
-        wanted && !advisory && is_there
+        wanted && !advisory && !waiting && is_there
     }
 
     /// How a service fares on the peers that call it. Peers without recent calls say nothing, or idle hosts would keep

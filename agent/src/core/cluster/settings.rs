@@ -6,6 +6,8 @@ use std::time::Duration;
 use super::peers::PeerTimeouts;
 use crate::core::guards::Guards;
 use crate::core::name::HostId;
+use crate::core::policy::Authority;
+use crate::core::policy::Policy;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterSettings {
@@ -27,28 +29,19 @@ pub struct ClusterSettings {
 }
 
 impl ClusterSettings {
+    /// What peer reports may do to a service with this policy.
+    pub fn authority_over(&self, policy: &Policy) -> Authority {
+        policy.authority.unwrap_or(self.authority)
+    }
+
+    /// How long an opening of a service with this policy is Open.
+    pub fn opening_wait(&self, policy: &Policy) -> Duration {
+        policy.opening_wait.unwrap_or(self.recovery_timeout)
+    }
+
     /// Returns the settings of an agent without peers.
     pub fn alone() -> Self {
         let reach = PeerTimeouts::of_gossip_every(Duration::ZERO);
         Self { reach, is_alone: true, ..Self::default() }
-    }
-}
-
-/// What peer reports may do on this host.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Authority {
-    /// Open services.
-    #[default]
-    Authoritative,
-    /// Make the own breaker trip sooner.
-    Accelerate,
-    /// Nothing: this host sends and displays evidence, but never joins an opening.
-    Advisory,
-}
-
-impl Authority {
-    /// Whether overrides from other hosts take effect on this one.
-    pub fn follows_overrides(self) -> bool {
-        self == Self::Authoritative
     }
 }

@@ -122,6 +122,11 @@ impl Cause {
         matches!(self.0, Meaning::Timeout | Meaning::TimeoutOf(_) | Meaning::ConnectTimeout)
     }
 
+    /// Whether it is a status, a connection error or a timeout, and not a name of the application's own.
+    pub fn is_known(self) -> bool {
+        !matches!(self.0, Meaning::Other(_))
+    }
+
     /// Whether the service answered: the cause is neither a connection error nor a timeout.
     pub fn is_answer(self) -> bool {
         !self.is_timeout() && !matches!(self.0, Meaning::Connection | Meaning::Refused | Meaning::BrokeOff(_))

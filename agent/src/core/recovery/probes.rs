@@ -25,12 +25,12 @@ pub struct ProbeBudget {
     good: BTreeSet<u32>,
     /// Own probes in flight, by serial number.
     out: BTreeMap<u32, u32>,
+    /// Those of them that have claimed no number, and share the highest one at their start.
+    unclaimed: BTreeSet<u32>,
     /// Successes of all hosts since the last failure.
     pooled: u64,
     /// The probes up to the last failure, as far as this host has heard of them.
     earlier: ProbeHistory,
-    /// A probe that was returned unused, and how many levels below this service it was granted.
-    unused: Option<(u32, usize)>,
 }
 
 /// What a host knows of the probes of an opening.
@@ -79,20 +79,23 @@ impl ProbeBudget {
         self.known.highest
     }
 
+    /// Starts a probe without a claim, so that it delays no other host.
+    pub fn start_unclaimed(&mut self, serial: u32) {
+        self.out.insert(serial, self.known.highest);
+        self.unclaimed.insert(serial);
+    }
+
+    /// Claims a number for a successful probe that has none, because successes are counted by their numbers.
+    pub fn claim_if_unclaimed(&mut self, now: MonoTime, serial: u32) {
+        if self.unclaimed.contains(&serial) {
+            self.claim(now, serial);
+        }
+    }
+
     /// Ends a probe. Returns its number, or `None` if it belongs to another opening.
     pub fn returned(&mut self, serial: u32) -> Option<u32> {
+        self.unclaimed.remove(&serial);
         self.out.remove(&serial)
-    }
-
-    /// Keeps the turn of a probe that was returned unused, for a call to a deeper level. That is how a guard of an
-    /// instance takes over the probe from an enclosing guard of its parent. The turn ends with the next claim.
-    pub fn hand_over(&mut self, probe: u32, levels_below: usize) {
-        self.unused = Some((probe, levels_below));
-    }
-
-    /// Whether a call to a service `levels_below` this one may take the turn of an unused probe.
-    pub fn is_handed_over_to(&self, levels_below: usize) -> bool {
-        self.unused.is_some_and(|(probe, granted_below)| probe == self.known.highest && levels_below > granted_below)
     }
 
     /// The latency of the fastest known successful probe.

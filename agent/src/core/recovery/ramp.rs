@@ -23,6 +23,7 @@
 
 mod baseline;
 mod delays;
+mod late_returns;
 mod level;
 mod outstanding;
 mod refusals;
@@ -67,6 +68,8 @@ pub struct Ramp {
     credit: u32,
     out: Outstanding,
     refusals: Refusals,
+    /// When the limit last rejected a call, or a share below 100 % last ended.
+    limited_at: Option<MonoTime>,
     baseline: RampBaseline,
     /// The delays and failures of recently completed calls.
     recent: Trailing<Delays, BUCKETS>,
@@ -76,7 +79,7 @@ pub struct Ramp {
     is_failing: bool,
     /// Whether the latest local failure was a throttled call.
     is_throttled: bool,
-    /// Whether an ignored answer has arrived since the last decision.
+    /// Whether a call has ended with an ignored answer or without a verdict since the last decision.
     is_answered: bool,
 }
 
@@ -104,6 +107,7 @@ impl Ramp {
             credit: start.credit % Rate::ALL.ppm(),
             out: Outstanding::default(),
             refusals: Refusals::default(),
+            limited_at: None,
             baseline: RampBaseline::of(&start),
             recent: Trailing::default(),
             successes: 0,
@@ -120,8 +124,17 @@ impl Ramp {
         self.credit = self.credit.min(Rate::ALL.ppm()) + part.ppm();
         match self.admits(demand) {
             Err(Reason::Ramping { .. }) => {}
-            admitted => self.refusals.record(now, admitted.is_err()),
+            Err(_) => {
+                self.refusals.record(now, true);
+                self.limited_at = Some(now);
+            }
+            Ok(()) => self.refusals.record(now, false),
         }
+    }
+
+    /// Whether calls may have been rejected since `then`.
+    pub fn has_limited_since(&self, then: MonoTime) -> bool {
+        self.share() < Rate::ALL || self.limited_at >= Some(then)
     }
 
     /// Checks whether a call is admitted, given the local `demand` in calls per 1,000 s. Changes nothing.
@@ -160,6 +173,7 @@ impl Ramp {
     /// Records the end of a call. Returns whether it belonged to this ramp.
     pub fn ended(&mut self, now: MonoTime, number: u64, met: CallEnd) -> bool {
         let Some(call) = self.out.end(number, met) else { return false };
+        self.out.late_returns.record_end();
         let (delay, took) = (call.delay(now, self.baseline.time()), now.since(call.at));
         let has_failed = matches!(met, CallEnd::Failure | CallEnd::Throttled);
         if has_failed {
@@ -175,8 +189,19 @@ impl Ramp {
         }
         newest.failed = newest.failed.saturating_add(u32::from(has_failed));
         self.successes = if has_failed { 0 } else { self.successes.saturating_add(u32::from(met == CallEnd::Success)) };
-        self.is_answered |= met == CallEnd::Answer;
+        self.is_answered |= met == CallEnd::Answer || met == CallEnd::Nothing && delay < DELAY_NONE;
         true
+    }
+
+    /// Records a permit that was returned unused. If it was mistaken for a delayed call, the climb resumes.
+    pub fn returned(&mut self, now: MonoTime, number: u64) {
+        let Some(call) = self.out.end(number, CallEnd::Nothing) else { return };
+        self.is_answered = true;
+        if call.delay(now, self.baseline.time()) >= DELAY_NONE {
+            let was_counted = self.out.late_returns.grace(now).is_zero();
+            self.out.late_returns.record_return(now, now.since(call.at));
+            self.is_climbing |= was_counted && !self.out.late_returns.grace(now).is_zero();
+        }
     }
 
     /// Returns the tolerable latency of a call with this timeout.
@@ -223,7 +248,10 @@ impl Ramp {
         let fresh = last_contact.iter().filter(|peer| peer.age < SPAN);
         let all = fresh.fold(own, |all, peer| all + peer.seen.at_most(OF_ONE_PEER));
         let is_unlimited = self.level == self.start.highest();
-        if self.is_climbing && if is_unlimited { all.is_a_queue() } else { all.ends_a_climb() } {
+        let is_delayed = if is_unlimited { all.is_a_queue() } else { all.ends_a_climb() };
+        // Half of the calls may be slow outer guards, so the fastest third must be delayed too.
+        let is_delayed = is_delayed && (self.out.late_returns.grace(now).is_zero() || all.delay() >= DELAY_NONE);
+        if self.is_climbing && is_delayed {
             (self.is_climbing, self.calm) = (false, 0);
             let back = self.start.lower(self.level, self.before.changed_by(BACK));
             if back < self.level {
@@ -331,6 +359,9 @@ impl Ramp {
     /// Begins a stage. Returns the step if the share has changed.
     fn go_to(&mut self, now: MonoTime, level: Level, why: StepCause) -> Option<RampStep> {
         let (before, share) = (self.share(), level.share());
+        if before < Rate::ALL {
+            self.limited_at = Some(now);
+        }
         self.before = self.level.min(level);
         self.level = level;
         self.full_since = (share >= NEARLY_ALL).then(|| self.full_since.unwrap_or(now));

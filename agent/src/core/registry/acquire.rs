@@ -57,7 +57,7 @@ impl Registry {
                 let is_picked = is_picked && path.enforced_share(&self.services, level) != Some(Rate::percent(0));
                 self.services.at_mut(*slot).breaker.asked(context.now, is_picked);
                 self.earn_probe(context, *slot, 1);
-                self.take_part(context, *slot, |part| part.half_open_if_over());
+                self.take_part(context, *slot, |part| part.asked());
             }
         }
     }
@@ -80,7 +80,8 @@ impl Registry {
     ) -> Result<[Admission; SEGMENTS_MAX], Rejected> {
         let mut how = [Admission::Allowed; SEGMENTS_MAX];
         for (level, slot) in path.slots().iter().enumerate().rev() {
-            if let Err(refusal) = self.admission(*slot, context.now, context.caller, level, has_room) {
+            if let Err(refusal) = self.admission(*slot, context.now, context.caller, has_room) {
+                self.services.at_mut(*slot).round.note_limited();
                 if let Some(by) = path.enforced_by(&self.services, level) {
                     let breaker = &mut self.services.at_mut(by).breaker;
                     // A client that picked the call has already applied the enforced share.
@@ -107,7 +108,7 @@ impl Registry {
         let has_room = self.permits.has_room(self.permits_max);
         let (path, mut how) = (self.services.path(slot), Admission::Allowed);
         for (level, slot) in path.slots().iter().enumerate().rev() {
-            let Err(refusal) = self.admission(*slot, now, caller, level, has_room) else { continue };
+            let Err(refusal) = self.admission(*slot, now, caller, has_room) else { continue };
             if path.enforced_by(&self.services, level).is_some_and(|by| self.services.at(by).breaker.would_enforce()) {
                 return Ok(Err(Rejected { service: self.services.name_at(*slot).clone(), refusal }));
             }
@@ -133,7 +134,7 @@ impl Registry {
             self.services.at_mut(*slot).is_located = true;
             self.publish_probe_wait(context, *slot);
         }
-        let timeout = self.services.at(slot).breaker.policy().timeout;
+        let timeout = self.services.at(slot).call_timeout();
         Ok(Some(Located { slot, timeout, slow }))
     }
 
@@ -147,8 +148,11 @@ impl Registry {
             service.last_asked = Some(context.now);
             if service.state() != StateKind::Closed {
                 service.breaker.demand.asked(context.now, granted.saturating_add(rejected).min(WANTED_MAX));
+                if rejected > 0 && service.state() == StateKind::HalfOpen && service.probe_wait.is_none() {
+                    service.round.note_missed_turn();
+                }
                 self.earn_probe(context, *slot, granted.saturating_add(rejected));
-                self.take_part(context, *slot, |part| part.half_open_if_over());
+                self.take_part(context, *slot, |part| part.asked());
             }
         }
         let totals = &mut self.services.at_mut(slot).totals;
@@ -159,33 +163,31 @@ impl Registry {
     }
 
     /// Checks the breaker and, in an opening, the probe order. When permits run out, only states that need none admit a
-    /// call. The called service is `levels_below` this one.
-    pub(super) fn admission(
-        &self,
-        slot: SlotId,
-        now: MonoTime,
-        caller: Caller,
-        levels_below: usize,
-        has_room: bool,
-    ) -> Result<(), Refusal> {
+    /// call.
+    pub(super) fn admission(&self, slot: SlotId, now: MonoTime, caller: Caller, has_room: bool) -> Result<(), Refusal> {
         let service = self.services.at(slot);
         if service.exempts(caller) {
             return Ok(());
         }
-        service.breaker.admission(now)?;
+        match service.breaker.admission(now) {
+            Err(Refusal { reason: Reason::ProbesOut { .. }, .. }) if service.round.has_room(now) => {}
+            admission => admission?,
+        }
         let refused = |reason, until: Option<MonoTime>| {
             Err(Refusal { state: service.state(), reason, retry_after: until.map(|until| until.since(now)) })
         };
-        if service.opening().is_some()
-            && let Err(at) = self.cluster.retry_turn(now, service)
-        {
-            return refused(Reason::RetryAfter, at);
-        }
-        if let Some(opening) = service.opening()
-            && !opening.probes.is_handed_over_to(levels_below)
-            && let Err(at) = self.cluster.probe_turn(now, service, opening)
-        {
-            return refused(Reason::NotOurProbe { number: opening.number() }, at);
+        if let Some(opening) = service.opening() {
+            if let Some(at) = service.breaker.retry_at(now) {
+                return refused(Reason::RetryAfter, Some(at));
+            }
+            if !service.round.has_room(now) {
+                if self.cluster.waits_with_peers(now, service, opening) {
+                    return refused(Reason::RetryAfter, None);
+                }
+                if let Err(at) = self.cluster.probe_turn(now, service, opening) {
+                    return refused(Reason::NotOurProbe { number: opening.number() }, at);
+                }
+            }
         }
         let lacks_permit = !has_room && matches!(service.state(), StateKind::Open | StateKind::HalfOpen);
         if lacks_permit { refused(Reason::PermitsOut, None) } else { Ok(()) }
@@ -198,8 +200,8 @@ impl Registry {
         how: [Admission; SEGMENTS_MAX],
         ask: Ask<'_>,
     ) -> Granted {
-        let policy = self.services.at(path.slots()[0]).breaker.policy();
-        let timeout = ask.timeout.or(policy.timeout);
+        let called = self.services.at(path.slots()[0]);
+        let (policy, timeout) = (called.breaker.policy(), ask.timeout.or(called.call_timeout()));
         // A lease is never shorter than the call's timeout.
         let lease = policy.half_open.permit_lease.max(timeout.unwrap_or(Duration::ZERO));
         let known_for = if ask.holder.is_connected() { Duration::MAX } else { lease };
@@ -243,6 +245,9 @@ impl Registry {
             is_probe,
             is_unenforced: refused,
         });
+        if is_probe {
+            self.begin_probe(context.now, permit, path, &grants);
+        }
         let how = if refused { Admission::WouldRefuse } else { Admission::Allowed };
         Granted {
             permit,
@@ -251,6 +256,7 @@ impl Registry {
             timeout,
             slow: path.slow(&self.services, timeout),
             may_retry: path.may_retry(&self.services, context.now, context.caller),
+            is_shadowed: self.services.at(slot).is_shadowed(),
         }
     }
 }

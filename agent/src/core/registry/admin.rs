@@ -86,10 +86,14 @@ impl Registry {
             }
             let service = self.services.at_mut(slot);
             let resolved = context.policies.resolve_policy(&service.name);
+            let enforced = service.breaker.policy().enforce;
             service.is_admitted = resolved.is_admitted;
             service.users.apply_policy(&resolved.policy);
             begun_anew += usize::from(service.breaker.apply_policy(&resolved.policy));
-            // Its deadline and outlook may have changed.
+            // Its deadline and outlook may have changed, and so may the effect of `enforce` on its descendants.
+            if enforced != resolved.policy.enforce {
+                self.effects.decided.push(slot);
+            }
             self.propagate(context, slot, None);
         }
         begun_anew

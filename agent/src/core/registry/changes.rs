@@ -8,6 +8,7 @@ use crate::core::breaker::notice::Notice;
 use crate::core::breaker::state::StateKind;
 use crate::core::cluster::{Participant, SideEffect};
 use crate::core::digest::Urgency;
+use crate::core::recovery::probe_round::ProbeRound;
 use crate::core::services::SlotId;
 use crate::core::services::users::Caller;
 use crate::core::services::{Context, Elsewhere, OpenEnds, ProbeWait};
@@ -39,6 +40,9 @@ impl Registry {
             }
         }
         if let Some(notice) = notice {
+            if matches!(notice, Notice::Changed(_)) {
+                self.services.at_mut(slot).round = ProbeRound::default();
+            }
             self.cluster.unwell.insert(slot);
             self.services.touch(slot);
             self.effects.notices.push((self.services.at(slot).name.clone(), notice));
@@ -83,7 +87,10 @@ impl Registry {
     /// here, so a wait that ends for an unforeseen reason is corrected by the next call.
     #[inline]
     pub(super) fn publish_probe_wait(&mut self, context: &mut Context<'_>, slot: SlotId) {
-        if self.services.at(slot).probe_wait != self.probe_wait(context.now, slot) {
+        let service = self.services.at(slot);
+        let level = || service.page_level(context.now, service.breaker.policy().enforce);
+        let is_outdated = service.state() == StateKind::HalfOpen && service.decided != Some(level());
+        if is_outdated || service.probe_wait != self.probe_wait(context.now, slot) {
             self.propagate(context, slot, None);
         }
     }
@@ -94,7 +101,7 @@ impl Registry {
         if !service.is_located || service.state() != StateKind::HalfOpen {
             return None;
         }
-        let refusal = self.admission(slot, now, Caller::Nobody, 0, true).err()?;
+        let refusal = self.admission(slot, now, Caller::Nobody, true).err()?;
         Some(ProbeWait { until: refusal.retry_after.map(|wait| now + wait) })
     }
 

@@ -64,7 +64,7 @@ impl Registry {
 
     /// Has the cluster judge a service, and follows its decision.
     pub(super) fn consider(&mut self, context: &mut Context<'_>, slot: SlotId) {
-        if let Some(decision) = self.cluster.judge(context.now, &self.services, slot) {
+        if let Some(decision) = self.cluster.judge(context.now, &mut self.services, slot) {
             self.take_part(context, slot, |part| part.follow(decision));
         }
     }

@@ -29,7 +29,7 @@ enum CallResult<'a> {
     Reported(&'a Call),
     /// The lease expired and the caller is gone.
     Vanished,
-    /// A lower level withholds the outcome, because it has just opened or did not count it.
+    /// The outcome does not count: it may be a rejection, or a lower level has just opened or did not count it.
     Withheld,
 }
 
@@ -38,19 +38,31 @@ impl Registry {
     pub fn report(
         &mut self,
         context: &mut Context<'_>,
-        permit: PermitId,
+        id: PermitId,
         call: &Call,
     ) -> Result<ReportFate, UnknownPermit> {
         self.advance(context);
-        let permit = self.permits.take_valid(permit, context.now).ok_or(UnknownPermit)?;
+        let permit = self.permits.take_valid(id, context.now).ok_or(UnknownPermit)?;
         // Root may report for others.
         if let Holder::User(uid) = permit.holder {
             context.caller = Caller::User(uid);
         }
         let path = self.services.path(permit.service);
+        // An abandoned call may count as cancelled too, but it did wait for the service.
+        let is_returned = call.outcome == Outcome::Cancelled;
         let call = path.interpret(&self.services, context.now, call, context.now.since(permit.since));
         self.note_end(context, path, &call, 1);
-        Ok(self.settle_permit(context, &permit, CallResult::Reported(&call)))
+        let is_closed = path.slots().iter().all(|slot| self.services.at(*slot).state() == StateKind::Closed);
+        let is_excused = !is_closed && self.end_probe(context.now, id, &permit, &call);
+        if is_excused || is_returned && !is_closed {
+            self.return_to_ramps(context.now, &permit);
+        }
+        let result = if is_excused { CallResult::Withheld } else { CallResult::Reported(&call) };
+        let fate = self.settle_permit(context, &permit, result);
+        if permit.is_probe {
+            path.slots().iter().for_each(|slot| self.close_if_unrefuted(context, *slot));
+        }
+        Ok(fate)
     }
 
     /// Records `calls` identical, consecutive calls made without permits. Returns how many were counted (the rest were
@@ -131,6 +143,9 @@ impl Registry {
     /// The lease of a probe is over. A caller that is still connected keeps its permit, and another probe may go.
     pub(super) fn end_lease(&mut self, context: &mut Context<'_>, id: PermitId) {
         let Some(mut permit) = self.permits.peek(id).copied() else { return };
+        for slot in self.services.path(permit.service).slots() {
+            self.services.at_mut(*slot).round.failed(id.as_u64());
+        }
         match permit.holder {
             Holder::Connection(_) => {
                 for (grant, slot) in permit.grants.iter_mut().zip(self.services.path(permit.service).slots()) {
@@ -172,6 +187,7 @@ impl Registry {
         for slot in path.slots() {
             let service = self.services.at_mut(*slot);
             service.answer_times.note_order(context.now, call.outcome, calls);
+            service.opaque.record(context.now, call);
             service.breaker.note_retry_after(context.now, call, context.rng);
             if call.retry_after.is_some() && service.opening().is_some() {
                 self.propagate(context, *slot, None);
@@ -234,7 +250,7 @@ impl Registry {
         let judged = ended.judged(self.services.at(slot).breaker.policy(), path.lineage(&self.services, level));
         let grant = ended.permit.map(|permit| permit.grants[level]);
         if let Some(Grant::Probe(serial)) = grant {
-            let fate = self.take_part(context, slot, |part| part.settle_probe(serial, judged, level));
+            let fate = self.take_part(context, slot, |part| part.settle_probe(serial, judged));
             let service = self.services.at_mut(slot);
             if let (Disposition::Probe(sample), Some(_)) = (fate, service.opening()) {
                 service.evidence.record_unjudged(context.now, sample, 1);

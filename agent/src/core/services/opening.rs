@@ -2,7 +2,7 @@
 //!
 //! Evidence can start an opening; only time, then probes, end it. The breaker is Open until its time is over, and
 //! HalfOpen until enough probes of the whole cluster have succeeded; then it ramps. The closed stay is reported for a
-//! while, because others may still need its probes. A failed probe holds all hosts back, and starts no new number.
+//! while, because others may still need its probes. A failed probe starts no new number.
 //!
 //! Open ends on all hosts together: one that comes later waits only for the rest.
 //!
@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use super::own_probes::OwnProbes;
 use crate::core::breaker::Breaker;
 use crate::core::breaker::notice::WayIn;
 use crate::core::breaker::state::Blame;
@@ -25,6 +26,7 @@ pub struct Opening {
     pub entering: OpeningEntry,
     pub order: ProbeOrder,
     pub probes: ProbeBudget,
+    pub own: OwnProbes,
     /// The child whose failed probes are excused on this host.
     pub blame: Blame,
     /// When the first host entered it.
@@ -65,7 +67,15 @@ pub struct OpeningView {
 impl Opening {
     pub fn enter(now: MonoTime, entering: OpeningEntry, order: ProbeOrder) -> Self {
         let began = now.before(entering.been);
-        Self { entering, order, probes: ProbeBudget::default(), blame: Blame::default(), began, closed: None }
+        Self {
+            entering,
+            order,
+            probes: ProbeBudget::default(),
+            own: OwnProbes::default(),
+            blame: Blame::default(),
+            began,
+            closed: None,
+        }
     }
 
     /// The time since the first host entered it.

@@ -23,6 +23,10 @@ pub struct OwnEvidence {
     pub standing: bool,
     /// Its stay in an opening, if it is in one or has lately left one.
     pub opening: Option<Box<Opening>>,
+    /// Whether this host's last probe in the opening that it has left succeeded.
+    pub left_after_success: bool,
+    /// Since when the pooled calls have met the trip condition, for policies with `sustained`.
+    pub tripping_since: Option<MonoTime>,
     /// When the last failure alert was sent.
     pub alerted: Option<MonoTime>,
     /// When the last ramp report was sent.
@@ -71,6 +75,8 @@ impl OwnEvidence {
         self.spans = OwnSpans::default();
         self.unjudged = None;
         self.row = 0;
+        self.left_after_success = false;
+        self.tripping_since = None;
         self.standing = false;
     }
 

@@ -72,26 +72,28 @@ impl Path {
         })
     }
 
-    /// Returns a rejection if a level has reached `max_concurrent`. `enforce` does not apply, because this limit
-    /// protects the application, not the service. An override that lets all calls through lifts it.
+    /// Returns a rejection if a level has reached `max_concurrent`. A partial `enforce` does not apply, because this
+    /// limit protects the application, not the service. Shadow mode lifts it, as does an override that allows all calls.
     pub fn saturation(self, services: &Services) -> Option<Rejected> {
         self.slots().iter().enumerate().rev().find_map(|(level, slot)| {
             let service = services.at(*slot);
             let reason = Reason::Saturated { most: service.saturated()? };
-            let is_free = self.slots()[..=level].iter().any(|below| services.at(*below).never_refuses());
+            let mut up_to_here = self.slots()[..=level].iter().map(|below| services.at(*below));
+            let is_free = up_to_here.any(|below| below.never_refuses() || below.is_shadowed());
             let refusal = Refusal { state: service.state(), reason, retry_after: None };
             (!is_free).then(|| Rejected { service: service.name.clone(), refusal })
         })
     }
 
-    /// Whether a call may be retried. Every level must admit all calls; otherwise there is no capacity for a second
-    /// attempt.
+    /// Whether a call may be retried. Every enforced level must admit all calls; otherwise there is no capacity for a
+    /// second attempt.
     pub fn may_retry(self, services: &Services, now: MonoTime, caller: Caller) -> bool {
-        let has_room = |slot: &SlotId| {
+        self.slots().iter().enumerate().all(|(level, slot)| {
             let service = services.at(*slot);
-            service.exempts(caller) || service.allows_retries(now)
-        };
-        self.slots().iter().all(has_room)
+            service.exempts(caller)
+                || service.allows_retries(now)
+                || self.enforced_share(services, level).unwrap_or_default() == Rate::percent(0)
+        })
     }
 
     /// Notes for each level whether its parent's other children are healthy. Its own calls left the parent's window when
@@ -145,7 +147,18 @@ impl Path {
         {
             return Cow::Owned(Call { outcome: Outcome::Cancelled, ..call.clone() });
         }
+        let waited = call.duration.unwrap_or(out);
+        if call.outcome == Outcome::Abandoned && self.is_hung_probe(services, now, waited) {
+            return Cow::Owned(Call { outcome: Outcome::Timeout, duration: Some(waited), ..call.clone() });
+        }
         called.interpret(now, call, out)
+    }
+
+    #[cold]
+    fn is_hung_probe(self, services: &Services, now: MonoTime, waited: Duration) -> bool {
+        let mut levels = self.slots().iter().map(|slot| services.at(*slot));
+        levels.any(|level| level.state() == StateKind::HalfOpen && level.breaker.away_since() <= now.before(waited))
+            && services.at(self.slots[0]).answer_times.is_hung_probe(now, waited)
     }
 
     /// Counts an issued permit on every level.

@@ -23,6 +23,8 @@ use crate::core::latency::Latency;
 use crate::core::name::ServiceName;
 use crate::core::outcome::{Call, Outcome};
 use crate::core::policy::{DEFAULT_ERROR_RATE, Rate, ResolvedPolicy};
+use crate::core::recovery::opaque_failures::OpaqueFailures;
+use crate::core::recovery::probe_round::ProbeRound;
 use crate::core::time::MonoTime;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +43,9 @@ pub struct Service {
     pub children: u32,
     pub users: Users,
     pub answer_times: AnswerTimes,
+    /// Empty unless it is half-open.
+    pub round: ProbeRound,
+    pub opaque: OpaqueFailures,
     /// The recent latency of direct calls.
     pub latency: Latency,
     /// Outstanding permits for direct calls.
@@ -130,6 +135,8 @@ impl Service {
             children: 0,
             users: Users::default(),
             answer_times: AnswerTimes::default(),
+            round: ProbeRound::default(),
+            opaque: OpaqueFailures::default(),
             latency: Latency::default(),
             in_flight: 0,
             in_flight_total: 0,
@@ -196,6 +203,16 @@ impl Service {
         matches!(self.state(), StateKind::Disabled | StateKind::MetricsOnly)
     }
 
+    /// Whether its policy is shadow mode, which changes no call.
+    pub fn is_shadowed(&self) -> bool {
+        self.breaker.policy().enforce == Rate::percent(0)
+    }
+
+    /// The timeout that clients apply to its calls.
+    pub fn call_timeout(&self) -> Option<Duration> {
+        self.breaker.policy().timeout.filter(|_| !self.is_shadowed())
+    }
+
     /// Whether it has capacity for second attempts, and they are likely to succeed.
     pub fn allows_retries(&self, now: MonoTime) -> bool {
         let allows_all = match self.breaker.state() {
@@ -230,7 +247,8 @@ impl Service {
         // Under partial enforcement, the share on the page is all that refuses calls.
         let permit = permit.map(|purpose| if enforce == Rate::ALL { purpose } else { PermitPurpose::Tracking });
         // Only the agent knows how many calls the host has in flight.
-        let cap = if self.never_refuses() { PermitPurpose::Tracking } else { PermitPurpose::Limit };
+        let is_lifted = self.never_refuses() || enforce == Rate::percent(0);
+        let cap = if is_lifted { PermitPurpose::Tracking } else { PermitPurpose::Limit };
         let permit = permit.max(self.breaker.policy().max_concurrent.map(|_| cap));
         let until = until.filter(|until| *until > now);
         Level {
@@ -248,6 +266,9 @@ impl Service {
         let level = self.level(now, enforce);
         match self.probe_wait.filter(|_| !self.goes_on_for_some()) {
             Some(ProbeWait { until }) => Level { share: enforce.rest(), until, ..level },
+            None if level.purpose == PermitPurpose::Probe && self.round.must_all_ask() => {
+                Level { purpose: PermitPurpose::Limit, ..level }
+            }
             None => level,
         }
     }
@@ -312,6 +333,9 @@ impl Service {
 
     /// Fires the local breaker's due timer, outside a ramp.
     pub fn expire(&mut self, now: MonoTime, rng: &mut dyn Rng) -> Option<Notice> {
+        if self.round.inconclusive_since(now).is_some() {
+            self.breaker.suspend_max_wait(now);
+        }
         let Some(due) = self.breaker.half_open_due() else { return self.breaker.expire(now, rng) };
         (due <= now && self.is_wanted(now)).then(|| self.breaker.half_open(now)).flatten()
     }
@@ -378,6 +402,10 @@ impl Service {
     }
 
     fn is_too_long(&self, now: MonoTime, took: Option<Duration>) -> bool {
+        // In shadow mode, no client applies the timeout.
+        if self.is_shadowed() && self.breaker.policy().timeout.is_some_and(|timeout| took > Some(timeout)) {
+            return true;
+        }
         let Some((limit, took)) = self.breaker.policy().latency_critical.zip(took) else { return false };
         took > limit.at_most && {
             let mut lately = Durations::default();

@@ -256,8 +256,8 @@ pub(crate) fn recovery(now: MonoTime, view: &Service) -> Option<Recovery> {
     }
     match view.breaker.state() {
         State::Together { open_until: None } => {
-            let good = view.opening().map_or(0, |opening| opening.probes.good());
-            Some(Recovery::Probing { good, needed: verdict.in_a_row() })
+            let good = view.opening().map_or(0, |opening| opening.probes.good().max(opening.own.successes));
+            Some(Recovery::Probing { good, needed: verdict.probes() })
         }
         State::Open { until } | State::Together { open_until: Some(until) } => {
             Some(Recovery::Waiting { ms: millis_up(until.since(now)) })

@@ -46,8 +46,8 @@ fn by_others(on_hearsay: bool) -> Evidence {
     if on_hearsay { Evidence::Hearsay } else { Evidence::Cluster }
 }
 
-/// Converts a step of an opening to an event for watchers.
-pub(crate) fn event(service: String, notice: &ClusterNotice) -> Event {
+/// Converts a step of an opening to an event for watchers. An extra probe has none until its verdict.
+pub(crate) fn event(service: String, notice: &ClusterNotice) -> Option<Event> {
     let (number, step) = match notice {
         ClusterNotice::Entered { number, from, how, on_hearsay, judged } => {
             let (evidence, judged) = (by_others(*on_hearsay), judgement(judged));
@@ -55,12 +55,13 @@ pub(crate) fn event(service: String, notice: &ClusterNotice) -> Event {
         }
         ClusterNotice::HalfOpen { number } => (number, OpeningStep::HalfOpen),
         ClusterNotice::Probe { number, probe } => (number, OpeningStep::ProbeClaimed { probe: *probe }),
+        ClusterNotice::ExtraProbe { .. } => return None,
         ClusterNotice::Probed { number, probe, good } => {
             (number, OpeningStep::ProbeOver { probe: *probe, good: *good })
         }
         ClusterNotice::Left { number, reason } => (number, OpeningStep::Left { reason: wire_reason(reason) }),
     };
-    Event::Opening { service, number: *number, step }
+    Some(Event::Opening { service, number: *number, step })
 }
 
 fn entry(how: WayIn) -> WireEntry {

@@ -113,7 +113,7 @@ proptest! {
         down_ms in 2_000_u64..25_000,
         calls_ms in prop_oneof![Just(20_u64), Just(100), Just(700)],
     ) {
-        let mut world = World::new(HOSTS);
+        let mut world = World::in_turn(HOSTS);
         world.calls_to(2_000, S, calls_ms, |_| false);
         world.calls_to(2_000 + down_ms, S, calls_ms, |_| true);
         let probes: Vec<_> = world.probes.iter().map(|(at, _)| *at).collect();
@@ -127,7 +127,7 @@ proptest! {
         calls_ms in prop_oneof![Just(20_u64), Just(40)],
         hosts in 2..=HOSTS,
     ) {
-        let mut world = World::new(hosts);
+        let mut world = World::in_turn(hosts);
         world.lost_on_the_way = Duration::from_millis(lost_ms);
         world.calls_to(2_000, S, calls_ms, |_| false);
         world.calls_to(10_000, S, calls_ms, |_| true);

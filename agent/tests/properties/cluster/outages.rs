@@ -38,7 +38,7 @@ fn a_short_blip_of_less_than_half_the_shortest_span_opens_nothing() {
 
 #[test]
 fn the_cluster_closes_again_after_three_good_probes_and_keeps_the_pace_while_they_fail() {
-    let mut world = World::new(10);
+    let mut world = World::in_turn(10);
     outage(&mut world, 12_000, 17_000);
     assert!(world.all_are(S, StateKind::Closed), "{:?}", world.states(S));
     assert_eq!(world.entered.iter().filter(|(_, _, _, number)| *number > 1).count(), 0, "{:?}", world.entered);

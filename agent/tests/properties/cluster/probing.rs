@@ -107,7 +107,8 @@ fn a_probe_whose_lease_runs_out_has_failed_and_one_by_the_hosts_own_fault_or_can
     }
     assert_eq!(ends(&stand), [false]);
     let digest = &stand.registry.digests(stand.now, 9)[0];
-    let expected = Probes { claimed: 3, highest: 3, failed: 1, failures: 1, good: 0, fastest_us: None };
+    // The last probe took the turn of the cancelled one.
+    let expected = Probes { claimed: 2, highest: 2, failed: 1, failures: 1, good: 0, fastest_us: None };
     assert_eq!(digest.stay.expect("in").probes, expected);
     assert_eq!(digest.spans[6].calls, 0, "probes are no testimony");
 }
@@ -149,7 +150,7 @@ fn successes_of_one_who_closed_it_count_for_those_who_know_of_a_failure_before_t
 fn ask_beside(stay: Option<Stay>, demand: Demand) -> Answer {
     let mut stand = half_open();
     // It adopts, and its probe is spent.
-    stand.call(S, Outcome::Cancelled);
+    stand.call(S, Outcome::Failure);
     for peer in 10..30 {
         tell_of_failures(&mut stand, peer, 1, stay, demand);
     }
@@ -179,6 +180,8 @@ fn what_failed_before_an_opening_was_closed_opens_nothing_and_what_fails_after_i
         assert_eq!(effective(&stand), StateKind::Closed, "after {ms} ms");
     }
     (4..=6).for_each(|peer| tell_of_failures(&mut stand, peer, 2, None, Demand::None));
+    assert_eq!(effective(&stand), StateKind::Closed, "these peers never recovered, and this host did");
+    stand.call(S, Outcome::Failure);
     assert_eq!(effective(&stand), StateKind::Open);
     assert_eq!(stand.registry.services().opening_view(stand.now, S).map(|opening| opening.stay.number), Some(2));
 }

@@ -77,6 +77,11 @@ impl World {
         Self::with(hosts, &without_ramp(), |_| {})
     }
 
+    /// Hosts that probe only in their turn, so that the cluster's budget is exact.
+    pub(crate) fn in_turn(hosts: usize) -> Self {
+        Self::with(hosts, &without_ramp(), |cluster| cluster.guards.own_probes = false)
+    }
+
     pub(crate) fn with(hosts: usize, policy: &Policy, change: impl Fn(&mut ClusterSettings)) -> Self {
         let stand = |host: usize| {
             let mut cluster = settings(host);

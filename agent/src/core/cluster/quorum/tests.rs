@@ -8,6 +8,7 @@ use crate::core::guards::Guards;
 use crate::core::policy::Rate;
 
 const BAR: Criteria = Criteria {
+    trips_by_rate: true,
     threshold: Rate::percent(50),
     minimum: 20,
     shortest_span: 2,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::CallEnd;
 use super::delays::{DELAY_NONE, Delays, SPAN, TOLERABLE};
+use super::late_returns::LateReturns;
 use crate::core::time::MonoTime;
 
 /// How long a granted call may take.
@@ -26,6 +27,7 @@ pub(super) struct Outstanding {
     excused: u64,
     /// The number of the latest call that succeeded.
     answered: u64,
+    pub(super) late_returns: LateReturns,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,9 +62,10 @@ impl Outstanding {
             timeout: limits.timeout,
             tolerable_delay: tolerable.saturating_sub(baseline),
             hangs_at: now + tolerable * 2,
-            is_excused: false,
+            is_excused: !self.late_returns.grace(now).is_zero(),
             until: now + limits.lease.min((tolerable * 4).max(MISSED_MIN)),
         };
+        self.excused += u64::from(call.is_excused);
         self.calls.insert(number, call);
     }
 
@@ -84,7 +87,9 @@ impl Outstanding {
 
     /// Returns the delays so far of the calls in flight. Calls that are not yet delayed are left out.
     pub(super) fn so_far(&self, now: MonoTime, baseline: Duration) -> Delays {
-        let delays = self.calls.values().filter(|call| now < call.hangs_at).map(|call| call.delay(now, baseline));
+        let grace = self.late_returns.grace(now);
+        let counts = |call: &&PendingCall| (call.at + grace..call.hangs_at + grace).contains(&now);
+        let delays = self.calls.values().filter(counts).map(|call| call.delay(now, baseline));
         let delays = delays.filter(|delay| *delay >= DELAY_NONE);
         // A long call is in flight during several spans, but completes in one. So only a part of them is counted.
         let spans = usize::try_from(baseline.as_millis() / SPAN.as_millis()).unwrap_or(usize::MAX).max(1);
@@ -96,9 +101,10 @@ impl Outstanding {
     /// up.
     pub(super) fn look(&mut self, now: MonoTime) {
         self.calls.retain(|_, call| call.until > now);
-        let mut has_spare = true;
+        let (mut has_spare, grace) = (true, self.late_returns.grace(now));
         for (number, call) in &mut self.calls {
-            call.is_excused = now >= call.hangs_at && (*number < self.answered || std::mem::take(&mut has_spare));
+            call.is_excused = now < call.at + grace
+                || now >= call.hangs_at && (*number < self.answered || std::mem::take(&mut has_spare));
         }
         self.excused = self.calls.values().filter(|call| call.is_excused).count() as u64;
     }
